@@ -12,8 +12,9 @@ arrows='
 config:
 mqtt: config
 cluster:
+consensus:
 store:
-broker: mqtt cluster config
+broker: mqtt cluster consensus config
 platform: mqtt cluster store
 login: cluster broker store config platform
 backends: broker config login discovery
@@ -21,8 +22,8 @@ discovery: cluster config platform
 emqx4: mqtt config login
 dashboard:
 admin: mqtt config platform login discovery emqx4 dashboard
-server: mqtt cluster broker store config platform login backends discovery emqx4 admin
-sim: mqtt cluster broker
+server: mqtt cluster consensus broker store config platform login backends discovery emqx4 admin
+sim: mqtt cluster consensus broker
 bench: mqtt cluster broker store config platform server
 '
 for dir in crates/*/; do
@@ -35,13 +36,13 @@ for dir in crates/*/; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done
 done
-for crate in mqtt cluster broker store config sim; do
+for crate in mqtt cluster consensus broker store config sim; do
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
-for crate in mqtt cluster broker config; do
+for crate in mqtt cluster consensus broker config; do
 	files='|fs'
 	[[ $crate == config ]] && files=
 	grep -q '^#!\[forbid(unsafe_code)\]' crates/$crate/src/lib.rs || fault "crates/$crate/src/lib.rs lacks #![forbid(unsafe_code)]"
