@@ -46,6 +46,7 @@ mod ports;
 mod process;
 mod proxy;
 mod quic;
+mod quorum;
 mod real_client;
 mod retained;
 mod returning;

@@ -47,6 +47,8 @@ pub(crate) struct Client {
     pub(crate) serial: u64,
     /// The session is in the log, or belongs there.
     pub(crate) is_stored: bool,
+    /// The session is on a quorum of disks, and attached to this connection: see [`crate::replicated`].
+    pub(crate) is_replicated: bool,
     /// The log may have to be told of it.
     pub(crate) has_changed: bool,
     /// The earliest time for which a timer is set; [`timers::NEVER`]: none.
@@ -142,6 +144,31 @@ pub(crate) enum State {
     Disconnected(Box<Disconnected>),
     /// A peer has the session now. Messages that still come here will follow it.
     Leaving(Box<Leaving>),
+    /// Connected; the replicated log is asked for the session.
+    Attaching(Box<Attaching>),
+    /// The session moves into the replicated log.
+    Adopting(Box<Adopting>),
+}
+
+/// A connection that waits for the replicated log.
+pub(crate) struct Attaching {
+    /// `None` if the client has closed it.
+    pub(crate) waiting: Option<WaitingNewcomer>,
+    /// Identifies the last question to the log.
+    pub(crate) serial: u64,
+    pub(crate) since: Now,
+}
+
+/// A session on its way into the replicated log.
+#[derive(Default)]
+pub(crate) struct Adopting {
+    /// Identifies this attempt.
+    pub(crate) serial: u64,
+    pub(crate) kept: Disconnected,
+    pub(crate) done_at: Option<Now>,
+    /// A connection, and another node, that wait for the session.
+    pub(crate) waiting: Option<WaitingNewcomer>,
+    pub(crate) asked: Option<SessionRequest>,
 }
 
 /// A session that another node was asked for.
@@ -289,6 +316,7 @@ impl Client {
             arriving: None,
             serial: 0,
             is_stored: false,
+            is_replicated: false,
             has_changed: false,
             armed: timers::NEVER,
         }
@@ -328,6 +356,11 @@ impl Client {
         matches!(self.state, State::Connected { .. })
     }
 
+    /// True if this node keeps the session when its connection ends.
+    pub(crate) fn is_kept_here(&self) -> bool {
+        self.expiry > 0 && !self.is_replicated
+    }
+
     /// False while the session is on its way from or to another node: lists leave it out.
     pub(crate) fn is_here(&self) -> bool {
         matches!(self.state, State::Connected { .. } | State::Disconnected(_))
@@ -363,6 +396,10 @@ impl Client {
         self.subscriptions.as_ref().map_or(&[], Set::as_slice)
     }
 
+    pub(crate) fn subscription(&self, key: u64) -> Option<Subscription> {
+        self.subscriptions.as_ref()?.find(key).copied()
+    }
+
     /// Numbers of the shared groups that it is a member of.
     pub(crate) fn groups(&self) -> Vec<u32> {
         self.subscriptions().iter().filter_map(|s| s.group()).collect()
@@ -373,6 +410,8 @@ impl Client {
         match &mut self.state {
             State::Fetching(fetching) => Some(&mut fetching.waiting),
             State::Leaving(leaving) => Some(&mut leaving.next),
+            State::Attaching(attaching) => Some(&mut attaching.waiting),
+            State::Adopting(adopting) => Some(&mut adopting.waiting),
             State::Connected { .. } | State::Disconnected(_) => None,
         }
     }
@@ -391,7 +430,8 @@ impl Client {
             State::Connected { session, .. } => session.inflight_bytes(),
             State::Disconnected(kept) => bytes(&kept.inflight),
             State::Leaving(leaving) => bytes(&leaving.kept.inflight),
-            State::Fetching(_) => 0,
+            State::Adopting(adopting) => bytes(&adopting.kept.inflight),
+            State::Fetching(_) | State::Attaching(_) => 0,
         };
         let replays =
             self.mailbox.replays().map(|replay| size_of_val(replay) + replay.filter.len()).sum::<usize>();
@@ -414,6 +454,8 @@ impl Client {
         let state = match &self.state {
             State::Connected { session, .. } => session.wake_at(),
             State::Fetching(fetching) => Some(fetching.give_up_at),
+            State::Attaching(_) => None,
+            State::Adopting(adopting) => adopting.done_at,
             State::Disconnected(kept) => earlier(kept.ends_at, kept.will_at),
             State::Leaving(leaving) => match leaving.step {
                 LeavingStep::Given { give_up_at } => Some(give_up_at),
@@ -431,7 +473,7 @@ pub(crate) fn unacknowledged(inflight: &Inflight) -> impl Iterator<Item = Queued
     })
 }
 
-fn earlier(a: Option<Now>, b: Option<Now>) -> Option<Now> {
+pub(crate) fn earlier(a: Option<Now>, b: Option<Now>) -> Option<Now> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, None) => a,

@@ -111,7 +111,7 @@ impl Client {
                 (session.inflight(), session.inflight_max().into(), session.awaiting_rel())
             }
             State::Disconnected(kept) => (kept.inflight.len(), zone.max_inflight.unwrap_or(0).into(), 0),
-            State::Fetching(_) | State::Leaving(_) => (0, zone.max_inflight.unwrap_or(0).into(), 0),
+            _ => (0, zone.max_inflight.unwrap_or(0).into(), 0),
         };
         ClientInfo {
             client_id: self.id.to_string(),

@@ -92,6 +92,10 @@ pub enum Cause {
     Overload,
     /// The node stops, or joins or leaves a cluster.
     Stopping,
+    /// Its replicated session could not be kept up to date from this node.
+    NoQuorum,
+    /// Its session moves from memory to a quorum of disks.
+    Adopted,
 }
 
 impl Cause {
@@ -108,6 +112,8 @@ impl Cause {
             Cause::Overfull => "message_queue_too_long",
             Cause::Overload => "overload",
             Cause::Stopping => "server_shutting_down",
+            Cause::NoQuorum => "no_quorum",
+            Cause::Adopted => "session_replicated",
         }
     }
 }
@@ -228,6 +234,9 @@ pub trait Effects {
     /// Holds back all packets of a connection but those of one kind until [`Effects::resume`]: an answer is outstanding, and
     /// the answers to later packets must not overtake it. A driver that does not hold them back lets answers overtake.
     fn hold_back(&mut self, _conn: ConnId, _but: Passing) {}
+
+    /// Keeps the output of a connection back until all places know the routes of this shard.
+    fn hold_until_routed(&mut self, _conn: ConnId) {}
 
     /// Reads from a connection again.
     fn resume(&mut self, conn: ConnId);

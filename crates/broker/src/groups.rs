@@ -64,6 +64,8 @@ pub(crate) struct Group {
     members: Vec<Target>,
     online: usize,
     sticky: VecDeque<(u64, u32)>,
+    /// Members with replicated sessions. The log picks among them, so they do not count here.
+    replicated: Vec<u32>,
 }
 
 impl Groups {
@@ -88,6 +90,7 @@ impl Groups {
             members: Vec::new(),
             online: 0,
             sticky: VecDeque::new(),
+            replicated: Vec::new(),
         };
         let number = self.groups.insert(group) as u32;
         let (groups, hasher) = (&self.groups, &self.hasher);
@@ -145,8 +148,20 @@ impl Group {
         true
     }
 
+    /// Returns true for a new member.
+    pub(crate) fn insert_replicated(&mut self, session: u32) -> bool {
+        let is_new = !self.replicated.contains(&session);
+        self.replicated.extend(is_new.then_some(session));
+        is_new
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.replicated.is_empty()
+    }
+
     /// Removes a member. Returns false if there was none.
     pub(crate) fn remove(&mut self, session: u32) -> bool {
+        self.replicated.retain(|other| *other != session);
         self.set_connected(session, false);
         let Some(at) = self.position(session) else { return false };
         // The removed member is offline now, so the last member, which takes its place, is offline too.
@@ -173,7 +188,7 @@ impl Group {
 
     /// The sessions of all members, those of connected clients first.
     pub(crate) fn sessions(&self) -> impl Iterator<Item = u32> {
-        self.members.iter().map(|member| member.session())
+        self.replicated.iter().copied().chain(self.members.iter().map(|member| member.session()))
     }
 
     /// The picked member among the connected ones, or among all.

@@ -21,6 +21,7 @@ mod pending;
 mod permissions;
 mod publication_marks;
 pub mod registry;
+pub mod replicated;
 pub mod retained;
 pub mod routes;
 mod session_log;

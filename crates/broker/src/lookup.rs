@@ -40,7 +40,7 @@ impl Subscriptions {
             candidates: Default::default(),
         };
         if let Some(number) = self.groups.find(name, filter)
-            && let Some(group) = self.groups.group(number)
+            && let Some(group) = self.groups.group(number).filter(|group| group.count(false).members > 0)
         {
             found.candidates.push(Candidate {
                 node_key: self.node_key,
@@ -81,7 +81,7 @@ impl Subscriptions {
     /// Looks up the targets of `topic`.
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
         targets.reset(topic, versions(self, interest));
-        let Targets { own, places, absent, groups, .. } = targets;
+        let Targets { own, places, absent, groups, has_log, .. } = targets;
         self.index.matches(topic, |_, targets| {
             for target in targets {
                 match target.group() {
@@ -97,6 +97,13 @@ impl Subscriptions {
         let mut last = None;
         interest.matches(topic, |filter, share| match share.group {
             _ if share.place == self.place => {}
+            None if share.place.is_log() => {
+                *has_log = true;
+                absent.retain(|place| *place != Place::LOG);
+                if !places.contains(&Place::LOG) {
+                    if share.place == Place::LOG { &mut *places } else { &mut *absent }.push(Place::LOG);
+                }
+            }
             None => {
                 let places = if share.is_absent { &mut *absent } else { &mut *places };
                 if !places.contains(&share.place) {
@@ -104,6 +111,7 @@ impl Subscriptions {
                 }
             }
             Some(number) => {
+                *has_log |= share.place.is_log();
                 let name = interest.group(number);
                 // A group comes once for each place with members, one after the other. A group with members here has been added
                 // above.

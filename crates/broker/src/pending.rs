@@ -17,6 +17,10 @@ use crate::subscription::Options;
 pub(crate) enum Pending {
     /// Acknowledge a PUBLISH when its message is on disk.
     Store { slot: u32, serial: u64, ticket: mqtt::session::AckTicket, reason: Reason },
+    /// The same while the PUBLISH also waits for the replicated log, which then acknowledges it.
+    StoreAndLog,
+    /// Go on with the move of a session into the replicated log.
+    Adopt { slot: u32, serial: u64 },
     /// Answer a SUBSCRIBE when the routes are known.
     Subscribe { slot: u32, serial: u64, packet_id: u16, codes: Vec<u8> },
     /// Tell the old node of a session that the routes are known.

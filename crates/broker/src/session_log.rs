@@ -130,7 +130,7 @@ impl<'a> Present<'a> {
 impl Client {
     /// Whether the session belongs on disk.
     pub(crate) fn belongs_on_disk(&self) -> bool {
-        self.expiry > 0 && self.zone.session_durability == SessionDurability::Local
+        self.is_kept_here() && self.zone.session_durability == SessionDurability::Local
     }
 }
 
@@ -300,7 +300,7 @@ fn unacknowledged(client: &Client) -> SmallVec<[&Entry; 32]> {
     match &client.state {
         State::Connected { session, .. } => session.entries().collect(),
         State::Disconnected(kept) => kept.inflight.entries().collect(),
-        State::Fetching(_) | State::Leaving(_) => SmallVec::new(),
+        _ => SmallVec::new(),
     }
 }
 

@@ -13,10 +13,13 @@
 //! | [`Registry`] | client ids that other nodes claim | `peers` |
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
 //! | [`SessionLog`] | what the log on disk says about sessions | `storing` |
+//! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
 
 mod access;
 mod admin;
+mod adopt;
+mod attach;
 mod burst;
 mod connect;
 mod deliver;
@@ -30,6 +33,7 @@ mod merge;
 mod peers;
 mod publish;
 mod replay;
+mod replicate;
 mod snapshot;
 mod storing;
 mod subscribe;
@@ -44,7 +48,7 @@ use mqtt::session::{Close, EncodeCache, Request};
 use mqtt::{Message, Now, QoS, Reason};
 
 use crate::access::Access;
-use crate::client::{ConnId, State};
+use crate::client::{ConnId, State, earlier};
 use crate::directory::Directory;
 use crate::effects::{Cause, Effects, Extent, Ticket, Wait};
 use crate::groups::Rng;
@@ -53,6 +57,7 @@ use crate::pending::{Pending, PendingAnswers};
 use crate::permissions::Permissions;
 use crate::publication_marks::{MigrationDedup, PublicationMarks};
 use crate::registry::Registry;
+use crate::replicated::outbox::Outbox;
 use crate::routes::Place;
 use crate::session_log::SessionLog;
 use crate::settings::Settings;
@@ -92,6 +97,7 @@ pub struct Shard {
     /// Clients whose search for retained messages goes on in the next turn.
     searching: Vec<u32>,
     session_log: SessionLog,
+    outbox: Outbox,
     stats: Stats,
     buffers: Buffers,
 }
@@ -131,6 +137,7 @@ impl Shard {
             pending: PendingAnswers::new(),
             searching: Vec::new(),
             session_log: SessionLog::default(),
+            outbox: Outbox::default(),
             stats: Stats::default(),
             buffers: Buffers::default(),
             settings,
@@ -184,6 +191,7 @@ impl Shard {
                     self.stats.packets_publish_inuse += 1;
                 }
             }
+            Packet::Ack(ack) if client.is_replicated => self.log_ack(slot, &ack, now, fx),
             Packet::Ack(ack) => {
                 let (mut ack, mut acked, rest) = (ack, 0, &input.bytes[input.packet..]);
                 loop {
@@ -221,7 +229,7 @@ impl Shard {
                     Some(Request::Subscribe(subscribe)) => {
                         self.subscribe_from(slot, conn, &subscribe, now, fx);
                     }
-                    Some(Request::Unsubscribe(packet)) => self.unsubscribe_from(slot, conn, &packet, fx),
+                    Some(Request::Unsubscribe(packet)) => self.unsubscribe_from(slot, conn, &packet, now, fx),
                     Some(Request::Disconnect { will, session_expiry }) => {
                         self.prepare_disconnect(slot, will, session_expiry, fx);
                         cause = Some(Cause::Normal);
@@ -301,7 +309,14 @@ impl Shard {
             }
             Some(Pending::Settle { slot, request }) => self.announce_settled(slot, request, fx),
             Some(Pending::Decline { client, request }) => request.refuse(&client, fx),
-            Some(Pending::Store { .. } | Pending::Exclusive(_) | Pending::KeepExclusive { .. }) | None => {}
+            Some(Pending::Adopt { slot, serial }) => self.adoption_routed(slot, serial, now),
+            Some(
+                Pending::Store { .. }
+                | Pending::StoreAndLog
+                | Pending::Exclusive(_)
+                | Pending::KeepExclusive { .. },
+            )
+            | None => {}
         }
     }
 
@@ -332,6 +347,7 @@ impl Shard {
     /// Does everything that is due.
     pub fn expire(&mut self, now: Now, fx: &mut impl Effects) {
         self.dedup.expire(now);
+        self.expire_waits(now, fx);
         let some = self.searching.len().min(SEARCHES_A_TURN);
         for slot in self.searching.drain(..some).collect::<Vec<_>>() {
             if self.clients.contains(slot) {
@@ -346,7 +362,11 @@ impl Shard {
 
     /// The time at which [`Shard::expire`] has to be called.
     pub fn wake_at(&self) -> Option<Now> {
-        if self.searching.is_empty() { self.clients.wake_at() } else { Some(Now(0)) }
+        if self.searching.is_empty() {
+            earlier(self.clients.wake_at(), self.outbox.wake_at())
+        } else {
+            Some(Now(0))
+        }
     }
 
     /// Counters.

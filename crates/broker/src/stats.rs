@@ -67,6 +67,8 @@ counters! {
         overload_qos0 = "overload.qos0",
         /// QoS 1 and 2 messages, and subscriptions, refused because the node is short of memory.
         overload_refused = "overload.refused",
+        /// Packets that were refused because no quorum of disks has taken them in time.
+        durable_refused = "sessions.replicated.refused",
         /// Clients ended because the node is short of memory.
         overload_clients = "overload.clients",
         /// Messages from clients.

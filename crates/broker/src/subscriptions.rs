@@ -122,7 +122,7 @@ impl Subscriptions {
         let inserted = self.index.insert(filter, Target::new(slot, options.pack()));
         let before = inserted.replaced.map(|t| Subscription::new(inserted.id, None, t.options()));
         let subscription = Subscription::new(inserted.id, None, options);
-        self.note_persistent(client.expiry > 0, before, Some(subscription), filter, fx);
+        self.note_persistent(client.is_kept_here(), before, Some(subscription), filter, fx);
         let is_new = inserted.replaced.is_none();
         let plain = self.index.members(inserted.id).iter().filter(|t| t.group().is_none());
         let is_first = is_new && plain.take(2).count() == 1;
@@ -144,7 +144,9 @@ impl Subscriptions {
         let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
         let id = self.index.insert(filter, Target::of_group(number)).id;
         let (member, is_connected) = (Target::new(slot, options.pack()), client.is_connected());
-        let is_new = self.groups.group_mut(number).is_some_and(|g| g.insert(member, is_connected));
+        let is_new = self.groups.group_mut(number).is_some_and(|g| {
+            if client.is_replicated { g.insert_replicated(slot) } else { g.insert(member, is_connected) }
+        });
         let subscription = Subscription::new(id, Some(number), options);
         let before = client.subscriptions.as_ref().and_then(|own| own.find(subscription.key())).copied();
         if is_new {
@@ -152,7 +154,7 @@ impl Subscriptions {
             self.shared_count += 1;
         }
         let key = shared_key(name, filter);
-        self.note_persistent(client.expiry > 0, before, Some(subscription), &key, fx);
+        self.note_persistent(client.is_kept_here(), before, Some(subscription), &key, fx);
         (subscription, Added { is_new, is_announced: is_new })
     }
 
@@ -173,7 +175,7 @@ impl Subscriptions {
         if let Some(arriving) = &mut client.arriving {
             arriving.resubscribed = true;
         }
-        self.forget(slot, client.expiry > 0, ended, fx);
+        self.forget(slot, client.is_kept_here(), ended, fx);
         true
     }
 
@@ -201,7 +203,7 @@ impl Subscriptions {
         self.note_persistent(is_persistent, Some(ended), None, &key, fx);
         if let Some(group) = self.groups.group_mut(number) {
             group.remove(slot);
-            let is_empty = group.count(false).members == 0;
+            let is_empty = group.is_empty();
             self.announce_members(number, fx);
             if is_empty {
                 self.index.remove(ended.filter, Target::key_of_group(number));

@@ -19,9 +19,11 @@ pub(crate) struct Targets {
     pub(crate) own: Vec<Target>,
     /// Places with plain subscribers.
     pub(crate) places: Vec<Place>,
-    /// Places out of reach with persistent sessions, for which acknowledged messages wait.
+    /// Places out of reach with persistent sessions, for which acknowledged messages wait. Also the log, if it wants only those.
     pub(crate) absent: Vec<Place>,
     pub(crate) groups: Vec<GroupTargets>,
+    /// Some target is the log.
+    pub(crate) has_log: bool,
     /// The cached answer of [`Targets::is_any_twice`].
     is_any_twice: Option<bool>,
 }
@@ -53,6 +55,7 @@ impl Targets {
         self.absent.clear();
         self.groups.clear();
         self.is_any_twice = None;
+        self.has_log = false;
     }
 
     /// True if a session gets each message more than once, as several of its filters match.
@@ -83,6 +86,6 @@ impl Targets {
     /// The places out of reach where an acknowledged message may have to wait.
     pub(crate) fn out_of_reach(&self) -> impl Iterator<Item = Place> {
         let of_groups = self.groups.iter().flat_map(|group| &group.candidates).filter(|c| c.is_absent);
-        self.absent.iter().copied().chain(of_groups.map(|c| c.place))
+        self.absent.iter().copied().filter(|place| !place.is_log()).chain(of_groups.map(|c| c.place))
     }
 }

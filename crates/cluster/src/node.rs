@@ -262,6 +262,11 @@ impl Node {
         self.local.members.members().map(|member| (member, self.is_running(member.id)))
     }
 
+    /// The records of all identities: of the members, and of former ones.
+    pub fn member_records(&self) -> impl Iterator<Item = &Member> {
+        self.local.members.all()
+    }
+
     /// The member with that name.
     pub fn member_named(&self, name: &NodeName) -> Option<&Member> {
         self.local.members.named(name)

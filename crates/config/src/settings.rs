@@ -349,6 +349,8 @@ pub struct Broker {
     pub sys_heartbeat: Duration,
     /// True if a client id is looked up on all nodes.
     pub enable_session_registry: bool,
+    /// Nodes that vote on replicated sessions.
+    pub session_replicas: usize,
     /// Strategy of shared groups.
     pub shared_strategy: SharedStrategy,
     /// Strategies of single groups.

@@ -219,13 +219,14 @@ zone! {
         shared_subscription: bool = truth, TRUTH,
             "zone.$name.shared_subscription"
             else "mqtt.shared_subscription" = "true" ships "true";
-        /// Where sessions are that outlive their connection: in `memory`, or on the disk of their node too (`local`). Then the
-        /// node has them again after a crash, and acknowledges a message for them when it is on disk.
-        session_durability: SessionDurability = session_durability, OneOf(&["memory", "local"]),
+        /// Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them
+        /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
+        /// acknowledged when it is there.
+        session_durability: SessionDurability = session_durability, OneOf(&["memory", "local", "quorum"]),
             "zone.$name.session_durability"
             else "mqtt.session_durability" = "memory";
-        /// Time that a client waits for an answer because a session is not on disk yet. After that its connection ends without the
-        /// answer, so that it tries again.
+        /// Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its
+        /// connection ends without the answer, so that it tries again.
         session_quorum_wait: Duration = duration, Kind::Duration,
             "zone.$name.session_quorum_wait"
             else "mqtt.session_quorum_wait" = "5s";
@@ -282,6 +283,8 @@ pub enum SessionDurability {
     Memory,
     /// On the disk of their node too.
     Local,
+    /// On a quorum of the disks of the cluster.
+    Quorum,
 }
 
 /// Reaction to a packet that an access rule denies.
@@ -458,7 +461,11 @@ fn verdict(text: &str) -> Result<Verdict, String> {
 }
 
 fn session_durability(text: &str) -> Result<SessionDurability, String> {
-    Ok(if text == "local" { SessionDurability::Local } else { SessionDurability::Memory })
+    Ok(match text {
+        "local" => SessionDurability::Local,
+        "quorum" => SessionDurability::Quorum,
+        _ => SessionDurability::Memory,
+    })
 }
 
 fn deny_action(text: &str) -> Result<DenyAction, String> {

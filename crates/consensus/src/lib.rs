@@ -1,2 +1,40 @@
-//! A state machine that is replicated to the nodes of a cluster by Raft.
+//! A state machine that every node of a cluster has a replica of (ADR 0021). Some replicas vote, the others only learn. Consensus is
+//! that of the crate `raft`. This crate adds what that leaves open: who takes part, the journal, snapshots, and proposals that are
+//! applied once and in order. It knows nothing of MQTT, and has no clock, sockets, threads or randomness of its own.
+//!
+//! [`Group`] is the machine. Its driver brings frames, time and the members of the cluster, and carries out its [`Effect`]s.
 #![forbid(unsafe_code)]
+
+pub mod codec;
+mod effect;
+mod engine;
+mod frame;
+mod group;
+mod id;
+mod journal;
+mod ledger;
+mod log;
+mod machine;
+mod peers;
+mod plan;
+mod proposals;
+
+pub use effect::{Effect, Event};
+pub use frame::Marks;
+pub use group::{Group, Report, Role, Setup};
+pub use id::NodeKey;
+pub use journal::Recovery;
+pub use machine::{Machine, Position};
+pub use peers::Standing;
+
+/// The format of frames, journal and entries, and the rules by which entries are applied.
+const FORMAT: u8 = 1;
+
+/// A moment by both clocks of a node, in milliseconds.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Now {
+    /// Monotonic.
+    pub at: u64,
+    /// Since 1970.
+    pub unix: u64,
+}

@@ -285,8 +285,11 @@ fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
 /// Publishes messages through a shard. Returns `false` if it has no room for them now, or is stopping.
 async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> bool {
     let published = shard.ask(|reply| ShardCommand::PublishAll { messages, reply });
+    let Ok(Some(logged)) = published.await else { return false };
+    // Without a quorum they wait in the memory of the replica.
+    crate::replica::in_time(logged).await;
     // The barrier is answered after the turn that publishes, when its output is on its way.
-    published.await.unwrap_or(false) && shard.ask(ShardCommand::Barrier).await.is_ok()
+    shard.ask(ShardCommand::Barrier).await.is_ok()
 }
 
 #[cfg(test)]

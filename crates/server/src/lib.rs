@@ -34,6 +34,7 @@ pub mod proxy;
 mod push_gateway;
 pub mod quic;
 pub mod ready;
+mod replica;
 pub mod retained;
 pub mod run;
 mod service_manager;

@@ -26,6 +26,7 @@ use crate::listeners::Listeners;
 use crate::ocsp;
 use crate::operator::{Operator, Phase};
 use crate::ready::{Ready, StartError};
+use crate::replica::{self, Host, ReplicaMessage};
 use crate::service_manager;
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
 use crate::shard::{Shared, Unstarted};
@@ -44,6 +45,8 @@ pub use import::{Stored, import};
 
 /// Time for clients to take their last bytes when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(4);
+/// Time for other nodes to take over the lead and the vote of a node that stops.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 /// Time for the requests of operators that are under way when the node stops.
 const API_LIMIT: Duration = Duration::from_secs(1);
 
@@ -121,7 +124,7 @@ impl RunningNode {
         let PreparedNode { name, peers, registration, listeners, store, disk, .. } = prepared;
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
-        let shard_threads = start_shards(unstarted, settings, &shared, &shards)?;
+        let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
         let operator = start_operator(settings, &mut control, &shared, &shards, &listeners, &discovery);
         let api = serve_operators(settings, &operator)?;
         let http_ports = http_ports::open(&operator)
@@ -216,6 +219,7 @@ impl RunningNode {
             }
         }
         self.restore_sessions(settings, stored_sessions).await;
+        replica::until(&self.shards, ReplicaMessage::IsReady).await;
         self.operator.create_configured_users(&settings.access.users).await;
         // Without its revocation lists a listener refuses valid clients.
         crl::fetch(&self.listeners, settings.revocation).await
@@ -290,6 +294,10 @@ impl RunningNode {
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
 
+        stop::waits_for("other nodes to take over the replicated sessions");
+        let handed_over = replica::until(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
+        let _ = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await;
+
         self.accepting_peers.abort();
         stop::waits_for("the other members to be told");
         let _ = self.control.stop.send(());
@@ -314,12 +322,13 @@ impl RunningNode {
 
 fn start_shards(
     unstarted: Vec<Unstarted>,
+    replica: Box<Host>,
     settings: &Settings,
     shared: &Arc<Shared>,
     handles: &[ShardHandle],
 ) -> Result<Vec<thread::JoinHandle<()>>, StartError> {
     let node_key = control::node_key(&settings.node.name);
-    let mut threads = Vec::new();
+    let (mut threads, mut replica) = (Vec::new(), Some(replica));
     for (number, unstarted) in unstarted.into_iter().enumerate() {
         let config = ShardConfig {
             place: Place::shard(number as u16),
@@ -329,7 +338,7 @@ fn start_shards(
             access: Box::new(Authorizer(shared.access_control.clone())),
         };
         let thread = unstarted
-            .start(number, config, shared.clone(), handles.to_vec())
+            .start(number, config, shared.clone(), handles.to_vec(), replica.take())
             .map_err(|e| StartError(format!("A shard's thread cannot start: {e}")))?;
         threads.push(thread);
     }

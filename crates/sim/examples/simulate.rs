@@ -1,6 +1,6 @@
 //! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
-//! sessions are on disk.
+//! sessions are on disk. Seeds from 17179869184 on are those of sessions on a quorum of disks.
 
 use std::process::ExitCode;
 
@@ -26,6 +26,12 @@ fn main() -> ExitCode {
     }
     let count = seeds.unwrap_or(if seed.is_some() { 1 } else { 200 });
     let first: u64 = seed.unwrap_or(0);
+    if first >= sim::QUORUM {
+        return quorum(first..first.saturating_add(count), chaos);
+    }
+    if seed.is_none() && quorum(sim::QUORUM..sim::QUORUM + 10 * count, chaos) != ExitCode::SUCCESS {
+        return ExitCode::FAILURE;
+    }
     // The failure report contains the message of a panic.
     std::panic::set_hook(Box::new(|_| {}));
     // Unless the caller names a seed, a quarter as many runs of each other kind are added.
@@ -45,4 +51,30 @@ fn main() -> ExitCode {
     }
     println!("{count} seeds from {first} on hold, {more} from {} and {} on", sim::EXCLUSIVE, sim::STORED);
     ExitCode::SUCCESS
+}
+
+/// Runs seeds of sessions on a quorum of disks, until ten have failed. A single one prints its trace.
+fn quorum(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
+    let (first, count) = (seeds.start, seeds.end - seeds.start);
+    let (mut faults, mut acknowledged, mut failed) = (0, 0, 0);
+    for (done, seed) in (1..).zip(seeds) {
+        match std::panic::catch_unwind(|| sim::quorum::run(seed, chaos, count == 1)) {
+            Ok(counts) => {
+                (faults, acknowledged) = (faults + counts.faults, acknowledged + counts.acknowledged)
+            }
+            Err(_) => {
+                println!("repeat with: make sim SEED={seed}");
+                failed += 1;
+            }
+        }
+        if done % 10_000 == 0 || done == count || failed == 10 {
+            println!(
+                "{done} seeds from {first} on, {faults} faults, {acknowledged} acknowledged messages: {failed} failed"
+            );
+        }
+        if failed == 10 {
+            break;
+        }
+    }
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

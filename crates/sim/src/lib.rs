@@ -13,6 +13,7 @@ pub mod faults;
 pub mod network;
 pub mod oracle;
 pub mod process;
+pub mod quorum;
 pub mod shard_io;
 pub mod traffic;
 pub mod world;
@@ -31,6 +32,8 @@ pub const CHAOS: u64 = 25_000;
 pub const EXCLUSIVE: u64 = 1 << 32;
 /// First seed of the runs in which sessions are on the disk of their node.
 pub const STORED: u64 = 1 << 33;
+/// First seed of the runs of [`quorum`].
+pub const QUORUM: u64 = 1 << 34;
 /// Time for the cluster to recover after the chaos phase, in milliseconds.
 const RECOVERY: u64 = 95_000;
 

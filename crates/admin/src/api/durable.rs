@@ -13,7 +13,7 @@ use super::request::Request;
 
 pub(super) fn endpoints<N: DurableSessions>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, and whether clients wait for the disk." -> Gathered<NodeDurable>;
+        GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> Gathered<NodeDurable>;
     }
 }
 
@@ -31,10 +31,11 @@ pub struct NodeDurable {
 }
 
 /// Sessions on disk, and clients whose requests are acknowledged when they are there too.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct StoredSessions {
     /// Some zone of the node stores its sessions: `mqtt.session_durability`.
     pub enabled: bool,
+    /// Sessions that are on the disk of this node only.
     pub sessions: u64,
     /// Size of their log.
     pub log_bytes: u64,
@@ -42,6 +43,49 @@ pub struct StoredSessions {
     pub waiting: u64,
     /// The longest wait, in milliseconds.
     pub waiting_ms: u64,
+    /// Its copy of the sessions on a quorum of disks, if the cluster has those.
+    #[serde(default)]
+    pub replica: Option<ReplicaStatus>,
+}
+
+/// One node's copy of the replicated sessions, and their group as that node sees it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ReplicaStatus {
+    pub role: Role,
+    /// Clients of this node can use the sessions.
+    pub has_quorum: bool,
+    pub leader: Option<String>,
+    pub voters: Vec<String>,
+    /// Nodes that do not answer.
+    pub unheard: Vec<String>,
+    /// Grows when nodes go on after the loss of a quorum. 0: the node has no copy yet.
+    pub generation: u32,
+    /// Grows with each election.
+    pub term: u64,
+    /// The last entry of the log that the node has applied, and the number of later ones.
+    pub applied: u64,
+    pub lag: u64,
+    /// Bytes that have come of a new copy, while one is under way.
+    pub snapshot_bytes: Option<u64>,
+    pub journal_bytes: u64,
+    pub is_disk_stuck: bool,
+    pub sessions: u64,
+    /// Messages that wait in the sessions or are not acknowledged.
+    pub queued: u64,
+    /// Messages that the full queues of absent clients have dropped while this process was the leader.
+    pub dropped: u64,
+}
+
+/// A learner has a copy but no vote. A waiting node has neither.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+#[schemars(rename = "ReplicaRole")]
+pub enum Role {
+    Leader,
+    Voter,
+    Learner,
+    #[default]
+    Waiting,
 }
 
 async fn durable_sessions<N: DurableSessions>(node: Arc<N>, _: Request) -> Result<Answer> {
@@ -57,8 +101,14 @@ mod tests {
 
     impl DurableSessions for FakeNode {
         async fn durable_sessions(&self) -> Result<Gathered<NodeDurable>> {
-            let sessions =
-                StoredSessions { enabled: true, sessions: 3, log_bytes: 4096, waiting: 1, waiting_ms: 20 };
+            let sessions = StoredSessions {
+                enabled: true,
+                sessions: 3,
+                log_bytes: 4096,
+                waiting: 1,
+                waiting_ms: 20,
+                replica: None,
+            };
             let items = vec![
                 NodeDurable { node: self.own_name(), sessions },
                 NodeDurable { node: "emqx@s2.emqx.io".into(), sessions: StoredSessions::default() },

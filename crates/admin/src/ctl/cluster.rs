@@ -47,7 +47,8 @@ fn leave(call: &mut Call<'_>) -> Outcome {
 fn force_leave(call: &mut Call<'_>) -> Outcome {
     let target = json!({"node": call.arg(0)});
     let done = "Remove the node from cluster successfully.";
-    change(call, "force-leave", Some(target), done, "Failed to remove the node from cluster")
+    let done = format!("{done}{}", super::durable::loss_by_removal(call).unwrap_or_default());
+    change(call, "force-leave", Some(target), &done, "Failed to remove the node from cluster")
 }
 
 fn heal(call: &mut Call<'_>) -> Outcome {

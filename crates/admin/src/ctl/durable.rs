@@ -5,18 +5,38 @@ use serde_json::json;
 use super::command::{Call, Command, command_table};
 use super::failure::Outcome;
 use crate::api::Gathered;
-use crate::api::durable::NodeDurable;
+use crate::api::durable::{NodeDurable, ReplicaStatus, Role};
 use crate::format::size;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "durable status" => status, "Show the sessions on the disk of each node";
+    "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
 };
 
 fn status(call: &mut Call<'_>) -> Outcome {
-    let Gathered { items: nodes, silent } = call.api.gather("/api/v4/durable_sessions")?;
-    let mut text: String = nodes.iter().map(line).collect();
+    let Gathered { items: nodes, silent }: Gathered<NodeDurable> =
+        call.api.gather("/api/v4/durable_sessions")?;
+
+    let mut text: String =
+        most_informed(&nodes).map(summary).into_iter().chain(nodes.iter().map(line)).collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
+}
+
+/// A warning for `cluster force-leave` if the replicated sessions have no quorum.
+pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
+    let nodes: Gathered<NodeDurable> = call.api.gather("/api/v4/durable_sessions").ok()?;
+    let best = most_informed(&nodes.items)
+        .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
+    Some(format!(
+        "\nPersistent sessions have no quorum. They go on when each of these nodes is back or removed: {}.\n\
+         Acknowledged messages and subscriptions that only removed nodes had are lost.",
+        best.unheard.join(", ")
+    ))
+}
+
+fn most_informed(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
+    let replicas = nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
+    replicas.max_by_key(|replica| (replica.has_quorum, replica.generation, replica.applied))
 }
 
 fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
@@ -28,6 +48,51 @@ fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
         1 => format!("1 client has waited {} ms for the disk", stored.waiting_ms),
         many => format!("{many} clients wait for the disk, the first for {} ms", stored.waiting_ms),
     };
-    let s = if stored.sessions == 1 { "" } else { "s" };
-    format!("{node}: {} session{s} on disk ({}), {waiting}\n", stored.sessions, size(stored.log_bytes))
+    let has_local = stored.replica.is_none() || stored.sessions > 0;
+    let local = has_local
+        .then(|| format!("{} on disk ({})", counted(stored.sessions, "session"), size(stored.log_bytes)));
+    let parts: Vec<String> = stored.replica.iter().map(copy).chain(local).chain([waiting]).collect();
+    format!("{node}: {}\n", parts.join(", "))
+}
+
+fn summary(replica: &ReplicaStatus) -> String {
+    let ReplicaStatus { generation, term, .. } = replica;
+    let (voters, unheard) = (replica.voters.join(", "), replica.unheard.join(", "));
+    let waits = if unheard.is_empty() { String::new() } else { format!("; waiting for {unheard}") };
+    let contents = format!(
+        "{} with {}",
+        counted(replica.sessions, "replicated session"),
+        counted(replica.queued, "message")
+    );
+    match &replica.leader {
+        _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
+        Some(leader) if replica.has_quorum => {
+            format!("{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n")
+        }
+        _ => format!(
+            "{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n"
+        ),
+    }
+}
+
+fn copy(replica: &ReplicaStatus) -> String {
+    let role = match replica.role {
+        Role::Leader => "leader",
+        Role::Voter => "voter",
+        Role::Learner => "learner",
+        Role::Waiting => "waiting",
+    };
+    let state = match replica {
+        ReplicaStatus { snapshot_bytes: Some(bytes), .. } => {
+            format!("has got {} of a new copy", size(*bytes))
+        }
+        ReplicaStatus { is_disk_stuck: true, .. } => "its disk is stuck".to_owned(),
+        ReplicaStatus { has_quorum: false, .. } => "no quorum".to_owned(),
+        ReplicaStatus { lag, .. } => format!("lag {lag}"),
+    };
+    format!("{role}, {state}, journal {}", size(replica.journal_bytes))
+}
+
+fn counted(count: u64, thing: &str) -> String {
+    format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
 }

@@ -18,6 +18,18 @@ impl Place {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
+    /// The log of the replicated sessions. It counts as a peer: messages that were forwarded do not go there.
+    pub const LOG: Place = Place(u16::MAX);
+    /// The same for messages of QoS 1 and 2 only.
+    pub const LOG_ACKNOWLEDGED: Place = Place(u16::MAX - 1);
+    /// The same for filters that stand in for unknown ones.
+    pub const LOG_UNKNOWN: Place = Place(u16::MAX - 2);
+
+    /// True for the three places of the log.
+    pub fn is_log(self) -> bool {
+        self >= Place::LOG_UNKNOWN
+    }
+
     /// Shard `n` of this node. `n` is below 256.
     pub const fn shard(n: u16) -> Place {
         debug_assert!(n < Self::PEERS, "a node has at most 256 shards");

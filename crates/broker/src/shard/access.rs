@@ -80,25 +80,27 @@ impl Shard {
         }
     }
 
-    /// Whether the will of a client may be published.
+    /// Whether the will of a client may be published. If not, it counts as dropped.
     pub(super) fn may_publish_will(&mut self, slot: u32, now: Now) -> bool {
+        let may = self.is_will_allowed(slot, now);
+        self.stats.messages_dropped += u64::from(!may && self.clients[slot].will.is_some());
+        may
+    }
+
+    pub(super) fn is_will_allowed(&mut self, slot: u32, now: Now) -> bool {
         let client = &self.clients[slot];
         let Some(will) = &client.will else { return false };
         let (is_allowed, is_restored) = (will.is_allowed(), client.serial == 0);
         let message = will.message.view();
         let topic = client.unmounted(message.topic).to_owned();
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
-        let may = is_allowed.unwrap_or_else(|| {
+        is_allowed.unwrap_or_else(|| {
             self.permissions.refresh(&mut self.clients[slot]);
             // The client of a restored session had the right before, and nobody can be asked now.
             let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
             (is_restored && needs_back_end)
                 || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
-        });
-        if !may {
-            self.stats.messages_dropped += 1;
-        }
-        may
+        })
     }
 
     /// Ends subscriptions that changed rules do not allow any more, and retained messages that are still owed to them.
@@ -123,7 +125,10 @@ impl Shard {
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
             if !self.still_may_subscribe(slot, operation, &filter, now) {
-                self.subscriptions.end(slot, &mut self.clients[slot], key, fx);
+                self.end_subscription(slot, key, fx);
+                if let Some(attachment) = self.outbox.attachment(slot) {
+                    attachment.has_lost_right = true;
+                }
                 self.clients.note_change(slot);
             }
         }

@@ -221,6 +221,9 @@ impl Shard {
     }
 
     fn stop_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if let State::Attaching(_) = self.clients[slot].state {
+            return self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+        }
         let waiting = self.clients.get_mut(slot).and_then(Client::waiting_mut).and_then(Option::take);
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);

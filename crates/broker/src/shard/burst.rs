@@ -50,6 +50,9 @@ impl Shard {
             return None;
         }
         self.look_up(targets, topic, fx);
+        if targets.has_log && (is_answered || targets.places.contains(&Place::LOG)) {
+            return None;
+        }
         if is_answered && targets.out_of_reach().next().is_some() {
             return None;
         }

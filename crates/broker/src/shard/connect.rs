@@ -52,7 +52,8 @@ impl Shard {
         match self.clients[slot].state {
             State::Fetching(_) => return self.wait_for_fetched(slot, newcomer, now, fx),
             State::Leaving(_) => return self.wait_for_leaving(slot, newcomer, fx),
-            State::Connected { .. } => {
+            State::Adopting(_) => return self.wait_for_adoption(slot, newcomer, fx),
+            State::Connected { .. } | State::Attaching(_) => {
                 let cause = if newcomer.clean_start { Cause::Discarded } else { Cause::TakenOver };
                 self.displace(slot, cause, now, fx);
             }
@@ -105,6 +106,15 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
+        if self.has_log() {
+            let slot = self.clients.add(Client::new(
+                &newcomer,
+                stamp,
+                State::Disconnected(Box::default()),
+                fx.epoch(),
+            ));
+            return self.ask_log(slot, newcomer, now, fx);
+        }
         let conn = newcomer.conn;
         let state = State::Connected { conn, session: newcomer.open_session(Inflight::default(), now) };
         let slot = self.clients.add(Client::new(&newcomer, stamp, state, fx.epoch()));

@@ -11,6 +11,7 @@ use crate::effects::{Effects, Step};
 use crate::frame::Publication;
 use crate::groups::Pick;
 use crate::mailbox::{Pushed, QueuedMessage};
+use crate::replicated::queue::packet_id;
 use crate::stats::Stats;
 use crate::subscription::{Options, Target};
 
@@ -110,8 +111,12 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(client) = self.clients.get_mut(slot) else { return };
-        self.stats.messages_delivered += 1;
         options.qos = granted(options.qos, message.qos, &client.zone);
+        if options.qos > 0 && client.is_replicated {
+            // It comes through the log.
+            return;
+        }
+        self.stats.messages_delivered += 1;
         let Via { publication, group } = via;
         if group == 0 && !self.dedup.is_new(slot, publication, options.qos) {
             return;
@@ -187,6 +192,12 @@ impl Shard {
     /// Puts a message into a mailbox.
     pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage) {
         self.clients.note_change(slot);
+        let client = &self.clients[slot];
+        if client.is_replicated
+            && let Some(oldest) = client.mailbox.displaced_by(queued.message.view().topic, &client.zone)
+        {
+            self.log_dropped(slot, &oldest.clone());
+        }
         let client = &mut self.clients[slot];
         // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
         let keeps_qos0 = client.is_connected() || client.arriving.is_some();
@@ -233,12 +244,10 @@ impl Shard {
 
     fn pump_as<const FOLLOWED: bool>(&mut self, slot: u32, fx: &mut impl Effects) {
         self.clients.note_change(slot);
-        let epoch = fx.epoch();
         loop {
             let client = &mut self.clients[slot];
             let State::Connected { conn, session } = &mut client.state else { return };
-            let conn = *conn;
-            let out = fx.out(conn);
+            let out = fx.out(*conn);
             // Messages for a connection that is closing are kept for the next one.
             if out.len() > OUTPUT_HIGH_BYTES || out.closing().is_some() {
                 return;
@@ -259,20 +268,53 @@ impl Shard {
                 return;
             }
             let Some(queued) = client.mailbox.pop() else { return };
-            let ids = [options.identifier];
-            let delivery = delivery(options, &ids, queued.group);
-            let mut cache = EncodeCache::with_message(queued.message.clone());
-            if FOLLOWED {
-                fx.follow(&queued.message.view());
-            }
-            let delivered =
-                session.deliver(&queued.message.view(), &mut cache, &delivery, epoch, fx.out(conn));
-            debug_assert!(delivered != DeliveryOutcome::NoRoom, "the window has room");
-            client.info.counts.delivered(delivered, options.qos);
-            count_delivered(&mut self.stats, delivered, options.qos);
-            if FOLLOWED {
-                fx.step(step_of(delivered, &client.id, options.qos));
-            }
+            self.send::<FOLLOWED>(slot, &queued, fx);
+        }
+    }
+
+    /// Sends a message of the replicated log at once if nothing waits before it.
+    pub(super) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let State::Connected { conn, session } = &client.state else { return };
+        if client.mailbox.is_empty()
+            && session.has_room()
+            && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES
+            && !fx.follows()
+        {
+            return self.send::<false>(slot, &queued, fx);
+        }
+        self.enqueue(slot, queued);
+        self.pump(slot, fx);
+    }
+
+    /// Sends a message to a connected client whose window has room.
+    #[inline(always)]
+    fn send<const FOLLOWED: bool>(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
+        let (client, options) = (&mut self.clients[slot], queued.options());
+        let State::Connected { conn, session } = &mut client.state else { return };
+        if client.is_replicated
+            && options.qos > 0
+            && let Some(attachment) = self.outbox.attachment(slot)
+        {
+            attachment.sent = attachment.sent.max(queued.publication.0 + 1);
+            session.set_next_packet_id(packet_id(queued.publication.0));
+        }
+        let ids = [options.identifier];
+        let delivery = delivery(options, &ids, queued.group);
+        let mut cache = EncodeCache::with_message(queued.message.clone());
+        if FOLLOWED {
+            fx.follow(&queued.message.view());
+        }
+        let delivered =
+            session.deliver(&queued.message.view(), &mut cache, &delivery, fx.epoch(), fx.out(*conn));
+        debug_assert!(delivered != DeliveryOutcome::NoRoom, "the window has room");
+        client.info.counts.delivered(delivered, options.qos);
+        count_delivered(&mut self.stats, delivered, options.qos);
+        if FOLLOWED {
+            fx.step(step_of(delivered, &client.id, options.qos));
+        }
+        if delivered != DeliveryOutcome::Sent {
+            self.log_dropped(slot, queued);
         }
     }
 }
@@ -292,7 +334,7 @@ pub(super) fn granted(wanted: u8, published: QoS, zone: &Zone) -> u8 {
     if zone.upgrade_qos { wanted.max(published as u8) } else { wanted.min(published as u8) }
 }
 
-fn delivery<'a>(options: Options, ids: &'a [u32; 1], group: u32) -> DeliveryOptions<'a> {
+pub(super) fn delivery<'a>(options: Options, ids: &'a [u32; 1], group: u32) -> DeliveryOptions<'a> {
     let qos = QoS::from_bits(options.qos).unwrap_or_default();
     let ids: &[u32] = if options.identifier == 0 { &[] } else { ids };
     DeliveryOptions { qos, retain: options.retain_as_published, subscription_ids: ids, tag: group }

@@ -120,7 +120,7 @@ impl Shard {
             let all =
                 places.iter().map(|place| (*place, false)).chain(absent.iter().map(|place| (*place, true)));
             for (to, is_absent) in all.chain(picks.iter().map(|(place, ..)| (*place, false))) {
-                if to.is_peer() {
+                if to.is_peer() && !to.is_log() {
                     fx.step(Step::Forwarded { to, is_absent });
                 }
             }
@@ -226,6 +226,9 @@ impl Shard {
     }
 
     pub(super) fn send_frame(&mut self, place: Place, frame: [&[u8]; 2], fx: &mut impl Effects) {
+        if place == Place::LOG {
+            return self.outbox.stage(frame);
+        }
         fx.forward(place, frame);
         self.stats.messages_forward += u64::from(place.is_peer());
     }

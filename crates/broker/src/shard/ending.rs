@@ -7,6 +7,7 @@ use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
 use crate::effects::{Cause, Effects, Event, Profile};
 use crate::frame::HOPS_MAX;
 use crate::groups::Group;
+use crate::replicated::request::Change;
 use crate::routes::Set;
 
 impl Shard {
@@ -31,7 +32,8 @@ impl Shard {
         let client = &mut self.clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
         client.is_stored |= client.belongs_on_disk();
-        if (before > 0) != (secs > 0) {
+        self.outbox.has_unadopted |= client.belongs_in_log() && !client.is_replicated;
+        if (before > 0) != (secs > 0) && !client.is_replicated {
             self.subscriptions.set_persistent(client, secs > 0, fx);
         }
         self.clients.note_change(slot);
@@ -57,6 +59,10 @@ impl Shard {
 
     /// Ends a connection, as a newer one has the client id.
     pub(super) fn displace(&mut self, slot: u32, cause: Cause, now: Now, fx: &mut impl Effects) {
+        if let State::Attaching(_) = self.clients[slot].state {
+            // A CONNACK has no code for a session that was taken over.
+            return self.give_up_attaching(slot, Reason::Unspecified, fx);
+        }
         self.dismiss(slot, Reason::SessionTakenOver, cause, now, fx);
     }
 
@@ -85,10 +91,17 @@ impl Shard {
         self.clients.unbind(conn);
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
+        self.forget_unlogged(slot);
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;
         fx.event(Event::Disconnected { client: Profile(client), cause });
+        if client.is_replicated {
+            if matches!(cause, Cause::Kicked | Cause::Overfull) {
+                client.expiry = 0;
+            }
+            return self.detach(slot, now, fx);
+        }
         client.acl_cache = None;
         client.publisher = None;
         let connected = std::mem::replace(&mut client.state, State::Disconnected(Box::new(kept)));
@@ -126,7 +139,11 @@ impl Shard {
                     session.restart_keep_alive(now);
                 }
                 let unreleased = session.awaiting_rel();
+                let logged = if client.is_replicated { session.awaiting_rel_ids() } else { Vec::new() };
                 session.expire(now, fx.out(conn));
+                for id in logged.into_iter().filter(|id| !session.awaits_rel(*id)) {
+                    self.outbox.change(slot, Change::Released(id));
+                }
                 self.stats.messages_dropped_await_pubrel_timeout +=
                     (unreleased - session.awaiting_rel()) as u64;
                 if fx.out(conn).closing().is_some() {
@@ -140,7 +157,10 @@ impl Shard {
                 LeavingStep::Settled { done_at: at } if at <= now => self.finish_leaving(slot, now, fx),
                 _ => {}
             },
-            State::Fetching(_) => {}
+            State::Adopting(adopting) if adopting.done_at.is_some_and(|at| at <= now) => {
+                self.adopt(slot, now, fx)
+            }
+            State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
         }
     }
 
@@ -204,7 +224,7 @@ impl Shard {
     /// Removes a client and its subscriptions. Other places are told only of the subscriptions.
     pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
         let client = &mut self.clients[slot];
-        let is_persistent = client.expiry > 0;
+        let is_persistent = client.is_kept_here();
         let subscriptions = client.subscriptions.take();
         for ended in subscriptions.as_ref().map_or(&[][..], Set::as_slice) {
             self.subscriptions.forget(slot, is_persistent, *ended, fx);

@@ -32,6 +32,8 @@ impl Shard {
             Some(
                 Pending::Decline { .. }
                 | Pending::Store { .. }
+                | Pending::StoreAndLog
+                | Pending::Adopt { .. }
                 | Pending::Subscribe { .. }
                 | Pending::Settle { .. },
             )
@@ -68,6 +70,7 @@ impl Shard {
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
             self.subscriptions.hold_exclusive(slot, &wanted.filter, ticket);
+            self.log_subscription(slot, None, &wanted.filter);
             self.clients.note_change(slot);
             answer.is_announced |= added.is_announced;
             if is_owed_retained(wanted.retain_handling, added) {
@@ -76,7 +79,7 @@ impl Shard {
         }
         self.pending.remove_suback(serial);
         let Some(conn) = conn else { return };
-        if answer.is_announced || self.pending.delays_suback(serial) {
+        if self.delays_suback(&answer) {
             self.answer_when_routes_in(answer, now, fx);
         } else {
             self.resume_reading(slot, conn, fx);
@@ -89,9 +92,8 @@ impl Shard {
     /// which this node did not know.
     pub fn exclusive_ended(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
         let Some((slot, key)) = self.subscriptions.lose_exclusive(filter, ticket) else { return };
-        let client = &mut self.clients[slot];
-        self.subscriptions.end(slot, client, key, fx);
-        fx.event(Event::ExclusiveLost { client: &client.id, filter });
+        self.end_subscription(slot, key, fx);
+        fx.event(Event::ExclusiveLost { client: &self.clients[slot].id, filter });
         self.clients.note_change(slot);
     }
 

@@ -193,13 +193,13 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(slot) = self.clients.find(client) else { return request.refuse(client, fx) };
+        let Some(slot) = self.clients.find(client) else { return self.refuse_session(client, request, fx) };
         let known = &mut self.clients[slot];
         if known.stamp >= request.stamp {
             let id = Arc::clone(&known.id);
             return self.decline(id, request, now, fx);
         }
-        if known.arriving.is_some() || matches!(known.state, State::Fetching(_)) {
+        if known.arriving.is_some() || matches!(known.state, State::Fetching(_) | State::Adopting(_)) {
             return self.queue_request(slot, request, now, fx);
         }
         let mut waiting = None;
@@ -260,7 +260,7 @@ impl Shard {
                 self.give(slot, request, fx);
                 self.clients.arm(slot);
             }
-            None => request.refuse(client, fx),
+            None => self.refuse_session(client, request, fx),
         }
     }
 
@@ -280,6 +280,7 @@ impl Shard {
                 self.refuse_replaced(waiting, fx);
                 outdated
             }
+            (State::Adopting(adopting), _) => request.replace(&mut adopting.asked),
             (_, Some(arriving)) => {
                 let outdated = request.replace(&mut arriving.next);
                 self.displace(slot, Cause::TakenOver, now, fx);
@@ -454,7 +455,6 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let newcomer = waiting.newcomer;
-        fx.resume(newcomer.conn);
         let is_present = inflight.is_some();
         if !is_present {
             // The last session has ended, and with it the messages of an older one.
@@ -466,6 +466,10 @@ impl Shard {
         if self.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed >= client.stamp) {
             self.renew_claim(slot, fx);
         }
+        if !is_present && self.has_log() {
+            return self.ask_log(slot, newcomer, now, fx);
+        }
+        fx.resume(newcomer.conn);
         self.open(slot, &newcomer, inflight, now, fx);
         if is_present {
             self.stats.session_takeovered += 1;

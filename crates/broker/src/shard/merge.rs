@@ -31,7 +31,7 @@ impl Shard {
         let stamp = client.stamp;
         // The newest session asks the others.
         let is_newest = self.registry.owner(&client.id).is_none_or(|(_, claimed)| claimed < stamp);
-        if client.arriving.is_some() || !client.is_here() || !is_newest {
+        if client.arriving.is_some() || !client.is_here() || !is_newest || client.is_replicated {
             return;
         }
         let older = self.registry.older(&client.id, stamp);
@@ -168,7 +168,10 @@ impl Shard {
     /// Remembers from now on what a session receives, if a node out of reach may have another session of the client.
     pub(super) fn remember_receipts(&mut self, slot: u32) {
         let client = &self.clients[slot];
-        if self.registry.is_cut() && (client.expiry > 0 || !client.info.discards_older) {
+        if self.registry.is_cut()
+            && !client.is_replicated
+            && (client.expiry > 0 || !client.info.discards_older)
+        {
             self.dedup.remember_all(slot);
             self.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
         }

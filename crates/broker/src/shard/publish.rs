@@ -70,7 +70,11 @@ impl Shard {
             if reason.is_error() {
                 self.clients[slot].info.counts.refused();
             }
-            self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
+            let staged = self.outbox.staged_count;
+            if reason.is_error() || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx)
+            {
+                self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
+            }
         } else if fx.interest().is_cut() && !self.can_wait(&message, &mut routes.targets, fx) {
             self.stats.messages_dropped += 1;
             self.clients[slot].info.counts.refused();
@@ -80,7 +84,7 @@ impl Shard {
                 fx.step(Step::Dropped { client: None, why });
             }
         } else {
-            used = self.publish_now(slot, conn, published, &message, input, routes, fx);
+            used = self.publish_now(slot, conn, published, &message, input, routes, now, fx);
         }
         if !mounted.is_empty() {
             self.buffers.topic = mounted;
@@ -130,12 +134,14 @@ impl Shard {
         message: &MessageRef<'_>,
         input: Input<'_>,
         routes: &mut RouteCache,
+        now: Now,
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.take_cache();
         let (stored, retained) =
             if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
         let burst = self.burst_of(slot, published, message.topic, input, &mut routes.targets, fx);
+        let staged = self.outbox.staged_count;
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
             None if fx.follows() => {
@@ -148,7 +154,9 @@ impl Shard {
             // A PUBREC does not say so, as it does not end the exchange.
             let is_unwanted = recipients == Recipients::default() && message.qos == QoS::AtLeastOnce;
             let reason = if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success };
-            self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
+            if !self.has_log() || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx) {
+                self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
+            }
             if let Some(burst) = &burst
                 && let State::Connected { session, .. } = &self.clients[slot].state
             {
@@ -208,7 +216,7 @@ impl Shard {
 
     /// Hands a message to the retained store. Returns the ticket of the answer if it comes later, and the stamp of the message if
     /// it is retained.
-    fn retain(
+    pub(super) fn retain(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -225,7 +233,7 @@ impl Shard {
 
     /// Whether messages to a topic are published later. The topic counts with its mountpoint: as in 4.4, a client with a
     /// mountpoint cannot delay messages.
-    fn is_delayed(&self, topic: &str) -> bool {
+    pub(super) fn is_delayed(&self, topic: &str) -> bool {
         self.settings.delayed && delayed::is_delayed(topic)
     }
 
@@ -349,7 +357,7 @@ impl Shard {
 
     /// Refuses a message for which there is no room. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client
     /// sends the message again when it is back [MQTT-4.4.0-1].
-    fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
+    pub(super) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         let State::Connected { session, .. } = &mut client.state else { return };
         if client.info.version.is_v5() {

@@ -49,7 +49,7 @@ impl Shard {
     /// Moves the next retained messages of a new subscription into the mailbox. Returns false if there are no more, or if the
     /// search has to go on in the next turn, so that other clients are served too.
     pub(super) fn fetch_replay(&mut self, slot: u32, fx: &mut impl Effects) -> bool {
-        if self.searching.contains(&slot) {
+        if self.searching.contains(&slot) || self.outbox.attachment(slot).is_some_and(|a| a.awaits_retained) {
             return false;
         }
         let client = &mut self.clients[slot];
@@ -75,10 +75,20 @@ impl Shard {
                     continue;
                 }
                 let qos = granted(options.qos, message.view().qos, &client.zone);
+                if client.is_replicated && qos > 0 {
+                    self.outbox.queue_retained(
+                        slot,
+                        client.serial,
+                        message,
+                        Options { qos, ..options }.pack(),
+                    );
+                    found = true;
+                    continue;
+                }
                 // Room was looked for. They wait even where QoS 0 messages usually do not.
                 client.mailbox.push_unchecked(QueuedMessage::new(message, Options { qos, ..options }, 0));
             }
-            found = !client.mailbox.is_empty();
+            found |= !client.mailbox.is_empty();
         }
         if looks_left == 0 {
             self.searching.push(slot);

@@ -31,7 +31,7 @@ impl Shard {
         match &client.state {
             State::Disconnected(kept) => kept.inflight.encode(&mut session.inflight),
             State::Leaving(leaving) => leaving.kept.inflight.encode(&mut session.inflight),
-            State::Connected { .. } | State::Fetching(_) => {}
+            State::Connected { .. } | State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
         }
         for subscription in client.subscriptions() {
             let text = self.subscriptions.text(*subscription);
@@ -58,6 +58,7 @@ impl Shard {
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
         client.is_stored = client.belongs_on_disk();
+        self.outbox.has_unadopted |= client.belongs_in_log();
         self.clients.note_change(slot);
         self.dedup.begin(slot, session.marks);
         self.dedup.remember_all(slot);

@@ -12,6 +12,8 @@ use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, State};
 use crate::effects::{Effects, Event, Extent, Passing, Pressure, Profile};
 use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, Pending};
+use crate::replicated::outbox::Then;
+use crate::replicated::request::Change;
 use crate::subscription::Options;
 use crate::subscriptions::Added;
 
@@ -48,7 +50,7 @@ impl Shard {
         if !answer.wanted.is_empty() {
             fx.pause(conn);
             self.ask_exclusive(answer, fx);
-        } else if answer.is_announced || self.pending.delays_suback(serial) {
+        } else if self.delays_suback(&answer) {
             fx.hold_back(conn, Passing::Subscriptions);
             self.answer_when_routes_in(answer, now, fx);
         } else {
@@ -99,10 +101,17 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
+        self.log_subscription(slot, group.as_deref(), &filter);
         if group.is_none() && is_owed_retained(retain_handling, added) {
             self.owe_retained(slot, &filter, options);
         }
         Ok(options.qos)
+    }
+
+    pub(super) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
+        answer.is_announced
+            || self.clients[answer.slot].is_replicated
+            || self.pending.delays_suback(answer.serial)
     }
 
     /// Sends a SUBACK once all nodes know the routes: only then does the client get every message that is published from now on.
@@ -114,6 +123,9 @@ impl Shard {
     ) {
         let ExclusiveSubscribe { slot, serial, packet_id, codes, .. } = answer;
         self.pending.add_suback(serial);
+        if self.clients[slot].is_replicated {
+            return self.answer_after_log(slot, Then::Suback { id: packet_id, codes }, now, fx);
+        }
         let pending = Pending::Subscribe { slot, serial, packet_id, codes };
         self.when_routes_in(Extent::Cluster, pending, now, fx);
     }
@@ -139,6 +151,7 @@ impl Shard {
         slot: u32,
         conn: ConnId,
         packet: &Unsubscribe<'_>,
+        now: Now,
         fx: &mut impl Effects,
     ) {
         self.stats.client_unsubscribe += 1;
@@ -147,8 +160,24 @@ impl Shard {
             let is_ended = self.unsubscribe(slot, text, fx);
             codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
         }
+        if !self.clients[slot].is_replicated {
+            return self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
+        }
+        fx.pause(conn);
+        self.pending.add_suback(self.clients[slot].serial);
+        self.answer_after_log(slot, Then::Unsuback { id: packet.packet_id, codes }, now, fx);
+    }
+
+    pub(super) fn answer_unsubscribe(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        packet_id: u16,
+        codes: &[u8],
+        fx: &mut impl Effects,
+    ) {
         let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
-        session.unsuback(packet.packet_id, &codes, fx.out(conn));
+        session.unsuback(packet_id, codes, fx.out(conn));
         self.stats.packets_unsuback_sent += 1;
         self.stats.packets_sent += 1;
         self.clients[slot].count_answer();
@@ -160,7 +189,18 @@ impl Shard {
         let (group, filter) = self.mounted(slot, subscribed);
         let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
         self.clients.note_awaited_change(slot);
-        self.subscriptions.end(slot, &mut self.clients[slot], key, fx)
+        self.end_subscription(slot, key, fx)
+    }
+
+    /// Returns false if the session has no subscription with this key.
+    pub(super) fn end_subscription(&mut self, slot: u32, key: u64, fx: &mut impl Effects) -> bool {
+        let client = &mut self.clients[slot];
+        if client.is_replicated
+            && let Some(ended) = client.subscription(key)
+        {
+            self.outbox.change(slot, Change::Unsubscribe(&self.subscriptions.text(ended)));
+        }
+        self.subscriptions.end(slot, client, key, fx)
     }
 
     /// Checks one filter of a SUBSCRIBE. `asked`: filters of the packet that are to be asked for exclusively; they count as
@@ -229,7 +269,9 @@ impl Shard {
         else {
             return false;
         };
-        if matches!(subscribed, ParsedFilter::Exclusive(_)) {
+        if matches!(subscribed, ParsedFilter::Exclusive(_))
+            || matches!(self.clients[slot].state, State::Attaching(_))
+        {
             return false;
         }
         let (group, filter) = self.mounted(slot, subscribed);
@@ -237,6 +279,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         self.clients.note_change(slot);
+        self.log_subscription(slot, group.as_deref(), &filter);
         if group.is_none() && added.is_new {
             self.owe_retained(slot, &filter, options);
             self.replay(slot, fx);

@@ -135,6 +135,7 @@ pub(super) fn broker(reader: &mut Reader) -> Broker {
         sys_interval: reader.duration("broker.sys_interval"),
         sys_heartbeat: reader.duration("broker.sys_heartbeat"),
         enable_session_registry: reader.flag("broker.enable_session_registry"),
+        session_replicas: reader.string("mqtt.session_replicas").parse().unwrap_or(3),
         shared_strategy: strategy(&reader.string("broker.shared_subscription_strategy")),
         shared_strategy_of: of_group,
         shared_dispatch_ack: reader.truth("broker.shared_dispatch_ack_enabled"),

@@ -42,6 +42,9 @@ pub(super) const ROWS: &[Row] = rows! {
     /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
     /// node only.
     "broker.enable_session_registry": Flag = "on";
+    /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
+    /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
+    "mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3";
     "broker.session_locking_strategy": OneOf["local", "leader", "quorum", "all"] = "quorum" ships "quorum" => NoEffect("a client id has one home; nothing is locked");
     /// Choice of the member of a shared group that gets a message.
     "broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin" ships "random";

@@ -24,6 +24,11 @@ impl AckTicket {
         }
     }
 
+    /// Returns the packet identifier if the message has QoS 2.
+    pub fn qos2_packet_id(&self) -> Option<u16> {
+        (self.qos == QoS::ExactlyOnce).then_some(self.packet_id)
+    }
+
     pub(super) fn packet_id(&self) -> u16 {
         self.packet_id
     }

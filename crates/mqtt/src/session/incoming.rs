@@ -14,6 +14,8 @@ use crate::{Now, QoS, Reason};
 
 /// Maximum number of unsent acknowledgements. It is the number of packet identifiers.
 const PENDING_ACKS_MAX: usize = 65_535;
+/// Unsent acknowledgements at which a client should not be read.
+const PENDING_ACKS_MANY: usize = 512;
 
 /// State of the messages that the client sends.
 #[derive(Debug)]
@@ -262,6 +264,19 @@ impl<'p> PublishProperties<'p> {
 }
 
 impl super::Session {
+    /// Returns whether a QoS 2 message of the client waits for its PUBREL.
+    pub fn awaits_rel(&self, packet_id: u16) -> bool {
+        self.incoming.is_awaiting_rel(packet_id)
+    }
+
+    /// Returns whether the next PUBLISH should wait until the broker has acknowledged earlier ones, as it might exceed a limit.
+    pub fn has_many_pending_acks(&self) -> bool {
+        let counted =
+            self.incoming.awaiting_rel() + if self.rules.version.is_v5() { self.acks.qos1() } else { 0 };
+        let is_at_limit = self.incoming.awaiting_rel_max.is_some_and(|max| counted >= usize::from(max));
+        self.acks.len() >= if is_at_limit { 1 } else { PENDING_ACKS_MANY }
+    }
+
     /// Returns the topic of a PUBLISH that has not been handled yet; `None` if its alias is unknown.
     pub fn topic_of<'p>(&'p self, publish: &Publish<'p>) -> Option<&'p str> {
         self.incoming.topic_of(publish)

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
+use super::DeliveryOptions;
 use crate::codec::{Reader, Writer};
 use crate::{Message, QoS};
 
@@ -162,6 +163,22 @@ impl Inflight {
 }
 
 impl Entry {
+    /// A message that may have been sent with this packet identifier; `None`: the client has answered it with PUBREC.
+    pub fn new(id: u16, message: Option<Message>, options: &DeliveryOptions<'_>) -> Entry {
+        let DeliveryOptions { qos, retain, subscription_ids, tag } = *options;
+        Entry { id, qos, retain, message, subscription_ids: SubscriptionIds::new(subscription_ids), tag }
+    }
+
+    /// Returns the options with which it was sent.
+    pub fn options(&self) -> DeliveryOptions<'_> {
+        DeliveryOptions {
+            qos: self.qos,
+            retain: self.retain,
+            subscription_ids: self.subscription_ids.as_slice(),
+            tag: self.tag,
+        }
+    }
+
     /// Returns its packet identifier.
     pub fn packet_id(&self) -> u16 {
         self.id

@@ -254,16 +254,7 @@ impl Outgoing {
             let view = message.view();
             let view = self.topic_rewrite.as_ref().map_or(view, |rewrite| rewrite.apply(&view));
             // Expired messages are sent too, because their delivery has already started.
-            let packet = ForwardedPublish {
-                message: &view,
-                dup: true,
-                qos: entry.qos,
-                retain: entry.retain,
-                packet_id: entry.id,
-                expiry: view.seconds_left(epoch),
-                subscription_ids: entry.subscription_ids.as_slice(),
-                alias: None,
-            };
+            let packet = repeated(entry, &view, epoch);
             if packet.bytes(client.version) > client.packet_bytes_max as usize {
                 // The client accepts only smaller packets than before.
                 window.entries.remove(position);
@@ -381,6 +372,31 @@ impl Outgoing {
     }
 }
 
+impl super::Session {
+    /// Sets the packet identifier of the next message, for a caller that counts them. It must not be in use.
+    pub fn set_next_packet_id(&mut self, id: u16) {
+        self.outgoing.last_id = id.wrapping_sub(1);
+    }
+
+    /// Drops the messages of an earlier connection that are too large for this one, and names their packet identifiers. Call this
+    /// before [`Self::resend`], which would drop them unseen.
+    pub fn drop_oversized(&mut self, mut dropped: impl FnMut(u16)) {
+        let client = self.capabilities();
+        let Outgoing { window: Some(window), topic_rewrite, .. } = &mut self.outgoing else { return };
+        window.entries.retain(|entry| {
+            let Some(view) = entry.message.as_ref().map(Message::view) else { return true };
+            let view = topic_rewrite.as_ref().map_or(view, |rewrite| rewrite.apply(&view));
+            let fits = repeated(entry, &view, view.created).bytes(client.version)
+                <= client.packet_bytes_max as usize;
+            if !fits {
+                dropped(entry.id);
+            }
+            fits
+        });
+        **window = Window::resume(std::mem::take(&mut window.entries));
+    }
+}
+
 impl Window {
     fn resume(entries: VecDeque<Entry>) -> Window {
         let unsent = u16::try_from(entries.len()).unwrap_or(u16::MAX);
@@ -426,6 +442,20 @@ impl Window {
             return self.entries.binary_search_by_key(&wanted, |e| distance(first, e.id)).ok();
         }
         self.entries.iter().position(|e| e.id == id)
+    }
+}
+
+/// The PUBLISH with which a message is sent again.
+fn repeated<'a>(entry: &'a Entry, message: &'a MessageRef<'a>, epoch: Epoch) -> ForwardedPublish<'a> {
+    ForwardedPublish {
+        message,
+        dup: true,
+        qos: entry.qos,
+        retain: entry.retain,
+        packet_id: entry.id,
+        expiry: message.seconds_left(epoch),
+        subscription_ids: entry.subscription_ids.as_slice(),
+        alias: None,
     }
 }
 

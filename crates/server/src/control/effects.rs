@@ -26,7 +26,9 @@ use super::own_entries::OwnEntries;
 use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
-use super::wire_ids::{CAST_CONNECT_LANE, EXCLUSIVE, GROUPS, REQUEST_API, REQUEST_SYNC, ROUTES};
+use super::wire_ids::{
+    CAN_REPLICATE, CAST_CONNECT_LANE, EXCLUSIVE, GROUPS, REQUEST_API, REQUEST_SYNC, ROUTES,
+};
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
 use crate::shard::message::{ClientEvent, PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
@@ -119,7 +121,7 @@ impl NodeFx {
             incarnation: identity.incarnation,
             cluster: identity.cluster,
             cookies: self.dialer.bus.cookies.clone(),
-            capabilities: 0,
+            capabilities: CAN_REPLICATE,
             is_blank: true,
         });
     }

@@ -25,6 +25,7 @@ mod peers;
 mod probe;
 mod recent_events;
 mod records;
+mod replica_view;
 mod sync;
 mod sys_filters;
 mod wipe;
@@ -34,6 +35,7 @@ pub mod wire_ids;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::{Cause, Digest, Node};
@@ -58,6 +60,7 @@ pub use discoverable::Discoverable;
 use effects::NodeFx;
 use message::{ClusterFigures, ControlMessage};
 use recent_events::RecentEvents;
+use replica_view::ReplicaView;
 use wire_ids::{GROUPS, ROUTES};
 
 /// Everything that the control thread needs.
@@ -101,6 +104,8 @@ pub struct Control {
     discovers: bool,
     /// Time of the latest periodic work.
     periodic_at: u64,
+    replica_view: ReplicaView,
+    has_replicated_sessions: Arc<AtomicBool>,
 }
 
 impl Control {
@@ -121,7 +126,7 @@ impl Control {
             node.loaded(*stamp);
         }
         fx.set_identity(&node.identity());
-        Ok(Control {
+        let mut control = Control {
             node,
             fx,
             command_serial: 0,
@@ -134,7 +139,11 @@ impl Control {
             discovery: parts.discovery,
             discovers,
             periodic_at: 0,
-        })
+            replica_view: ReplicaView::default(),
+            has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
+        };
+        control.update_replica_view(true);
+        Ok(control)
     }
 
     /// Runs until `stop` is signalled, and then tells the peers.
@@ -192,6 +201,7 @@ impl Control {
                     }
                     return;
                 };
+                self.replica_view.note_link(&peer);
                 self.node.link_up(link, dial, &peer, now, &mut self.fx);
                 if !rest.is_empty() {
                     self.node.receive(link, &rest, now, &mut self.fx);
@@ -241,10 +251,12 @@ impl Control {
         if self.node.wake_at().is_some_and(|at| at <= now.at) {
             self.node.expire(now, &mut self.fx);
         }
+        let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
         for event in std::mem::take(&mut self.fx.deferred.events) {
             self.handle_event(event);
         }
         self.fx.apply_access_changes();
+        self.update_replica_view(members_may_differ);
         self.open_or_close();
         if let Some(why) = self.fx.deferred.wipe.take() {
             self.recent_events.note_wipe(&why, &self.node.identity().name, now.unix);
@@ -294,6 +306,7 @@ impl Control {
     pub fn rank(&self) -> cluster::Rank {
         let is_blank = self.node.members().nth(1).is_none()
             && self.fx.data.access.is_blank()
+            && !self.has_replicated_sessions.load(Ordering::Relaxed)
             && !self.fx.data.retained.read().has_messages_of_clients();
         cluster::Rank { is_blank, cluster: self.node.identity().cluster }
     }

@@ -50,6 +50,10 @@ impl Control {
             Note::Routes { extent: broker::Extent::Delivered, ticket } => {
                 self.fx.syncs.shards_after_delivery.push((shard, ticket));
             }
+            Note::LogRoutes { changes, ticket } => {
+                changes.into_iter().for_each(|change| self.fx.interest.change(change));
+                self.fx.interest.answer_when_seen(shard, ticket);
+            }
             Note::LanesFlushed(flush) => self.lanes_flushed(flush),
             Note::AskExclusive { client, filters, ticket } => {
                 self.ask_exclusive(shard, &client, filters, ticket);

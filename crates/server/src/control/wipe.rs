@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::Control;
 use super::message::{ControlCommand, ControlHandle};
 use super::wire_ids::{ACCESS, TABLES};
+use crate::replica::{self, ReplicaMessage};
 use crate::shard::message::ShardCommand;
 
 /// Pause before a failed copy is tried again.
@@ -71,6 +72,7 @@ impl Control {
             for shard in &shards {
                 let _ = shard.ask(ShardCommand::Barrier).await;
             }
+            replica::ask(&shards, ReplicaMessage::Wipe).await;
             let Some(mut deleted) = move_data_aside(&control).await else { return };
             // Sync the deletion first: after a crash old data must not return under the new identity.
             while tokio::time::timeout(REMIND_EVERY, &mut deleted).await.is_err() {

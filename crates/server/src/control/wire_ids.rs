@@ -23,6 +23,9 @@ pub const RETAINED: MapId = MapId(1);
 /// Bans, users and rights: see [`login`].
 pub const ACCESS: MapId = MapId(2);
 
+/// Capability: the node takes part in replicated sessions.
+pub const CAN_REPLICATE: u64 = 1;
+
 /// Cast: a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;
 /// Cast: a piece of a handoff message. The first byte is 1 in the last piece, else 0.

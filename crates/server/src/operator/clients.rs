@@ -87,8 +87,7 @@ impl Operator {
     }
 
     async fn local_kick(&self, id: String) -> bool {
-        let kicked = self.ask_home(&id, |reply| ShardCommand::Kick { client: id.clone(), reply });
-        kicked.await.unwrap_or(false)
+        self.change_session(&id, |reply| ShardCommand::Kick { client: id.clone(), reply }).await
     }
 }
 

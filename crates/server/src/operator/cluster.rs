@@ -2,16 +2,19 @@
 
 use std::time::Duration;
 
-use admin::api::Result;
 use admin::api::cluster::{
     Cluster, ClusterCause, ClusterError, ClusterStatus, Discovery, JoinPlan, MembershipChange,
 };
+use admin::api::{Code, Refusal, Result};
 use admin::doctor::Finding;
 use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 
 use super::Operator;
 use crate::control::message::ControlCommand;
+use crate::replica::{self, ReplicaMessage};
 
+/// Time for other nodes to take over the lead and the vote of a node that leaves.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
 /// Time limit for links to all members after a join, and for the notices to a former cluster.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -21,7 +24,9 @@ impl Cluster for Operator {
     }
 
     async fn cluster_join(&self, target: String) -> Result<MembershipChange> {
-        self.change_membership(target, Command::Join).await
+        let change = self.change_membership(target, Command::Join).await?;
+        replica::until(&self.shards, ReplicaMessage::IsReady).await;
+        Ok(change)
     }
 
     async fn cluster_join_plan(&self, target: String) -> Result<Option<JoinPlan>> {
@@ -51,8 +56,16 @@ impl Cluster for Operator {
 
     async fn cluster_leave(&self) -> Result<MembershipChange> {
         let former = self.cluster_id().await;
-        match self.run_command(Command::Leave).await {
-            Outcome::Failed(cause) => Err(ClusterError::here(cluster_cause(cause)).into()),
+        let handed_over = replica::until(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
+        let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
+        let outcome = if is_handed_over { Some(self.run_command(Command::Leave).await) } else { None };
+        replica::ask(&self.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;
+        match outcome {
+            None => {
+                let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";
+                Err(Refusal::new(Code::Unknown, "busy", text))
+            }
+            Some(Outcome::Failed(cause)) => Err(ClusterError::here(cluster_cause(cause)).into()),
             _ => Ok(self.settled(former).await),
         }
     }

@@ -19,6 +19,7 @@ impl Question for DurableQuestion {
         let mut all = StoredSessions::default();
         for shard in node.ask_all(ShardCommand::DurableSessions).await {
             all.enabled |= shard.enabled;
+            all.replica = all.replica.or(shard.replica);
             all.sessions += shard.sessions;
             all.log_bytes += shard.log_bytes;
             all.waiting += shard.waiting;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use admin::api::durable::{ReplicaStatus, Role};
 use admin::api::metrics::{Kind, Metric, Metrics, Values};
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
@@ -25,6 +26,7 @@ pub(super) struct Figures {
     back_ends: Vec<BackEndFigures>,
     cluster: ClusterFigures,
     lanes: LaneFigures,
+    replica: Option<ReplicaStatus>,
     pub(super) latency: Histogram,
     disk_syncs: Histogram,
     /// Bytes of records that wait for the disk.
@@ -94,6 +96,7 @@ impl Operator {
             figures.gauges.add(&shard.gauges);
             figures.lanes.add(&shard.lanes);
             figures.latency.add(&shard.latency);
+            figures.replica = figures.replica.or(shard.replica);
         }
         figures.cluster = cluster.await.unwrap_or_default();
         figures
@@ -107,6 +110,7 @@ impl Figures {
         self.add_stats(peaks, &mut all);
         self.add_counters(&mut all);
         self.add_gauges(&mut all);
+        self.add_replica(&mut all);
         all
     }
 
@@ -137,6 +141,44 @@ impl Figures {
             ("memory.limit", self.memory.1, "Limit by node.max_memory or the container; 0 without one."),
         ] {
             all.push(Metric::new(name, Kind::Stat, help, Values::One(value as f64)));
+        }
+    }
+
+    fn add_replica(&self, all: &mut Vec<Metric>) {
+        let replica =
+            self.replica.clone().unwrap_or(ReplicaStatus { has_quorum: true, ..ReplicaStatus::default() });
+        for (name, kind, value, help) in [
+            ("count", Kind::Gauge, replica.sessions, "Sessions on a quorum of disks, in the whole cluster."),
+            ("queued", Kind::Gauge, replica.queued, "Messages that wait in them or are not acknowledged."),
+            (
+                "dropped",
+                Kind::Counter,
+                replica.dropped,
+                "Messages dropped from the full queues of absent clients while this node led.",
+            ),
+            (
+                "no_quorum",
+                Kind::Gauge,
+                u64::from(!replica.has_quorum),
+                "1 while this node cannot write to them.",
+            ),
+            ("leader", Kind::Gauge, u64::from(replica.role == Role::Leader), "1 on the leader of their log."),
+            ("term", Kind::Gauge, replica.term, "Grows with each election of a leader."),
+            ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum."),
+            ("lag", Kind::Gauge, replica.lag, "Entries of the log that this node has yet to apply."),
+            (
+                "journal_bytes",
+                Kind::Gauge,
+                replica.journal_bytes,
+                "Size of the last checkpoint and of the log since.",
+            ),
+        ] {
+            all.push(Metric::new(
+                format!("sessions.replicated.{name}"),
+                kind,
+                help,
+                Values::One(value as f64),
+            ));
         }
     }
 

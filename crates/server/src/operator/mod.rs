@@ -190,6 +190,11 @@ impl Operator {
         self.shards[home(client, self.shards.len())].ask(command).await.ok()
     }
 
+    /// Has a session changed where it is: on its home shard, or on shard 0 if it is replicated and has no connection.
+    async fn change_session(&self, client: &str, command: impl Fn(Reply<bool>) -> ShardCommand) -> bool {
+        self.ask_home(client, &command).await == Some(true) || self.shards[0].ask(command).await == Ok(true)
+    }
+
     /// Sends a command to all shards, and returns the answers.
     async fn ask_all<T>(&self, command: impl Fn(Reply<T>) -> ShardCommand) -> Vec<T> {
         let asked: Vec<_> = self.shards.iter().map(|shard| shard.ask(&command)).collect();

@@ -165,9 +165,9 @@ impl Operator {
             Chosen::All => Arc::new(|_| true),
             Chosen::Matching(matches) => matches,
             Chosen::ClientId(id) => {
-                let entry =
-                    self.ask_home(&id, |reply| ShardCommand::IndexEntry { client: id.clone(), reply }).await;
-                return entry.flatten().into_iter().collect();
+                let entries =
+                    self.ask_all(|reply| ShardCommand::IndexEntry { client: id.clone(), reply }).await;
+                return entries.into_iter().flatten().take(1).collect();
             }
         };
         let mut all = Vec::new();

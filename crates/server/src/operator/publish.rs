@@ -6,15 +6,23 @@ use mqtt::{Message, MessageRef, Properties, QoS};
 use platform::Clock;
 
 use super::Operator;
+use crate::replica;
 use crate::shard::message::ShardCommand;
 
 impl Publishing for Operator {
     async fn publish(&self, messages: Vec<NewMessage>) -> Result<()> {
         let messages: Vec<Message> = messages.iter().map(message).collect();
         let published =
-            self.shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.unwrap_or(false);
+            self.shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok().flatten();
         let text = "the node is busy and has published nothing; try again";
-        if published { Ok(()) } else { Err(Refusal::new(Code::Unknown, "busy", text)) }
+        let logged = published.ok_or_else(|| Refusal::new(Code::Unknown, "busy", text))?;
+        let text =
+            "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
+        if replica::in_time(logged).await {
+            Ok(())
+        } else {
+            Err(Refusal::new(Code::Unknown, "no_quorum", text))
+        }
     }
 }
 

@@ -39,7 +39,8 @@ impl Question for SharedQuestion {
 
 impl SharedGroups for Operator {
     async fn shared_groups(&self, page: Page) -> Result<Listing<SharedGroup>> {
-        let keys = self.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
+        let mut keys = self.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
+        keys.extend(self.shards[0].ask(ShardCommand::ReplicatedGroups).await.unwrap_or_default());
         let split = |key: &Arc<str>| {
             broker::routes::shared(key)
                 .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))

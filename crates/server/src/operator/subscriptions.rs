@@ -137,14 +137,13 @@ impl Operator {
 
     async fn local_subscribe(&self, id: String, filter: String, qos: u8) -> bool {
         let Some(qos) = QoS::from_bits(qos) else { return false };
-        let client = id.clone();
-        let done = self.ask_home(&id, |reply| ShardCommand::Subscribe { client, filter, qos, reply });
-        done.await.unwrap_or(false)
+        let command =
+            |reply| ShardCommand::Subscribe { client: id.clone(), filter: filter.clone(), qos, reply };
+        self.change_session(&id, command).await
     }
 
     async fn local_unsubscribe(&self, id: String, filter: String) -> bool {
-        let client = id.clone();
-        let done = self.ask_home(&id, |reply| ShardCommand::Unsubscribe { client, filter, reply });
-        done.await.unwrap_or(false)
+        let command = |reply| ShardCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
+        self.change_session(&id, command).await
     }
 }

@@ -16,7 +16,7 @@ use platform::inbox::Inbox;
 use store::Store;
 use tokio::sync::Notify;
 
-use super::settings::{cluster_setup, shard_count};
+use super::settings::{broker_settings, cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
 use crate::control::message::{ControlHandle, ControlMessage};
@@ -24,6 +24,7 @@ use crate::control::{self, Control, Parts};
 use crate::listeners::Listeners;
 use crate::pressure::Gauge;
 use crate::ready::StartError;
+use crate::replica::{Host, Journal};
 use crate::session_logs::SessionLogs;
 use crate::shard::message::ShardHandle;
 use crate::shard::{self, Shared, Unstarted};
@@ -45,6 +46,7 @@ pub(super) struct PreparedNode {
     /// Wakes the loop of the control thread.
     pub bell: Arc<Notify>,
     pub discovery: Arc<DiscoveryHandle>,
+    pub replica: Box<Host>,
     /// Sessions of the last run.
     pub stored_sessions: Vec<StoredSession>,
 }
@@ -59,6 +61,8 @@ impl PreparedNode {
             Storage::open(settings)?;
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
+        let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
+        let replica = Box::new(Host::new(journal, recovery, settings, broker_settings(settings)));
 
         let unstarted = (0..count).map(|_| shard::prepare()).collect::<Result<Vec<_>, _>>();
         let unstarted = unstarted.map_err(|e| StartError(format!("A shard cannot start: {e}")))?;
@@ -74,6 +78,7 @@ impl PreparedNode {
             delayed,
             session_logs,
             stores_sessions: stores_sessions(settings),
+            has_replicated_sessions: Arc::default(),
             disk: disk.disk(),
             access_control,
             memory: Arc::new(Gauge::new(settings.node.max_memory)),
@@ -115,6 +120,7 @@ impl PreparedNode {
             inbox,
             bell,
             discovery,
+            replica,
             stored_sessions,
         })
     }

@@ -51,6 +51,12 @@ pub(super) fn client_ended(client: &ClientIdentity<'_>, cause: Cause, packet: Op
             clientid, %peer, reason,
             "a client was disconnected: it was silent for longer than its keep-alive allows"
         ),
+        Cause::NoQuorum => {
+            tracing::info!(clientid, %peer, reason, "a client was disconnected: this node reaches no quorum of disks")
+        }
+        Cause::Adopted => {
+            tracing::info!(clientid, %peer, reason, "a client was disconnected: its session moves to the disks of the cluster")
+        }
         Cause::Kicked => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected by an operator or a ban");
         }

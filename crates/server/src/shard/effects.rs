@@ -193,14 +193,17 @@ impl ShardEffects {
     /// Holds back the output of a new client until all peers know that its client id is here. So a client that has its CONNACK
     /// finds its session from any node.
     pub(super) fn hold_output(&mut self, conn: ConnId) {
-        if !self.shared.has_peers.load(Ordering::Relaxed) {
-            return;
+        if self.shared.has_peers.load(Ordering::Relaxed) {
+            self.hold_for(conn, Extent::Cluster);
         }
+    }
+
+    fn hold_for(&mut self, conn: ConnId, extent: Extent) {
         self.holds = self.holds % HOLDS_MAX + 1;
         let hold = self.holds;
         let ticket = Ticket(HOLD | u64::from(hold) << 32 | u64::from(conn.0));
         self.mark(conn).hold = hold;
-        self.notes.push(Note::Routes { extent: Extent::Cluster, ticket });
+        self.notes.push(Note::Routes { extent, ticket });
     }
 
     /// Ends a hold. Returns false if the ticket belongs to the machine.
@@ -255,12 +258,12 @@ impl ShardEffects {
         }
     }
 
-    /// Ends a connection whose client has not logged in.
     /// Sends the output of a connection at the end of this turn.
     pub(super) fn send_output(&mut self, conn: ConnId) {
         self.mark(conn);
     }
 
+    /// Ends a connection whose client has not logged in.
     pub(super) fn refuse(&mut self, conn: ConnId, reason: mqtt::Reason) {
         self.mark(conn).ended = Some(Cause::Refused(reason));
     }
@@ -366,6 +369,13 @@ impl Effects for ShardEffects {
         let output = self.output(conn);
         if output.pause != InputPause::All {
             output.pause = InputPause::Except(but);
+        }
+    }
+
+    fn hold_until_routed(&mut self, conn: ConnId) {
+        let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
+        if has_peers || self.shared.shards > 1 {
+            self.hold_for(conn, if has_peers { Extent::Cluster } else { Extent::Node });
         }
     }
 
@@ -598,6 +608,7 @@ mod tests {
             ),
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
+            has_replicated_sessions: Arc::default(),
             disk,
             memory: Arc::new(Gauge::new(MemoryLimit::Off)),
             clock,

@@ -15,10 +15,14 @@ use crate::wire::Wire;
 const FORWARD: u8 = KIND_MIN;
 /// Kind of an empty frame that only asks for an acknowledgement, as a sign of life.
 const ALIVE: u8 = KIND_MIN + 1;
+/// Kind of a frame between the replicas of the sessions.
+const REPLICA: u8 = KIND_MIN + 2;
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
 const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
 /// Publishers are paused while a connected lane has less room than this. A lane with this much room takes any message.
 const ROOM_MIN: usize = LIMITS.buffer_bytes_max / 4;
+/// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
+const REPLICA_SMALL_BYTES: usize = 4 << 10;
 /// Maximum bytes read from a lane in one turn.
 const READ_BYTES: usize = 256 << 10;
 /// Maximum size of the buffer for received frames that is kept from turn to turn.
@@ -57,6 +61,8 @@ pub struct Lanes {
     is_full: bool,
     /// Bytes from and to other nodes since the start.
     bytes: LaneBytes,
+    /// Frames for the replica that have come in this turn, with their senders.
+    replica_frames: Vec<(NodeId, Vec<u8>)>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -123,14 +129,20 @@ impl ReceivedFrames {
 }
 
 /// Collects the frames of a lane.
-struct Frames<'a>(&'a mut Vec<u8>);
+struct Frames<'a> {
+    forwarded: &'a mut Vec<u8>,
+    from: Option<NodeId>,
+    replica: &'a mut Vec<(NodeId, Vec<u8>)>,
+}
 
 impl Sink for Frames<'_> {
     fn frame(&mut self, kind: u8, body: &[u8]) {
         // Frames of a kind that only later versions know are skipped.
         if kind == FORWARD {
-            self.0.extend_from_slice(&(body.len() as u32).to_be_bytes());
-            self.0.extend_from_slice(body);
+            self.forwarded.extend_from_slice(&(body.len() as u32).to_be_bytes());
+            self.forwarded.extend_from_slice(body);
+        } else if kind == REPLICA {
+            self.replica.extend(self.from.map(|from| (from, body.to_vec())));
         }
     }
 }
@@ -145,6 +157,7 @@ impl Lanes {
             flush_questions: Vec::new(),
             is_full: false,
             bytes: LaneBytes::default(),
+            replica_frames: Vec::new(),
         }
     }
 
@@ -155,6 +168,18 @@ impl Lanes {
         let is_taken = lane.lane.push_pieces(FORWARD, frame).is_ok();
         self.is_full |= lane.is_full();
         is_taken
+    }
+
+    /// Queues a frame of the replica, which repeats what is lost. So it neither waits for a connection nor fills a slow one.
+    pub fn push_replica_frame(&mut self, peer: Place, frame: &[u8]) {
+        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
+        if lane.wire.is_some() && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.room() >= 2 * ROOM_MIN) {
+            let _ = lane.lane.push(REPLICA, frame);
+        }
+    }
+
+    pub fn take_replica_frames(&mut self) -> Vec<(NodeId, Vec<u8>)> {
+        std::mem::take(&mut self.replica_frames)
     }
 
     /// Returns whether the lane to a peer has room for a frame of this length.
@@ -300,7 +325,8 @@ impl Lanes {
         lane.lane.connected();
         (lane.readable, lane.writable) = (true, true);
         lane.wire = Some(wire);
-        if let Err(why) = lane.lane.receive(rest, now, &mut Frames(frames)) {
+        let mut sink = Frames { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
+        if let Err(why) = lane.lane.receive(rest, now, &mut sink) {
             lane.log_protocol_error(why);
             lane.wire = None;
             lane.lane.disconnected();
@@ -360,12 +386,15 @@ impl Lanes {
                     if std::mem::take(&mut lane.is_alive_asked) {
                         alive.push(lane.peer);
                     }
-                    lane.lane.receive(&self.buffer[..count], now, &mut Frames(&mut received.bytes)).map_err(
-                        |why| {
-                            lane.log_protocol_error(why);
-                            io::ErrorKind::InvalidData.into()
-                        },
-                    )
+                    let mut sink = Frames {
+                        forwarded: &mut received.bytes,
+                        from: lane.sender(),
+                        replica: &mut self.replica_frames,
+                    };
+                    lane.lane.receive(&self.buffer[..count], now, &mut sink).map_err(|why| {
+                        lane.log_protocol_error(why);
+                        io::ErrorKind::InvalidData.into()
+                    })
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     lane.readable = false;
@@ -510,8 +539,12 @@ impl DataLane {
         self.wire.is_some() && self.lane.room() < ROOM_MIN
     }
 
+    fn sender(&self) -> Option<NodeId> {
+        self.from.map(|(node, ..)| node)
+    }
+
     fn is_of(&self, node: NodeId) -> bool {
-        self.from.is_some_and(|(of, ..)| of == node)
+        self.sender() == Some(node)
     }
 
     /// Logs a protocol error of the peer. The connection is closed, and the next one continues after the last valid frame.
@@ -548,7 +581,12 @@ mod tests {
         frame(2, &[0; 8]);
         said.extend_from_slice(&(60u32 << 20).to_be_bytes());
         said.resize(said.len() + bytes - 4, FORWARD);
-        lane.receive(&said, cluster::Now::new(0, 0), &mut Frames(&mut Vec::new())).expect("sound");
+        lane.receive(
+            &said,
+            cluster::Now::new(0, 0),
+            &mut Frames { forwarded: &mut Vec::new(), from: None, replica: &mut Vec::new() },
+        )
+        .expect("sound");
         assert_eq!(lane.unfinished(), bytes);
         at
     }

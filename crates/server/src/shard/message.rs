@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use admin::api::durable::StoredSessions;
+use admin::api::durable::{ReplicaStatus, StoredSessions};
 use broker::access::{CachedAnswer, Grant};
 use broker::registry::Absence;
 use broker::routes::Place;
@@ -28,6 +28,7 @@ use crate::identity::Names;
 use crate::listen::ListenSocket;
 use crate::listener::Listener;
 use crate::measure::{Measuring, Slow, TopicCounts};
+use crate::replica::ReplicaMessage;
 use crate::socket::SocketTraffic;
 use crate::stream::Stream;
 use crate::trace::Trace;
@@ -81,6 +82,10 @@ pub enum ShardMessage {
     TurnStored(u32),
     /// So many awaited changes of this shard's sessions are on disk.
     ChangesStored(u64),
+    /// For the replica of the sessions, which shard 0 drives.
+    Replica(ReplicaMessage),
+    /// From that replica.
+    Notices(broker::replicated::Notices),
     /// The answer of a login check that took time.
     LoginChecked { connection: u32, check: u64, answer: SlowAnswer },
     /// The answers of back ends about rights.
@@ -178,8 +183,11 @@ pub enum ShardCommand {
     Evict { client: Arc<str>, reply: Reply<()> },
     /// Publishes a message of the node itself.
     Publish(Message),
-    /// Publishes messages of operators, or delayed ones; `false` if there is no room for them now.
-    PublishAll { messages: Vec<Message>, reply: Reply<bool> },
+    /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled
+    /// when replicated sessions have them. For shard 0.
+    PublishAll { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// The shared groups that have members with replicated sessions. For shard 0.
+    ReplicatedGroups(Reply<Vec<Arc<str>>>),
     /// Figures for the metrics.
     Figures(Reply<Box<ShardFigures>>),
     /// Traces to write, messages to follow and figures to measure from now on, instead of the earlier ones.
@@ -220,6 +228,7 @@ pub struct ShardFigures {
     pub gauges: Gauges,
     pub lanes: LaneFigures,
     pub latency: Histogram,
+    pub replica: Option<ReplicaStatus>,
 }
 
 /// A connection on its way to another shard.
@@ -281,6 +290,8 @@ pub enum Note {
     Handoff { peer: Place, bytes: Vec<u8> },
     /// Asks for [`ShardMessage::RoutesIn`] once all earlier notes are in force.
     Routes { extent: Extent, ticket: Ticket },
+    /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.
+    LogRoutes { changes: Vec<broker::routes::Change>, ticket: Ticket },
     /// Asks for exclusive filters for a client.
     AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
     /// Releases an exclusive filter.

@@ -28,6 +28,7 @@ use platform::Clock;
 use crate::control::message::ControlHandle;
 use crate::delayed::Delayed;
 use crate::pressure::Gauge;
+use crate::replica::Host;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
 use login::AccessControl;
@@ -52,6 +53,8 @@ pub struct Shared {
     pub session_logs: SessionLogs,
     /// Some zone stores its sessions there.
     pub stores_sessions: bool,
+    /// The replicated log has sessions.
+    pub has_replicated_sessions: Arc<AtomicBool>,
     /// Users, rights and bans.
     pub access_control: Arc<AccessControl>,
     /// The disk thread. Publishers wait if its queue is long.
@@ -91,17 +94,18 @@ impl Unstarted {
         self.handle.clone()
     }
 
-    /// Starts the thread.
+    /// Starts the thread. Shard 0 gets the `host` of the replica.
     pub fn start(
         self,
         number: usize,
         config: broker::ShardConfig,
         shared: Arc<Shared>,
         siblings: Vec<ShardHandle>,
+        host: Option<Box<Host>>,
     ) -> io::Result<JoinHandle<()>> {
         std::thread::Builder::new().name(format!("shard-{number}")).spawn(move || {
             let _whole = crate::abort_on_panic::AbortOnPanic;
-            Worker::new(number, self.poll, self.inbox, config, shared, siblings).run();
+            Worker::new(number, self.poll, self.inbox, config, shared, siblings, host).run();
         })
     }
 }

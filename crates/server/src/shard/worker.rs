@@ -21,6 +21,7 @@ mod commands;
 mod connect;
 mod input;
 mod output;
+mod replicating;
 mod rights;
 mod storing;
 mod trace;
@@ -46,13 +47,15 @@ use super::disconnects::{self, BadPacket};
 use super::effects::{InputPause, ShardEffects, StoredAfter};
 use super::flapping::{Flapping, FlappingPolicy};
 use super::lanes::{Lanes, ReceivedFrames};
-use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
+use super::message::{Adopted, Note, PeerChange, Reply, ShardHandle, ShardMessage};
 use super::rate_limit::{PublishQuota, RateLimiter};
 use crate::listen::ListenSocket;
 use crate::listener::Listener;
+use crate::replica::Host;
 use crate::socket::Socket;
 use login::{Ban, Kind};
 use platform::inbox::Inbox;
+use replicating::REPLICA_ROUTES;
 use rights::AskedClient;
 use storing::Storing;
 
@@ -115,6 +118,9 @@ pub struct Worker {
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, Authenticated>,
     storing: Storing,
+    /// On shard 0: the replica of the sessions, and callers that wait until a batch of this shard is in its log.
+    host: Option<Box<Host>>,
+    unlogged: VecDeque<(u64, Reply<()>)>,
     stopping: bool,
 }
 
@@ -134,6 +140,7 @@ impl Worker {
         config: ShardConfig,
         shared: Arc<Shared>,
         siblings: Vec<ShardHandle>,
+        host: Option<Box<Host>>,
     ) -> Worker {
         let lanes = Lanes::new(LANES);
         let storing = Storing::new(shared.stores_sessions);
@@ -164,6 +171,8 @@ impl Worker {
             asked_clients: HashMap::new(),
             authenticated: HashMap::new(),
             storing,
+            host,
+            unlogged: VecDeque::new(),
             stopping: false,
         }
     }
@@ -195,7 +204,8 @@ impl Worker {
         let sweep = self.needs_sweep().then_some(self.last_sweep.0 + SWEEP_MS);
         let notes = self.effects.notes_due_at().map(|at| at.0);
         let resumes = self.read_pauses.peek().map(|Reverse((until, _))| until.0);
-        let at = [machine, lanes, sweep, notes, resumes].into_iter().flatten().min()?;
+        let replica = self.host.as_ref().and_then(|host| host.wake_at);
+        let at = [machine, replica, lanes, sweep, notes, resumes].into_iter().flatten().min()?;
         // The clock counts whole milliseconds, so one more makes sure that the time has come.
         Some(Duration::from_millis(at.saturating_sub(now.0) + u64::from(at > now.0)))
     }
@@ -231,6 +241,7 @@ impl Worker {
         if now.since(self.last_sweep) >= SWEEP_MS {
             self.sweep(now);
         }
+        self.replicate(now);
         self.store_sessions(now);
         self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
         self.flush(now);
@@ -281,6 +292,11 @@ impl Worker {
             ShardMessage::Peer(change) => self.peer_change(change, now),
             ShardMessage::Handoff { from, bytes } => {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
+            }
+            ShardMessage::Replica(message) => self.tell_replica(message, now),
+            ShardMessage::Notices(notices) => self.shard.receive_notices(notices, now, &mut self.effects),
+            ShardMessage::RoutesIn(REPLICA_ROUTES) => {
+                self.replica_mut().map_or((), |replica| replica.routes_in())
             }
             ShardMessage::RoutesIn(ticket) => {
                 if !self.effects.release_output(ticket) {
@@ -496,7 +512,9 @@ impl Worker {
     /// Returns whether messages of the node itself may be published now. They wait while a peer or a sibling is too far behind,
     /// or memory is short.
     fn has_room(&self) -> bool {
-        self.effects.may_read() && self.shared.memory.pressure() < Pressure::Refuse
+        self.effects.may_read()
+            && self.shard.log_has_room()
+            && self.shared.memory.pressure() < Pressure::Refuse
     }
 
     /// Number of ending connections, to clients and peers, with output that the kernel has not taken yet.

@@ -3,11 +3,14 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use broker::ConnId;
+use broker::replicated::Replica;
+use broker::stats::Gauges;
+use broker::{ConnId, Shard};
 use config::Zone;
 use login::Kind;
 use mqtt::{Message, Now};
 use platform::allocator::release_free_memory;
+use tokio::sync::oneshot;
 
 use super::Worker;
 use crate::shard::message::{CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
@@ -22,14 +25,23 @@ const INDEX_STEP: u32 = 4_096;
 impl Worker {
     pub(super) fn execute(&mut self, command: ShardCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
+        // The replica has the replicated sessions without a connection.
+        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
         match command {
-            ShardCommand::IndexEntry { client, reply } => answer(reply, shard.index_entry(&client)),
-            ShardCommand::Index { from, matches, reply } => {
-                answer(reply, shard.index(from, INDEX_STEP, |client| matches(client)));
+            ShardCommand::IndexEntry { client, reply } => {
+                answer(reply, shard.index_entry(&client).or_else(|| replica?.index_entry(&client)));
             }
-            ShardCommand::Gauges(reply) => answer(reply, shard.gauges()),
+            ShardCommand::Index { from, matches, reply } => {
+                let (mut found, next) = shard.index(from, INDEX_STEP, |client| matches(client));
+                let absent = replica.map(|replica| replica.index(from, INDEX_STEP, |client| matches(client)));
+                let (absent, further) = absent.unwrap_or_default();
+                found.extend(absent);
+                answer(reply, (found, next.or(further)));
+            }
+            ShardCommand::Gauges(reply) => answer(reply, gauges(shard, replica)),
             ShardCommand::Clients { ids, reply } => {
-                let clients = ids.iter().filter_map(|id| shard.client(id));
+                let clients =
+                    ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
                 let with_traffic = clients.map(|client| {
                     let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
                     let socket = conn.and_then(|conn| conn.stream.socket());
@@ -46,17 +58,40 @@ impl Worker {
             }
             ShardCommand::History { client, reply } => answer(reply, fx.history.of(&client)),
             ShardCommand::Subscriptions { ids, reply } => {
-                answer(reply, ids.iter().filter_map(|id| shard.client_subscriptions(id)).flatten().collect());
+                let of = |id: &Arc<str>| {
+                    shard.client_subscriptions(id).or_else(|| replica.as_ref()?.client_subscriptions(id))
+                };
+                answer(reply, ids.iter().filter_map(of).flatten().collect());
             }
             ShardCommand::GroupMembers { groups, limit, reply } => {
-                answer(reply, groups.iter().map(|group| shard.group_members(group, limit)).collect());
+                let of = |group: &String| {
+                    let absent = replica.iter().flat_map(|replica| replica.group_members(group, limit));
+                    shard.group_members(group, limit).into_iter().chain(absent).collect()
+                };
+                answer(reply, groups.iter().map(of).collect());
             }
-            ShardCommand::Kick { client, reply } => answer(reply, shard.kick(&client, now, fx)),
+            ShardCommand::ReplicatedGroups(reply) => {
+                answer(reply, replica.map(|replica| replica.shared_groups()).unwrap_or_default())
+            }
+            ShardCommand::Kick { client, reply } => {
+                answer(
+                    reply,
+                    shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
+                );
+            }
             ShardCommand::Subscribe { client, filter, qos, reply } => {
-                answer(reply, shard.subscribe_for(&client, &filter, qos, fx));
+                let is_done = shard.subscribe_for(&client, &filter, qos, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, qos)),
+                );
             }
             ShardCommand::Unsubscribe { client, filter, reply } => {
-                answer(reply, shard.unsubscribe_for(&client, &filter, fx));
+                let is_done = shard.unsubscribe_for(&client, &filter, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)),
+                );
             }
             ShardCommand::AclCache { client, reply } => answer(reply, shard.acl_cache(&client, now)),
             ShardCommand::Limit { client, limits, reply } => answer(reply, self.limit(&client, limits, now)),
@@ -67,6 +102,9 @@ impl Worker {
             ShardCommand::Ban { kind, who } => {
                 let client_id = (kind == Kind::ClientId).then_some(&*who);
                 shard.ban(client_id, |client| is_matched(kind, &who, client), now, fx);
+                if let Some(replica) = replica {
+                    replica.ban(client_id, |client| is_matched(kind, &who, client));
+                }
             }
             ShardCommand::RecheckRights => shard.recheck(now, fx),
             ShardCommand::LargestClients { count, reply } => {
@@ -88,9 +126,10 @@ impl Worker {
                 let figures = ShardFigures {
                     stats: shard.stats().clone(),
                     traffic: fx.traffic.clone(),
-                    gauges: shard.gauges(),
+                    gauges: gauges(shard, replica),
                     lanes: fx.lanes.figures(cluster::Now::new(now.0, fx.epoch.0)),
                     latency: fx.latency.histogram().clone(),
+                    replica: self.replica_status(now),
                 };
                 answer(reply, Box::new(figures));
             }
@@ -184,14 +223,23 @@ impl Worker {
         }
     }
 
-    /// Publishes all messages, or returns false if there is no room for them now.
-    fn publish_all(&mut self, messages: &[Message]) -> bool {
-        let has_room = self.has_room();
-        if has_room {
-            messages.iter().for_each(|m| self.shard.publish_local(&m.view(), &mut self.effects));
+    /// Publishes all messages, see [`ShardCommand::PublishAll`].
+    fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
+        let (reply, logged) = self.has_room().then(oneshot::channel)?;
+        match self.shard.publish_all(messages, &mut self.effects) {
+            Some(batch) => self.unlogged.push_back((batch, reply)),
+            None => answer(reply, ()),
         }
-        has_room
+        Some(logged)
     }
+}
+
+fn gauges(shard: &Shard, replica: Option<&mut Replica>) -> Gauges {
+    let mut gauges = shard.gauges();
+    if let Some(replica) = replica {
+        replica.add_gauges(&mut gauges);
+    }
+    gauges
 }
 
 /// Returns whether a ban of that kind and name matches a client.

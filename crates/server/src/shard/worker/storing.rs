@@ -109,14 +109,22 @@ impl Worker {
     /// Sessions of this shard on disk, and connections that wait for it.
     pub(super) fn durable_sessions(&self, now: Now) -> StoredSessions {
         let Gauges { sessions_stored: sessions, session_log_bytes: log_bytes, .. } = self.shard.gauges();
-        let (mut waiting, mut waiting_ms) = (0, 0);
+        let (mut waiting, mut waiting_ms) = self.shard.log_waits(now);
         for turn in &self.storing.turns {
             let count = self.waiting_for(turn).count() as u64;
             if count > 0 {
                 (waiting, waiting_ms) = (waiting + count, waiting_ms.max(now.since(turn.began)));
             }
         }
-        StoredSessions { enabled: self.storing.is_on, sessions, log_bytes, waiting, waiting_ms }
+        let replica = self.replica_status(now);
+        StoredSessions {
+            enabled: self.storing.is_on || replica.is_some(),
+            sessions,
+            log_bytes,
+            waiting,
+            waiting_ms,
+            replica,
+        }
     }
 
     /// Writes what has changed of sessions since the last call.

@@ -1,0 +1,198 @@
+//! The index of the subscriptions of replicated sessions, and the routes to the log that follow from it.
+//!
+//! A delivery with QoS 1 or 2 goes through the log. One with QoS 0 does so only if the client is away or the subscription is shared:
+//! otherwise the shard of the connection makes it.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use super::request::Subscription;
+use super::session::Session;
+use crate::Options;
+use crate::routes::{GroupCount, Place, Table, shared};
+use crate::subscription::Target;
+
+/// A change of the routes to the log.
+#[derive(Debug)]
+pub(super) enum Route {
+    Plain { filter: Arc<str>, was: Option<Place>, is: Option<Place> },
+    Shared { key: Arc<str>, count: GroupCount },
+}
+
+/// The members of a shared group, each list sorted by slot.
+#[derive(Default)]
+pub(super) struct Members {
+    attached: Vec<Target>,
+    pub detached: Vec<Target>,
+}
+
+impl Members {
+    /// Counts through the members, the connected ones first.
+    pub fn nth(&self, n: u64) -> Target {
+        let n = (n % u64::from(self.count().members)) as usize;
+        self.attached.get(n).copied().unwrap_or_else(|| self.detached[n - self.attached.len()])
+    }
+
+    /// The same among the connected ones, if there are any.
+    pub fn nth_connected(&self, n: u64) -> Target {
+        self.nth(n.checked_rem(self.attached.len() as u64).unwrap_or(n))
+    }
+
+    fn count(&self) -> GroupCount {
+        let online = self.attached.len() as u32;
+        GroupCount { members: online + self.detached.len() as u32, online }
+    }
+}
+
+/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the log, and that need all.
+#[derive(Clone, Copy, Default)]
+struct Demand {
+    acknowledged: u32,
+    all: u32,
+}
+
+impl Demand {
+    fn place(self) -> Option<Place> {
+        if self.all > 0 {
+            Some(Place::LOG)
+        } else {
+            (self.acknowledged > 0).then_some(Place::LOG_ACKNOWLEDGED)
+        }
+    }
+}
+
+/// The facts of a session on which its routes depend.
+#[derive(Clone, Copy)]
+pub(super) struct Subscriber {
+    slot: u32,
+    is_attached: bool,
+    keeps_qos0: bool,
+    upgrades_qos: bool,
+}
+
+impl Subscriber {
+    pub fn of(slot: u32, session: &Session) -> Subscriber {
+        let (keeps_qos0, upgrades_qos) = (session.rules.keeps_qos0, session.rules.upgrades_qos);
+        Subscriber { slot, is_attached: session.is_attached(), keeps_qos0, upgrades_qos }
+    }
+
+    fn demand(self, options: u32) -> Demand {
+        let is_acknowledged = Options::unpack(options).qos > 0;
+        let all = (self.keeps_qos0 && !self.is_attached) || (self.upgrades_qos && is_acknowledged);
+        Demand { acknowledged: u32::from(is_acknowledged || self.upgrades_qos), all: u32::from(all) }
+    }
+}
+
+/// A subscription, and the session that has it.
+pub(super) type Subscribed<'a> = Option<(Subscriber, &'a Subscription)>;
+
+pub(super) struct Filters {
+    plain: Table<Target>,
+    /// By the id of the filter.
+    demands: Vec<Demand>,
+    /// By `$share/<group>/<filter>` or `$queue/<filter>`.
+    pub groups: BTreeMap<Arc<str>, Members>,
+    /// Subscriptions of sessions without a connection.
+    pub detached: u64,
+    /// Changes that the shards do not know. `None`: they need all routes anew.
+    pub changes: Option<VecDeque<Route>>,
+}
+
+impl Filters {
+    pub fn new(seed: u64) -> Filters {
+        Filters {
+            plain: Table::new(seed),
+            demands: Vec::new(),
+            groups: BTreeMap::new(),
+            detached: 0,
+            changes: None,
+        }
+    }
+
+    /// The plain subscriptions to a topic. If a session has several, their order does not depend on the history of the index.
+    pub fn matches(&self, topic: &str, into: &mut Vec<Target>) {
+        let mut filters = 0;
+        self.plain.matches(topic, |_, targets| {
+            into.extend_from_slice(targets);
+            filters += 1;
+        });
+        if filters > 1 {
+            into.sort_unstable_by_key(|target| target.options().pack());
+        }
+    }
+
+    /// The copy of a filter's text that the index has, so that many sessions share it.
+    pub fn intern(&self, filter: &mut Arc<str>) {
+        if let Some(known) = self.plain.find(filter).and_then(|id| self.plain.shared_filter(id)) {
+            *filter = Arc::clone(known);
+        }
+    }
+
+    /// A subscription has begun, ended or changed, or its session has changed.
+    pub fn change(&mut self, was: Subscribed<'_>, is: Subscribed<'_>) {
+        let Some((Subscriber { slot, .. }, Subscription { filter, .. })) = is.or(was) else { return };
+        let detached = |side: Subscribed<'_>| u64::from(side.is_some_and(|(by, _)| !by.is_attached));
+        self.detached = self.detached + detached(is) - detached(was);
+        let route = match shared(filter) {
+            Some(_) => Some(self.change_member(slot, filter, is)),
+            None => self.change_plain(slot, filter, was, is),
+        };
+        if let Some(changes) = &mut self.changes {
+            changes.extend(route);
+        }
+    }
+
+    fn change_plain(
+        &mut self,
+        slot: u32,
+        filter: &Arc<str>,
+        was: Subscribed<'_>,
+        is: Subscribed<'_>,
+    ) -> Option<Route> {
+        let id = match is {
+            Some((_, new)) => self.plain.insert(Arc::clone(filter), Target::new(slot, new.options)).id,
+            None => {
+                let id = self.plain.find(filter)?;
+                self.plain.remove(id, Target::key_of_session(slot))?;
+                id
+            }
+        };
+        if self.demands.len() <= id.0 as usize {
+            self.demands.resize(id.0 as usize + 1, Demand::default());
+        }
+        let [less, more] = [was, is].map(|side| side.map(|(by, s)| by.demand(s.options)).unwrap_or_default());
+        let demand = &mut self.demands[id.0 as usize];
+        let was = demand.place();
+        demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
+        demand.all = demand.all + more.all - less.all;
+        (demand.place() != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is: demand.place() })
+    }
+
+    fn change_member(&mut self, slot: u32, key: &Arc<str>, is: Subscribed<'_>) -> Route {
+        let members = self.groups.entry(Arc::clone(key)).or_default();
+        for (list, is_attached) in [(&mut members.attached, true), (&mut members.detached, false)] {
+            let at = list.partition_point(|member| member.session() < slot);
+            let old = usize::from(list.get(at).is_some_and(|member| member.is_session(slot)));
+            let new = is.filter(|(by, _)| by.is_attached == is_attached);
+            list.splice(at..at + old, new.map(|(_, new)| Target::new(slot, new.options)));
+        }
+        let count = members.count();
+        if count.members == 0 {
+            self.groups.remove(key);
+        }
+        Route::Shared { key: Arc::clone(key), count }
+    }
+
+    /// Queues all routes. The first are those for which `#` cannot stand in.
+    pub fn announce_all(&mut self) {
+        let groups =
+            self.groups.iter().map(|(key, of)| Route::Shared { key: Arc::clone(key), count: of.count() });
+        let mut all: VecDeque<Route> = groups.collect();
+        for (id, text, _) in self.plain.iter() {
+            let Some(filter) = self.plain.shared_filter(id).cloned() else { continue };
+            let route = Route::Plain { filter, was: None, is: self.demands[id.0 as usize].place() };
+            if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
+        }
+        self.changes = Some(all);
+    }
+}

@@ -1,0 +1,197 @@
+//! Replicated sessions without a connection, for operators. No shard has them. Every node knows them, and one lists them.
+
+use std::sync::Arc;
+
+use consensus::codec;
+use mqtt::topic::ParsedFilter;
+use mqtt::{QoS, Version};
+
+use super::Replica;
+use super::request::{Change, Facts, Request, Subscription};
+use super::session::{Presence, Session};
+use crate::groups::shared_key;
+use crate::stats::Gauges;
+use crate::{ClientFacts, ClientIdentity, ClientInfo, Options, SubscriptionInfo};
+
+/// A session that this node lists.
+struct Listed<'a> {
+    session: &'a Session,
+    facts: Facts<'a>,
+    disconnected_at: u64,
+}
+
+impl<'a> Listed<'a> {
+    fn new(session: &'a Session) -> Option<Listed<'a>> {
+        let Presence::Detached { unix, .. } = session.presence else { return None };
+        Some(Listed { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix })
+    }
+
+    fn entry(self) -> (Arc<str>, usize) {
+        (Arc::clone(&self.session.id), self.session.subscriptions.len())
+    }
+
+    fn facts(&self) -> ClientFacts<'a> {
+        let Listed { session, facts, .. } = self;
+        let queue = &session.queue;
+        ClientFacts {
+            identity: ClientIdentity { client_id: &session.id, username: facts.username, peer: facts.peer },
+            proto_name: if facts.level == Version::V31.level() { Version::V31 } else { Version::V5 }.name(),
+            proto_ver: facts.level,
+            zone: facts.zone,
+            connected: false,
+            clean_start: facts.clean_start,
+            created_at: session.created_at,
+            connected_at: facts.connected_at,
+            mqueue_len: queue.items.len() - queue.count_before(queue.handed),
+            mqueue_dropped: session.dropped.into(),
+        }
+    }
+
+    /// A filter as the session would have it.
+    fn mounted(&self, text: &str) -> Option<String> {
+        let parsed = ParsedFilter::parse(text, None)?;
+        let filter = format!("{}{}", self.facts.mount, parsed.filter());
+        Some(if let ParsedFilter::Shared { group, .. } = parsed {
+            shared_key(group, &filter)
+        } else {
+            filter
+        })
+    }
+}
+
+/// The methods are those of [`crate::Shard`].
+impl Replica {
+    fn listed(&self, id: &str) -> Option<Listed<'_>> {
+        let table = &self.sessions().table;
+        Listed::new(&table[table.find(id).filter(|_| self.lists)?])
+    }
+
+    pub fn add_gauges(&self, gauges: &mut Gauges) {
+        let sessions = self.sessions();
+        if self.lists {
+            gauges.sessions += (sessions.len() - sessions.attached.len()) as u64;
+            gauges.subscriptions += sessions.filters.detached;
+        }
+    }
+
+    pub fn index_entry(&self, id: &str) -> Option<(Arc<str>, usize)> {
+        self.listed(id).map(Listed::entry)
+    }
+
+    pub fn index(
+        &self,
+        from: u32,
+        limit: u32,
+        matches: impl Fn(&ClientFacts<'_>) -> bool,
+    ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
+        let pages = &self.sessions().table.pages;
+        let (next, end) = (from.saturating_add(limit), if self.lists { pages.end() } else { 0 });
+        let listed = (from..next.min(end)).filter_map(|slot| Listed::new(pages.get(slot)?));
+        (
+            listed.filter(|listed| matches(&listed.facts())).map(Listed::entry).collect(),
+            (next < end).then_some(next),
+        )
+    }
+
+    pub fn client(&self, id: &str) -> Option<ClientInfo> {
+        let listed = self.listed(id)?;
+        let ClientFacts { proto_name, proto_ver, mqueue_len, mqueue_dropped, .. } = listed.facts();
+        let Listed { session, facts, disconnected_at } = listed;
+        Some(ClientInfo {
+            client_id: id.to_owned(),
+            username: facts.username.map(str::to_owned),
+            proto_name,
+            proto_ver,
+            peer: facts.peer,
+            listener: facts.listener.to_owned(),
+            zone: facts.zone.to_owned(),
+            mountpoint: facts.mount.to_owned(),
+            grant: None,
+            is_bridge: facts.is_bridge,
+            connected: false,
+            created_at: session.created_at,
+            connected_at: facts.connected_at,
+            disconnected_at: Some(disconnected_at),
+            clean_start: facts.clean_start,
+            keepalive: facts.keepalive,
+            expiry_interval: session.rules.expiry,
+            subscriptions: session.subscriptions.len(),
+            subscriptions_max: 0,
+            inflight: session.queue.items.len() - mqueue_len,
+            inflight_max: 0,
+            mqueue_len,
+            mqueue_max: session.rules.queue_max as usize,
+            mqueue_dropped,
+            awaiting_rel: session.awaiting_rel.len(),
+            awaiting_rel_max: 0,
+            packets_in: 0,
+            packets_out: 0,
+            messages_in: Default::default(),
+            messages_out: Default::default(),
+            conn: None,
+        })
+    }
+
+    pub fn client_subscriptions(&self, id: &str) -> Option<Vec<SubscriptionInfo>> {
+        let info = |s: &Subscription| SubscriptionInfo {
+            client_id: id.to_owned(),
+            filter: s.filter.to_string(),
+            qos: Options::unpack(s.options).qos,
+        };
+        Some(self.listed(id)?.session.subscriptions.iter().map(info).collect())
+    }
+
+    /// The keys of the shared groups with replicated members.
+    pub fn shared_groups(&self) -> Vec<Arc<str>> {
+        self.sessions().filters.groups.keys().cloned().collect()
+    }
+
+    /// Only the members without a connection.
+    pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
+        let sessions = self.sessions();
+        let members =
+            sessions.filters.groups.get(key).filter(|_| self.lists).map_or(&[][..], |all| &all.detached);
+        members
+            .iter()
+            .take(limit)
+            .map(|member| (sessions.table[member.session()].id.to_string(), false))
+            .collect()
+    }
+
+    pub fn kick(&mut self, id: &str) -> bool {
+        let change = self.listed(id).map(|_| Change::End);
+        self.change(id, change)
+    }
+
+    pub fn ban(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
+        let all = (id.is_none() && self.lists).then(|| self.sessions().table.pages.iter());
+        let listed = all.into_iter().flatten().filter_map(|(_, session)| Listed::new(session));
+        let listed = listed.chain(id.and_then(|id| self.listed(id)));
+        let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.facts().identity));
+        for (id, _) in banned.map(Listed::entry).collect::<Vec<_>>() {
+            self.kick(&id);
+        }
+    }
+
+    pub fn subscribe_for(&mut self, id: &str, text: &str, qos: QoS) -> bool {
+        let filter = self.listed(id).and_then(|listed| listed.mounted(text));
+        let options = Options { qos: qos as u8, ..Options::default() }.pack();
+        let subscribe = |filter: String| {
+            Change::Subscribe(Subscription { filter: filter.into(), options, is_exclusive: false })
+        };
+        self.change(id, filter.filter(|_| !text.starts_with("$exclusive/")).map(subscribe))
+    }
+
+    pub fn unsubscribe_for(&mut self, id: &str, text: &str) -> bool {
+        let filter = self.listed(id).and_then(|listed| {
+            listed
+                .mounted(text)
+                .filter(|filter| listed.session.subscriptions.iter().any(|s| *s.filter == *filter))
+        });
+        self.change(id, filter.as_deref().map(Change::Unsubscribe))
+    }
+
+    fn change(&mut self, id: &str, change: Option<Change<'_>>) -> bool {
+        change.map(|change| self.propose(&Request::Absent(id, change))).is_some()
+    }
+}

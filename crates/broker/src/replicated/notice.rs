@@ -1,0 +1,73 @@
+//! Notices of the replica to the shards of its node.
+
+use std::sync::Arc;
+
+use mqtt::Message;
+
+use super::queue::Item;
+use super::request::{Address, Handle, Subscription};
+use crate::Cause;
+
+/// The notices of one turn for one shard, in the order of the log.
+#[derive(Debug)]
+pub struct Notices(pub(crate) Vec<Notice>);
+
+#[derive(Debug)]
+pub(crate) enum Notice {
+    Mode(Mode),
+    DiskFull(bool),
+    /// Notices were missed, or none can come: all connections with replicated sessions have to end.
+    Reset,
+    /// The batches up to this one are on a quorum of disks.
+    Confirmed(u64),
+    /// All running nodes route by the batches up to this one.
+    Routed(u64),
+    Answer(Address, Answer),
+    Deliver(Address, Item),
+    /// The connection has lost its session.
+    Displaced(Address, Cause),
+    /// A will for this shard's subscribers in memory. One shard of the cluster also retains it, and gives it to shared groups.
+    Will {
+        message: Message,
+        is_in_charge: bool,
+    },
+    /// A message for a shared group that has no replicated member any more, and how often it may still move on.
+    Orphan {
+        key: Arc<str>,
+        message: Message,
+        hops: u8,
+    },
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// The cluster has no log, and all sessions are in memory.
+    #[default]
+    Off,
+    /// Requests wait for a leader.
+    Waiting,
+    Ready,
+}
+
+/// The answer to a probe or to an attach.
+#[derive(Debug)]
+pub(crate) enum Answer {
+    /// The client id has no replicated session.
+    NoSession,
+    /// It may have one, or that was attached in an entry which this node had not seen: the connection has to attach it now.
+    AskAgain,
+    Attached(Box<Attached>),
+}
+
+#[derive(Debug)]
+pub(crate) struct Attached {
+    pub handle: Handle,
+    pub is_present: bool,
+    pub expiry: u32,
+    pub created_at: u64,
+    pub subscriptions: Box<[Subscription]>,
+    pub awaiting_rel: Vec<u16>,
+    /// The messages before this position may have been sent. They are `window`; the others follow as deliveries.
+    pub sent: u64,
+    pub window: Vec<Item>,
+}

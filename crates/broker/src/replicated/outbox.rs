@@ -1,0 +1,280 @@
+//! The side of a shard: its requests until they are on a quorum of disks, and what waits for that.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+use consensus::codec::{self, Raw};
+use mqtt::packet::AckKind;
+use mqtt::session::AckTicket;
+use mqtt::{Message, Now, Reason};
+
+use super::notice::Mode;
+use super::request::{Address, Batch, Body, Change, Handle, Publisher, Request, withdraw};
+use crate::client::SessionRequest;
+use crate::effects::Ticket;
+
+/// Unconfirmed bytes above which clients that wait are not read, and messages of QoS 0 are dropped.
+const BYTES_MANY: usize = 8 << 20;
+/// Unconfirmed bytes above which messages and CONNECTs are refused.
+const BYTES_MAX: usize = 32 << 20;
+/// Bytes that a batch or a wait takes beside its requests, roughly.
+const OVERHEAD_BYTES: usize = 96;
+/// Milliseconds that requests may stay here if nobody waits for them, and between two looks at the deadlines.
+const LAZY_MS: u64 = 20;
+const SWEEP_MS: u64 = 50;
+
+/// The replicated session of a connected client.
+pub(crate) struct Attachment {
+    pub handle: Handle,
+    /// Of its [`Address`].
+    pub serial: u64,
+    /// The positions behind the last message that has come from the log, and behind the last one that may have been sent.
+    pub received: u64,
+    pub sent: u64,
+    /// Retained messages are on their way through the log.
+    pub awaits_retained: bool,
+    /// The access rules have ended a subscription, for which the log may have messages.
+    pub has_lost_right: bool,
+}
+
+/// Something that a connection waits for.
+pub(crate) struct Wait {
+    pub batch: u64,
+    pub slot: u32,
+    /// Of the connection, or of the [`Address`] before it is accepted.
+    pub serial: u64,
+    pub since: Now,
+    pub until: Now,
+    pub then: Then,
+}
+
+pub(crate) enum Then {
+    /// Answer a PUBLISH, after the disk of this node if there is a ticket.
+    Publish {
+        ack: AckTicket,
+        reason: Reason,
+        stored: Option<Ticket>,
+    },
+    /// Take a PUBREC or a PUBREL.
+    Ack {
+        kind: AckKind,
+        id: u16,
+    },
+    Suback {
+        id: u16,
+        codes: Vec<u8>,
+    },
+    Unsuback {
+        id: u16,
+        codes: Vec<u8>,
+    },
+    /// Go on with retained messages.
+    Retained,
+    /// The answer must have come.
+    Attach,
+    /// Release the client id of a session that was given back.
+    Release(Arc<str>),
+    /// Go on with the move of a session into the log.
+    Adopt,
+}
+
+#[derive(Default)]
+pub(crate) struct Outbox {
+    pub mode: Mode,
+    pub is_disk_full: bool,
+    /// By the slot of the client.
+    attachments: Vec<Option<Attachment>>,
+    batch: Batch,
+    /// The number of the last batch with requests.
+    last: u64,
+    /// The batch has a request that does not wait for others.
+    is_urgent: bool,
+    send_at: Option<Now>,
+    /// The frame of the last message, until its publisher is known.
+    staged: Vec<u8>,
+    /// Counts the messages that were staged.
+    pub staged_count: u64,
+    /// Sizes of the unconfirmed batches, and their sum.
+    sizes: VecDeque<usize>,
+    bytes: usize,
+    /// By ascending batch: until it is confirmed, and then until all nodes route by it.
+    pub waits: VecDeque<Wait>,
+    pub unrouted: VecDeque<Wait>,
+    /// Client ids whose sessions were given back in an unconfirmed batch, with the serial number of the wait and the nodes that have asked for them.
+    pub releasing: BTreeMap<Arc<str>, (u64, Vec<SessionRequest>)>,
+    /// Connections whose will a back end has not judged yet.
+    pub open_wills: Vec<(u32, u64)>,
+    /// The next slot to look at for sessions in memory that belong in the log, and whether another pass has to follow.
+    pub adopting_from: Option<u32>,
+    pub has_unadopted: bool,
+    sweep_at: Now,
+    /// Messages that nobody waits for and that had no room.
+    pub dropped: u64,
+}
+
+impl Outbox {
+    pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
+        self.attachments.get_mut(slot as usize)?.as_mut()
+    }
+
+    /// Returns the former one.
+    pub fn set_attachment(&mut self, slot: u32, attachment: Option<Attachment>) -> Option<Attachment> {
+        if self.attachments.len() <= slot as usize {
+            self.attachments.resize_with(slot as usize + 1, || None);
+        }
+        std::mem::replace(&mut self.attachments[slot as usize], attachment)
+    }
+
+    pub fn request(&mut self, request: &Request<'_>) {
+        self.flush_staged();
+        // If an acknowledgement is lost, its message only comes again.
+        self.is_urgent |= !matches!(request, Request::Session(_, Change::Taken(_)));
+        codec::put(&mut self.batch.requests, request);
+    }
+
+    /// Requests a change of a client's session, if that is replicated.
+    pub fn change(&mut self, slot: u32, change: Change<'_>) {
+        if let Some(&mut Attachment { handle, .. }) = self.attachment(slot) {
+            self.request(&Request::Session(handle, change));
+        }
+    }
+
+    /// Has a retained message queued for the connection with this serial number, as only the log gives packet identifiers.
+    pub fn queue_retained(&mut self, slot: u32, serial: u64, message: Message, options: u32) {
+        let Some(attachment) = self.attachment(slot) else { return };
+        let since = attachment.received;
+        if !std::mem::replace(&mut attachment.awaits_retained, true) {
+            let (batch, never) = (self.next_batch(), Now(u64::MAX));
+            self.wait(Wait { batch, slot, serial, since: never, until: never, then: Then::Retained });
+        }
+        self.change(slot, Change::Retained { message: Body(message), options, since });
+    }
+
+    pub fn probe(&mut self, address: Address, id: Arc<str>) {
+        self.batch.probes.push((address, id));
+    }
+
+    /// Takes the frame of a message. Nobody waits for it, unless [`Outbox::publish`] follows.
+    #[cold]
+    pub fn stage(&mut self, frame: [&[u8]; 2]) {
+        self.flush_staged();
+        frame.iter().for_each(|piece| self.staged.extend_from_slice(piece));
+        self.staged_count += 1;
+    }
+
+    /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if there is no room.
+    pub fn publish(&mut self, by: Publisher) -> bool {
+        let has_room = !self.is_full() && !self.is_disk_full;
+        if has_room {
+            codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
+            self.is_urgent = true;
+        }
+        self.staged.clear();
+        self.staged.shrink_to(64 << 10);
+        has_room
+    }
+
+    pub fn flush_staged(&mut self) {
+        if self.staged.is_empty() {
+            return;
+        }
+        let is_qos0 = || {
+            let message =
+                crate::frame::parse(&self.staged).and_then(|frame| mqtt::message::decode(frame.message).ok());
+            message.is_some_and(|message| message.qos == mqtt::QoS::AtMostOnce)
+        };
+        if (self.is_crowded() && is_qos0()) || !self.publish(Publisher::Unanswered) {
+            self.staged.clear();
+            self.dropped += 1;
+        }
+    }
+
+    /// The number of the batch that is being filled.
+    pub fn next_batch(&self) -> u64 {
+        self.last + 1
+    }
+
+    pub fn wait(&mut self, wait: Wait) {
+        self.batch.has_routes |= matches!(wait.then, Then::Suback { .. } | Then::Adopt);
+        self.is_urgent = true;
+        self.waits.push_back(wait);
+    }
+
+    pub fn is_crowded(&self) -> bool {
+        self.held_bytes() > BYTES_MANY
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.held_bytes() + self.staged.len() > BYTES_MAX
+    }
+
+    fn held_bytes(&self) -> usize {
+        self.bytes + self.batch.requests.len() + self.waits.len() * OVERHEAD_BYTES
+    }
+
+    pub fn take_batch(&mut self, shard: u16, now: Now) -> Option<Batch> {
+        self.flush_staged();
+        let Batch { requests, probes, refused, .. } = &mut self.batch;
+        if self.is_urgent || (!requests.is_empty() && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now) {
+            (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
+            self.sizes.push_back(requests.len() + OVERHEAD_BYTES);
+            self.bytes += requests.len() + OVERHEAD_BYTES;
+            return Some(Batch { shard, number: self.last, ..std::mem::take(&mut self.batch) });
+        }
+        let has_any = !probes.is_empty() || !refused.is_empty();
+        has_any.then(|| Batch {
+            shard,
+            probes: std::mem::take(probes),
+            refused: std::mem::take(refused),
+            ..Batch::default()
+        })
+    }
+
+    pub fn is_confirmed(&self, batch: u64) -> bool {
+        batch + self.sizes.len() as u64 <= self.last
+    }
+
+    pub fn confirmed(&mut self, batch: u64) {
+        let count = (self.sizes.len() as u64).saturating_sub(self.last - batch);
+        self.bytes -= self.sizes.drain(..count as usize).sum::<usize>();
+    }
+
+    /// Takes all waits of the connections of which one is overdue, and withdraws their requests.
+    pub fn take_overdue(&mut self, now: Now) -> VecDeque<Wait> {
+        let mut refused: Vec<u64> = self.waits.iter().filter(|w| w.until <= now).map(|w| w.serial).collect();
+        if refused.is_empty() {
+            return VecDeque::new();
+        }
+        refused.sort_unstable();
+        refused.dedup();
+        let (overdue, others) =
+            self.waits.drain(..).partition(|wait| refused.binary_search(&wait.serial).is_ok());
+        self.waits = others;
+        withdraw(&mut self.batch.requests, &refused);
+        self.batch.refused.append(&mut refused);
+        self.batch.refused.sort_unstable();
+        overdue
+    }
+
+    /// True once in a while.
+    pub fn begins_sweep(&mut self, now: Now) -> bool {
+        let is_due = self.sweep_at <= now;
+        if is_due {
+            self.sweep_at = now.plus(SWEEP_MS);
+        }
+        is_due
+    }
+
+    /// The time at which the shard has to sweep, or its driver has to take a batch.
+    pub fn wake_at(&self) -> Option<Now> {
+        let Batch { requests, probes, refused, .. } = &self.batch;
+        let is_unseen = !requests.is_empty() && self.send_at.is_none();
+        if self.is_urgent || is_unseen || !self.staged.is_empty() || !probes.is_empty() || !refused.is_empty()
+        {
+            return Some(Now(0));
+        }
+        let adopts = self.mode == Mode::Ready && (self.has_unadopted || self.adopting_from.is_some());
+        let sweeps = adopts || !self.waits.is_empty() || !self.open_wills.is_empty();
+        sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).min()
+    }
+}

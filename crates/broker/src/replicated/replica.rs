@@ -1,0 +1,305 @@
+//! The replicated sessions on one node: between its shards and the group of all nodes.
+
+use std::collections::VecDeque;
+
+use consensus::{Effect, Event, Group, Marks, NodeKey, Now, Recovery, Report, Setup, Standing, codec};
+
+use super::notice::{Answer, Mode, Notice, Notices};
+use super::request::{Batch, Request, withdraw};
+use super::route_feed::{self, RouteFeed, Source};
+use super::sessions::Sessions;
+use crate::Settings;
+use crate::routes::Change;
+
+/// Milliseconds without a leader after which a node that starts serves by what it knows.
+const START_MS: u64 = 3_000;
+/// Milliseconds that a SUBACK waits for a running node that does not confirm the route.
+const ROUTES_MS: u64 = 3_000;
+/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the log.
+const BEHIND_MS: u64 = 500;
+/// Milliseconds after which a node that cannot follow the leader sends its clients to the other nodes.
+const LEFT_OUT_MS: u64 = 3_000;
+
+/// The sender of a proposal.
+pub(super) enum Tag {
+    Shard { shard: u16, batch: u64, has_routes: bool },
+    Replica,
+}
+
+/// The results of a turn.
+#[derive(Default)]
+pub struct Output {
+    pub effects: Vec<Effect>,
+    /// For [`crate::Shard::receive_notices`], with the number of the shard.
+    pub notices: Vec<(usize, Notices)>,
+    /// Changes of `Interest` that become visible together. If there are any, [`Replica::routes_in`] is called when all shards see them.
+    pub routes: Vec<Change>,
+}
+
+/// The state of a replica, for operators.
+#[derive(Clone, Debug, Default)]
+pub struct Figures {
+    pub group: Report,
+    pub sessions: u64,
+    /// Messages in all queues.
+    pub queued: u64,
+    /// Messages that full queues have dropped while this node was the leader.
+    pub dropped: u64,
+}
+
+/// A batch whose routes some node does not know yet.
+struct Unrouted {
+    shard: u16,
+    batch: u64,
+    entry: u64,
+    until: u64,
+}
+
+pub struct Replica {
+    pub(super) group: Group<Sessions, Tag>,
+    node: NodeKey,
+    /// This node shows the sessions without a connection to operators.
+    pub(super) lists: bool,
+    mode: Mode,
+    feed: RouteFeed,
+    unrouted: VecDeque<Unrouted>,
+    /// A node that starts waits for a leader until then.
+    starts_until: u64,
+    /// A member runs a version without the log.
+    has_old_member: bool,
+    is_disk_full: Option<bool>,
+    /// An entry with a subscription that another node has and this one has not, and since when.
+    behind: Option<(u64, u64)>,
+    left_out_since: Option<u64>,
+}
+
+impl Replica {
+    /// [`Replica::set_nodes`] has to be called before the first turn.
+    pub fn new(setup: Setup, recovery: Recovery<Sessions>, settings: &Settings, now: Now) -> Replica {
+        let mode = if setup.is_wanted { Mode::Waiting } else { Mode::Off };
+        let mut replica = Replica {
+            group: Group::new(setup, recovery, now),
+            node: setup.node,
+            lists: false,
+            mode,
+            feed: RouteFeed::new(settings.shared_ack),
+            unrouted: VecDeque::new(),
+            starts_until: now.at + START_MS,
+            has_old_member: false,
+            is_disk_full: None,
+            behind: None,
+            left_out_since: None,
+        };
+        replica.tell_all(|| Notice::Mode(mode));
+        replica
+    }
+
+    /// Ends the replica of a node that changes its cluster. Returns the empty journal for the next one. Until that knows better, all
+    /// acknowledged messages go to the log; nobody waits for these routes.
+    pub fn wipe(self) -> (Recovery<Sessions>, Output) {
+        let routes = if self.mode == Mode::Off { Vec::new() } else { vec![route_feed::take_all()] };
+        let empty = self.group.machine().emptied();
+        let (recovery, effects) = self.group.wipe(empty);
+        (recovery, Output { effects, notices: Vec::new(), routes })
+    }
+
+    /// Sets all other nodes that the cluster knows of.
+    pub fn set_nodes(&mut self, nodes: &[(NodeKey, Standing)], now: Now) {
+        self.lists = nodes.iter().all(|(node, standing)| *standing != Standing::Running || *node > self.node);
+        self.group.set_nodes(nodes.iter().copied(), now);
+    }
+
+    /// Sets whether a member runs a version without the log. None can be founded then, so clients need not wait for it.
+    pub fn set_old_member(&mut self, has_old_member: bool) {
+        self.has_old_member = has_old_member;
+    }
+
+    /// Sets whether the disk is so full that this node refuses new messages.
+    pub fn set_disk_full(&mut self, is_full: bool) {
+        if self.is_disk_full.replace(is_full) != Some(is_full) {
+            self.tell_all(|| Notice::DiskFull(is_full));
+        }
+    }
+
+    /// Takes the batch of a shard of this node.
+    pub fn submit(&mut self, batch: Batch, now: Now) {
+        let Batch { shard, number, requests, has_routes, probes, refused } = batch;
+        if !refused.is_empty() {
+            let own = self
+                .group
+                .unconfirmed()
+                .filter(|(tag, _)| matches!(tag, Tag::Shard { shard: of, .. } if *of == shard));
+            own.for_each(|(_, requests)| withdraw(requests, &refused));
+        }
+        for (address, id) in probes {
+            let may_exist = self.is_starting(now) || self.group.machine().table.find(&id).is_some();
+            let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
+            self.group.machine_mut().tell(shard, Notice::Answer(address, answer));
+        }
+        if number > 0 {
+            self.group.propose(Tag::Shard { shard, batch: number, has_routes }, requests);
+        }
+    }
+
+    /// Takes the frame of an [`Effect::Send`] of another node.
+    pub fn receive(&mut self, from: NodeKey, frame: &[u8], now: Now) {
+        self.group.receive(from, frame, now);
+    }
+
+    /// The answer to [`Effect::Sync`].
+    pub fn synced(&mut self, number: u64) {
+        self.group.synced(number);
+    }
+
+    /// All shards see the last [`Output::routes`].
+    pub fn routes_in(&mut self) {
+        self.feed.arrived();
+    }
+
+    /// The node is about to stop or to leave, or is not any more. Returns true if the others can do without it.
+    pub fn set_stopping(&mut self, is_stopping: bool, now: Now) -> bool {
+        self.group.set_stopping(is_stopping);
+        self.group.is_dispensable(now)
+    }
+
+    /// True once clients may connect after a start or a join, and the cluster can rely on this node.
+    pub fn is_ready(&self, now: Now) -> bool {
+        self.feed.has_begun
+            && !self.is_starting(now)
+            && !(self.group.awaits_vote() && now.at < self.starts_until)
+    }
+
+    /// Does everything that inputs have caused or that is due.
+    pub fn turn(&mut self, now: Now) -> Output {
+        // The shards must not get the entries behind a snapshot without those before it.
+        let mut effects = self.group.take_effects();
+        let is_installed = |effect: &Effect| matches!(effect, Effect::Event(Event::Installed { .. }));
+        if effects.iter().any(is_installed) || self.is_left_out(now) {
+            self.reset();
+        }
+        self.group.turn(now);
+        self.update_mode(now);
+        let source = self.source(now);
+        let routes = self.feed.next(self.group.machine_mut(), source);
+        self.group.set_marks(
+            Marks { applied: self.group.machine().subscribed_in, in_force: self.feed.in_force },
+            now,
+        );
+        self.confirm(now);
+        effects.append(&mut self.group.take_effects());
+        let notices = self.group.machine_mut().notices.iter_mut().map(std::mem::take).enumerate();
+        let notices = notices.filter(|(_, all)| !all.is_empty()).map(|(shard, all)| (shard, Notices(all)));
+        Output { effects, notices: notices.collect(), routes }
+    }
+
+    /// The time of the next turn if no input comes.
+    pub fn wake_at(&self, now: Now) -> Option<u64> {
+        self.group.wake_at(now)
+    }
+
+    /// `None` while no node asks for replicated sessions or has any.
+    pub fn figures(&self, now: Now) -> Option<Figures> {
+        let &Sessions { queued, dropped, .. } = self.sessions();
+        let figures = || Figures {
+            group: self.group.report(now),
+            sessions: self.sessions().len() as u64,
+            queued,
+            dropped,
+        };
+        self.group.is_active(now).then(figures)
+    }
+
+    pub fn sessions(&self) -> &Sessions {
+        self.group.machine()
+    }
+
+    pub(super) fn propose(&mut self, request: &Request<'_>) {
+        let mut bytes = Vec::new();
+        codec::put(&mut bytes, request);
+        self.group.propose(Tag::Replica, bytes);
+    }
+
+    fn tell_all(&mut self, notice: impl Fn() -> Notice) {
+        self.group.machine_mut().notices.iter_mut().for_each(|notices| notices.push(notice()));
+    }
+
+    fn reset(&mut self) {
+        self.tell_all(|| Notice::Reset);
+        // The snapshot may have attached sessions for connections that never heard of it.
+        if self.sessions().attached.range((self.node, 0)..=(self.node, u32::MAX)).next().is_some() {
+            self.propose(&Request::Reset);
+        }
+    }
+
+    /// True once for each time that the node has been left out for long.
+    fn is_left_out(&mut self, now: Now) -> bool {
+        if !self.group.is_left_out(now) {
+            self.left_out_since = None;
+            return false;
+        }
+        let since = self.left_out_since.get_or_insert(now.at);
+        let is_long = now.at.saturating_sub(*since) >= LEFT_OUT_MS;
+        if is_long {
+            *since = u64::MAX;
+        }
+        is_long
+    }
+
+    fn is_starting(&self, now: Now) -> bool {
+        self.mode != Mode::Off && !self.group.has_begun() && now.at < self.starts_until
+    }
+
+    fn update_mode(&mut self, now: Now) {
+        let (group, is_active) = (&self.group, self.group.is_active(now));
+        if !is_active || (group.is_applying() && now.at < self.starts_until) {
+            self.starts_until = now.at + START_MS;
+        }
+        let mode = match () {
+            () if group.has_begun() && group.leader(now).is_some() => Mode::Ready,
+            () if group.exists(now) => Mode::Waiting,
+            () if is_active && now.at < self.starts_until && !self.has_old_member => Mode::Waiting,
+            () => Mode::Off,
+        };
+        if std::mem::replace(&mut self.mode, mode) != mode {
+            self.tell_all(|| Notice::Mode(mode));
+        }
+        if mode == Mode::Off {
+            self.group.withdraw();
+        }
+    }
+
+    fn source(&mut self, now: Now) -> Source {
+        let own = self.sessions().subscribed_in;
+        let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
+        self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
+        if latest > own {
+            self.behind.get_or_insert((latest, now.at));
+        }
+        let is_behind =
+            self.behind.is_some_and(|(_, since)| self.mode != Mode::Ready || now.at >= since + BEHIND_MS);
+        let is_empty = self.mode != Mode::Off && self.group.applied() == 0;
+        match self.is_starting(now) {
+            true if self.group.is_applying() => Source::Busy,
+            is_starting if is_starting || is_behind || is_empty => Source::Behind,
+            _ => Source::Current,
+        }
+    }
+
+    fn confirm(&mut self, now: Now) {
+        for tag in self.group.take_confirmed() {
+            let Tag::Shard { shard, batch, has_routes } = tag else { continue };
+            self.group.machine_mut().tell(shard, Notice::Confirmed(batch));
+            if has_routes {
+                let entry = self.sessions().subscribed_in;
+                self.unrouted.push_back(Unrouted { shard, batch, entry, until: now.at + ROUTES_MS });
+            }
+        }
+        let everywhere =
+            self.group.marks_of_others().map(|marks| marks.in_force).fold(self.feed.in_force, u64::min);
+        while let Some(done) =
+            self.unrouted.pop_front_if(|first| first.entry <= everywhere || first.until <= now.at)
+        {
+            self.group.machine_mut().tell(done.shard, Notice::Routed(done.batch));
+        }
+    }
+}

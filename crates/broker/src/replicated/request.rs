@@ -1,0 +1,225 @@
+//! Requests of shards to the replicated sessions. They are the contents of the log, so their encoding is a format on disk and on the
+//! wire: see [`consensus::codec`].
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use consensus::codec::{self, Raw};
+use mqtt::Message;
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+/// Everything that a shard has asked for in one turn.
+#[derive(Debug, Default)]
+pub struct Batch {
+    pub(crate) shard: u16,
+    /// Counts the batches of the shard that have requests.
+    pub(crate) number: u64,
+    pub(crate) requests: Vec<u8>,
+    /// The shard wants to know when all nodes route by these requests.
+    pub(crate) has_routes: bool,
+    /// Client ids that may have a session. The replica answers without the log.
+    pub(crate) probes: Vec<(Address, Arc<str>)>,
+    /// Connections that were refused, in ascending order: see [`withdraw`].
+    pub(crate) refused: Vec<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Request<'a> {
+    /// `frame` is that of [`crate::frame`].
+    Publish {
+        by: Publisher,
+        #[serde(borrow)]
+        frame: Raw<'a>,
+    },
+    /// A change by the connection that has the session. It has no effect once that has lost the session.
+    Session(Handle, Change<'a>),
+    Attach(Attach<'a>),
+    /// A change by an operator, of a session without a connection.
+    Absent(&'a str, Change<'a>),
+    /// A session in memory is about to move into the log, which keeps messages for it from now on.
+    Prepare(Terms<'a>, Vec<Subscription>),
+    /// It has moved.
+    Adopt(Box<Adopted<'a>>),
+    /// It stays in memory.
+    Unprepare(&'a str),
+    /// The node has ended all its connections with replicated sessions.
+    Reset,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) enum Publisher {
+    /// Nobody waits for an answer.
+    Unanswered,
+    /// The connection with this serial number.
+    Connection(u64),
+    /// The same with a replicated session, which notes the packet identifier of this QoS 2 message.
+    Once(u64, Handle, u16),
+}
+
+/// Numbers are packet identifiers.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Change<'a> {
+    /// A message has reached the client, or was dropped.
+    Taken(u16),
+    /// The client has sent PUBREC.
+    Received(u16),
+    /// The client has sent PUBREL.
+    Released(u16),
+    Subscribe(Subscription),
+    Unsubscribe(&'a str),
+    /// A retained message for a new subscription, unless the queue has a newer one from the position `since` on.
+    Retained {
+        message: Body,
+        options: u32,
+        since: u64,
+    },
+    Will(Option<Will>),
+    /// The connection has ended. No message from the position `sent` on has left.
+    Detach {
+        sent: u64,
+        expiry: u32,
+        will: Option<Will>,
+    },
+    End,
+}
+
+/// One attachment of a session: the fencing token of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Handle {
+    pub slot: u32,
+    pub attachment: u64,
+}
+
+/// A connection on its node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Address {
+    pub shard: u16,
+    pub slot: u32,
+    /// Never used again in the shard, also not as the serial number of a connection.
+    pub serial: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Attach<'a> {
+    pub address: Address,
+    #[serde(borrow)]
+    pub terms: Terms<'a>,
+    pub clean_start: bool,
+    /// A session begins if there is none.
+    pub creates: bool,
+    pub will: Option<Will>,
+}
+
+/// The part of a session that each connection sets anew.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Terms<'a> {
+    pub id: &'a str,
+    pub rules: Rules,
+    /// Encoded [`Facts`].
+    pub facts: Raw<'a>,
+}
+
+/// The settings that decide about a session. They are in the log, as nodes may have different ones.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Rules {
+    /// Seconds.
+    pub expiry: u32,
+    /// 0: no limit.
+    pub queue_max: u32,
+    pub keeps_qos0: bool,
+    pub upgrades_qos: bool,
+}
+
+/// The latest connection of a session, for operators.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Facts<'a> {
+    pub level: u8,
+    pub is_bridge: bool,
+    pub clean_start: bool,
+    pub can_be_banned: bool,
+    pub keepalive: u16,
+    pub connected_at: u64,
+    pub peer: SocketAddr,
+    pub listener: &'a str,
+    pub zone: &'a str,
+    pub username: Option<&'a str>,
+    pub mount: &'a str,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    /// With the mountpoint, and with `$share/…` or `$queue/` if it is shared.
+    #[serde(with = "text")]
+    pub filter: Arc<str>,
+    /// See [`crate::Options::pack`].
+    pub options: u32,
+    pub is_exclusive: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Will {
+    pub message: Body,
+    /// Seconds.
+    pub delay: u32,
+}
+
+/// A session that was in memory.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Adopted<'a> {
+    #[serde(borrow)]
+    pub terms: Terms<'a>,
+    pub subscriptions: Vec<Subscription>,
+    pub will: Option<Will>,
+    pub awaiting_rel: Vec<u16>,
+    /// Packet identifier (0: not sent), message, options and group, as in [`super::queue::Item`].
+    pub messages: Vec<(u16, Option<Body>, u32, u32)>,
+}
+
+/// A message that is checked when it is decoded.
+#[derive(Clone, Debug)]
+pub(crate) struct Body(pub Message);
+
+impl Serialize for Body {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0.as_bytes())
+    }
+}
+
+impl<'de> Deserialize<'de> for Body {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Body, D::Error> {
+        let message = Message::from_bytes(<&[u8]>::deserialize(deserializer)?);
+        message.map(Body).map_err(|_| de::Error::custom("not a message"))
+    }
+}
+
+/// The encoding of a shared text.
+pub(super) mod text {
+    use super::*;
+
+    pub fn serialize<S: Serializer>(text: &Arc<str>, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(text)
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+        <&str>::deserialize(deserializer).map(Arc::from)
+    }
+}
+
+/// Removes the messages and CONNECTs of refused connections, so that they do not take effect long after the refusal. All that one
+/// connection has under way go at once: a later message must not get through without an earlier one.
+pub(crate) fn withdraw(requests: &mut Vec<u8>, refused: &[u64]) {
+    let (mut rest, mut kept) = (&requests[..], Vec::new());
+    while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
+        let serial = match &request {
+            Request::Publish { by: Publisher::Connection(serial) | Publisher::Once(serial, ..), .. } => {
+                Some(serial)
+            }
+            Request::Attach(attach) => Some(&attach.address.serial),
+            _ => None,
+        };
+        if serial.is_none_or(|serial| refused.binary_search(serial).is_err()) {
+            codec::put(&mut kept, &request);
+        }
+    }
+    *requests = kept;
+}

@@ -1,0 +1,98 @@
+//! Brings the routes to the log into the node's `Interest`, some at a time. While they are incomplete, all acknowledged messages go
+//! to the log: the node must not acknowledge one because it does not know its subscriber.
+
+use std::sync::Arc;
+
+use super::filters::Route;
+use super::sessions::Sessions;
+use crate::routes::{Change, GroupCount, Place};
+
+/// Routes that are handed over at a time. The control thread takes some milliseconds for them.
+const STEP: usize = 8_192;
+
+#[derive(Default)]
+pub(super) struct RouteFeed {
+    /// See [`crate::Settings::shared_ack`].
+    prefers_connected: bool,
+    /// Changes are under way. When the shards see them, this entry is in force.
+    under_way: Option<u64>,
+    /// All shards route by the subscriptions up to this entry.
+    pub in_force: u64,
+    /// `None` before the first changes.
+    takes_all: Option<bool>,
+    /// Some changes have arrived.
+    pub has_begun: bool,
+}
+
+/// The state of the replica that the routes are taken from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Source {
+    /// It is applying a long log.
+    Busy,
+    /// It may lack subscriptions.
+    Behind,
+    Current,
+}
+
+/// The change by which all acknowledged messages go to the log.
+pub(super) fn take_all() -> Change {
+    Change::Add { place: Place::LOG_UNKNOWN, filter: "#".into() }
+}
+
+impl RouteFeed {
+    pub fn new(prefers_connected: bool) -> RouteFeed {
+        RouteFeed { prefers_connected, ..RouteFeed::default() }
+    }
+
+    /// The next changes, which have to become visible together. None are made before the last ones have [`RouteFeed::arrived`].
+    pub fn next(&mut self, sessions: &mut Sessions, source: Source) -> Vec<Change> {
+        let mut changes = Vec::new();
+        if self.under_way.is_some() {
+            return changes;
+        }
+        let is_anew = sessions.filters.changes.is_none();
+        if is_anew && source != Source::Busy {
+            changes.extend([Place::LOG, Place::LOG_ACKNOWLEDGED].map(|place| Change::Forget { place }));
+            sessions.filters.announce_all();
+        }
+        let is_complete = sessions.filters.changes.as_mut().is_some_and(|routes| {
+            routes.drain(..routes.len().min(STEP)).for_each(|route| self.translate(route, &mut changes));
+            if routes.is_empty() {
+                routes.shrink_to(STEP);
+            }
+            routes.is_empty()
+        });
+        let takes_all =
+            source != Source::Current || (!is_complete && (is_anew || self.takes_all == Some(true)));
+        if self.takes_all.replace(takes_all) != Some(takes_all) {
+            let only_known = Change::Remove { place: Place::LOG_UNKNOWN, filter: "#".into() };
+            changes.push(if takes_all { take_all() } else { only_known });
+        }
+        let entry = if is_complete { sessions.subscribed_in } else { self.in_force };
+        if changes.is_empty() {
+            self.in_force = entry;
+        } else {
+            self.under_way = Some(entry);
+        }
+        changes
+    }
+
+    pub fn arrived(&mut self) {
+        if let Some(entry) = self.under_way.take() {
+            (self.in_force, self.has_begun) = (entry, true);
+        }
+    }
+
+    fn translate(&self, route: Route, into: &mut Vec<Change>) {
+        match route {
+            Route::Plain { filter, was, is } => {
+                into.extend(was.map(|place| Change::Remove { place, filter: Arc::clone(&filter) }));
+                into.extend(is.map(|place| Change::Add { place, filter }));
+            }
+            Route::Shared { key, count } => {
+                let online = if self.prefers_connected { count.online } else { count.members };
+                into.push(Change::Members { place: Place::LOG, key, count: GroupCount { online, ..count } });
+            }
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! One replicated session.
+
+use std::sync::Arc;
+
+use consensus::{NodeKey, Position};
+use serde::{Deserialize, Serialize};
+
+use super::queue::Queue;
+use super::request::{Address, Rules, Subscription, Terms, Will, text};
+use crate::client::NEVER;
+
+/// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
+/// connect again.
+const SETTLE_MS: u64 = 2_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Session {
+    #[serde(with = "text")]
+    pub id: Arc<str>,
+    pub rules: Rules,
+    pub facts: Box<[u8]>,
+    /// Milliseconds since 1970.
+    pub created_at: u64,
+    /// The entry that has attached it last.
+    pub attached_in: u64,
+    pub presence: Presence,
+    /// Sorted by filter.
+    pub subscriptions: Box<[Subscription]>,
+    pub will: Option<Box<Will>>,
+    /// Packet identifiers of QoS 2 messages from the client, until their PUBREL.
+    pub awaiting_rel: Vec<u16>,
+    /// Messages that the queue had no room for.
+    pub dropped: u32,
+    /// An image has it in records of its own.
+    #[serde(skip)]
+    pub queue: Queue,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum Presence {
+    Attached {
+        node: NodeKey,
+        address: Address,
+        attachment: u64,
+    },
+    /// Since the entry with this index and these times.
+    Detached {
+        how: Parting,
+        index: u64,
+        time: u64,
+        unix: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Parting {
+    Disconnected,
+    NodeLost,
+    /// The session is still in the memory of a node.
+    Prepared,
+}
+
+impl Presence {
+    pub fn detached(how: Parting, Position { index, time, unix, .. }: Position) -> Presence {
+        Presence::Detached { how, index, time, unix }
+    }
+}
+
+impl Session {
+    pub fn new(terms: Terms<'_>, how: Parting, position: Position) -> Session {
+        Session {
+            id: terms.id.into(),
+            rules: terms.rules,
+            facts: terms.facts.0.into(),
+            created_at: position.unix,
+            attached_in: 0,
+            presence: Presence::detached(how, position),
+            subscriptions: Box::default(),
+            will: None,
+            awaiting_rel: Vec::new(),
+            dropped: 0,
+            queue: Queue::default(),
+        }
+    }
+
+    pub fn is_attached(&self) -> bool {
+        matches!(self.presence, Presence::Attached { .. })
+    }
+
+    pub fn is_prepared(&self) -> bool {
+        matches!(self.presence, Presence::Detached { how: Parting::Prepared, .. })
+    }
+
+    /// Its connection, if that is on this node.
+    pub fn address_at(&self, own: Option<NodeKey>) -> Option<Address> {
+        match self.presence {
+            Presence::Attached { node, address, .. } if Some(node) == own => Some(address),
+            _ => None,
+        }
+    }
+
+    pub fn will_at(&self) -> Option<u64> {
+        self.after(self.will.as_ref()?.delay.min(self.rules.expiry))
+    }
+
+    pub fn ends_at(&self) -> Option<u64> {
+        self.after(self.rules.expiry).filter(|_| self.rules.expiry != NEVER)
+    }
+
+    pub fn due_at(&self) -> Option<u64> {
+        self.will_at().or(self.ends_at())
+    }
+
+    fn after(&self, seconds: u32) -> Option<u64> {
+        let Presence::Detached { how, time, .. } = self.presence else { return None };
+        let least = if how == Parting::Disconnected { 0 } else { SETTLE_MS };
+        Some(time.saturating_add((u64::from(seconds) * 1_000).max(least)))
+    }
+
+    /// Sets the subscription to a filter, or ends it. Returns the former one.
+    pub fn set_subscription(&mut self, filter: &str, new: Option<Subscription>) -> Option<Subscription> {
+        let mut all = std::mem::take(&mut self.subscriptions).into_vec();
+        let found = all.binary_search_by(|subscription| (*subscription.filter).cmp(filter));
+        let old = found.ok().map(|at| all.remove(at));
+        if let (Some(new), Ok(at) | Err(at)) = (new, found) {
+            all.reserve_exact(1);
+            all.insert(at, new);
+        }
+        self.subscriptions = all.into();
+        old
+    }
+}

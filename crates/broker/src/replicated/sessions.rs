@@ -1,0 +1,259 @@
+//! The replicated machine. Its state depends on the log alone: not on settings, clocks or the order of a hash table. A change of what
+//! a request does needs a new format of the log.
+
+mod messages;
+mod presence;
+
+use std::collections::BTreeSet;
+
+use consensus::{Machine, NodeKey, Position, codec};
+
+use super::filters::{Filters, Subscriber};
+use super::image::{Image, Loader};
+use super::notice::Notice;
+use super::queue::Item;
+use super::request::{Change, Handle, Request, Subscription};
+use super::session::{Parting, Presence, Session};
+use super::table::SessionTable;
+use crate::Cause;
+use crate::subscription::Target;
+
+/// Sessions whose will or end one entry brings about. The others follow in the next ones.
+const DUE_MAX: usize = 1_000;
+
+/// All replicated sessions of a cluster.
+pub struct Sessions {
+    seed: u64,
+    pub(super) table: SessionTable,
+    pub(super) filters: Filters,
+    /// Sessions by [`Session::due_at`].
+    timers: BTreeSet<(u64, u32)>,
+    /// Sessions with a connection, by its node.
+    pub(super) attached: BTreeSet<(NodeKey, u32)>,
+    /// The number of attachments so far.
+    pub(super) attachments: u64,
+    /// The last entry with a new subscription.
+    pub(super) subscribed_in: u64,
+    /// Messages in all queues.
+    pub(super) queued: u64,
+    /// Messages that this process has seen dropped from full queues.
+    pub(super) dropped: u64,
+    /// The entry that is being applied.
+    at: Position,
+    /// For each shard of this node.
+    pub(super) notices: Vec<Vec<Notice>>,
+    work: usize,
+    targets: Vec<Target>,
+}
+
+impl Sessions {
+    /// No sessions, on a node with so many shards. `seed` decides how client ids and filters are hashed.
+    pub fn new(shards: usize, seed: u64) -> Sessions {
+        Sessions {
+            seed,
+            table: SessionTable::new(seed),
+            filters: Filters::new(seed),
+            timers: BTreeSet::new(),
+            attached: BTreeSet::new(),
+            attachments: 0,
+            subscribed_in: 0,
+            queued: 0,
+            dropped: 0,
+            at: Position::default(),
+            notices: (0..shards).map(|_| Vec::new()).collect(),
+            work: 0,
+            targets: Vec::new(),
+        }
+    }
+
+    pub fn len(&self) -> usize {
+        self.table.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    pub(super) fn emptied(&self) -> Sessions {
+        Sessions::new(self.notices.len(), self.seed)
+    }
+
+    pub(super) fn tell(&mut self, shard: u16, notice: Notice) {
+        if let Some(notices) = self.notices.get_mut(usize::from(shard)) {
+            notices.push(notice);
+        }
+    }
+
+    fn request(&mut self, from: NodeKey, seen: u64, request: Request<'_>) {
+        match request {
+            Request::Publish { by, frame } => self.publish(from, seen, by, frame.0),
+            Request::Session(handle, change) => {
+                if self.holds(from, handle) {
+                    self.change(handle.slot, change);
+                }
+            }
+            Request::Attach(attach) => self.attach(from, seen, attach),
+            Request::Absent(id, change) => {
+                let is_absent =
+                    |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
+                if let Some(slot) = self.table.find(id).filter(is_absent) {
+                    self.change(slot, change);
+                }
+            }
+            Request::Prepare(terms, subscriptions) => _ = self.prepare(terms, subscriptions),
+            Request::Adopt(adopted) => self.adopt(*adopted),
+            Request::Unprepare(id) => {
+                if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
+                    self.end(slot);
+                }
+            }
+            Request::Reset => self.lose(from, self.at),
+        }
+    }
+
+    /// True if a connection still has its session.
+    fn holds(&self, from: NodeKey, handle: Handle) -> bool {
+        let presence = self.table.pages.get(handle.slot).map(|session| session.presence);
+        matches!(presence, Some(Presence::Attached { node, attachment, .. }) if (node, attachment) == (from, handle.attachment))
+    }
+
+    fn change(&mut self, slot: u32, change: Change<'_>) {
+        match change {
+            Change::Taken(id) => {
+                let taken = self.change_queue(slot, |queue| queue.remove(id));
+                self.work += taken.map_or(0, |item| item.bytes());
+            }
+            Change::Received(id) => self.table[slot].queue.release(id),
+            Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
+            Change::Subscribe(subscription) => self.subscribe(slot, subscription),
+            Change::Unsubscribe(filter) => {
+                let old = self.table[slot].set_subscription(filter, None);
+                self.filters
+                    .change(old.as_ref().map(|old| (Subscriber::of(slot, &self.table[slot]), old)), None);
+            }
+            Change::Retained { message, options, since } => {
+                self.queue_retained(slot, message.0, options, since)
+            }
+            Change::Will(will) => self.update(slot, |session| session.will = will.map(Box::new)),
+            Change::Detach { sent, expiry, will } => self.detach(slot, Parting::Disconnected, |session| {
+                session.queue.handed = session.queue.handed.min(sent);
+                (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
+            }),
+            Change::End => self.end(slot),
+        }
+    }
+
+    fn subscribe(&mut self, slot: u32, mut new: Subscription) {
+        self.filters.intern(&mut new.filter);
+        let session = &mut self.table[slot];
+        let (old, by) =
+            (session.set_subscription(&new.filter, Some(new.clone())), Subscriber::of(slot, session));
+        self.filters.change(old.as_ref().map(|old| (by, old)), Some((by, &new)));
+        self.subscribed_in = self.at.index;
+    }
+
+    pub(super) fn insert(&mut self, slot: u32, mut session: Session) {
+        let by = Subscriber::of(slot, &session);
+        for subscription in &mut session.subscriptions {
+            self.filters.intern(&mut subscription.filter);
+            self.filters.change(None, Some((by, subscription)));
+        }
+        self.table.insert(slot, session);
+        self.list(slot);
+    }
+
+    fn remove(&mut self, slot: u32) -> Session {
+        self.unlist(slot);
+        let session = self.table.remove(slot);
+        for subscription in &session.subscriptions {
+            self.filters.change(Some((Subscriber::of(slot, &session), subscription)), None);
+        }
+        self.work += size_of::<Session>() + session.queue.items.iter().map(Item::bytes).sum::<usize>();
+        self.queued -= session.queue.items.len() as u64;
+        session
+    }
+
+    /// Changes presence, rules or will of a session, and with them its timer and its routes.
+    fn update<R>(&mut self, slot: u32, change: impl FnOnce(&mut Session) -> R) -> R {
+        self.unlist(slot);
+        let session = &mut self.table[slot];
+        let was = Subscriber::of(slot, session);
+        let result = change(session);
+        let is = Subscriber::of(slot, session);
+        for subscription in &session.subscriptions {
+            self.filters.change(Some((was, subscription)), Some((is, subscription)));
+        }
+        self.work += 32 * session.subscriptions.len();
+        self.list(slot);
+        result
+    }
+
+    fn list(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        self.timers.extend(session.due_at().map(|at| (at, slot)));
+        if let Presence::Attached { node, .. } = session.presence {
+            self.attached.insert((node, slot));
+        }
+    }
+
+    fn unlist(&mut self, slot: u32) {
+        let session = &self.table[slot];
+        if let Presence::Attached { node, .. } = session.presence {
+            self.attached.remove(&(node, slot));
+        } else if let Some(at) = session.due_at() {
+            self.timers.remove(&(at, slot));
+        }
+    }
+}
+
+impl Machine for Sessions {
+    type Image = Image;
+    type Loader = Loader;
+
+    fn apply(&mut self, from: NodeKey, seen: u64, mut proposal: &[u8], position: Position) {
+        self.at = position;
+        while let Some(request) = codec::take(&mut proposal) {
+            self.request(from, seen, request);
+        }
+    }
+
+    fn lose(&mut self, node: NodeKey, position: Position) {
+        self.at = position;
+        while let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() {
+            self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
+        }
+    }
+
+    fn expire(&mut self, position: Position) {
+        self.at = position;
+        for _ in 0..DUE_MAX {
+            let Some(&(_, slot)) = self.timers.first().filter(|(at, _)| *at <= position.time) else { return };
+            self.expire_session(slot);
+        }
+    }
+
+    fn due_at(&self) -> Option<u64> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    fn take_work(&mut self) -> usize {
+        std::mem::take(&mut self.work)
+    }
+
+    fn image(&self) -> Image {
+        Image::new(self)
+    }
+
+    fn loader(&self) -> Loader {
+        Loader::new(self.emptied())
+    }
+
+    fn load(loader: &mut Loader, piece: &[u8]) -> bool {
+        loader.load(piece).is_some()
+    }
+
+    fn install(&mut self, loader: Loader) {
+        *self =
+            Sessions { notices: std::mem::take(&mut self.notices), dropped: self.dropped, ..loader.sessions };
+    }
+}

@@ -1,0 +1,165 @@
+//! Messages on their way into the queues, and from there to the connections of this node.
+
+use consensus::NodeKey;
+use mqtt::message::EncodedMessage;
+use mqtt::{Epoch, Message, MessageRef};
+
+use super::Sessions;
+use crate::frame::{self, HOPS_MAX, Reach};
+use crate::groups::{Pick, shared_key, tag_of};
+use crate::replicated::notice::Notice;
+use crate::replicated::queue::{Item, Queue};
+use crate::replicated::request::Publisher;
+use crate::replicated::session::{Parting, Presence, Session};
+use crate::routes::shared;
+use crate::subscription::Target;
+
+/// A message with its parts.
+#[derive(Clone, Copy)]
+struct Publication<'a> {
+    message: &'a Message,
+    view: &'a MessageRef<'a>,
+    /// The last entry that the publisher's node had seen.
+    seen: u64,
+}
+
+impl Sessions {
+    pub(super) fn publish(&mut self, from: NodeKey, seen: u64, by: Publisher, frame: &[u8]) {
+        if let Publisher::Once(_, handle, id) = by {
+            // The newer connection knows nothing of this message, and takes it when the client repeats it.
+            if !self.holds(from, handle) {
+                return;
+            }
+            let awaiting_rel = &mut self.table[handle.slot].awaiting_rel;
+            if !awaiting_rel.contains(&id) {
+                awaiting_rel.push(id);
+            }
+        }
+        let Some(frame) = frame::parse(frame) else { return };
+        let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
+        let publication = Publication { message: &encoded.to_message(), view: encoded.message(), seen };
+        let hops = match frame.head.reach {
+            Reach::Picks(hops) => hops,
+            Reach::Everyone => {
+                self.queue_plain(publication);
+                HOPS_MAX
+            }
+        };
+        for (name, filter, pick) in frame.picks() {
+            self.queue_shared(&shared_key(name, filter), pick, hops, publication);
+        }
+    }
+
+    /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
+    pub(super) fn publish_will(&mut self, will: &Message) {
+        let view = MessageRef { created: Epoch(self.at.unix), ..will.view() };
+        let publication = Publication { message: &view.to_message(), view: &view, seen: u64::MAX };
+        self.queue_plain(publication);
+        let matches =
+            |key: &&_| shared(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, view.topic));
+        let keys: Vec<String> =
+            self.filters.groups.keys().map(|key| &**key).filter(matches).map(Into::into).collect();
+        for key in keys {
+            self.queue_shared(&key, Pick::Sticky(self.at.index), 0, publication);
+        }
+        for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
+            let is_in_charge = self.at.is_author && shard == 0;
+            notices.push(Notice::Will { message: publication.message.clone(), is_in_charge });
+        }
+    }
+
+    /// Gives the messages of shared groups that an ended session had to other members. QoS 2 messages that may have been sent are
+    /// left out [MQTT-4.8.2-5].
+    pub(super) fn give_back(&mut self, session: &Session) {
+        let is_owed =
+            |item: &&Item| item.qos() == 1 || (item.qos() == 2 && item.position >= session.queue.handed);
+        for item in session.queue.items.iter().filter(|item| item.group != 0).filter(is_owed) {
+            let key = session.subscriptions.iter().map(|s| &s.filter).find(|key| tag_of(key) == item.group);
+            if let (Some(key), Some(message)) = (key, &item.message) {
+                let publication = Publication { message, view: &message.view(), seen: u64::MAX };
+                self.queue_shared(key, Pick::Sticky(item.position), HOPS_MAX, publication);
+            }
+        }
+    }
+
+    pub(super) fn queue_retained(&mut self, slot: u32, message: Message, options: u32, since: u64) {
+        let queue = &self.table[slot].queue;
+        let mut later =
+            queue.items.range(queue.count_before(since)..).filter_map(|item| item.message.as_ref());
+        let is_newer = |other: &Message| {
+            other.topic_bytes() == message.topic_bytes() && other.view().retain && *other != message
+        };
+        if !later.any(is_newer) {
+            self.change_queue(slot, |queue| queue.push(message, options, 0));
+        }
+    }
+
+    fn queue_plain(&mut self, publication: Publication<'_>) {
+        let mut targets = std::mem::take(&mut self.targets);
+        self.filters.matches(publication.view.topic, &mut targets);
+        self.work += 4 * targets.len();
+        for target in targets.drain(..) {
+            self.queue(target, 0, publication);
+        }
+        self.targets = targets;
+    }
+
+    fn queue_shared(&mut self, key: &str, pick: Pick, hops: u8, publication: Publication<'_>) {
+        let member = self.filters.groups.get(key).map(|members| match pick {
+            Pick::Index(index) => members.nth(index.into()),
+            Pick::Sticky(token) => members.nth_connected(token),
+        });
+        match (member, hops.checked_sub(1)) {
+            (Some(member), _) => self.queue(member, tag_of(key), publication),
+            (None, Some(hops)) if self.at.is_author => {
+                self.tell(0, Notice::Orphan { key: key.into(), message: publication.message.clone(), hops });
+            }
+            (None, _) => {}
+        }
+    }
+
+    fn queue(&mut self, target: Target, group: u32, Publication { message, view, seen }: Publication<'_>) {
+        let (slot, mut options) = (target.session(), target.options());
+        let session = &self.table[slot];
+        if options.no_local && group == 0 && *view.publisher == *session.id.as_bytes() {
+            return;
+        }
+        let published = view.qos as u8;
+        options.qos =
+            if session.rules.upgrades_qos { options.qos.max(published) } else { options.qos.min(published) };
+        options.retain_as_published &= view.retain;
+        // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
+        let is_wanted = match session.presence {
+            Presence::Attached { .. } => options.qos > 0 || group != 0,
+            Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
+            Presence::Detached { how, index, .. } => {
+                group != 0 || index <= seen || (options.qos > 0 && how != Parting::Prepared)
+            }
+        };
+        if is_wanted {
+            self.change_queue(slot, |queue| queue.push(message.clone(), options.pack(), group));
+        }
+    }
+
+    /// Changes a queue. Then its connection gets what it may have, and the rest is cut to the limit.
+    pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut Queue) -> R) -> R {
+        let session = &mut self.table[slot];
+        let before = session.queue.items.len();
+        let result = change(&mut session.queue);
+        if session.is_attached() {
+            let address = session.address_at(self.at.own);
+            let mut to = address
+                .and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
+            session.queue.hand_out(|item| {
+                if let Some((address, notices)) = &mut to {
+                    notices.push(Notice::Deliver(*address, item.clone()));
+                }
+            });
+        }
+        let dropped = session.queue.limit(session.rules.queue_max);
+        session.dropped = session.dropped.saturating_add(dropped as u32);
+        self.dropped += if self.at.is_author { dropped as u64 } else { 0 };
+        self.queued = self.queued + session.queue.items.len() as u64 - before as u64;
+        result
+    }
+}

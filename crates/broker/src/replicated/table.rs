@@ -1,0 +1,110 @@
+//! All replicated sessions, by slot and by client id. They lie in pages that are copied on write, so an image is taken at once.
+
+use std::collections::BTreeSet;
+use std::hash::BuildHasher;
+use std::ops::{Index, IndexMut};
+use std::sync::Arc;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashTable;
+
+use super::session::Session;
+
+const PAGE_SLOTS: usize = 32;
+
+#[derive(Clone, Default)]
+pub(super) struct Pages(Vec<Arc<[Option<Session>; PAGE_SLOTS]>>);
+
+impl Pages {
+    pub fn get(&self, slot: u32) -> Option<&Session> {
+        self.0.get(slot as usize / PAGE_SLOTS)?[slot as usize % PAGE_SLOTS].as_ref()
+    }
+
+    /// No session has this slot or a higher one.
+    pub fn end(&self) -> u32 {
+        (self.0.len() * PAGE_SLOTS) as u32
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (u32, &Session)> {
+        let all = (0..).zip(self.0.iter().flat_map(|page| page.iter()));
+        all.filter_map(|(slot, session)| Some((slot, session.as_ref()?)))
+    }
+
+    fn place(&mut self, slot: u32) -> &mut Option<Session> {
+        while self.end() <= slot {
+            self.0.push(Arc::default());
+        }
+        &mut Arc::make_mut(&mut self.0[slot as usize / PAGE_SLOTS])[slot as usize % PAGE_SLOTS]
+    }
+}
+
+pub(super) struct SessionTable {
+    pub pages: Pages,
+    /// Slots, with the hashes of their client ids: the table grows without a look at the sessions.
+    ids: HashTable<(u32, u32)>,
+    hasher: FixedState,
+    /// The free slots below `used`.
+    free: BTreeSet<u32>,
+    used: u32,
+}
+
+impl Index<u32> for SessionTable {
+    type Output = Session;
+
+    fn index(&self, slot: u32) -> &Session {
+        self.pages.get(slot).expect("the slot has a session")
+    }
+}
+
+impl IndexMut<u32> for SessionTable {
+    fn index_mut(&mut self, slot: u32) -> &mut Session {
+        self.pages.place(slot).as_mut().expect("the slot has a session")
+    }
+}
+
+impl SessionTable {
+    pub fn new(seed: u64) -> SessionTable {
+        let (pages, ids, free) = Default::default();
+        SessionTable { pages, ids, hasher: FixedState::with_seed(seed), free, used: 0 }
+    }
+
+    pub fn len(&self) -> usize {
+        self.ids.len()
+    }
+
+    pub fn find(&self, id: &str) -> Option<u32> {
+        self.ids.find(widen(self.hash(id)), |(slot, _)| *self[*slot].id == *id).map(|(slot, _)| *slot)
+    }
+
+    /// The lowest free slot, which is the same on all nodes whatever their history.
+    pub fn vacant(&self) -> u32 {
+        self.free.first().copied().unwrap_or(self.used)
+    }
+
+    pub fn insert(&mut self, slot: u32, session: Session) {
+        self.free.remove(&slot);
+        self.free.extend(self.used..slot);
+        self.used = self.used.max(slot + 1);
+        let hash = self.hash(&session.id);
+        self.ids.insert_unique(widen(hash), (slot, hash), |(_, hash)| widen(*hash));
+        *self.pages.place(slot) = Some(session);
+    }
+
+    pub fn remove(&mut self, slot: u32) -> Session {
+        let session = self.pages.place(slot).take().expect("the slot has a session");
+        if let Ok(found) = self.ids.find_entry(widen(self.hash(&session.id)), |(other, _)| *other == slot) {
+            found.remove();
+        }
+        self.free.insert(slot);
+        session
+    }
+
+    fn hash(&self, id: &str) -> u32 {
+        self.hasher.hash_one(id) as u32
+    }
+}
+
+/// The hash table uses both ends of a hash.
+fn widen(hash: u32) -> u64 {
+    u64::from(hash) << 32 | u64::from(hash)
+}

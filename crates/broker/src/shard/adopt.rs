@@ -1,0 +1,151 @@
+//! A session moves from memory into the log: after an upgrade or a change of the settings. Its client has to connect again.
+//!
+//! 1. The log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
+//! 2. When all nodes send its messages to the log, and the earlier ones are here, the log gets the rest of the session.
+
+use mqtt::session::Entry;
+use mqtt::{Now, Reason};
+
+use super::Shard;
+use crate::client::{Adopting, State};
+use crate::effects::{Cause, Effects};
+use crate::newcomer::{Newcomer, WaitingNewcomer};
+use crate::replicated::notice::Mode;
+use crate::replicated::outbox::Then;
+use crate::replicated::request::{Adopted, Body, Request, Subscription};
+use crate::subscription::Options;
+
+/// Slots that are looked at in one sweep: 10,000 a second.
+const SLOTS_A_SWEEP: u32 = 500;
+/// A session with more bytes of messages waits until its client has taken some: it moves in one request.
+const BYTES_MAX: usize = 16 << 20;
+/// Milliseconds after which the log has all messages that the mailbox has too.
+const SETTLE_MS: u64 = 100;
+
+impl Shard {
+    /// Step 1 for some sessions.
+    pub(super) fn adopt_some(&mut self, now: Now, fx: &mut impl Effects) {
+        let outbox = &mut self.outbox;
+        if outbox.mode != Mode::Ready || outbox.is_crowded() {
+            return;
+        }
+        let Some(from) =
+            outbox.adopting_from.or_else(|| std::mem::take(&mut outbox.has_unadopted).then_some(0))
+        else {
+            return;
+        };
+        outbox.adopting_from = Some(from + SLOTS_A_SWEEP).filter(|next| *next < self.clients.slot_end());
+        for slot in from..from + SLOTS_A_SWEEP {
+            let Some(client) = self.clients.get(slot).filter(|c| c.belongs_in_log() && !c.is_replicated)
+            else {
+                continue;
+            };
+            let is_contested = client.arriving.is_some() || self.registry.owner(&client.id).is_some();
+            if client.is_here() && !is_contested && client.kept_bytes() <= BYTES_MAX {
+                self.prepare(slot, now, fx);
+            } else {
+                self.outbox.has_unadopted |= !matches!(client.state, State::Attaching(_));
+            }
+        }
+    }
+
+    fn prepare(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.clients[slot].is_connected() {
+            self.clients[slot].will = None;
+            self.dismiss(slot, Reason::ServerBusy, Cause::Adopted, now, fx);
+        }
+        let (serial, subscriptions) = (self.clients.next_serial(), self.subscriptions_for_log(slot));
+        let client = &mut self.clients[slot];
+        let State::Disconnected(kept) = &mut client.state else { return };
+        let kept = std::mem::take(&mut **kept);
+        client.state =
+            State::Adopting(Box::new(Adopting { serial, kept, done_at: None, waiting: None, asked: None }));
+        self.outbox.request(&Request::Prepare(client.terms(&mut Vec::new()), subscriptions));
+        self.wait_for_log(slot, serial, Then::Adopt, now);
+    }
+
+    fn subscriptions_for_log(&self, slot: u32) -> Vec<Subscription> {
+        self.clients[slot].subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).collect()
+    }
+
+    pub(super) fn wait_for_adoption(&mut self, slot: u32, newcomer: Newcomer, fx: &mut impl Effects) {
+        fx.pause(newcomer.conn);
+        self.clients.bind(newcomer.conn, slot);
+        let waiting = WaitingNewcomer { newcomer, since: fx.stamp() };
+        let last = self.clients[slot].waiting_mut().and_then(|last| last.replace(waiting));
+        self.refuse_replaced(last, fx);
+    }
+
+    fn adopting(&mut self, slot: u32, serial: u64) -> Option<&mut Adopting> {
+        match &mut self.clients.get_mut(slot)?.state {
+            State::Adopting(adopting) if adopting.serial == serial => Some(adopting),
+            _ => None,
+        }
+    }
+
+    /// All messages that did not go to the log have reached this node. Step 2 follows when they have surely reached this shard.
+    pub(super) fn adoption_routed(&mut self, slot: u32, serial: u64, now: Now) {
+        if let Some(adopting) = self.adopting(slot, serial) {
+            adopting.done_at = Some(now.plus(SETTLE_MS));
+            self.clients.arm(slot);
+        }
+    }
+
+    /// Step 2.
+    pub(super) fn adopt(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let (will, subscriptions) = (self.will_for_log(slot, now), self.subscriptions_for_log(slot));
+        let (client, mut buffer) = (&self.clients[slot], Vec::new());
+        let State::Adopting(adopting) = &client.state else { return };
+        if self.outbox.is_full() || client.kept_bytes() > BYTES_MAX {
+            return self.give_up_adopting(slot, adopting.serial, now, fx);
+        }
+        let inflight = &adopting.kept.inflight;
+        let waiting = client.mailbox.iter().map(|m| (0, Some(Body(m.message.clone())), m.options, m.group));
+        self.outbox.request(&Request::Adopt(Box::new(Adopted {
+            terms: client.terms(&mut buffer),
+            subscriptions,
+            will,
+            awaiting_rel: inflight.awaiting_rel().to_vec(),
+            messages: inflight.entries().map(sent).chain(waiting).collect(),
+        })));
+        let client = self.leave_to_log(slot, now, fx);
+        let State::Adopting(adopting) = client.state else { return };
+        if let Some(request) = adopting.asked {
+            self.refuse_session(&client.id, request, fx);
+        }
+        if let Some(waiting) = adopting.waiting {
+            self.connect_again(waiting, now, fx);
+        }
+    }
+
+    /// The session stays in memory for now.
+    pub(super) fn give_up_adopting(&mut self, slot: u32, serial: u64, now: Now, fx: &mut impl Effects) {
+        let Some(Adopting { kept, waiting, asked, .. }) = self.adopting(slot, serial).map(std::mem::take)
+        else {
+            return;
+        };
+        self.clients[slot].state = State::Disconnected(Box::new(kept));
+        self.clients.arm(slot);
+        let id = self.clients[slot].id.clone();
+        self.outbox.request(&Request::Unprepare(&id));
+        self.outbox.has_unadopted = true;
+        if let Some(waiting) = waiting {
+            self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
+        }
+        if let Some(request) = asked {
+            self.session_requested(&id, request, now, fx);
+        }
+    }
+}
+
+fn sent(entry: &Entry) -> (u16, Option<Body>, u32, u32) {
+    let delivery = entry.options();
+    let identifier = delivery.subscription_ids.first().copied().unwrap_or(0);
+    let options = Options {
+        qos: delivery.qos as u8,
+        no_local: false,
+        retain_as_published: delivery.retain,
+        identifier,
+    };
+    (entry.packet_id(), entry.message().cloned().map(Body), options.pack(), delivery.tag)
+}

@@ -1,0 +1,289 @@
+//! A connection gets its replicated session from the log, and gives it back. A shard has such a client only in between.
+//!
+//! The log is asked when no node has a session of the client in memory. So `handoff.rs` has ended an older connection before, if its
+//! node can be reached. If not, the log fences it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use config::SessionDurability;
+use consensus::codec::{self, Raw};
+use mqtt::session::{Entry, Inflight};
+use mqtt::{Now, Reason};
+
+use super::Shard;
+use super::deliver::delivery;
+use crate::client::{Attaching, Client, SessionRequest, State};
+use crate::effects::Effects;
+use crate::newcomer::{Newcomer, WaitingNewcomer};
+use crate::replicated::notice::{Answer, Attached, Mode};
+use crate::replicated::outbox::{Attachment, Then};
+use crate::replicated::queue::{Item, packet_id};
+use crate::replicated::request::{Address, Attach, Body, Change, Facts, Request, Rules, Terms, Will};
+use crate::routes::shared;
+use crate::subscription::Options;
+
+/// Milliseconds for which a CONNECT may take the session from a connection that it did not know of. After that the other one is
+/// likely the newer.
+const RETRY_MS: u64 = 1_000;
+
+impl Client {
+    /// Whether the settings ask for a replicated session.
+    pub(super) fn belongs_in_log(&self) -> bool {
+        self.expiry > 0 && self.zone.session_durability == SessionDurability::Quorum
+    }
+
+    pub(super) fn terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Terms<'a> {
+        let (info, zone) = (&self.info, &self.zone);
+        let facts = Facts {
+            level: info.version.level(),
+            is_bridge: info.is_bridge,
+            clean_start: info.clean_start,
+            can_be_banned: zone.enable_ban,
+            keepalive: info.keepalive,
+            connected_at: info.connected_at,
+            peer: info.peer.into(),
+            listener: &info.listener,
+            zone: &zone.name,
+            username: self.username(),
+            mount: self.mount(),
+        };
+        codec::put(buffer, &facts);
+        // In a mailbox each priority has the whole limit.
+        let queues =
+            1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
+        let rules = Rules {
+            expiry: self.expiry,
+            queue_max: zone
+                .max_mqueue_len
+                .and_then(|max| max.checked_mul(queues)?.try_into().ok())
+                .unwrap_or(0),
+            keeps_qos0: zone.mqueue_store_qos0,
+            upgrades_qos: zone.upgrade_qos,
+        };
+        Terms { id: &self.id, rules, facts: Raw(buffer) }
+    }
+}
+
+impl Shard {
+    /// True if the cluster has replicated sessions, or is about to.
+    #[inline]
+    pub(super) fn has_log(&self) -> bool {
+        self.outbox.mode != Mode::Off
+    }
+
+    /// Lets a connection wait for the log. Its client is in the directory, without a session.
+    pub(super) fn ask_log(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
+        fx.pause(newcomer.conn);
+        self.clients.bind(newcomer.conn, slot);
+        let client = &mut self.clients[slot];
+        (*client.info, client.zone) = (newcomer.info(fx.epoch()), Arc::clone(&newcomer.info.zone));
+        (client.names, client.expiry) = (newcomer.names().map(Box::new), newcomer.expiry_secs());
+        client.will = newcomer.will(client.mount(), fx.epoch()).map(Box::new);
+        let waiting = Some(WaitingNewcomer { newcomer, since: client.stamp });
+        client.state = State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now }));
+        if client.belongs_in_log() || self.outbox.releasing.contains_key(&client.id) {
+            return self.attach(slot, now, fx);
+        }
+        let address = self.new_address(slot);
+        self.outbox.probe(address, Arc::clone(&self.clients[slot].id));
+    }
+
+    fn new_address(&mut self, slot: u32) -> Address {
+        let serial = self.clients.next_serial();
+        if let State::Attaching(attaching) = &mut self.clients[slot].state {
+            attaching.serial = serial;
+        }
+        Address { shard: self.subscriptions.place.number(), slot, serial }
+    }
+
+    fn attach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        if self.outbox.is_full() {
+            return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
+        }
+        let (address, will) = (self.new_address(slot), self.will_for_log(slot, now));
+        let (client, mut buffer) = (&self.clients[slot], Vec::new());
+        let (clean_start, creates) = (client.info.clean_start, client.belongs_in_log());
+        self.outbox.request(&Request::Attach(Attach {
+            address,
+            terms: client.terms(&mut buffer),
+            clean_start,
+            creates,
+            will,
+        }));
+        self.wait_for_log(slot, address.serial, Then::Attach, now);
+    }
+
+    /// The client that waits for the answer with this serial number.
+    pub(super) fn attaching(&mut self, slot: u32, serial: u64) -> Option<&mut Attaching> {
+        match &mut self.clients.get_mut(slot)?.state {
+            State::Attaching(attaching) if attaching.serial == serial => Some(attaching),
+            _ => None,
+        }
+    }
+
+    pub(super) fn log_answered(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        answer: Answer,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let mut attaching = self.attaching(slot, serial);
+        if let (Answer::AskAgain, Some(Attaching { waiting: Some(_), since, .. })) = (&answer, &attaching)
+            && now.since(*since) < RETRY_MS
+        {
+            return self.attach(slot, now, fx);
+        }
+        let waiting =
+            attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain)));
+        let Some(WaitingNewcomer { newcomer, .. }) = waiting else {
+            if attaching.is_some() {
+                self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+            }
+            if let Answer::Attached(attached) = answer {
+                let detach = Change::Detach { sent: attached.sent, expiry: attached.expiry, will: None };
+                self.outbox.request(&Request::Session(attached.handle, detach));
+            }
+            return;
+        };
+        fx.resume(newcomer.conn);
+        let is_present = match answer {
+            Answer::Attached(attached) => self.open_attached(slot, serial, &newcomer, *attached, now, fx),
+            Answer::NoSession | Answer::AskAgain => {
+                self.open(slot, &newcomer, None, now, fx);
+                false
+            }
+        };
+        *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
+        self.welcome(slot, &newcomer, is_present, now, fx);
+    }
+
+    /// Returns whether the session existed before.
+    fn open_attached(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        newcomer: &Newcomer,
+        attached: Attached,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let Attached { handle, is_present, created_at, subscriptions, awaiting_rel, sent, window, .. } =
+            attached;
+        let entry = |item: Item| {
+            let options = Options::unpack(item.options);
+            Entry::new(
+                packet_id(item.position),
+                item.message,
+                &delivery(options, &[options.identifier], item.group),
+            )
+        };
+        let inflight = Inflight::from_parts(window.into_iter().map(entry).collect(), awaiting_rel);
+        self.open(slot, newcomer, Some(inflight), now, fx);
+        let attachment = Attachment {
+            handle,
+            serial,
+            received: sent,
+            sent,
+            awaits_retained: false,
+            has_lost_right: false,
+        };
+        self.outbox.set_attachment(slot, Some(attachment));
+        let client = &mut self.clients[slot];
+        (client.is_replicated, client.info.created_at) = (true, created_at);
+        if client.will.as_ref().is_some_and(|will| will.right.is_some()) {
+            self.outbox.open_wills.push((slot, serial));
+        }
+        let mut is_announced = false;
+        for s in &subscriptions {
+            let (group, filter) =
+                shared(&s.filter).map_or((None, &*s.filter), |(group, filter)| (Some(group), filter));
+            is_announced |= self
+                .subscriptions
+                .add(slot, client, group, filter, Options::unpack(s.options), fx)
+                .is_announced;
+        }
+        let mount = client.mount().to_owned();
+        if let State::Connected { session, .. } = &mut client.state {
+            session.set_mountpoint(&mount);
+            session.drop_oversized(|id| self.outbox.change(slot, Change::Taken(id)));
+        }
+        self.keep_exclusive(
+            slot,
+            subscriptions.into_iter().filter(|s| s.is_exclusive).map(|s| s.filter).collect(),
+            fx,
+        );
+        if is_announced {
+            // Messages of QoS 0 that are published after the CONNACK need the routes.
+            fx.hold_until_routed(newcomer.conn);
+        }
+        is_present
+    }
+
+    /// Refuses the connection that waits for the log, and forgets its client.
+    pub(super) fn give_up_attaching(&mut self, slot: u32, reason: Reason, fx: &mut impl Effects) {
+        let mut client = self.remove_client(slot, fx);
+        self.claim(&client.id, None, fx);
+        if let Some(waiting) = client.waiting_mut().and_then(Option::take) {
+            self.refuse_waiting(waiting, reason, fx);
+        }
+    }
+
+    /// The will of a client, if it may be published. The log asks nobody when it is due.
+    pub(super) fn will_for_log(&mut self, slot: u32, now: Now) -> Option<Will> {
+        let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
+        Some(Will { message: Body(will.message), delay: will.delay })
+    }
+
+    /// Tells the log of the wills that back ends have judged by now.
+    pub(super) fn log_judged_wills(&mut self, now: Now) {
+        for (slot, serial) in std::mem::take(&mut self.outbox.open_wills) {
+            if self.outbox.attachment(slot).is_none_or(|attachment| attachment.serial != serial) {
+                continue;
+            }
+            let right = self.clients[slot].will.as_ref().and_then(|will| will.right.as_ref());
+            if right.is_some_and(|right| right.get().is_none()) {
+                self.outbox.open_wills.push((slot, serial));
+            } else {
+                let will = self.will_for_log(slot, now);
+                self.outbox.change(slot, Change::Will(will));
+            }
+        }
+    }
+
+    /// Gives the session of a client back whose connection has ended.
+    pub(super) fn detach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+        let (will, expiry) = (self.will_for_log(slot, now), self.clients[slot].expiry);
+        if let Some(Attachment { handle, sent, .. }) = self.outbox.set_attachment(slot, None) {
+            self.outbox.request(&Request::Session(handle, Change::Detach { sent, expiry, will }));
+        }
+        self.leave_to_log(slot, now, fx);
+    }
+
+    /// Forgets a client whose session is in the log. Its id stays claimed until the log has all requests so far: otherwise a CONNECT on
+    /// another node could overtake its acknowledgements and its DISCONNECT.
+    pub(super) fn leave_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
+        let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
+        self.outbox.releasing.entry(Arc::clone(&id)).or_default().0 = serial;
+        self.wait_for_log(slot, serial, Then::Release(id), now);
+        self.remove_client(slot, fx)
+    }
+
+    /// Tells a node that there is no session in memory, when the log knows what this shard knew of it.
+    pub(super) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
+        match self.outbox.releasing.get_mut(client) {
+            Some((_, requests)) if self.outbox.mode == Mode::Ready => requests.push(request),
+            _ => request.refuse(client, fx),
+        }
+    }
+
+    pub(super) fn release(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
+        let Some((last, requests)) = self.outbox.releasing.get_mut(id) else { return };
+        requests.drain(..).for_each(|request| request.refuse(id, fx));
+        if *last == serial && self.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {
+            self.claim(id, None, fx);
+        }
+    }
+}

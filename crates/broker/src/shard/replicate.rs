@@ -1,0 +1,393 @@
+//! Messages into the replicated log and out of it, and the answers that wait until a quorum of disks has a request.
+
+use mqtt::packet::{Ack, AckKind};
+use mqtt::session::{AckTicket, Request};
+use mqtt::{Message, Now, Reason};
+
+use super::{Shard, count_ack};
+use crate::client::{ConnId, State};
+use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
+use crate::frame::{HOPS_MAX, Publication};
+use crate::groups::shared_key;
+use crate::mailbox::QueuedMessage;
+use crate::pending::Pending;
+use crate::replicated::notice::{Answer, Mode, Notice};
+use crate::replicated::outbox::{Then, Wait};
+use crate::replicated::queue::{Item, packet_id};
+use crate::replicated::request::{self, Address, Change, Publisher};
+use crate::replicated::{Batch, Notices};
+use crate::routes::Place;
+use crate::subscription::Subscription;
+use crate::targets::Targets;
+
+/// The side of the driver.
+impl Shard {
+    /// The requests of this turn, for [`crate::replicated::Replica::submit`].
+    pub fn take_batch(&mut self, now: Now) -> Option<Batch> {
+        let batch = self.outbox.take_batch(self.subscriptions.place.number(), now);
+        self.stats.messages_dropped += std::mem::take(&mut self.outbox.dropped);
+        batch
+    }
+
+    pub fn receive_notices(&mut self, notices: Notices, now: Now, fx: &mut impl Effects) {
+        for notice in notices.0 {
+            match notice {
+                Notice::Mode(mode) => self.outbox.mode = mode,
+                Notice::DiskFull(is_full) => self.outbox.is_disk_full = is_full,
+                Notice::Reset => {
+                    for slot in self.clients.slots() {
+                        if self.outbox.attachment(slot).is_some() {
+                            self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
+                        }
+                    }
+                }
+                Notice::Confirmed(batch) => {
+                    self.outbox.confirmed(batch);
+                    while let Some(wait) = self.outbox.waits.pop_front_if(|wait| wait.batch <= batch) {
+                        self.confirm(wait, now, fx);
+                    }
+                }
+                Notice::Routed(batch) => {
+                    while let Some(wait) = self.outbox.unrouted.pop_front_if(|wait| wait.batch <= batch) {
+                        self.routed(wait, now, fx);
+                    }
+                }
+                Notice::Answer(to, answer) => self.log_answered(to.slot, to.serial, answer, now, fx),
+                Notice::Deliver(to, item) => self.deliver_logged(to, item, fx),
+                Notice::Displaced(to, cause) => {
+                    if self
+                        .outbox
+                        .attachment(to.slot)
+                        .is_some_and(|attachment| attachment.serial == to.serial)
+                    {
+                        let reason = if cause == Cause::NoQuorum {
+                            Reason::ServerBusy
+                        } else {
+                            Reason::SessionTakenOver
+                        };
+                        self.dismiss(to.slot, reason, cause, now, fx);
+                    }
+                }
+                Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
+                Notice::Orphan { key, message, hops } => self.give_to_another(&key, &message, hops, fx),
+            }
+        }
+    }
+
+    /// Publishes messages of the node itself. Returns the batch that brings some of them to the log, if any.
+    pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
+        let staged = self.outbox.staged_count;
+        messages.iter().for_each(|message| self.publish_local(&message.view(), fx));
+        (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
+    }
+
+    /// True if a batch is on a quorum of disks.
+    pub fn is_logged(&self, batch: u64) -> bool {
+        self.outbox.is_confirmed(batch)
+    }
+
+    /// False while too much waits for the log.
+    pub fn log_has_room(&self) -> bool {
+        !self.outbox.is_crowded()
+    }
+
+    /// The number of connections that wait for the log, and the longest wait in milliseconds.
+    pub fn log_waits(&self, now: Now) -> (u64, u64) {
+        let waits = self
+            .outbox
+            .waits
+            .iter()
+            .filter(|wait| !matches!(wait.then, Then::Release(_) | Then::Adopt | Then::Retained));
+        let serials: std::collections::BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
+        (serials.len() as u64, waits.map(|wait| now.since(wait.since)).max().unwrap_or(0))
+    }
+
+    pub(super) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
+        if self.outbox.begins_sweep(now) {
+            for wait in self.outbox.take_overdue(now) {
+                self.refuse_overdue(wait, now, fx);
+            }
+            self.log_judged_wills(now);
+            self.adopt_some(now, fx);
+        }
+    }
+}
+
+/// Requests, and the end of their waits.
+impl Shard {
+    /// Does `then` when all requests so far are on a quorum of disks.
+    pub(super) fn wait_for_log(&mut self, slot: u32, serial: u64, then: Then, now: Now) {
+        let until = now.plus(self.clients[slot].zone.session_quorum_wait.as_millis() as u64);
+        self.outbox.wait(Wait { batch: self.outbox.next_batch(), slot, serial, since: now, until, then });
+    }
+
+    /// The same for an answer to a connected client. Back-pressure: the client is not read while too much waits.
+    pub(super) fn answer_after_log(&mut self, slot: u32, then: Then, now: Now, fx: &mut impl Effects) {
+        self.wait_for_log(slot, self.clients[slot].serial, then, now);
+        if let State::Connected { conn, session } = &self.clients[slot].state
+            && (self.outbox.is_crowded() || session.has_many_pending_acks())
+        {
+            fx.pause(*conn);
+        }
+    }
+
+    /// Lets the answer to a PUBLISH wait if the log has to know of it, and returns true then. `staged`: the count of the outbox
+    /// before the message was dispatched.
+    #[inline(never)]
+    #[allow(
+        clippy::too_many_arguments,
+        reason = "a client, its answer, and the two things that this may wait for"
+    )]
+    pub(super) fn log_publish(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        reason: Reason,
+        stored: Option<Ticket>,
+        staged: u64,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (client, is_staged) = (&mut self.clients[slot], self.outbox.staged_count != staged);
+        let State::Connected { conn, session } = &mut client.state else { return false };
+        let conn = *conn;
+        let by = match (ack.qos2_packet_id(), self.outbox.attachment(slot)) {
+            (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
+            _ if is_staged => Publisher::Connection(client.serial),
+            _ => return false,
+        };
+        if !is_staged {
+            self.outbox.flush_staged();
+        }
+        if !self.outbox.publish(by) {
+            self.stats.durable_refused += 1;
+            self.refuse_publish(slot, conn, ack, fx);
+            return true;
+        }
+        session.defer_ack(ack);
+        fx.hold_back(conn, Passing::Messages);
+        if let Some(ticket) = stored {
+            self.pending.insert(ticket, Pending::StoreAndLog);
+        }
+        self.answer_after_log(slot, Then::Publish { ack, reason, stored }, now, fx);
+        true
+    }
+
+    /// A session in memory must not confirm a QoS 2 message to its next connection that the log may never get.
+    pub(super) fn forget_unlogged(&mut self, slot: u32) {
+        let client = &mut self.clients[slot];
+        let is_kept = client.is_kept_here();
+        let State::Connected { session, .. } = &mut client.state else { return };
+        if is_kept && session.has_pending_acks() && session.awaiting_rel() > 0 {
+            for wait in self.outbox.waits.iter().filter(|wait| wait.serial == client.serial) {
+                if let Then::Publish { ack, .. } = wait.then {
+                    session.forget_publish(ack);
+                }
+            }
+        }
+    }
+
+    /// Takes an acknowledgement of a client with a replicated session. PUBREL and PUBCOMP let the client use a packet identifier
+    /// again, so they leave only when no node can take it for the old message.
+    #[inline(never)]
+    pub(super) fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+        let (kind, id) = (ack.kind, ack.packet_id);
+        let change = match kind {
+            AckKind::Pubrec if !ack.reason.is_error() => Change::Received(id),
+            AckKind::Pubrel => Change::Released(id),
+            _ => return self.take_ack(slot, ack, now, fx),
+        };
+        self.outbox.change(slot, change);
+        self.answer_after_log(slot, Then::Ack { kind, id }, now, fx);
+    }
+
+    fn take_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let State::Connected { conn, session } = &mut client.state else { return };
+        let request = session.receive_ack(ack, now, fx.out(*conn));
+        if count_ack(&mut self.stats, ack.kind, ack.reason, matches!(request, Some(Request::Missed))) {
+            client.info.counts.released();
+        }
+        if matches!(request, Some(Request::Acked)) {
+            self.stats.messages_acked += 1;
+            self.outbox.change(slot, Change::Taken(ack.packet_id));
+            if !client.mailbox.is_unused() {
+                self.pump(slot, fx);
+            }
+        }
+    }
+
+    /// Tells the log of a new or changed subscription, if the session is replicated.
+    pub(super) fn log_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str) {
+        if self.clients[slot].is_replicated
+            && let Some(own) =
+                self.subscriptions.key(group, filter).and_then(|key| self.clients[slot].subscription(key))
+        {
+            self.outbox.change(slot, Change::Subscribe(self.subscription_for_log(slot, own)));
+        }
+    }
+
+    pub(super) fn subscription_for_log(&self, slot: u32, own: Subscription) -> request::Subscription {
+        request::Subscription {
+            filter: self.subscriptions.text(own).into(),
+            options: own.options().pack(),
+            is_exclusive: own.group().is_none() && self.subscriptions.is_exclusive(slot, own.filter),
+        }
+    }
+
+    fn confirm(&mut self, wait: Wait, now: Now, fx: &mut impl Effects) {
+        let Wait { slot, serial, .. } = wait;
+        let conn = self.clients.still_connected(slot, serial);
+        match (wait.then, conn) {
+            (then @ (Then::Suback { .. } | Then::Adopt), _) => {
+                return self.outbox.unrouted.push_back(Wait { then, ..wait });
+            }
+            (Then::Release(id), _) => self.release(&id, serial, fx),
+            // If the client still waits, there is no log after all, or a snapshot has skipped the answer.
+            (Then::Attach, _) => {
+                let answer = if self.outbox.mode == Mode::Off { Answer::NoSession } else { Answer::AskAgain };
+                self.log_answered(slot, serial, answer, now, fx);
+            }
+            (Then::Publish { ack, reason, stored }, Some(conn)) => {
+                if let Some(ticket) = stored.filter(|ticket| self.pending.take(*ticket).is_some()) {
+                    self.pending.insert(ticket, Pending::Store { slot, serial, ticket: ack, reason });
+                } else if let State::Connected { session, .. } = &mut self.clients[slot].state {
+                    session.acknowledge(ack, reason, fx.out(conn));
+                }
+            }
+            (Then::Ack { kind, id }, Some(_)) => {
+                self.take_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
+            }
+            (Then::Unsuback { id, codes }, _) => {
+                self.pending.remove_suback(serial);
+                if let Some(conn) = conn {
+                    self.answer_unsubscribe(slot, conn, id, &codes, fx);
+                    self.pump(slot, fx);
+                }
+            }
+            (Then::Retained, _) => self.confirm_retained(slot, serial, fx),
+            (_, None) => {}
+        }
+        if let Some(conn) = conn {
+            self.read_on(slot, conn, now, fx);
+        }
+    }
+
+    fn confirm_retained(&mut self, slot: u32, serial: u64, fx: &mut impl Effects) {
+        if self.clients.still_connected(slot, serial).is_some()
+            && let Some(attachment) = self.outbox.attachment(slot)
+        {
+            attachment.awaits_retained = false;
+            self.pump(slot, fx);
+        }
+    }
+
+    fn routed(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
+        match then {
+            Then::Suback { id, codes } => {
+                self.when_routes_in(
+                    Extent::Cluster,
+                    Pending::Subscribe { slot, serial, packet_id: id, codes },
+                    now,
+                    fx,
+                );
+            }
+            _ => self.when_routes_in(Extent::Delivered, Pending::Adopt { slot, serial }, now, fx),
+        }
+    }
+
+    /// No quorum has confirmed a request in time. It may still do so if the leader has got it.
+    fn refuse_overdue(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
+        match &then {
+            Then::Release(id) => return self.release(id, serial, fx),
+            Then::Adopt => return self.give_up_adopting(slot, serial, now, fx),
+            Then::Attach if self.attaching(slot, serial).is_some() => {
+                self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
+            }
+            Then::Suback { .. } | Then::Unsuback { .. } => self.pending.remove_suback(serial),
+            Then::Retained => return self.confirm_retained(slot, serial, fx),
+            _ => {}
+        }
+        self.stats.durable_refused += 1;
+        let Some(conn) = self.clients.still_connected(slot, serial) else { return };
+        let client = &self.clients[slot];
+        match then {
+            // A QoS 2 message of a replicated session comes exactly once only if the client repeats it with its packet identifier.
+            Then::Publish { ack, .. }
+                if client.info.version.is_v5()
+                    && !(client.is_replicated && ack.qos2_packet_id().is_some()) =>
+            {
+                self.refuse_publish(slot, conn, ack, fx);
+                self.read_on(slot, conn, now, fx);
+            }
+            _ => self.dismiss(slot, Reason::QuotaExceeded, Cause::NoQuorum, now, fx),
+        }
+    }
+
+    /// An answer has left, so the client may send more.
+    fn read_on(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if let State::Connected { session, .. } = &client.state
+            && !self.pending.has_suback(client.serial)
+            && !session.has_many_pending_acks()
+        {
+            fx.resume(conn);
+            if session.has_pending_acks() {
+                fx.hold_back(conn, Passing::Messages);
+            }
+        }
+        self.end_if_closing(slot, conn, None, now, fx);
+    }
+}
+
+/// Messages out of the log.
+impl Shard {
+    /// In the mailbox of a replicated session, the publication of a message is its position.
+    fn deliver_logged(&mut self, Address { slot, serial, .. }: Address, item: Item, fx: &mut impl Effects) {
+        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else { return };
+        let Item { position, options, group, message: Some(message) } = item else { return };
+        attachment.received = position + 1;
+        let queued = QueuedMessage { publication: Publication(position), message, options, group };
+        let is_subscribed = |s: &Subscription| {
+            mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
+        };
+        if attachment.has_lost_right && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
+            return self.log_dropped(slot, &queued);
+        }
+        self.stats.messages_delivered += 1;
+        self.send_or_enqueue(slot, queued, fx);
+    }
+
+    /// A client does not get a message of its replicated session.
+    pub(super) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
+        if queued.options().qos > 0 {
+            self.outbox.change(slot, Change::Taken(packet_id(queued.publication.0)));
+        }
+    }
+
+    /// The log has queued the will for replicated sessions, and for the shared groups that have any.
+    fn deliver_will(&mut self, will: &Message, is_in_charge: bool, fx: &mut impl Effects) {
+        let message = will.view();
+        if self.is_delayed(message.topic) {
+            if is_in_charge {
+                self.publish_local(&message, fx);
+            }
+            return;
+        }
+        let (mut cache, mut targets) = (self.take_cache(), Targets::default());
+        if is_in_charge && message.retain {
+            self.retain(&message, &mut cache, fx);
+        }
+        self.stats.messages_publish += u64::from(is_in_charge);
+        self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
+        for target in targets.own {
+            self.deliver::<false>(target, &message, &mut cache, Publication::default(), None, fx);
+        }
+        self.buffers.encode_cache = Some(cache);
+        for group in targets.groups.iter().filter(|_| is_in_charge) {
+            if group.candidates.iter().all(|candidate| candidate.place != Place::LOG) {
+                self.give_to_another(&shared_key(&group.name, &group.filter), will, HOPS_MAX, fx);
+            }
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! The encoding of frames, records and entries: that of `postcard`, whose wire format is stable. Fields have no names there. So the
+//! order of fields and variants is part of the format, and new variants go to the end.
+
+use serde::{Deserialize, Serialize, Serializer};
+
+/// Bytes that are written in one piece, and borrowed when they are read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+pub struct Raw<'a>(pub &'a [u8]);
+
+impl Serialize for Raw<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+/// Appends a value.
+pub fn put(out: &mut Vec<u8>, value: &impl Serialize) {
+    *out = postcard::to_extend(value, std::mem::take(out)).expect("all lists have a known length");
+}
+
+/// Reads the next value; `None` at the end, or if the bytes are malformed.
+pub fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
+    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+    *bytes = rest;
+    Some(value)
+}
+
+/// Encodes a value behind the number of the format.
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(128);
+    bytes.push(crate::FORMAT);
+    put(&mut bytes, value);
+    bytes
+}
+
+/// The inverse of [`encode`].
+pub(crate) fn decode<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Option<T> {
+    take(&mut bytes.strip_prefix(&[crate::FORMAT])?)
+}

@@ -1,0 +1,306 @@
+//! One replica of `raft`: its settings, the times of its elections, and the order of its writes and messages.
+
+use std::collections::VecDeque;
+
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType};
+use raft::{Config, RawNode, StateRole};
+
+use crate::Effect;
+use crate::codec;
+use crate::frame::{Frame, RaftMessage};
+use crate::id::{Dice, GroupId, ReplicaId};
+use crate::journal::{Head, Journal, Record, Turn};
+use crate::ledger::Ledger;
+use crate::log::{Log, Replicas};
+use crate::plan::Change;
+
+pub(crate) const TICK_MS: u64 = 50;
+/// Ticks without a word after which a leader, or its quorum, counts as gone.
+const SILENT_TICKS: u64 = 20;
+
+pub(crate) struct Engine {
+    pub group: GroupId,
+    raw: RawNode<Log>,
+    /// The last entry that was handed out to be applied.
+    pub applied: u64,
+    /// Rounds of Raft that wait for a sync: its number, theirs, and the messages that may leave then.
+    unsynced: VecDeque<(u64, u64, Vec<Message>)>,
+    /// The syncs of the last write, and of the last one with a new term or vote.
+    last_sync: u64,
+    vote_sync: u64,
+    /// The last term in which a leader was known.
+    led_term: u64,
+    /// Ticks that this replica waits before its next campaign. Raft's own random numbers could not be repeated.
+    patience: u64,
+}
+
+impl Engine {
+    pub fn new(group: GroupId, id: ReplicaId, log: Log, applied: u64) -> Engine {
+        let config = Config {
+            id: id.0,
+            applied,
+            heartbeat_tick: 3,
+            election_tick: SILENT_TICKS as usize,
+            min_election_tick: usize::MAX - 1,
+            max_election_tick: usize::MAX,
+            check_quorum: true,
+            pre_vote: true,
+            max_size_per_msg: 256 << 10,
+            max_inflight_msgs: 32,
+            max_committed_size_per_ready: 1 << 20,
+            // With it, raft 0.7 counts entries as replicated that no follower has.
+            batch_append: false,
+            ..Config::default()
+        };
+        let led_term = log.state.term;
+        let raw = RawNode::new(&config, log, &slog::Logger::root(slog::Discard, slog::o!()));
+        let raw = raw.expect("the settings are valid, and Raft has made the list of replicas");
+        Engine {
+            group,
+            raw,
+            applied,
+            unsynced: VecDeque::new(),
+            last_sync: 0,
+            vote_sync: 0,
+            led_term,
+            patience: 0,
+        }
+    }
+
+    /// The log is on disk only after this sync. No message leaves before.
+    pub fn wait_for(&mut self, sync: u64) {
+        (self.last_sync, self.vote_sync) = (sync, sync);
+    }
+
+    /// The same log under a new id.
+    pub fn renamed(&self, id: ReplicaId) -> Engine {
+        let mut log = self.log().clone();
+        log.state.commit = log.state.commit.max(self.applied);
+        Engine::new(self.group, id, log, self.applied)
+    }
+
+    pub fn id(&self) -> ReplicaId {
+        ReplicaId(self.raw.raft.id)
+    }
+
+    pub fn log(&self) -> &Log {
+        self.raw.store()
+    }
+
+    pub fn term(&self) -> u64 {
+        self.raw.raft.term
+    }
+
+    pub fn leader(&self) -> Option<ReplicaId> {
+        Some(ReplicaId(self.raw.raft.leader_id)).filter(|id| id.0 != raft::INVALID_ID)
+    }
+
+    pub fn is_leader(&self) -> bool {
+        self.raw.raft.state == StateRole::Leader
+    }
+
+    /// True for a leader that has applied all entries of earlier leaders and is not handing over.
+    pub fn may_propose(&self) -> bool {
+        let raft = &self.raw.raft;
+        self.is_leader() && raft.apply_to_current_term() && raft.lead_transferee.is_none()
+    }
+
+    /// Term and index of the last entry.
+    pub fn last(&self) -> (u64, u64) {
+        (self.raw.raft.raft_log.last_term(), self.raw.raft.raft_log.last_index())
+    }
+
+    pub fn has_work(&self) -> bool {
+        self.raw.has_ready()
+    }
+
+    /// True if [`Engine::round`] would do something.
+    pub fn has_round(&self, journal: &Journal) -> bool {
+        self.has_work() || self.unsynced.front().is_some_and(|(sync, ..)| journal.is_synced(*sync))
+    }
+
+    /// True if everything is on disk, and everything committed is applied.
+    pub fn is_idle(&self) -> bool {
+        self.unsynced.is_empty() && !self.has_work()
+    }
+
+    /// The last entry that the leader knows a replica to have.
+    pub fn matched(&self, replica: ReplicaId) -> u64 {
+        self.raw.raft.prs().get(replica.0).map_or(0, |progress| progress.matched)
+    }
+
+    /// True if a replica needs entries that the leader does not have any more.
+    pub fn is_past(&self, replica: ReplicaId) -> bool {
+        let raft = &self.raw.raft;
+        raft.prs().get(replica.0).is_some_and(|progress| progress.next_idx < raft.raft_log.first_index())
+    }
+
+    /// Lets [`TICK_MS`] pass.
+    pub fn tick(&mut self, dice: &mut Dice) {
+        self.raw.tick();
+        if self.leader().is_some() {
+            (self.led_term, self.patience) = (self.term(), dice.within(1..6));
+            if self.raw.raft.election_elapsed as u64 > SILENT_TICKS {
+                self.forget_leader();
+            }
+            return;
+        }
+        // Pre-votes disturb nobody, so they follow one another quickly. Each term without a leader gives slow disks more time.
+        let ticks = self.patience << self.term().saturating_sub(self.led_term).min(5);
+        if self.raw.raft.election_elapsed as u64 >= ticks && self.raw.raft.promotable() && self.is_idle() {
+            (self.raw.raft.election_elapsed, self.patience) = (0, dice.within(2..6));
+            let _ = self.raw.campaign();
+        }
+    }
+
+    /// The leader is gone: this replica votes for others, and soon asks for votes.
+    pub fn forget_leader(&mut self) {
+        if !self.is_leader() {
+            (self.raw.raft.leader_id, self.raw.raft.election_elapsed) = (raft::INVALID_ID, 0);
+        }
+    }
+
+    /// Takes a message. Returns false if it shows that this replica has lost entries which it had confirmed.
+    pub fn step(&mut self, message: Message) -> bool {
+        let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.term();
+        if is_heartbeat && message.commit > self.last().1 {
+            return false;
+        }
+        // The sender may have been removed.
+        let _ = self.raw.step(message);
+        true
+    }
+
+    /// Appends an entry. Needs [`Engine::may_propose`].
+    pub fn propose(&mut self, entry: Vec<u8>) {
+        self.raw.propose(Vec::new(), entry).expect("a leader that is not handing over takes entries");
+    }
+
+    pub fn is_changing(&self) -> bool {
+        self.raw.raft.has_pending_conf()
+    }
+
+    pub fn propose_change(&mut self, change: Change) {
+        // The next plan repeats a change that was not taken.
+        let _ = self.raw.propose_conf_change(codec::encode(&change), conf_change(change));
+    }
+
+    pub fn apply_change(&mut self, change: Change) {
+        // All replicas refuse the same changes.
+        if let Ok(state) = self.raw.apply_conf_change(&conf_change(change)) {
+            self.raw.mut_store().replicas = Replicas::from_raft(&state);
+        }
+    }
+
+    pub fn hand_over(&mut self, to: ReplicaId) {
+        self.raw.transfer_leader(to.0);
+    }
+
+    /// Offers the snapshot of a leader. Returns true if it replaces the log: it has to be in the journal before the next round.
+    pub fn restore(&mut self, head: &Head, leader: ReplicaId, term: u64) -> bool {
+        let (msg_type, from, to) = (MessageType::MsgSnapshot, leader.0, self.id().0);
+        let mut message = Message { msg_type, from, to, term, ..Message::default() };
+        let metadata = message.mut_snapshot().mut_metadata();
+        (metadata.index, metadata.term) = (head.index, head.term);
+        metadata.set_conf_state(head.replicas.to_raft());
+        let restored = |raw: &RawNode<Log>| raw.snap().map(|snapshot| snapshot.get_metadata().index);
+        let before = restored(&self.raw);
+        self.step(message);
+        let is_taken = restored(&self.raw) != before;
+        if is_taken {
+            *self.raw.mut_store() = Log::after(head.index, head.term, head.replicas.clone());
+            self.raw.mut_store().state = self.raw.raft.hard_state();
+            self.applied = head.index;
+        }
+        is_taken
+    }
+
+    /// The head of an image that is taken now.
+    pub fn head(&self, ledger: &Ledger) -> Head {
+        let term = self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry");
+        let replicas = self.log().replicas.clone();
+        Head { group: self.group, index: self.applied, term, replicas, ledger: ledger.clone() }
+    }
+
+    /// The record with which a checkpoint begins now.
+    pub fn begin(&self, ledger: &Ledger) -> Record<'_> {
+        let log = self.log();
+        Record::Begin(self.head(ledger), Turn::new(self.id(), &log.state, log.since(self.applied)))
+    }
+
+    /// Writes and sends what Raft asks for. Returns the entries to apply before the next call; `None` if there was nothing to do.
+    pub fn round(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> Option<Vec<Entry>> {
+        while let Some((_, round, messages)) =
+            self.unsynced.pop_front_if(|(sync, ..)| journal.is_synced(*sync))
+        {
+            self.raw.on_persist_ready(round);
+            self.send(messages, out);
+        }
+        // A snapshot is applied before it is on disk.
+        if self.applied <= self.raw.raft.raft_log.persisted {
+            self.raw.advance_apply_to(self.applied);
+        }
+        if !self.has_work() {
+            return None;
+        }
+        let mut ready = self.raw.ready();
+        if ready.must_sync() {
+            let (state, written) = (self.raw.raft.hard_state(), &self.log().state);
+            let is_vote = (state.term, state.vote) != (written.term, written.vote);
+            journal.append(&Record::Turn(Turn::new(self.id(), &state, ready.entries().iter())), out);
+            self.last_sync = journal.sync(now, out);
+            if is_vote {
+                self.vote_sync = self.last_sync;
+            }
+            let log = self.raw.mut_store();
+            log.state = state;
+            for entry in ready.take_entries() {
+                assert!(log.append(entry), "Raft leaves no gap in its log");
+            }
+        }
+        // A leader sends entries while it writes them. But a single voter leads before its term is on disk, and could use it again.
+        let mut later = ready.take_persisted_messages();
+        if journal.is_synced(self.vote_sync) {
+            self.send(ready.take_messages(), out);
+        } else {
+            later.extend(
+                ready.take_messages().into_iter().filter(|m| m.msg_type != MessageType::MsgHeartbeat),
+            );
+        }
+        let committed = ready.take_committed_entries();
+        self.applied = committed.last().map_or(self.applied, |entry| entry.index);
+        self.unsynced.push_back((self.last_sync, ready.number(), later));
+        self.raw.advance_append_async(ready);
+        Some(committed)
+    }
+
+    /// Writes how far the log is applied, without a sync. A node that starts without a quorum then knows as much.
+    pub fn write_commit(&mut self, journal: &mut Journal, out: &mut Vec<Effect>) {
+        if self.applied > self.log().state.commit {
+            self.raw.mut_store().state.commit = self.applied;
+            journal.append(&Record::Turn(Turn::new(self.id(), &self.log().state, std::iter::empty())), out);
+        }
+    }
+
+    /// Drops applied entries from memory while there are more bytes than `kept`.
+    pub fn trim(&mut self, kept: usize) {
+        let applied = self.raw.raft.raft_log.applied;
+        self.raw.mut_store().trim(applied, kept);
+    }
+
+    fn send(&self, messages: Vec<Message>, out: &mut Vec<Effect>) {
+        out.extend(messages.iter().filter_map(|message| {
+            let frame = Frame::Raft(self.group, RaftMessage::new(message)?);
+            Some(Effect::Send(ReplicaId(message.to).node(), codec::encode(&frame)))
+        }));
+    }
+}
+
+fn conf_change(change: Change) -> ConfChange {
+    let (change_type, replica) = match change {
+        Change::Learner(replica) => (ConfChangeType::AddLearnerNode, replica),
+        Change::Voter(replica) => (ConfChangeType::AddNode, replica),
+        Change::Remove(replica) => (ConfChangeType::RemoveNode, replica),
+    };
+    ConfChange { change_type, node_id: replica.0, ..ConfChange::default() }
+}

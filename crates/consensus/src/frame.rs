@@ -1,0 +1,151 @@
+//! Frames between the nodes. The messages of Raft have an encoding of ours, so that `protobuf` parses nothing from the network.
+
+use raft::eraftpb::{Entry, EntryType, Message, MessageType};
+use serde::{Deserialize, Serialize};
+
+use crate::codec::Raw;
+use crate::id::{GroupId, ReplicaId};
+use crate::journal::Head;
+use crate::ledger::Proposal;
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Frame<'a> {
+    Status(Status),
+    Raft(GroupId, #[serde(borrow)] RaftMessage<'a>),
+    /// To the leader.
+    Propose(GroupId, Proposal<'a>),
+    /// A part of the snapshot with the entry `index`. Parts are numbered from 0.
+    Snapshot {
+        index: u64,
+        number: u64,
+        part: Part<'a>,
+    },
+    /// The receiver of a snapshot has so many parts.
+    Received {
+        index: u64,
+        parts: u64,
+    },
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Part<'a> {
+    Begin(Head),
+    Piece(#[serde(borrow)] Raw<'a>),
+    End { leader: ReplicaId, term: u64 },
+}
+
+/// The state of a node, which it tells all others regularly and when it changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Status {
+    /// `None`: the node has no state yet.
+    pub group: Option<GroupId>,
+    pub replica: ReplicaId,
+    /// Its settings ask for a group.
+    pub is_wanted: bool,
+    pub has_leader: bool,
+    pub is_stopping: bool,
+    /// Its disk does not take the journal.
+    pub is_stuck: bool,
+    pub marks: Marks,
+    /// Term and index of its last entry.
+    pub last: (u64, u64),
+}
+
+/// Two indices by which the user of a group finds out when an entry is in force on all nodes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Marks {
+    /// The last such entry that a node has applied.
+    pub applied: u64,
+    /// The last one that is in force there.
+    pub in_force: u64,
+}
+
+/// An entry of Raft's log.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RaftEntry<'a> {
+    index: u64,
+    term: u64,
+    /// The data is a [`crate::plan::Change`]. Raft keeps it in the context of the entry.
+    is_change: bool,
+    #[serde(borrow)]
+    data: Raw<'a>,
+}
+
+impl<'a> From<&'a Entry> for RaftEntry<'a> {
+    fn from(entry: &'a Entry) -> RaftEntry<'a> {
+        let is_change = entry.entry_type != EntryType::EntryNormal;
+        let data = Raw(if is_change { &entry.context } else { &entry.data });
+        RaftEntry { index: entry.index, term: entry.term, is_change, data }
+    }
+}
+
+impl From<&RaftEntry<'_>> for Entry {
+    fn from(&RaftEntry { index, term, is_change, data }: &RaftEntry<'_>) -> Entry {
+        let (data, bare) = (bytes::Bytes::copy_from_slice(data.0), Entry { index, term, ..Entry::default() });
+        if is_change {
+            Entry { entry_type: EntryType::EntryConfChange, context: data, ..bare }
+        } else {
+            Entry { data, ..bare }
+        }
+    }
+}
+
+/// The kinds of messages that travel, by their numbers on the wire.
+const KINDS: [MessageType; 9] = [
+    MessageType::MsgAppend,
+    MessageType::MsgAppendResponse,
+    MessageType::MsgHeartbeat,
+    MessageType::MsgHeartbeatResponse,
+    MessageType::MsgRequestPreVote,
+    MessageType::MsgRequestPreVoteResponse,
+    MessageType::MsgRequestVote,
+    MessageType::MsgRequestVoteResponse,
+    MessageType::MsgTimeoutNow,
+];
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct RaftMessage<'a> {
+    kind: usize,
+    numbers: [u64; 8],
+    reject: bool,
+    #[serde(borrow)]
+    context: Raw<'a>,
+    entries: Vec<RaftEntry<'a>>,
+}
+
+impl<'a> RaftMessage<'a> {
+    /// `None`: messages of this kind do not travel.
+    pub fn new(m: &'a Message) -> Option<RaftMessage<'a>> {
+        Some(RaftMessage {
+            kind: KINDS.iter().position(|kind| *kind == m.msg_type)?,
+            numbers: [m.from, m.to, m.term, m.log_term, m.index, m.commit, m.commit_term, m.reject_hint],
+            reject: m.reject,
+            context: Raw(&m.context),
+            entries: m.entries.iter().map(RaftEntry::from).collect(),
+        })
+    }
+
+    /// `None`: no replica sends such a message, and Raft might panic.
+    pub fn to_message(&self) -> Option<Message> {
+        let [from, to, term, log_term, index, commit, commit_term, reject_hint] = self.numbers;
+        let is_in_range = term > 0 && self.numbers[2..].iter().all(|number| *number < u64::MAX / 2);
+        if !is_in_range || !self.entries.iter().zip(index + 1..).all(|(entry, index)| entry.index == index) {
+            return None;
+        }
+        Some(Message {
+            msg_type: *KINDS.get(self.kind)?,
+            from,
+            to,
+            term,
+            log_term,
+            index,
+            commit,
+            commit_term,
+            reject_hint,
+            reject: self.reject,
+            context: bytes::Bytes::copy_from_slice(self.context.0),
+            entries: self.entries.iter().map(Entry::from).collect(),
+            ..Message::default()
+        })
+    }
+}

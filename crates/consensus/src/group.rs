@@ -1,0 +1,308 @@
+//! The part of one node in the group. Inputs are methods. [`Group::turn`] does the work that they have caused.
+
+mod apply;
+mod founding;
+mod lead;
+mod report;
+mod snapshots;
+
+use crate::codec::{self, Raw};
+use crate::engine::{Engine, TICK_MS};
+use crate::frame::{Frame, Marks, RaftMessage, Status};
+use crate::id::{Dice, GroupId, ReplicaId};
+use crate::journal::Journal;
+use crate::ledger::{Ledger, Proposal};
+use crate::peers::Peers;
+use crate::proposals::{Proposals, Waiting};
+use crate::{Effect, Event, Machine, NodeKey, Now, Recovery, Standing};
+use apply::Clock;
+use lead::Leadership;
+pub use report::{Report, Role};
+use snapshots::{Checkpoint, Incoming};
+
+/// Milliseconds between two statuses while nothing changes.
+const STATUS_MS: u64 = 200;
+/// Rounds of Raft in one turn. A long log is applied in many turns.
+const ROUNDS_MAX: usize = 4;
+
+#[derive(Clone, Copy, Debug)]
+pub struct Setup {
+    pub node: NodeKey,
+    /// Grows with each start of the node.
+    pub run: u64,
+    /// Different for each node and each start.
+    pub seed: u64,
+    /// The settings of this node ask for a group. It takes part in that of other nodes in any case.
+    pub is_wanted: bool,
+    /// The number of voters, while this node leads.
+    pub voters: usize,
+    /// Bytes of entries after which a checkpoint is written, unless it would be larger. As many are kept in memory for replicas
+    /// that are behind.
+    pub log_bytes: usize,
+}
+
+/// `T`: the tag by which the user knows a proposal.
+pub struct Group<M: Machine, T> {
+    setup: Setup,
+    dice: Dice,
+    replica: ReplicaId,
+    /// `None` until the group is founded here, or a snapshot has come.
+    engine: Option<Engine>,
+    machine: M,
+    ledger: Ledger,
+    clock: Clock,
+    journal: Journal,
+    checkpoint: Checkpoint<M::Image>,
+    proposals: Proposals<T>,
+    peers: Peers,
+    leadership: Option<Leadership<M::Image>>,
+    /// The last term in which this process has led.
+    own_term: u64,
+    incoming: Option<Incoming<M::Loader>>,
+    /// The time since which it is up to this node to found the next generation.
+    heir_since: Option<u64>,
+    marks: Marks,
+    is_stopping: bool,
+    /// The last status that was sent, and when.
+    told: Option<(Status, u64)>,
+    tick_at: u64,
+    out: Vec<Effect>,
+}
+
+impl<M: Machine, T> Group<M, T> {
+    /// Starts with the contents of the journal. [`Group::set_nodes`] has to be called before the first turn.
+    pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
+        let Recovery { machine, journal, complete, is_damaged, is_torn, .. } = recovery;
+        let mut dice = Dice(setup.seed);
+        let mut group = Group {
+            setup,
+            replica: ReplicaId::new(setup.node, &mut dice),
+            dice,
+            engine: None,
+            machine,
+            ledger: Ledger::default(),
+            clock: Clock::default(),
+            journal,
+            checkpoint: Checkpoint::new(),
+            proposals: Proposals::new(),
+            peers: Peers::default(),
+            leadership: None,
+            own_term: 0,
+            incoming: None,
+            heir_since: None,
+            marks: Marks::default(),
+            is_stopping: false,
+            told: None,
+            tick_at: 0,
+            out: Vec::new(),
+        };
+        match complete {
+            Some(stored) => {
+                let has_others = stored.log.replicas.all().count() > 1 || stored.log.has_changes();
+                group.resume(stored, now);
+                if is_damaged || (is_torn && has_others) {
+                    group.give_up_id(now);
+                }
+            }
+            None if is_damaged => group.out.push(Effect::Event(Event::Damaged)),
+            None => {}
+        }
+        group
+    }
+
+    /// Ends the part of this node, which changes its cluster. Returns an empty journal, and the effects that make it so.
+    pub fn wipe(mut self, empty: M) -> (Recovery<M>, Vec<Effect>) {
+        self.journal.clear(&mut self.out);
+        let mut recovery = Recovery::new(empty);
+        recovery.journal = self.journal;
+        (recovery, self.out)
+    }
+
+    pub fn machine(&self) -> &M {
+        &self.machine
+    }
+
+    /// For the output of the machine. Only entries may change its state.
+    pub fn machine_mut(&mut self) -> &mut M {
+        &mut self.machine
+    }
+
+    /// Sets all other nodes that the cluster knows of.
+    pub fn set_nodes(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: Now) {
+        self.peers.set(nodes, now.at);
+        if let Some(engine) = &mut self.engine
+            && engine.leader().is_some_and(|leader| self.peers.standing(leader.node()) != Standing::Running)
+        {
+            engine.forget_leader();
+        }
+    }
+
+    /// Has all replicas apply these bytes once, after all earlier proposals of this node.
+    pub fn propose(&mut self, tag: T, bytes: Vec<u8>) {
+        self.proposals.waiting.push_back(Waiting { tag: Some(tag), seen: self.applied(), bytes });
+    }
+
+    /// The proposals that are not applied yet. If one is changed, all replicas apply the old one or all the new one.
+    pub fn unconfirmed(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Vec<u8>)> {
+        let waiting = self.proposals.waiting.iter_mut();
+        waiting.filter_map(|waiting| Some((waiting.tag.as_ref()?, &mut waiting.bytes)))
+    }
+
+    /// Drops the proposals of a node without a replica, as if they were applied.
+    pub fn withdraw(&mut self) {
+        if self.engine.is_none() {
+            self.proposals
+                .confirmed
+                .extend(self.proposals.waiting.drain(1..).filter_map(|waiting| waiting.tag));
+        }
+    }
+
+    /// Takes the tags of the proposals that are on a quorum of disks and applied here.
+    pub fn take_confirmed(&mut self) -> Vec<T> {
+        std::mem::take(&mut self.proposals.confirmed)
+    }
+
+    pub fn take_effects(&mut self) -> Vec<Effect> {
+        std::mem::take(&mut self.out)
+    }
+
+    /// Tells the other nodes the marks of this one.
+    pub fn set_marks(&mut self, marks: Marks, now: Now) {
+        if marks != self.marks {
+            self.marks = marks;
+            self.tell_status(now);
+        }
+    }
+
+    /// The node is about to stop or to leave, or is not any more. Others take over its tasks, see [`Group::is_dispensable`].
+    pub fn set_stopping(&mut self, is_stopping: bool) {
+        self.is_stopping = is_stopping;
+    }
+
+    /// The answer to [`Effect::Sync`].
+    pub fn synced(&mut self, number: u64) {
+        self.journal.synced(number, &mut self.out);
+    }
+
+    /// Takes a frame of another node. Malformed ones are dropped.
+    pub fn receive(&mut self, from: NodeKey, bytes: &[u8], now: Now) {
+        let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
+        match frame {
+            Frame::Status(status) if status.replica.node() == from => {
+                if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
+                    self.told = None;
+                }
+            }
+            Frame::Raft(group, message) if self.is_part_of(group, now) => self.step(from, &message, now),
+            Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
+                if let Some(leadership) = &mut self.leadership {
+                    leadership.queue(&proposal);
+                }
+            }
+            Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
+            Frame::Received { index, parts } => self.parts_received(from, index, parts, now),
+            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) => {}
+        }
+    }
+
+    fn step(&mut self, from: NodeKey, message: &RaftMessage<'_>, now: Now) {
+        let (Some(engine), Some(message)) = (&mut self.engine, message.to_message()) else { return };
+        let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
+        // Entries must not pile up in front of a disk that takes none.
+        let has_room = engine.is_leader() || !self.journal.is_stuck(now.at);
+        if is_addressed && has_room && !engine.step(message) {
+            self.give_up_id(now);
+        }
+    }
+
+    /// Does everything that inputs have caused or that is due.
+    pub fn turn(&mut self, now: Now) {
+        if !self.is_active(now) {
+            return;
+        }
+        let is_tick = now.at >= self.tick_at;
+        if is_tick {
+            self.tick_at = now.at + TICK_MS;
+            self.found_if_due(now);
+            self.tick(now);
+        }
+        for _ in 0..ROUNDS_MAX {
+            let has_worked = self.round(now);
+            self.note_role();
+            self.send_proposals(now);
+            self.append_entry(now);
+            if !has_worked && !self.engine.as_ref().is_some_and(Engine::has_work) {
+                break;
+            }
+        }
+        self.change_replicas(is_tick, now);
+        self.send_snapshots(now);
+        self.write_checkpoint(now);
+        self.tell_status(now);
+    }
+
+    /// The time of the next turn if no input comes.
+    pub fn wake_at(&self, now: Now) -> Option<u64> {
+        let has_work = self.engine.as_ref().is_some_and(|engine| engine.has_round(&self.journal));
+        self.is_active(now).then_some(if has_work { now.at } else { self.tick_at })
+    }
+
+    fn tick(&mut self, now: Now) {
+        self.incoming.take_if(|incoming| incoming.is_overdue(now));
+        let (is_superseded, kept) = (self.is_superseded(now), self.kept_bytes());
+        let Some(engine) = &mut self.engine else { return };
+        if !is_superseded {
+            engine.tick(&mut self.dice);
+        }
+        engine.write_commit(&mut self.journal, &mut self.out);
+        engine.trim(kept);
+    }
+
+    fn send_proposals(&mut self, now: Now) {
+        let (Some(engine), Some(leader)) = (&self.engine, self.leader(now)) else { return };
+        let Setup { node, run, .. } = self.setup;
+        while let Some((number, waiting)) = self.proposals.next(engine.term(), now.at) {
+            let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
+            match &mut self.leadership {
+                Some(leadership) => leadership.queue(&proposal),
+                None => self
+                    .out
+                    .push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),
+            }
+        }
+    }
+
+    fn tell_status(&mut self, now: Now) {
+        let status = Status {
+            group: self.id(),
+            replica: self.replica,
+            is_wanted: self.setup.is_wanted,
+            has_leader: self.leader(now).is_some(),
+            is_stopping: self.is_stopping,
+            is_stuck: self.journal.is_stuck(now.at),
+            marks: self.marks,
+            last: self.engine.as_ref().map_or((0, 0), Engine::last),
+        };
+        let is_known = |(told, at): (Status, u64)| {
+            Status { last: status.last, ..told } == status && now.at < at + STATUS_MS
+        };
+        if !self.told.is_some_and(is_known) {
+            self.told = Some((status, now.at));
+            let frame = codec::encode(&Frame::Status(status));
+            self.out.extend(self.peers.members().map(|node| Effect::Send(node, frame.clone())));
+        }
+    }
+
+    fn id(&self) -> Option<GroupId> {
+        self.engine.as_ref().map(|engine| engine.group)
+    }
+
+    fn is_part_of(&self, group: GroupId, now: Now) -> bool {
+        self.id() == Some(group) && !self.is_superseded(now)
+    }
+
+    /// True if another node has a history that replaces that of this one.
+    fn is_superseded(&self, now: Now) -> bool {
+        self.peers.statuses(now.at).any(|status| status.group > self.id())
+    }
+}

@@ -1,0 +1,114 @@
+//! The beginnings of a replica without a snapshot: from the journal, as the first of its cluster, and after the loss of a quorum.
+
+use std::cmp::Reverse;
+
+use raft::eraftpb::EntryType;
+
+use super::Group;
+use super::apply::Clock;
+use crate::engine::Engine;
+use crate::id::{GroupId, ReplicaId};
+use crate::journal::Stored;
+use crate::ledger::EntryHead;
+use crate::log::{Log, Replicas};
+use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
+
+/// Milliseconds for which a survivor has to have the longest log. The statuses of the others are final by then.
+const HEIR_MS: u64 = 1_200;
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn resume(&mut self, stored: Stored<M::Loader>, now: Now) {
+        let Stored { head, replica, log, loader } = stored;
+        let latest = log.since(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
+        self.clock = Clock::at_start(log.last(), latest.map_or(head.ledger.time, |latest| latest.time), now);
+        self.machine.install(loader);
+        self.ledger = head.ledger;
+        // A node may have got a new identity, as the record of its members was lost.
+        if replica.node() == self.setup.node {
+            self.replica = replica;
+        }
+        // The last process may have ended between a write and its sync.
+        let sync = self.journal.sync(now.at, &mut self.out);
+        self.engine.insert(Engine::new(head.group, self.replica, log, head.index)).wait_for(sync);
+    }
+
+    /// The replica has lost records. The rest of its log is still true, but its votes and confirmations must not count any more.
+    pub(super) fn give_up_id(&mut self, now: Now) {
+        self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
+        self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
+        self.leadership = None;
+        self.write_whole_checkpoint(self.machine.image(), now);
+        self.out.push(Effect::Event(Event::Damaged));
+    }
+
+    pub(super) fn found_if_due(&mut self, now: Now) {
+        let Some(engine) = &self.engine else {
+            let is_first = self.peers.members().all(|node| node > self.setup.node);
+            if is_first && self.unheard(now).is_empty() && !self.is_superseded(now) {
+                self.clock = Clock::new(0, 0, now);
+                self.found(1, 0, now);
+                self.out.push(Effect::Event(Event::Founded));
+            }
+            return;
+        };
+        let Some(gone) = self.inherits(engine, now) else { return self.heir_since = None };
+        let since = *self.heir_since.get_or_insert(now.at);
+        if engine.is_idle() && (now.at >= since + HEIR_MS || self.peers.members().next().is_none()) {
+            // Each of these entries may have been committed.
+            let rest =
+                engine.log().since(engine.applied).filter(|entry| entry.entry_type == EntryType::EntryNormal);
+            let rest: Vec<_> = rest.cloned().collect();
+            let (generation, last) = (engine.group.generation + 1, engine.last().1);
+            rest.iter().for_each(|entry| self.apply(entry, now));
+            self.found(generation, last, now);
+            self.out.push(Effect::Event(Event::Recovered { gone }));
+        }
+    }
+
+    /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
+    fn inherits(&self, engine: &Engine, now: Now) -> Option<Vec<NodeKey>> {
+        if engine.leader().is_some() || self.is_superseded(now) || !self.unheard(now).is_empty() {
+            return None;
+        }
+        let voters = &engine.log().replicas.voters;
+        let is_gone = |id: &&ReplicaId| {
+            **id != self.replica
+                && (id.node() == self.setup.node
+                    || self.is_forgotten(id.node())
+                    || self.peers.is_gone(**id, now.at))
+        };
+        let gone: Vec<NodeKey> = voters.iter().filter(is_gone).map(|id| id.node()).collect();
+        let mut others = self.peers.statuses(now.at).filter(|status| status.group == Some(engine.group));
+        let is_longest = others.all(|s| !s.has_leader && (s.last, s.replica) < (engine.last(), self.replica));
+        (is_longest && 2 * gone.len() >= voters.len()).then_some(gone)
+    }
+
+    /// Nodes that may have a log and do not answer.
+    pub fn unheard(&self, now: Now) -> Vec<NodeKey> {
+        let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
+        let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
+        nodes.retain(|node| {
+            *node != self.setup.node
+                && !self.is_forgotten(*node)
+                && self.peers.status(*node, now.at).is_none()
+        });
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
+    /// A node that has never known another one has got its journal from a former life.
+    fn is_forgotten(&self, node: NodeKey) -> bool {
+        self.peers.standing(node) == Standing::Gone || self.peers.is_empty()
+    }
+
+    /// Begins a history with the present state, behind the entry `last`, and with this replica as the only one.
+    fn found(&mut self, generation: u32, last: u64, now: Now) {
+        let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
+        let log = Log::after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
+        self.engine = Some(Engine::new(group, self.replica, log, last + 1));
+        (self.leadership, self.own_term, self.heir_since) = (None, 0, None);
+        (self.ledger.time.time, self.ledger.time.unix) = (self.clock.read(now), now.unix);
+        self.write_whole_checkpoint(self.machine.image(), now);
+    }
+}

@@ -1,0 +1,151 @@
+//! The tasks of the leader: entries from the proposals of all nodes, and changes of the replicas.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Group;
+use super::snapshots::Outgoing;
+use crate::engine::Engine;
+use crate::id::ReplicaId;
+use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
+use crate::plan::{Health, Step, Survey};
+use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
+
+/// Entries that are under way at a time. Proposals gather meanwhile, so entries grow with the load.
+const UNDER_WAY_MAX: u64 = 2;
+/// An entry takes no further proposal once it has so many bytes.
+const ENTRY_BYTES: usize = 256 << 10;
+/// Bytes of proposals that wait for an entry. Further ones are dropped, and their nodes repeat them.
+const QUEUE_BYTES_MAX: usize = 32 << 20;
+/// Milliseconds of silence after which a node is lost: if the cluster counts it as down, and in any case.
+const DOWN_MS: u64 = 1_000;
+const SILENT_MS: u64 = 5_000;
+/// Milliseconds of silence after which a learner takes the place of a voter.
+const REPLACE_MS: u64 = 10_000;
+/// Entries that a replica may lack and still count as caught up.
+const CAUGHT_UP: u64 = 16;
+
+/// The state of a leader, for one term.
+pub(super) struct Leadership<I> {
+    /// Encoded proposals.
+    queue: VecDeque<Vec<u8>>,
+    queue_bytes: usize,
+    /// The ledger as it will be when all entries are applied.
+    ahead: Option<Ledger>,
+    /// The last plan has found something to change, so the next one does not wait for a tick.
+    is_changing: bool,
+    pub snapshots: BTreeMap<NodeKey, Outgoing<I>>,
+}
+
+impl<I> Leadership<I> {
+    pub fn queue(&mut self, proposal: &Proposal<'_>) {
+        if self.queue_bytes < QUEUE_BYTES_MAX {
+            let mut bytes = Vec::with_capacity(proposal.bytes.0.len() + 40);
+            codec::put(&mut bytes, proposal);
+            self.queue_bytes += bytes.len();
+            self.queue.push_back(bytes);
+        }
+    }
+}
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn note_role(&mut self) {
+        match self.engine.as_ref().filter(|engine| engine.is_leader()).map(Engine::term) {
+            None => self.leadership = None,
+            Some(term) if term == self.own_term => {}
+            Some(term) => {
+                let (queue, snapshots) = Default::default();
+                self.leadership =
+                    Some(Leadership { queue, queue_bytes: 0, ahead: None, is_changing: true, snapshots });
+                self.own_term = term;
+                self.out.push(Effect::Event(Event::Elected { term }));
+            }
+        }
+    }
+
+    /// Appends an entry if proposals wait, a node is lost, or something is due in the machine.
+    pub(super) fn append_entry(&mut self, now: Now) {
+        let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
+        let under_way = engine.last().1 - engine.applied;
+        if !engine.may_propose() || under_way >= UNDER_WAY_MAX {
+            return;
+        }
+        let ahead = leadership.ahead.get_or_insert_with(|| self.ledger.clone());
+        let time = LogTime { time: self.clock.read(now), unix: now.unix };
+        let mut head = EntryHead { time, lost: Vec::new(), forgotten: Vec::new() };
+        for (node, origin) in ahead.origins.iter_mut().filter(|(node, _)| **node != self.setup.node) {
+            let standing = self.peers.standing(*node);
+            let limit = if standing == Standing::Running { SILENT_MS } else { DOWN_MS };
+            if standing == Standing::Gone {
+                head.forgotten.push(*node);
+            } else if self.peers.silence(*node, now.at) >= limit
+                && !std::mem::replace(&mut origin.is_lost, true)
+            {
+                head.lost.push(*node);
+            }
+        }
+        let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
+        let mut is_needed = is_due || !head.lost.is_empty() || !head.forgotten.is_empty();
+        if !is_needed && leadership.queue.is_empty() {
+            return;
+        }
+        let mut entry = Vec::with_capacity(leadership.queue_bytes.min(ENTRY_BYTES) + 24);
+        codec::put(&mut entry, &head);
+        while let Some(bytes) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
+            leadership.queue_bytes -= bytes.len();
+            if codec::take(&mut &bytes[..]).is_some_and(|proposal| ahead.admit(&proposal)) {
+                entry.extend_from_slice(&bytes);
+                is_needed = true;
+            }
+        }
+        ahead.origins.retain(|node, _| !head.forgotten.contains(node));
+        if is_needed {
+            engine.propose(entry);
+        }
+    }
+
+    pub(super) fn change_replicas(&mut self, is_tick: bool, now: Now) {
+        let (Some(engine), Some(leadership)) = (&self.engine, &self.leadership) else { return };
+        if !(is_tick || leadership.is_changing) || !engine.may_propose() || engine.is_changing() {
+            return;
+        }
+        let survey = self.survey(engine, now);
+        let step = survey.next_step(self.setup.voters);
+        let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
+        leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
+        match step {
+            Some(Step::Change(change)) => engine.propose_change(change),
+            Some(Step::HandOver(to)) => engine.hand_over(to),
+            None => {}
+        }
+    }
+
+    fn survey(&self, engine: &Engine, now: Now) -> Survey {
+        let replicas = &engine.log().replicas;
+        let [voters, learners] = [&replicas.voters, &replicas.learners].map(|ids| {
+            ids.iter()
+                .filter(|id| **id != self.replica)
+                .map(|id| (self.health(engine, *id, now), *id))
+                .collect()
+        });
+        let leader = match (self.journal.is_stuck(now.at), self.is_stopping) {
+            (true, _) => Health::Failing,
+            (_, true) => Health::Stopping,
+            _ => Health::Fit,
+        };
+        let mut heard = self.peers.statuses(now.at).map(|status| status.replica);
+        let newcomer = heard.find(|replica| replicas.all().all(|id| id != *replica));
+        Survey { leader, voters, learners, newcomer }
+    }
+
+    fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {
+        let (node, matched) = (replica.node(), engine.matched(replica));
+        match self.peers.status(node, now.at) {
+            _ if self.peers.is_gone(replica, now.at) || !self.peers.is_member(node) => Health::Gone,
+            None if self.peers.silence(node, now.at) >= REPLACE_MS => Health::Failing,
+            Some(status) if status.is_stuck => Health::Failing,
+            Some(status) if status.is_stopping => Health::Stopping,
+            Some(_) if matched > 0 && matched + CAUGHT_UP >= engine.applied => Health::Fit,
+            Some(_) | None => Health::Behind,
+        }
+    }
+}

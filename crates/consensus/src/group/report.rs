@@ -1,0 +1,128 @@
+//! The state of the group as this node sees it, for its user and for operators.
+
+use super::Group;
+use crate::{Machine, Marks, NodeKey, Now};
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Role {
+    Leader,
+    Voter,
+    Learner,
+    /// The node has no replica in the group yet.
+    #[default]
+    Waiting,
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct Report {
+    pub role: Role,
+    pub leader: Option<NodeKey>,
+    pub voters: Vec<NodeKey>,
+    /// See [`Group::unheard`].
+    pub unheard: Vec<NodeKey>,
+    /// 0: the node has no state.
+    pub generation: u32,
+    pub term: u64,
+    pub applied: u64,
+    /// Entries of the leader that are not applied here.
+    pub lag: u64,
+    pub journal_bytes: usize,
+    /// Bytes that have come of a snapshot.
+    pub snapshot_bytes: Option<usize>,
+    /// The disk does not take the journal.
+    pub is_stuck: bool,
+}
+
+impl<M: Machine, T> Group<M, T> {
+    /// False while no node asks for a group or has one. It then costs neither frames nor turns.
+    pub fn is_active(&self, now: Now) -> bool {
+        self.setup.is_wanted || self.exists(now) || self.peers.statuses(now.at).any(|status| status.is_wanted)
+    }
+
+    /// True if this node or another one has a replica.
+    pub fn exists(&self, now: Now) -> bool {
+        self.engine.is_some() || self.is_superseded(now)
+    }
+
+    /// True once this node has applied everything that was committed before its start.
+    pub fn has_begun(&self) -> bool {
+        self.proposals.has_begun()
+    }
+
+    /// True if the group has too few voters and this node is none.
+    pub fn awaits_vote(&self) -> bool {
+        let voters = self.engine.as_ref().map(|engine| &engine.log().replicas.voters);
+        voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
+    }
+
+    /// True while committed entries wait to be applied.
+    pub fn is_applying(&self) -> bool {
+        self.engine.as_ref().is_some_and(|engine| engine.has_work())
+    }
+
+    pub fn applied(&self) -> u64 {
+        self.engine.as_ref().map_or(0, |engine| engine.applied)
+    }
+
+    pub fn leader(&self, now: Now) -> Option<NodeKey> {
+        let leader = self.engine.as_ref()?.leader()?;
+        (!self.is_superseded(now)).then(|| leader.node())
+    }
+
+    /// True if other nodes have a leader that this one cannot follow.
+    pub fn is_left_out(&self, now: Now) -> bool {
+        let is_following = self.leader(now).is_some() && !self.journal.is_stuck(now.at);
+        !is_following && self.peers.statuses(now.at).any(|status| status.has_leader)
+    }
+
+    /// The marks of the other running nodes.
+    pub fn marks_of_others(&self) -> impl Iterator<Item = Marks> {
+        let own = self.id();
+        self.peers
+            .of_running()
+            .map(move |status| if status.group < own { Marks::default() } else { status.marks })
+    }
+
+    /// True if the others go on without this node as well as they can.
+    pub fn is_dispensable(&self, now: Now) -> bool {
+        let Some(engine) = &self.engine else { return true };
+        let voters = &engine.log().replicas.voters;
+        let is_present = |node| node == self.setup.node || self.peers.status(node, now.at).is_some();
+        if 2 * voters.iter().filter(|id| is_present(id.node())).count() <= voters.len() {
+            return true;
+        }
+        let has_successor = self.peers.statuses(now.at).any(|status| !status.is_stopping && !status.is_stuck);
+        let is_needed = engine.is_leader()
+            || engine.leader().is_none()
+            || (voters.len() <= 2 && voters.contains(&self.replica));
+        self.proposals.waiting.is_empty() && !(has_successor && is_needed)
+    }
+
+    pub fn report(&self, now: Now) -> Report {
+        let bare = Report {
+            unheard: self.unheard(now),
+            snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes()),
+            is_stuck: self.journal.is_stuck(now.at),
+            journal_bytes: self.journal.image_bytes + self.journal.turn_bytes,
+            ..Report::default()
+        };
+        let Some(engine) = self.engine.as_ref().filter(|_| !self.is_superseded(now)) else { return bare };
+        let (replicas, leader) = (&engine.log().replicas, self.leader(now));
+        let roles = [
+            (engine.is_leader(), Role::Leader),
+            (replicas.voters.contains(&self.replica), Role::Voter),
+            (replicas.learners.contains(&self.replica), Role::Learner),
+        ];
+        let led = self.peers.statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
+        Report {
+            role: roles.into_iter().find(|(is, _)| *is).map_or(Role::Waiting, |(_, role)| role),
+            leader,
+            voters: replicas.voters.iter().map(|id| id.node()).collect(),
+            generation: engine.group.generation,
+            term: engine.term(),
+            applied: engine.applied,
+            lag: led.map(|status| status.last.1).max().unwrap_or(0).saturating_sub(engine.applied),
+            ..bare
+        }
+    }
+}

@@ -1,0 +1,53 @@
+//! Identities of nodes, replicas and groups, and the random numbers that they are made of.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+/// Bits of a [`ReplicaId`] that tell the replicas of one node apart.
+const SERIAL_BITS: u32 = 24;
+
+/// Identifies a node in its cluster, in 40 bits.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct NodeKey(u64);
+
+impl NodeKey {
+    /// The key of the node with this random UUID.
+    pub fn of(uuid: [u8; 16]) -> NodeKey {
+        NodeKey((u128::from_be_bytes(uuid) >> (64 + SERIAL_BITS)) as u64)
+    }
+}
+
+/// A node with one journal. A node that may have lost records takes a new id: Raft relies on what a replica has promised.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct ReplicaId(pub u64);
+
+impl ReplicaId {
+    pub fn new(node: NodeKey, dice: &mut Dice) -> ReplicaId {
+        ReplicaId(node.0 << SERIAL_BITS | dice.within(1..1 << SERIAL_BITS))
+    }
+
+    pub fn node(self) -> NodeKey {
+        NodeKey(self.0 >> SERIAL_BITS)
+    }
+}
+
+/// Identifies one history of the log. If two meet in a cluster, the greater one replaces the other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct GroupId {
+    /// Begins with 1, and grows when survivors go on without a quorum.
+    pub generation: u32,
+    /// Milliseconds since 1970.
+    pub founded_at: Reverse<u64>,
+    pub founder: NodeKey,
+}
+
+/// Random numbers from a seed: a linear congruential generator, of which the upper bits are used.
+pub(crate) struct Dice(pub u64);
+
+impl Dice {
+    pub fn within(&mut self, range: std::ops::Range<u64>) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        range.start + (self.0 >> 32) % (range.end - range.start)
+    }
+}

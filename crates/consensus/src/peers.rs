@@ -1,0 +1,100 @@
+//! The other nodes: their standing in the cluster, and what they have last said of themselves.
+
+use std::collections::BTreeMap;
+
+use crate::NodeKey;
+use crate::frame::Status;
+use crate::id::ReplicaId;
+
+/// Age up to which a status counts, in milliseconds.
+const FRESH_MS: u64 = 1_000;
+
+/// The relation of another node to the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Standing {
+    Running,
+    /// A member that has stopped or cannot be reached.
+    Down,
+    /// Removed after a long absence. It may still run behind a network split, and return.
+    Absent,
+    /// It has left, was forced out, or has lost its disk. It never returns.
+    Gone,
+}
+
+#[derive(Default)]
+pub(crate) struct Peers(BTreeMap<NodeKey, Peer>);
+
+struct Peer {
+    standing: Standing,
+    status: Option<Status>,
+    /// The time of the status; without one, the time since which the node is known.
+    heard_at: u64,
+}
+
+impl Peers {
+    pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: u64) {
+        let peer = |(node, standing)| {
+            let (status, heard_at) = self.0.get(&node).map_or((None, now), |old| (old.status, old.heard_at));
+            (node, Peer { standing, status, heard_at })
+        };
+        self.0 = nodes.map(peer).collect();
+    }
+
+    /// Returns true if the node had not been heard for a while.
+    pub fn hear(&mut self, node: NodeKey, status: Status, now: u64) -> bool {
+        let is_new = self.status(node, now).is_none();
+        if let Some(peer) = self.0.get_mut(&node) {
+            (peer.status, peer.heard_at) = (Some(status), now);
+        }
+        is_new
+    }
+
+    /// A node that is not known here may have joined behind a network split.
+    pub fn standing(&self, node: NodeKey) -> Standing {
+        self.0.get(&node).map_or(Standing::Absent, |peer| peer.standing)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn is_member(&self, node: NodeKey) -> bool {
+        matches!(self.standing(node), Standing::Running | Standing::Down)
+    }
+
+    pub fn members(&self) -> impl Iterator<Item = NodeKey> {
+        self.0.keys().copied().filter(|node| self.is_member(*node))
+    }
+
+    /// The status of a running node, if it is recent.
+    pub fn status(&self, node: NodeKey, now: u64) -> Option<&Status> {
+        self.0.get(&node)?.recent(now)
+    }
+
+    pub fn statuses(&self, now: u64) -> impl Iterator<Item = &Status> {
+        self.0.values().filter_map(move |peer| peer.recent(now))
+    }
+
+    /// The last status of each running node, however old.
+    pub fn of_running(&self) -> impl Iterator<Item = &Status> {
+        let running = self.0.values().filter(|peer| peer.standing == Standing::Running);
+        running.filter_map(|peer| peer.status.as_ref())
+    }
+
+    /// Milliseconds since the last status of a node.
+    pub fn silence(&self, node: NodeKey, now: u64) -> u64 {
+        self.0.get(&node).map_or(u64::MAX, |peer| now.saturating_sub(peer.heard_at))
+    }
+
+    /// True if a replica of another node never returns.
+    pub fn is_gone(&self, replica: ReplicaId, now: u64) -> bool {
+        let node = replica.node();
+        self.standing(node) == Standing::Gone || self.status(node, now).is_some_and(|s| s.replica != replica)
+    }
+}
+
+impl Peer {
+    fn recent(&self, now: u64) -> Option<&Status> {
+        self.status.as_ref().filter(|_| self.standing == Standing::Running && now < self.heard_at + FRESH_MS)
+    }
+}

@@ -1,0 +1,75 @@
+//! The proposals of this node that are not applied yet. They are sent to the leader in order, and all again if the leader changes or
+//! the first one takes too long. The user of the group limits their number.
+
+use std::collections::VecDeque;
+
+/// Bytes that are on their way at a time.
+const WINDOW_BYTES: usize = 4 << 20;
+const RESEND_MS: u64 = 500;
+
+pub(crate) struct Waiting<T> {
+    /// `None` for the empty proposal with which a run begins.
+    pub tag: Option<T>,
+    pub seen: u64,
+    pub bytes: Vec<u8>,
+}
+
+pub(crate) struct Proposals<T> {
+    pub waiting: VecDeque<Waiting<T>>,
+    /// Tags of applied proposals that the user has not taken yet.
+    pub confirmed: Vec<T>,
+    /// The number of the last proposal that was applied.
+    applied: u64,
+    /// The term of the leader that has got the first `sent` proposals.
+    term: u64,
+    sent: usize,
+    sent_bytes: usize,
+    resend_at: u64,
+}
+
+impl<T> Proposals<T> {
+    pub fn new() -> Proposals<T> {
+        let waiting = [Waiting { tag: None, seen: 0, bytes: Vec::new() }].into();
+        Proposals {
+            waiting,
+            confirmed: Vec::new(),
+            applied: 0,
+            term: 0,
+            sent: 0,
+            sent_bytes: 0,
+            resend_at: 0,
+        }
+    }
+
+    /// The next proposal for the leader of this term, with its number.
+    pub fn next(&mut self, term: u64, now: u64) -> Option<(u64, &Waiting<T>)> {
+        if self.sent == 0 || self.term != term || now >= self.resend_at {
+            (self.term, self.sent, self.sent_bytes, self.resend_at) = (term, 0, 0, now + RESEND_MS);
+        }
+        let next = self.waiting.get(self.sent).filter(|_| self.sent_bytes < WINDOW_BYTES)?;
+        self.sent += 1;
+        self.sent_bytes += next.bytes.len();
+        Some((self.applied + self.sent as u64, next))
+    }
+
+    /// So many proposals are applied. They are fewer than before if another history has replaced that of this node.
+    pub fn confirm(&mut self, applied: u64, now: u64) {
+        if applied < self.applied {
+            self.sent = 0;
+            self.waiting.push_back(Waiting { tag: None, seen: 0, bytes: Vec::new() });
+        }
+        let count = applied.saturating_sub(self.applied).min(self.waiting.len() as u64);
+        for done in self.waiting.drain(..count as usize) {
+            self.confirmed.extend(done.tag);
+            self.sent = self.sent.saturating_sub(1);
+            self.sent_bytes = self.sent_bytes.saturating_sub(done.bytes.len());
+            self.resend_at = now + RESEND_MS;
+        }
+        self.applied = applied;
+    }
+
+    /// True once the first proposal of this run is applied.
+    pub fn has_begun(&self) -> bool {
+        self.applied > 0
+    }
+}

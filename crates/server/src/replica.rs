@@ -1,0 +1,160 @@
+//! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it:
+//! `shard/worker/replicating.rs`.
+
+mod journal;
+mod status;
+
+use std::time::Duration;
+
+use broker::replicated::{Batch, Output, Replica, Sessions};
+use broker::routes::Place;
+use config::{SessionDurability, Settings};
+use consensus::{NodeKey, Now, Recovery, Setup, Standing};
+use tokio::sync::oneshot;
+
+pub use journal::{Job, Journal};
+pub use status::Alarms;
+
+use crate::shard::message::{Reply, ShardHandle, ShardMessage};
+
+/// See [`Setup::log_bytes`].
+const LOG_BYTES: usize = 16 << 20;
+const LOG_LIMIT: Duration = Duration::from_secs(5);
+
+/// The cluster as the control thread sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct View {
+    pub own: NodeKey,
+    pub name: String,
+    pub incarnation: u64,
+    pub others: Vec<Other>,
+}
+
+/// Another node, or a former one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Other {
+    pub key: NodeKey,
+    pub name: String,
+    pub standing: Standing,
+    pub place: Option<Place>,
+    /// It runs a version without replicated sessions.
+    pub is_old: bool,
+}
+
+/// A message to the replica.
+pub enum ReplicaMessage {
+    Batch(Batch),
+    View(Box<View>),
+    /// The records before this one are on disk.
+    Synced(u64),
+    /// The node changes its cluster. Answers when the journal is empty.
+    Wipe(Reply<()>),
+    /// True once clients may connect.
+    IsReady(Reply<bool>),
+    /// The node is about to stop or leave, or is not any more. True if the others can do without it.
+    SetStopping(bool, Reply<bool>),
+}
+
+/// Asks the replica until it says yes, or the node ends.
+pub async fn until(shards: &[ShardHandle], question: impl Fn(Reply<bool>) -> ReplicaMessage) {
+    while ask(shards, &question).await == Some(false) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// Waits for the log to have messages of the node itself. Returns false if that takes too long.
+pub async fn in_time(logged: oneshot::Receiver<()>) -> bool {
+    tokio::time::timeout(LOG_LIMIT, logged).await == Ok(Ok(()))
+}
+
+/// `None` if the node ends.
+pub async fn ask<T>(shards: &[ShardHandle], question: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    shards[0].sender.send(ShardMessage::Replica(question(reply)));
+    answer.await.ok()
+}
+
+/// A replica, or what it will be made of when the node knows its identity.
+pub struct Host {
+    pub journal: Journal,
+    pub running: Option<(Replica, View)>,
+    /// Until then: the contents of the journal, and batches.
+    recovery: Option<Recovery<Sessions>>,
+    early: Vec<Batch>,
+    settings: broker::Settings,
+    is_wanted: bool,
+    voters: usize,
+    /// The time of the next turn.
+    pub wake_at: Option<u64>,
+    pub alarms: Alarms,
+}
+
+impl Host {
+    pub fn new(
+        journal: Journal,
+        recovery: Recovery<Sessions>,
+        all: &Settings,
+        settings: broker::Settings,
+    ) -> Host {
+        Host {
+            journal,
+            running: None,
+            recovery: Some(recovery),
+            early: Vec::new(),
+            settings,
+            is_wanted: all.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum),
+            voters: all.broker.session_replicas,
+            wake_at: None,
+            alarms: Alarms::default(),
+        }
+    }
+
+    pub fn replica(&self) -> Option<&Replica> {
+        self.running.as_ref().map(|(replica, _)| replica)
+    }
+
+    /// For an input. A turn follows.
+    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
+        let (replica, _) = self.running.as_mut()?;
+        self.wake_at = Some(0);
+        Some(replica)
+    }
+
+    pub fn submit(&mut self, batch: Batch, now: Now) {
+        match self.replica_mut() {
+            Some(replica) => replica.submit(batch, now),
+            None => self.early.push(batch),
+        }
+    }
+
+    pub fn set_view(&mut self, view: View, now: Now) {
+        let start = |recovery| {
+            let (seed, is_wanted, voters) =
+                (u64::from_ne_bytes(platform::random::bytes()), self.is_wanted, self.voters);
+            let setup = Setup {
+                node: view.own,
+                run: view.incarnation,
+                seed,
+                is_wanted,
+                voters,
+                log_bytes: LOG_BYTES,
+            };
+            Replica::new(setup, recovery, &self.settings, now)
+        };
+        let running = self.running.take().map(|(replica, _)| replica);
+        let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
+        replica
+            .set_nodes(&view.others.iter().map(|other| (other.key, other.standing)).collect::<Vec<_>>(), now);
+        replica.set_old_member(view.others.iter().any(|other| other.is_old));
+        self.early.drain(..).for_each(|batch| replica.submit(batch, now));
+        (self.running, self.wake_at) = (Some((replica, view)), Some(0));
+    }
+
+    /// Ends the replica. The next view begins an empty one.
+    pub fn wipe(&mut self) -> Output {
+        let Some((replica, _)) = self.running.take() else { return Output::default() };
+        let (recovery, output) = replica.wipe();
+        (self.recovery, self.wake_at) = (Some(recovery), None);
+        output
+    }
+}

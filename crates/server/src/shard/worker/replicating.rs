@@ -1,0 +1,116 @@
+//! Sessions on a quorum of disks. Each shard sends its requests to shard 0 at the end of a turn. Shard 0 drives the replica of the
+//! node, whose frames share its data lanes.
+
+use std::sync::atomic::Ordering;
+
+use admin::api::durable::ReplicaStatus;
+use broker::Ticket;
+use broker::replicated::{Output, Replica};
+use consensus::{Effect, NodeKey};
+
+use super::*;
+use crate::replica::{Job, ReplicaMessage};
+use crate::shard::message::answer;
+
+/// Marks the answer to the routes of the replica. The tickets of the machine count from 1.
+pub(super) const REPLICA_ROUTES: Ticket = Ticket(0);
+
+impl Worker {
+    pub(super) fn replica_status(&self, now: Now) -> Option<ReplicaStatus> {
+        self.host.as_ref()?.status(self.log_now(now))
+    }
+
+    pub(super) fn replica_mut(&mut self) -> Option<&mut Replica> {
+        self.host.as_mut()?.replica_mut()
+    }
+
+    fn log_now(&self, now: Now) -> consensus::Now {
+        consensus::Now { at: now.0, unix: self.effects.epoch.0 }
+    }
+
+    pub(super) fn tell_replica(&mut self, message: ReplicaMessage, now: Now) {
+        let at = self.log_now(now);
+        let Some(host) = &mut self.host else {
+            return self.effects.siblings[0].sender.send(ShardMessage::Replica(message));
+        };
+        match message {
+            ReplicaMessage::Batch(batch) => host.submit(batch, at),
+            ReplicaMessage::View(view) => host.set_view(*view, at),
+            ReplicaMessage::Synced(number) => host.replica_mut().map_or((), |replica| replica.synced(number)),
+            ReplicaMessage::IsReady(reply) => {
+                answer(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
+            }
+            ReplicaMessage::SetStopping(is_stopping, reply) => {
+                answer(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
+            }
+            ReplicaMessage::Wipe(reply) => {
+                let output = host.wipe();
+                self.carry_out(output, now);
+                self.shared.has_replicated_sessions.store(false, Ordering::Relaxed);
+                if let Some(host) = &mut self.host {
+                    host.journal.queue(vec![Job::Sync(Box::new(move || answer(reply, ())))]);
+                }
+            }
+        }
+    }
+
+    /// Hands over the requests of this turn, and gives the replica its turn.
+    pub(super) fn replicate(&mut self, now: Now) {
+        if let Some(batch) = self.shard.take_batch(now) {
+            self.tell_replica(ReplicaMessage::Batch(batch), now);
+        }
+        let (at, frames) = (self.log_now(now), self.effects.lanes.take_replica_frames());
+        let Some(host) = &mut self.host else { return };
+        let is_due = !frames.is_empty() || host.wake_at.is_some_and(|due| due <= now.0);
+        let Some((replica, _)) = host.running.as_mut().filter(|_| is_due) else { return };
+        for (from, frame) in frames {
+            replica.receive(NodeKey::of(from.0), &frame, at);
+        }
+        replica.set_disk_full(host.journal.state().is_nearly_full);
+        let output = replica.turn(at);
+        host.wake_at = replica.wake_at(at);
+        self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
+        host.update_alarms(&self.shared.control, at);
+        self.carry_out(output, now);
+    }
+
+    fn carry_out(&mut self, Output { effects, notices, routes }: Output, now: Now) {
+        let Some(host) = &mut self.host else { return };
+        let mut jobs = Vec::new();
+        for effect in effects {
+            match effect {
+                Effect::Send(node, frame) => {
+                    let mut others = host.running.iter().flat_map(|(_, view)| &view.others);
+                    if let Some(place) = others.find(|other| other.key == node).and_then(|other| other.place)
+                    {
+                        self.effects.lanes.push_replica_frame(place, &frame);
+                    }
+                }
+                Effect::Append(number, record) => jobs.push(Job::Append(number, record)),
+                Effect::Sync(number) => {
+                    let own = self.effects.siblings[0].sender.clone();
+                    let synced = ShardMessage::Replica(ReplicaMessage::Synced(number));
+                    jobs.push(Job::Sync(Box::new(move || own.send(synced))));
+                }
+                Effect::Trim(first) => jobs.push(Job::Trim(first)),
+                Effect::Event(event) => host.report(event, &self.shared.control),
+            }
+        }
+        host.journal.queue(jobs);
+        if !routes.is_empty() {
+            self.effects.notes.push(Note::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
+        }
+        // The siblings work while this shard takes its own.
+        for (shard, notices) in notices.into_iter().rev() {
+            match shard {
+                0 => self.shard.receive_notices(notices, now, &mut self.effects),
+                _ => self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices)),
+            }
+        }
+        while let Some((_, reply)) =
+            self.unlogged.pop_front_if(|(batch, reply)| self.shard.is_logged(*batch) || reply.is_closed())
+        {
+            answer(reply, ());
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! Simulation of sessions on a quorum of disks: real shards and replicas with simulated disks, network and clients.
+//!
+//! The machine of the cluster is left out. Nodes learn who runs late or wrongly, and know nothing of one another's client ids, so only
+//! the log keeps two connections of a client apart. A run takes some milliseconds.
+
+mod clients;
+mod faults;
+mod history;
+mod host;
+mod process;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use consensus::{Machine, NodeKey};
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
+
+use clients::Device;
+pub use history::Counts;
+use history::History;
+use host::{Host, Input};
+
+/// Milliseconds in which a cluster without faults has to be whole, and clients have to have all their messages.
+const PATIENCE_MS: u64 = 30_000;
+
+enum Event {
+    Input(usize, Input),
+    Output {
+        attempt: u64,
+        bytes: Vec<u8>,
+        is_closed: bool,
+    },
+    Act(usize),
+    Fault,
+    Start(usize),
+    /// The links between all hosts work again.
+    Heal,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Subscribing,
+    Chaos,
+    Healing,
+    Recovery,
+}
+
+struct World {
+    now: u64,
+    rng: StdRng,
+    phase: Phase,
+    /// By time, and then in the order in which they were made.
+    events: BTreeMap<(u64, u64), Event>,
+    serial: u64,
+    hosts: Vec<Host>,
+    /// Former identities of hosts.
+    gone: Vec<NodeKey>,
+    /// Hosts from and to which no frames get, and the share of other frames that are lost.
+    cuts: BTreeSet<(usize, usize)>,
+    loss: f64,
+    devices: Vec<Device>,
+    history: History,
+    is_traced: bool,
+}
+
+/// Runs one seed with so many milliseconds of faults. `is_traced`: prints what happens.
+///
+/// # Panics
+/// A property is violated.
+pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let count = [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)];
+    let hosts = (0..count).map(|_| Host::new(&mut rng)).collect();
+    let (events, gone, cuts, devices, history) = Default::default();
+    let mut world = World {
+        now: 0,
+        rng,
+        phase: Phase::Subscribing,
+        events,
+        serial: 0,
+        hosts,
+        gone,
+        cuts,
+        loss: 0.0,
+        devices,
+        history,
+        is_traced,
+    };
+    (0..count).for_each(|host| world.start(host));
+    world.run_until("the group is founded", World::is_healthy);
+    world.add_devices();
+    world.run_until("all clients have subscribed", |world| {
+        world.devices.iter().all(|device| device.has_subscribed)
+    });
+    world.phase = Phase::Chaos;
+    world.after(100..500, Event::Fault);
+    world.run_for(chaos);
+    world.end_faults();
+    world.run_until("the group is whole again", World::is_healthy);
+    world.phase = Phase::Recovery;
+    world.run_until("all acknowledged messages and all wills arrive", |world| {
+        world.history.missing().is_none()
+    });
+    world.run_until("all replicas are equal and have no message left", World::is_at_rest);
+    world.history.counts
+}
+
+impl World {
+    fn at(&mut self, time: u64, event: Event) {
+        self.serial += 1;
+        self.events.insert((time, self.serial), event);
+    }
+
+    fn after(&mut self, delay: std::ops::Range<u64>, event: Event) {
+        let time = self.now + self.rng.random_range(delay);
+        self.at(time, event);
+    }
+
+    fn trace(&self, line: std::fmt::Arguments<'_>) {
+        if self.is_traced {
+            println!("{:>7} {line}", self.now);
+        }
+    }
+
+    fn run_for(&mut self, time: u64) {
+        let end = self.now + time;
+        while let Some(next) = self.events.first_entry().filter(|next| next.key().0 <= end) {
+            self.now = next.key().0;
+            match next.remove() {
+                Event::Input(host, input) => self.input(host, input),
+                Event::Output { attempt, bytes, is_closed } => self.output(attempt, &bytes, is_closed),
+                Event::Act(device) => self.act(device),
+                Event::Fault => self.fault(),
+                Event::Start(host) => self.start(host),
+                Event::Heal => self.heal(),
+            }
+        }
+        self.now = end;
+    }
+
+    fn run_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) {
+        let end = self.now + PATIENCE_MS;
+        while !is_done(self) {
+            let figures = || {
+                self.hosts
+                    .iter()
+                    .map(|host| format!("\n{:?} {:?}", host.key, host.figures(self.now)))
+                    .collect::<String>()
+            };
+            assert!(
+                self.now < end,
+                "not in time: {what}; missing: {:?}{}",
+                self.history.missing(),
+                figures()
+            );
+            self.run_for(100);
+        }
+    }
+
+    /// True if all hosts follow one leader, and as many vote as should.
+    fn is_healthy(&self) -> bool {
+        let groups: Vec<_> =
+            self.hosts.iter().filter_map(|host| Some(host.figures(self.now)?.group)).collect();
+        let votes = groups
+            .iter()
+            .filter(|group| matches!(group.role, consensus::Role::Leader | consensus::Role::Voter));
+        let is_part = |group: &consensus::Report| {
+            let is_same = (group.generation, group.term, &group.voters)
+                == (groups[0].generation, groups[0].term, &groups[0].voters);
+            is_same && group.leader.is_some() && group.role != consensus::Role::Waiting && !group.is_stuck
+        };
+        let wanted = self.hosts.len().min(3);
+        groups.len() == self.hosts.len()
+            && groups.iter().all(is_part)
+            && votes.count() == wanted
+            && groups[0].voters.len() == wanted
+    }
+
+    fn is_at_rest(&self) -> bool {
+        let states = self.hosts.iter().filter_map(|host| {
+            let figures = host.figures(self.now).filter(|figures| figures.queued == 0)?;
+            Some((
+                figures.group.applied,
+                host.process.as_ref()?.replica.sessions().image().collect::<Vec<_>>(),
+            ))
+        });
+        let states: Vec<_> = states.collect();
+        let is_level = states.len() == self.hosts.len() && states.iter().all(|state| state.0 == states[0].0);
+        assert!(
+            !is_level || states.iter().all(|state| state.1 == states[0].1),
+            "the same entries give the same state"
+        );
+        is_level
+    }
+}

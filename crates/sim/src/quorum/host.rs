@@ -1,0 +1,261 @@
+//! A host with its disk and its clock, and the turns of its process.
+
+use std::collections::BTreeMap;
+
+use broker::replicated::{Figures, Output, Replica, Sessions};
+use broker::routes::Change;
+use broker::{ConnId, Settings};
+use consensus::{Effect, NodeKey, Recovery, Setup, Standing};
+use mqtt::{Epoch, Now, Version};
+use rand::RngExt;
+use rand::rngs::StdRng;
+
+use super::process::Process;
+use super::{Event, World};
+
+/// Milliseconds between a client and its node.
+pub(super) const CLIENT_MS: u64 = 2;
+
+pub(super) enum Input {
+    Wake,
+    /// The node looks at who runs.
+    View,
+    Frame(NodeKey, Vec<u8>),
+    /// For the process with this number.
+    Synced(u64, u64),
+    Routes(u64, Vec<Change>),
+    /// From the client with this attempt.
+    Connect(u64, Version, Vec<u8>),
+    Bytes(u64, Vec<u8>),
+    Close(u64),
+}
+
+#[derive(Default)]
+pub(super) struct Disk {
+    pub records: BTreeMap<u64, Vec<u8>>,
+    /// The records before this one survive a power cut.
+    pub synced: u64,
+    /// Something unreadable follows the last record.
+    pub is_torn: bool,
+    pub busy_until: u64,
+}
+
+pub(super) struct Host {
+    pub key: NodeKey,
+    pub disk: Disk,
+    pub process: Option<Process>,
+    run: u64,
+    /// Its wall clock at the time 0.
+    pub epoch: u64,
+    pub paused_until: u64,
+    /// Inputs that have come during a pause.
+    backlog: Vec<Input>,
+    wake_at: u64,
+    /// The arrival of the last frame to each host.
+    sent_until: [u64; 5],
+    /// The longest time of a sync or a frame.
+    slowness: u64,
+}
+
+impl Host {
+    pub fn new(rng: &mut StdRng) -> Host {
+        let (key, slowness) = (NodeKey::of(rng.random()), [2, 2, 10, 40][rng.random_range(0..4)]);
+        let (disk, backlog, sent_until) = Default::default();
+        Host {
+            key,
+            disk,
+            process: None,
+            run: 0,
+            epoch: 1 << 40,
+            paused_until: 0,
+            backlog,
+            wake_at: 0,
+            sent_until,
+            slowness,
+        }
+    }
+
+    fn clock(&self, now: u64) -> consensus::Now {
+        consensus::Now { at: now, unix: self.epoch + now }
+    }
+
+    pub fn figures(&self, now: u64) -> Option<Figures> {
+        self.process.as_ref()?.replica.figures(self.clock(now))
+    }
+}
+
+impl World {
+    pub(super) fn start(&mut self, n: usize) {
+        if self.hosts[n].process.is_some() {
+            return;
+        }
+        self.trace(format_args!("n{n} starts"));
+        let (host, seed) = (&mut self.hosts[n], self.rng.random());
+        let mut recovery = Recovery::new(Sessions::new(1, seed));
+        assert!(host.disk.records.iter().all(|(number, record)| recovery.record(*number, record)));
+        if host.disk.is_torn {
+            recovery.torn();
+        }
+        // Opening the journal syncs it.
+        host.disk.synced = host.disk.records.last_key_value().map_or(0, |(last, _)| last + 1);
+        (host.run, host.paused_until) = (host.run + 1, 0);
+        let log_bytes = [2_000, 20_000, 1 << 20][self.rng.random_range(0..3)];
+        let setup = Setup { node: host.key, run: host.run, seed, is_wanted: true, voters: 3, log_bytes };
+        let replica = Replica::new(setup, recovery, &Settings::default(), host.clock(self.now));
+        host.process = Some(Process::new(replica, seed));
+        self.take(n, Input::View);
+        self.input(n, Input::Wake);
+        self.update_views(1..300);
+    }
+
+    /// Ends a process, and starts the next one later.
+    pub(super) fn kill(&mut self, n: usize) {
+        let Some(process) = self.hosts[n].process.take() else { return };
+        for socket in process.io.sockets.into_values() {
+            self.close(socket.attempt);
+        }
+        let longest = if self.rng.random_ratio(1, 8) { 14_000 } else { 2_000 };
+        self.after(1..longest, Event::Start(n));
+        self.update_views(1..longest / 7);
+    }
+
+    pub(super) fn update_views(&mut self, delay: std::ops::Range<u64>) {
+        (0..self.hosts.len()).for_each(|n| self.after(delay.clone(), Event::Input(n, Input::View)));
+    }
+
+    fn close(&mut self, attempt: u64) {
+        self.at(self.now + CLIENT_MS, Event::Output { attempt, bytes: Vec::new(), is_closed: true });
+    }
+
+    pub(super) fn input(&mut self, n: usize, input: Input) {
+        let host = &mut self.hosts[n];
+        host.backlog.push(input);
+        if self.now >= host.paused_until {
+            std::mem::take(&mut host.backlog).into_iter().for_each(|input| self.take(n, input));
+            self.turn(n);
+        }
+    }
+
+    fn view(&mut self, n: usize) -> Vec<(NodeKey, Standing)> {
+        let others = self.hosts.iter().enumerate().filter(|(other, _)| *other != n).map(|(other, host)| {
+            let is_running = host.process.is_some() && !self.cuts.contains(&(other, n));
+            let away =
+                if self.rng.random_ratio(1, 10) && self.now > 0 { Standing::Absent } else { Standing::Down };
+            (host.key, if is_running { Standing::Running } else { away })
+        });
+        others.chain(self.gone.iter().map(|key| (*key, Standing::Gone))).collect()
+    }
+
+    fn take(&mut self, n: usize, input: Input) {
+        let view = if let Input::View = input { self.view(n) } else { Vec::new() };
+        let host = &mut self.hosts[n];
+        let now = host.clock(self.now);
+        match (input, &mut host.process) {
+            (Input::Connect(attempt, version, bytes), Some(process))
+                if process.replica.is_ready(now) && !process.is_stopping =>
+            {
+                process.accept(attempt, version, bytes);
+            }
+            (Input::Connect(attempt, ..), _) => self.close(attempt),
+            (Input::View, Some(process)) => process.replica.set_nodes(&view, now),
+            (Input::Frame(from, frame), Some(process)) => process.replica.receive(from, &frame, now),
+            (Input::Synced(run, number), Some(process)) if run == host.run => {
+                (host.disk.synced, host.disk.is_torn) =
+                    (number, host.disk.is_torn && number <= host.disk.synced);
+                process.replica.synced(number);
+            }
+            (Input::Routes(run, changes), Some(process)) if run == host.run => {
+                changes.iter().for_each(|change| process.io.interest.apply(change));
+                process.replica.routes_in();
+            }
+            (Input::Bytes(attempt, bytes), Some(process)) => {
+                process
+                    .io
+                    .sockets
+                    .entry(ConnId(attempt as u32))
+                    .and_modify(|socket| socket.input.extend(bytes));
+            }
+            (Input::Close(attempt), Some(process)) => {
+                let conn = ConnId(attempt as u32);
+                process.shard.closed(conn, Now(now.at), &mut process.io);
+                process.io.sockets.remove(&conn);
+            }
+            _ => {}
+        }
+    }
+
+    fn turn(&mut self, n: usize) {
+        let host = &mut self.hosts[n];
+        let (now, clock, run) = (Now(self.now), host.clock(self.now), host.run);
+        let Some(process) = &mut host.process else { return };
+        process.io.epoch = Epoch(clock.unix);
+        while process.read(now) {}
+        process.shard.expire(now, &mut process.io);
+        if let Some(batch) = process.shard.take_batch(now) {
+            process.replica.submit(batch, clock);
+        }
+        let Output { effects, notices, routes } = process.replica.turn(clock);
+        for (_, notices) in notices {
+            process.shard.receive_notices(notices, now, &mut process.io);
+        }
+        while process.read(now) {}
+        let written = process.io.sockets.values_mut().filter(|socket| socket.ended || !socket.out.is_empty());
+        let outputs: Vec<Event> = written
+            .map(|s| Event::Output { attempt: s.attempt, bytes: s.out.take_bytes(), is_closed: s.ended })
+            .collect();
+        process.io.sockets.retain(|_, socket| !socket.ended);
+        let has_stopped = process.is_stopping && process.replica.set_stopping(true, clock);
+        let due =
+            process.shard.wake_at().map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();
+        if let Some(due) =
+            due.map(|due| due.max(now.0 + 1)).filter(|due| host.wake_at <= now.0 || *due < host.wake_at)
+        {
+            host.wake_at = due;
+            self.at(due, Event::Input(n, Input::Wake));
+        }
+        outputs.into_iter().for_each(|output| self.at(now.0 + CLIENT_MS, output));
+        if !routes.is_empty() {
+            self.after(0..5, Event::Input(n, Input::Routes(run, routes)));
+        }
+        effects.into_iter().for_each(|effect| self.carry_out(n, effect));
+        if has_stopped {
+            self.kill(n);
+        }
+    }
+
+    fn carry_out(&mut self, n: usize, effect: Effect) {
+        let to = if let Effect::Send(key, _) = effect {
+            self.hosts.iter().position(|host| host.key == key)
+        } else {
+            None
+        };
+        let host = &mut self.hosts[n];
+        let (key, run, done) = (host.key, host.run, self.now + self.rng.random_range(1..=host.slowness));
+        match effect {
+            Effect::Send(_, frame) => {
+                let Some(to) =
+                    to.filter(|to| !self.cuts.contains(&(n, *to)) && !self.rng.random_bool(self.loss))
+                else {
+                    return;
+                };
+                let done = done.max(host.sent_until[to]);
+                host.sent_until[to] = done;
+                self.at(done, Event::Input(to, Input::Frame(key, frame)));
+            }
+            Effect::Append(number, record) => assert!(host.disk.records.insert(number, record).is_none()),
+            Effect::Sync(number) => {
+                let done = done.max(host.disk.busy_until);
+                host.disk.busy_until = done;
+                self.at(done, Event::Input(n, Input::Synced(run, number)));
+            }
+            Effect::Trim(first) => {
+                host.disk.records =
+                    host.disk.records.split_off(&first.saturating_sub(self.rng.random_range(0..20)));
+            }
+            Effect::Event(event) => {
+                self.trace(format_args!("n{n} {event:?}"));
+                self.history.count(&event);
+            }
+        }
+    }
+}

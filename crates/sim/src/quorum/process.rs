@@ -1,0 +1,145 @@
+//! A running node: one shard, its connections, and the replica.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use broker::access::AllowAll;
+use broker::replicated::Replica;
+use broker::retained::Search;
+use broker::routes::{Interest, Place};
+use broker::{
+    Cause, ConnId, ConnInfo, Effects, Event, Extent, InterestChange, SessionDurability, Settings, Shard,
+    ShardConfig, Stamp, Ticket, Wait, Zone,
+};
+use mqtt::session::OutputBuffer;
+use mqtt::{Epoch, Message, Now, Packet, Version};
+
+use crate::shard_io::Socket;
+
+pub(super) struct Process {
+    pub shard: Shard,
+    pub replica: Replica,
+    pub io: Io,
+    pub is_stopping: bool,
+    zone: Arc<Zone>,
+}
+
+pub(super) struct Io {
+    pub epoch: Epoch,
+    pub interest: Interest,
+    /// A connection has the number of its attempt.
+    pub sockets: BTreeMap<ConnId, Socket>,
+}
+
+impl Process {
+    pub fn new(replica: Replica, seed: u64) -> Process {
+        let settings = Settings { registry: false, retains: false, ..Settings::default() };
+        let config =
+            ShardConfig { place: Place::shard(0), node_key: 1, seed, settings, access: Box::new(AllowAll) };
+        let zone = Zone {
+            session_durability: SessionDurability::Quorum,
+            session_quorum_wait: std::time::Duration::from_millis(1_000 + seed % 2_000),
+            max_mqueue_len: None,
+            max_inflight: Some(4),
+            ..Zone::default()
+        };
+        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: BTreeMap::new() };
+        Process { shard: Shard::new(config), replica, io, is_stopping: false, zone: Arc::new(zone) }
+    }
+
+    pub fn accept(&mut self, attempt: u64, version: Version, input: Vec<u8>) {
+        let socket =
+            Socket { attempt, version, input, out: OutputBuffer::default(), paused: false, ended: false };
+        self.io.sockets.insert(ConnId(attempt as u32), socket);
+    }
+
+    /// Hands the next packet of any connection to the shard. Returns false if there is none.
+    pub fn read(&mut self, now: Now) -> bool {
+        let mut sockets = self.io.sockets.iter_mut();
+        let Some((&conn, socket)) = sockets.find(|(_, s)| !s.paused && !s.ended && !s.input.is_empty())
+        else {
+            return false;
+        };
+        let input = std::mem::take(&mut socket.input);
+        let frame =
+            mqtt::codec::frame(&input, usize::MAX).ok().flatten().expect("clients send whole packets");
+        socket.input = input[frame.length..].to_vec();
+        match Packet::decode(socket.version, &frame).expect("their packets are sound") {
+            Packet::Connect(connect) => {
+                let (peer, zone) = (([127, 0, 0, 1], 1).into(), Arc::clone(&self.zone));
+                let (assigned, listener, grant, proof, will_right) = Default::default();
+                let info = ConnInfo {
+                    client_id: connect.client_id.into(),
+                    assigned,
+                    peer,
+                    listener,
+                    zone,
+                    grant,
+                    proof,
+                    will_right,
+                };
+                self.shard.connect(conn, &connect, info, now, &mut self.io);
+            }
+            packet => self.shard.packet(conn, packet, now, &mut self.io),
+        }
+        true
+    }
+}
+
+impl Io {
+    fn socket(&mut self, conn: ConnId) -> &mut Socket {
+        self.sockets.get_mut(&conn).expect("a shard names only connections that have not ended")
+    }
+}
+
+/// The shard has no other places, and no retained messages.
+impl Effects for Io {
+    fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    fn interest(&self) -> &Interest {
+        &self.interest
+    }
+
+    fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
+        &mut self.socket(conn).out
+    }
+
+    fn close(&mut self, conn: ConnId, _: Cause) {
+        assert!(!std::mem::replace(&mut self.socket(conn).ended, true), "a connection is closed once");
+    }
+
+    fn pause(&mut self, conn: ConnId) {
+        self.socket(conn).paused = true;
+    }
+
+    fn resume(&mut self, conn: ConnId) {
+        self.socket(conn).paused = false;
+    }
+
+    fn routes(&mut self, _: Extent, _: Ticket) -> Wait {
+        Wait::Over
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        Stamp::default()
+    }
+
+    fn retain(&mut self, _: &Message, _: Ticket) -> (Wait, Option<Stamp>) {
+        (Wait::Over, None)
+    }
+
+    fn retained(&mut self, _: &mut Search<'_>, _: &mut Vec<Message>) -> bool {
+        false
+    }
+
+    fn forward(&mut self, _: Place, _: [&[u8]; 2]) {}
+    fn interest_changed(&mut self, _: InterestChange<'_>) {}
+    fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
+    fn ask_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
+    fn give_back(&mut self, _: &str, _: Ticket) {}
+    fn send_handoff(&mut self, _: Place, _: &str, _: &[u8]) {}
+    fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}
+    fn event(&mut self, _: Event<'_>) {}
+}

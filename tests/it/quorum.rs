@@ -1,0 +1,90 @@
+//! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
+
+mod failures;
+mod members;
+mod sessions;
+
+use std::ops::RangeInclusive;
+
+use serde_json::Value;
+
+use crate::client::Client;
+use crate::node::{Node, cluster_with, until};
+
+fn replicating(node: &Node) {
+    node.set("mqtt.session_durability", "quorum");
+}
+
+/// Starts a cluster whose first node is the leader.
+fn quorum_with(count: usize, set: impl Fn(&Node)) -> Vec<Node> {
+    let mut nodes = cluster_with(count, |node| {
+        replicating(node);
+        set(node);
+    });
+    is_healthy(&nodes);
+    nodes.sort_by_cached_key(|node| {
+        ["leader", "voter", "learner"].iter().position(|role| replica(node)["role"] == *role)
+    });
+    nodes
+}
+
+fn quorum(count: usize) -> Vec<Node> {
+    quorum_with(count, |_| {})
+}
+
+/// The status of a node's replica.
+fn replica(node: &Node) -> Value {
+    let status = node.json(&["durable", "status"]);
+    let own = status["nodes"].as_array().into_iter().flatten().find(|one| one["node"] == node.name.as_str());
+    own.map(|own| own["replica"].clone()).unwrap_or_default()
+}
+
+/// Waits until these nodes have the whole log, and three of them or all are the voters.
+fn is_healthy(nodes: &[Node]) {
+    for node in nodes {
+        until(&format!("{} has a healthy replica", node.name), || {
+            let replica = replica(node);
+            let voters = replica["voters"].as_array().cloned().unwrap_or_default();
+            let are_these = voters.iter().all(|voter| nodes.iter().any(|node| *voter == node.name.as_str()));
+            let is_current =
+                replica["has_quorum"] == true && replica["role"] != "waiting" && replica["lag"] == 0;
+            is_current && are_these && voters.len() == nodes.len().min(3)
+        });
+    }
+}
+
+fn has_alarm(node: &Node, name: &str) -> bool {
+    node.ctl(&["alarms", "list"]).out.contains(name)
+}
+
+fn device(node: &Node, id: &str) -> Client {
+    node.connect(id).expiry(600).open()
+}
+
+fn resumed(node: &Node, id: &str) -> Client {
+    let client = device(node, id);
+    assert!(client.present, "{} has the session of {id}", node.name);
+    client
+}
+
+/// Leaves a session with one subscription behind.
+fn absent(node: &Node, id: &str, filter: &str, qos: u8) {
+    let mut client = device(node, id);
+    client.subscribe(filter, qos);
+    client.close();
+    until("the session has no connection", || {
+        node.ctl(&["clients", "show", id]).out.contains("connected=false")
+    });
+}
+
+/// Publishes numbers to `t`.
+fn publish(node: &Node, numbers: RangeInclusive<u32>) {
+    let mut publisher = node.client("publisher");
+    numbers.for_each(|number| publisher.publish("t", &number.to_string(), 1));
+}
+
+/// The client gets these numbers from `t`, each once, and nothing else.
+fn gets(node: &Node, client: &mut Client, numbers: RangeInclusive<u32>) {
+    node.client("last").publish("t", "end", 1);
+    assert_eq!(client.lines_until("end"), numbers.map(|number| format!("t {number}")).collect::<Vec<_>>());
+}
