@@ -83,11 +83,11 @@ browser() {
 
 lab() {
 	local c
-	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl dig:bind9-dnsutils ip:iproute2 nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
+	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
 		command -v "${c%%:*}" >/dev/null || apt "${c#*:}"
 	done
 	# Only the programs are needed, not the servers that the packages start.
-	[[ -x /usr/sbin/named ]] || { apt bind9; stop_service named; }
+	dns_server
 	stop_service etcd
 	command -v haproxy >/dev/null || without_service haproxy
 	[[ -e /usr/lib/nginx/modules/ngx_stream_module.so ]] || without_service nginx libnginx-mod-stream
@@ -101,6 +101,27 @@ back_ends() {
 	compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql
 	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
+	dns_server
+	conda_databases
+}
+
+# MongoDB and MySQL, in a folder of cargo's target directory. Debian has neither.
+conda_databases() {
+	local to packages=(mongodb=8.0 mysql-server=8.4)
+	to=$(target_dir)/databases
+	[[ $(cat "$to/installed" 2>/dev/null) != "${packages[*]}" ]] || return 0
+	command -v micromamba >/dev/null || { say "no micromamba to install MongoDB and MySQL: their tests will be skipped"; return 0; }
+	say "installing ${packages[*]}"
+	rm -rf "$to"
+	quiet "micromamba could not install ${packages[*]}" micromamba create -y -p "$to" --override-channels -c conda-forge "${packages[@]}"
+	echo "${packages[*]}" >"$to/installed"
+}
+
+# BIND for tests/lab/dns.sh, and `ip` for the network namespace that it runs in.
+dns_server() {
+	[[ -x /usr/sbin/named ]] || { apt bind9; stop_service named; }
+	command -v dig >/dev/null || apt bind9-dnsutils
+	command -v ip >/dev/null || apt iproute2
 }
 
 # promtool, in a folder of cargo's target directory. The package that has it would start a server.

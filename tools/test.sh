@@ -72,7 +72,12 @@ tests() {
 
 rust() {
 	say "units and sockets"
+	# A Rust test that cannot run here adds a line to this file.
+	export SKIPPED_TESTS=$logs/skipped
+	: >"$SKIPPED_TESTS"
 	if tests --no-fail-fast ${JOBS:+-j "$JOBS"}; then passed=$((passed + 1)); else failed=$((failed + 1)); failures+=("units and sockets"); fi
+	cat "$SKIPPED_TESTS"
+	skipped=$((skipped + $(wc -l <"$SKIPPED_TESTS")))
 }
 
 # Builds the tests, and the program with them.

@@ -5,7 +5,7 @@ use std::fs;
 
 use crate::client::{Client, Connect, Level, Packet};
 use crate::node::Node;
-use crate::process::{Process, free_port, mariadb, postgresql, redis, slapd};
+use crate::process::{Process, free_port, mysql, postgresql, redis, slapd};
 use crate::web_logins::{observer, token, with_plugin};
 
 /// Checks an answer that is the same in 4.4.
@@ -117,7 +117,7 @@ fn checks_1_to_5_of_a_web_service() {
 
 #[test]
 fn checks_6_to_8_of_mysql() {
-    let server = mariadb::Server::new();
+    let server = mysql::Server::mariadb();
     let lines = format!(
         "auth.mysql.server = 127.0.0.1:{}\nauth.mysql.username = broker\nauth.mysql.password = secret\n\
          auth.mysql.auth_query = select password from mqtt_user where username = '%u'\nauth.mysql.password_hash = plain\n\

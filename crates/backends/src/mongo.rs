@@ -1,15 +1,20 @@
 //! MongoDB: documents with the password hash and the rights of a client. Its official driver speaks the protocol.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use broker::access::{Operation, Verdict};
 use config::{BackEndTls, MongoBackEnd, MongoQuery, MongoSelector, MongoServers, ServerAddress};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use mongodb::bson::{Bson, Document, doc};
+use mongodb::error::ErrorKind;
+use mongodb::event::EventHandler;
+use mongodb::event::sdam::{SdamEvent, TopologyDescription};
 use mongodb::options::{ClientOptions, Credential, ReadPreference, SelectionCriteria, Tls, TlsOptions};
-use mongodb::{Client, Database};
+use mongodb::{Client, Database, ServerType};
 use openssl::pkey::PKey;
 use openssl::x509::X509;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
@@ -26,6 +31,8 @@ pub struct Mongo {
     password_hash: PasswordHash,
     /// The first question opens it, as the driver needs the runtime in which it will live.
     database: OnceCell<Database>,
+    /// The state of the servers, as the driver has reported it last.
+    topology: Arc<Mutex<Option<TopologyDescription>>>,
 }
 
 impl Mongo {
@@ -38,6 +45,7 @@ impl Mongo {
             password_hash: PasswordHash::parse(&settings.password_hash).map_err(of)?,
             settings: settings.clone(),
             database: OnceCell::new(),
+            topology: Arc::default(),
         })
     }
 
@@ -51,14 +59,17 @@ impl Mongo {
             MongoServers::Several(servers) => {
                 ClientOptions::builder().hosts(servers.iter().map(address).collect::<Vec<_>>()).build()
             }
-            MongoServers::SrvRecord(name) => ClientOptions::parse(format!("mongodb+srv://{name}")).await?,
+            // The driver takes `authSource` from the TXT record only if the address has a user name.
+            MongoServers::SrvRecord(name) => {
+                ClientOptions::parse(format!("mongodb+srv://placeholder@{name}")).await?
+            }
         };
         if settings.replica_set.is_some() {
             options.repl_set_name.clone_from(&settings.replica_set);
         }
+        // A TXT record may have named the database with the account.
+        let named = options.credential.take().and_then(|credential| credential.source);
         if let Some((username, password)) = &settings.account {
-            // A TXT record may have named the database with the account.
-            let named = options.credential.take().and_then(|credential| credential.source);
             let credential =
                 Credential::builder().username(username.clone()).password(password.reveal().to_owned());
             options.credential = Some(credential.source(settings.auth_source.clone().or(named)).build());
@@ -72,6 +83,12 @@ impl Mongo {
         options.connect_timeout = Some(settings.answer_limit);
         // Half of the time, so that the reason is known before the question is given up.
         options.server_selection_timeout = Some(settings.answer_limit / 2);
+        let topology = Arc::clone(&self.topology);
+        options.sdam_event_handler = Some(EventHandler::callback(move |event| {
+            if let SdamEvent::TopologyDescriptionChanged(change) = event {
+                *topology.lock() = Some(change.new_description);
+            }
+        }));
         Ok(Client::with_options(options)?.database(&settings.database))
     }
 
@@ -102,7 +119,10 @@ impl Mongo {
         };
         let why = match timeout(self.settings.answer_limit, search).await {
             Ok(Ok(documents)) => return Ok(documents),
-            Ok(Err(why)) => why.kind.to_string().chars().take(300).collect(),
+            Ok(Err(why)) => match (&*why.kind, &*self.topology.lock()) {
+                (ErrorKind::ServerSelection { .. }, Some(topology)) => why_no_server(topology),
+                (kind, _) => shortened(kind),
+            },
             Err(_) => "no answer in time".to_owned(),
         };
         Err(Fault::NoAnswer(format!("MongoDB does not answer: {why}")))
@@ -143,6 +163,34 @@ impl Mongo {
             false => Some(Verdict::Deny),
         })
     }
+}
+
+/// Says why no server can be asked. The driver's own text has the cause behind hundreds of characters for each server.
+fn why_no_server(topology: &TopologyDescription) -> String {
+    if let Some(why) = topology.compatibility_error() {
+        return why.clone();
+    }
+    let states = topology.servers().into_iter().map(|(address, server)| {
+        match (server.error(), server.server_type()) {
+            (Some(why), _) => format!("{address}: {}", shortened(&why.kind)),
+            (None, ServerType::Unknown) => format!("{address} has not answered"),
+            (None, ServerType::RsSecondary) => format!("{address} is a secondary"),
+            (None, other) => format!("{address} is in the state {other}"),
+        }
+    });
+    let mut states: Vec<String> = states.collect();
+    states.sort();
+    // The driver forgets servers that do not belong to the others.
+    match (topology.set_name(), states.is_empty()) {
+        (Some(name), true) => format!("no server belongs to the replica set {name}"),
+        (None, true) => "the servers are neither a replica set nor routers".to_owned(),
+        (Some(name), false) => format!("replica set {name}: {}", states.join("; ")),
+        (None, false) => states.join("; "),
+    }
+}
+
+fn shortened(why: &ErrorKind) -> String {
+    why.to_string().chars().take(300).collect()
 }
 
 /// Returns the filter for a client; `None`: it lacks a name, so no document is its own.

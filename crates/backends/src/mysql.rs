@@ -27,7 +27,7 @@ const PACKET_BYTES_MAX: usize = 1 << 20;
 /// Errors after which another connection may answer: the server ends or has ended this one, or has forgotten the statement.
 const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
 /// Errors of texts that the character set of a column does not have.
-const UNKNOWN_CHARACTERS: [u16; 3] = [1267, 1977, 3854];
+const UNKNOWN_CHARACTERS: [u16; 6] = [1267, 1270, 1271, 1977, 3854, 3988];
 
 pub struct Mysql {
     servers: Servers,
@@ -85,7 +85,7 @@ enum Trouble {
 impl Connection for OpenConnection {
     async fn ask(&mut self, query: &Query, parameters: &[Option<&str>]) -> Result<Table, Failure> {
         self.is_idle = false;
-        let answer = tokio::time::timeout(self.limit, self.run(&query.text, parameters)).await;
+        let answer = tokio::time::timeout(self.limit, self.run_with_any_names(&query.text, parameters)).await;
         let Ok(answer) = answer else {
             return Err(Failure::Late(format!("no answer in {} s", self.limit.as_secs_f32())));
         };
@@ -95,13 +95,6 @@ impl Connection for OpenConnection {
             Err(Trouble::Server(code, why)) if LOST.contains(&code) => {
                 self.is_idle = false;
                 Err(Failure::Lost(why))
-            }
-            // Nobody has a name that the column cannot hold.
-            Err(Trouble::Server(code, _))
-                if UNKNOWN_CHARACTERS.contains(&code)
-                    && parameters.iter().flatten().any(|name| !name.is_ascii()) =>
-            {
-                Ok(Table::default())
             }
             Err(Trouble::Server(_, why) | Trouble::Useless(why)) => Err(Failure::Refused(why)),
             Err(Trouble::Broken(why)) => Err(Failure::Lost(why)),
@@ -114,6 +107,26 @@ impl Connection for OpenConnection {
 }
 
 impl OpenConnection {
+    /// Runs a query, and again with NULL for a name that a column cannot hold. Such a name fits no row, but rows for the other
+    /// names and for all clients still count: they may deny a right.
+    async fn run_with_any_names(
+        &mut self,
+        query: &str,
+        parameters: &[Option<&str>],
+    ) -> Result<Table, Trouble> {
+        let answer = self.run(query, parameters).await;
+        if !matches!(&answer, Err(Trouble::Server(code, _)) if UNKNOWN_CHARACTERS.contains(code)) {
+            return answer;
+        }
+        // The error does not say which name it means, so it stands if several may be the cause.
+        let mut suspects = parameters.iter().flatten().filter(|name| !name.is_ascii());
+        if suspects.next().is_none_or(|first| suspects.any(|other| other != first)) {
+            return answer;
+        }
+        let storable: Vec<_> = parameters.iter().map(|name| name.filter(|name| name.is_ascii())).collect();
+        self.run(query, &storable).await
+    }
+
     async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Trouble> {
         let known = self.statements.iter().find(|(text, _)| text == query);
         let statement = match known {

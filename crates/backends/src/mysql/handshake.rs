@@ -153,8 +153,8 @@ fn proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Opti
             let key = Sha256::new().chain_update(Sha256::digest(hash)).chain_update(nonce).finalize();
             Some(xor(&hash, &key))
         }
-        // Asks for the key of the server, unless TLS hides the password.
-        "sha256_password" if !is_encrypted => Some(vec![1]),
+        // Asks for the key of the server, unless TLS hides the password or there is none.
+        "sha256_password" if !is_encrypted && !password.is_empty() => Some(vec![1]),
         "sha256_password" => Some([password.as_bytes(), &[0]].concat()),
         _ => None,
     }

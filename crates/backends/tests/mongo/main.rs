@@ -1,4 +1,4 @@
-//! Login and rights by MongoDB. Debian has no package of it, so a small server of the test takes its place.
+//! Login and rights by real MongoDB servers.
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 #[path = "../process/mod.rs"]
@@ -6,24 +6,26 @@ mod process;
 #[path = "../questions/mod.rs"]
 mod questions;
 mod server;
+mod srv_record;
 
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use broker::access::Operation;
+use login::BackEnd;
 use mongodb::bson::{Document, doc};
 use process::{certificates, connections, openssl};
-use questions::{back_end, client, documented, login, right, try_back_end};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{RootCertStore, ServerConfig};
-use server::{Data, Server};
+use questions::{back_end, client, documented, is_expected, login, right, try_back_end};
+use server::Server;
 
+const PLUGIN: &str = "emqx_auth_mongo";
 const SELECTORS: &str = "auth.mongo.auth_query.password_hash = plain\nauth.mongo.auth_query.selector = username=%u\n\
     auth.mongo.super_query.selector = username=%u\nauth.mongo.acl_query.collection = mqtt_acl\n\
-    auth.mongo.acl_query.selector = username=%u\nauth.mongo.query_timeout = 1s\n";
+    auth.mongo.acl_query.selector = username=%u\nauth.mongo.query_timeout = 20s\n";
+const ACCOUNT: &str = "auth.mongo.username = node\nauth.mongo.password = secret\n";
+/// The time limit for questions that wait in vain.
+const SHORT_LIMIT: &str = "auth.mongo.query_timeout = 1s\n";
 
-fn data() -> Data {
+async fn fill(server: &Server) {
     let users: Vec<Document> = vec![
         doc! { "username": "u", "password": "p", "salt": "s" },
         doc! { "username": "root", "password": "p", "is_superuser": true },
@@ -31,13 +33,40 @@ fn data() -> Data {
         doc! { "username": "no-password" },
         doc! { "clientid": "c1", "password": "of c1" },
     ];
-    let rights = vec![
+    let mut rights = vec![
         doc! { "username": "u", "publish": ["out/#"], "subscribe": ["in/+", "dev-%c"], "pubsub": ["both"] },
         doc! { "username": "empty" },
         doc! { "username": "$all", "pubsub": ["all"] },
     ];
-    let collections = [("mqtt.mqtt_user", users.clone()), ("other.people", users), ("mqtt.mqtt_acl", rights)];
-    Data { collections: collections.map(|(name, all)| (name.to_owned(), all)).into(), ..Data::default() }
+    // The first batch of an answer has 101 documents.
+    rights.extend((0..150).map(|number| doc! { "username": "many", "publish": [number.to_string()] }));
+    server.insert("mqtt", "mqtt_user", users.clone()).await;
+    server.insert("other", "people", users).await;
+    server.insert("mqtt", "mqtt_acl", rights).await;
+}
+
+/// Checks the first answer to a login with these settings.
+async fn check_login(lines: &str, expected: &str) {
+    assert_eq!(login(&*back_end(PLUGIN, lines), &client("u"), Some("p")).await, expected, "{lines}");
+}
+
+/// Checks that a login with these settings fails for this reason.
+async fn check_fault(lines: &str, reason: &str) {
+    comes_to(&*back_end(PLUGIN, &format!("{lines}{SHORT_LIMIT}")), reason).await;
+}
+
+/// Repeats a login until it has the expected answer. Only faults may come before it.
+async fn comes_to(mongo: &dyn BackEnd, expected: &str) {
+    let end = Instant::now() + Duration::from_secs(20);
+    loop {
+        let answer = login(mongo, &client("u"), Some("p")).await;
+        assert!(!answer.contains("secret"), "{answer}");
+        if is_expected(&answer, expected) {
+            return;
+        }
+        assert!(answer.starts_with("fault") && Instant::now() < end, "expected {expected}: {answer}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 fn settings(port: u16) -> String {
@@ -46,8 +75,9 @@ fn settings(port: u16) -> String {
 
 #[tokio::test]
 async fn documents_decide() {
-    let server = Server::start(0, data()).await;
-    let mongo = back_end("emqx_auth_mongo", &settings(server.port));
+    let Some(server) = Server::new("") else { return };
+    fill(&server).await;
+    let mongo = back_end(PLUGIN, &settings(server.port));
     let cases = [
         ("u", Some("p"), "in"),
         ("u", Some("q"), "NotAuthorized"),
@@ -55,6 +85,8 @@ async fn documents_decide() {
         ("root", Some("p"), "superuser"),
         ("one", Some("p"), "in"),
         ("no-password", Some("p"), "BadUserNameOrPassword"),
+        (r#"{"$ne": ""}"#, Some("p"), "unknown"),
+        ("$username", Some("p"), "unknown"),
         ("nobody", Some("p"), "unknown"),
     ];
     for (name, password, expected) in cases {
@@ -72,6 +104,7 @@ async fn documents_decide() {
         ("u", Operation::SUBSCRIBE, "dev-c2", "deny"),
         ("u", Operation::PUBLISH, "both", "allow"),
         ("u", Operation::PUBLISH, "all", "deny"),
+        ("many", Operation::PUBLISH, "149", "allow"),
         ("empty", Operation::PUBLISH, "a", "deny"),
         ("nobody", Operation::PUBLISH, "a", "none"),
     ];
@@ -97,10 +130,9 @@ async fn documents_decide() {
         ),
         ("auth.mongo.super_query.super_field = username\n", "in", "deny"),
         ("auth.mongo.type = unknown\nauth.mongo.r_mode = slave_ok\nauth.mongo.pool = 1\n", "in", "deny"),
-        ("auth.mongo.type = rs\nauth.mongo.rs_set_name = other\n", "fault", "fault"),
     ];
     for (lines, at_login, at_right) in cases {
-        let mongo = back_end("emqx_auth_mongo", &format!("{}{lines}", settings(server.port)));
+        let mongo = back_end(PLUGIN, &format!("{}{lines}", settings(server.port)));
         let answer = login(&*mongo, &client("u"), Some("p")).await;
         assert_eq!(answer.split(':').next(), Some(at_login), "{lines}: {answer}");
         let answer = right(&*mongo, &client("u"), Operation::PUBLISH, "all").await;
@@ -109,132 +141,139 @@ async fn documents_decide() {
 }
 
 #[tokio::test]
-async fn settings_say_who_is_a_superuser_and_which_server_is_asked() {
-    let server = Server::start(0, data()).await;
+async fn settings_say_who_is_a_superuser_and_how_many_connections_are_made() {
+    let Some(server) = Server::new("") else { return };
+    fill(&server).await;
     for (lines, expected) in [
         ("", "superuser"),
         ("auth.mongo.super_query.collection = mqtt_acl\n", "in"),
         ("auth.mongo.super_query.super_field = username\n", "in"),
     ] {
-        let mongo = back_end("emqx_auth_mongo", &format!("{}{lines}", settings(server.port)));
+        let mongo = back_end(PLUGIN, &format!("{}{lines}", settings(server.port)));
         assert_eq!(login(&*mongo, &client("root"), Some("p")).await, expected, "{lines}");
     }
-    let pooled = back_end("emqx_auth_mongo", &format!("{}auth.mongo.pool = 1\n", settings(server.port)));
+    let pooled = back_end(PLUGIN, &format!("{}auth.mongo.pool = 1\n", settings(server.port)));
     let user = client("u");
     assert_eq!(login(&*pooled, &user, Some("p")).await, "in");
     let before = connections(server.port);
     let many = (0..20).map(|_| login(&*pooled, &user, Some("p")));
     assert!(futures_util::future::join_all(many).await.iter().all(|answer| answer == "in"));
-    assert_eq!(connections(server.port), before, "one connection carries all questions");
-
-    let secondary = Server::start(0, Data { is_secondary: true, ..data() }).await;
-    for (lines, expected) in [("", "fault"), ("auth.mongo.r_mode = slave_ok\n", "in")] {
-        let set = "auth.mongo.type = rs\nauth.mongo.rs_set_name = rs\n";
-        let mongo = back_end("emqx_auth_mongo", &format!("{}{set}{lines}", settings(secondary.port)));
-        let answer = login(&*mongo, &client("u"), Some("p")).await;
-        assert_eq!(answer.split(':').next(), Some(expected), "{lines}: {answer}");
-    }
+    // The driver may still open the connection that measures the round trip.
+    assert!(connections(server.port) <= before + 1, "one connection carries all questions");
 }
 
 #[tokio::test]
 async fn a_lost_server_is_found_again() {
-    let server = Server::start(0, data()).await;
-    let port = server.port;
-    let (mongo, user) = (back_end("emqx_auth_mongo", &settings(port)), client("u"));
-    assert_eq!(login(&*mongo, &user, Some("p")).await, "in");
-    drop(server);
-    tokio::task::yield_now().await;
-    let fault = login(&*mongo, &user, Some("p")).await;
+    let Some(mut server) = Server::new("") else { return };
+    fill(&server).await;
+    let mongo = back_end(PLUGIN, &format!("{}{SHORT_LIMIT}", settings(server.port)));
+    comes_to(&*mongo, "in").await;
+
+    server.process.signal("STOP");
+    let began = Instant::now();
+    comes_to(&*mongo, "no answer in time").await;
+    assert!(began.elapsed().as_secs() < 4, "auth.mongo.query_timeout is a second");
+    server.process.signal("CONT");
+    comes_to(&*mongo, "in").await;
+
+    server.process.kill();
+    comes_to(&*mongo, "Connection refused").await;
+    let fault = right(&*mongo, &client("u"), Operation::PUBLISH, "both").await;
     assert!(fault.starts_with("fault: MongoDB does not answer"), "{fault}");
-    let hanging = Server::start(port, Data { hangs: true, ..data() }).await;
-    let began = std::time::Instant::now();
-    let fault = login(&*mongo, &user, Some("p")).await;
-    assert!(began.elapsed().as_secs() < 2, "auth.mongo.query_timeout is a second");
-    assert!(fault.starts_with("fault: MongoDB does not answer"), "{fault}");
-    drop(hanging);
-    tokio::task::yield_now().await;
-    let _server = Server::start(port, data()).await;
-    let mut answer = String::new();
-    for _ in 0..20 {
-        answer = login(&*mongo, &user, Some("p")).await;
-        if answer == "in" {
-            break;
-        }
-    }
-    assert_eq!(answer, "in");
+    server.restart("");
+    comes_to(&*mongo, "in").await;
+}
+
+#[tokio::test]
+async fn questions_follow_the_primary_of_a_replica_set() {
+    let servers: Option<Vec<_>> = (0..3).map(|_| Server::new("--replSet rs")).collect();
+    let Some(mut servers) = servers else { return };
+    let members: Vec<String> = servers.iter().map(|server| format!("127.0.0.1:{}", server.port)).collect();
+    servers[0].initiate(&members).await;
+    fill(&servers[0]).await;
+    // The settings name only a secondary. It knows the others.
+    let set = format!("{}auth.mongo.type = rs\nauth.mongo.rs_set_name = rs\n", settings(servers[1].port));
+    check_login(&set, "in").await;
+    check_login(&format!("{}auth.mongo.type = unknown\n", settings(servers[1].port)), "in").await;
+    let mongo = back_end(PLUGIN, &format!("{set}{SHORT_LIMIT}"));
+    comes_to(&*mongo, "in").await;
+
+    servers[0].process.kill();
+    comes_to(&*mongo, "Connection refused").await;
+    comes_to(&*mongo, &format!("{} is a secondary", members[1])).await;
+    check_login(&format!("{set}auth.mongo.r_mode = slave_ok\n"), "in").await;
+    check_login(&settings(servers[1].port), "in").await;
+    servers[1].elect().await;
+    comes_to(&*mongo, "in").await;
+    check_fault(&format!("{set}auth.mongo.rs_set_name = other\n"), "replica set other").await;
 }
 
 #[tokio::test]
 async fn accounts_and_tls_are_used() {
+    let Some(mut server) = Server::new("") else { return };
+    fill(&server).await;
+    server.add_account("admin", "node", "SCRAM-SHA-256").await;
+    server.add_account("mqtt", "old", "SCRAM-SHA-1").await;
     let dir = tempfile::tempdir().unwrap();
     certificates(dir.path());
     let path = |name: &str| dir.path().join(name).display().to_string();
-    let certificate = |name: &str| CertificateDer::from_pem_file(path(name)).unwrap();
-    let key = PrivateKeyDer::from_pem_file(path("key.pem")).unwrap();
-    discovery::tls::install_provider();
-    let chain = vec![certificate("self.pem")];
-    let tls = ServerConfig::builder().with_no_client_auth();
-    let tls = tls.with_single_cert(chain.clone(), key.clone_key()).unwrap();
-    let account = Some(("node", "secret", "admin"));
-    let server = Server::start(0, Data { account, tls: Some(Arc::new(tls)), ..data() }).await;
+    openssl(dir.path(), "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -subj /CN=node -out client.pem");
+    for name in ["server.pem", "client.pem"] {
+        let parts = [name, "key.pem"].map(|name| std::fs::read_to_string(path(name)).unwrap());
+        std::fs::write(path(name), parts.concat()).unwrap();
+    }
+    let tls = format!(
+        "--auth --tlsMode requireTLS --tlsCertificateKeyFile {} --tlsCAFile {}",
+        path("server.pem"),
+        path("ca.pem")
+    );
+    server.restart(&format!("{tls} --tlsAllowConnectionsWithoutCertificates"));
 
-    let base = format!("{SELECTORS}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
-    let node = "auth.mongo.username = node\nauth.mongo.password = secret\n";
-    let checked = format!("auth.mongo.ssl.verify = true\nauth.mongo.ssl.cacertfile = {}\n", path("self.pem"));
-    let by_address = format!("auth.mongo.server = 127.0.0.1:{}\n", server.port);
-    let cases = [
-        (node.to_owned(), "in"),
-        (format!("{node}{checked}"), "in"),
-        (format!("{node}{checked}").replace("ssl.cacertfile", "ssl_opts.cacertfile"), "in"),
-        (format!("{node}{checked}{by_address}"), "fault"),
-        (format!("{node}{checked}{by_address}auth.mongo.ssl.server_name_indication = disable\n"), "in"),
-        (node.replace("username", "login"), "in"),
-        (format!("{node}{checked}").replace("self.pem", "ca.pem"), "fault"),
-        (format!("{node}auth.mongo.auth_source = mqtt\n"), "fault"),
-        (node.replace("secret", "pw-x"), "fault"),
-        (String::new(), "fault"),
-        (format!("{node}auth.mongo.ssl = off\n"), "fault"),
-    ];
-    for (lines, expected) in cases {
-        let mongo = back_end("emqx_auth_mongo", &format!("{base}{lines}"));
-        let answer = login(&*mongo, &client("u"), Some("p")).await;
-        assert_eq!(answer.split(':').next(), Some(expected), "{lines}: {answer}");
-        assert!(!answer.contains("pw-x"), "{answer}");
+    let base =
+        format!("{SELECTORS}{ACCOUNT}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
+    let checked =
+        format!("{base}auth.mongo.ssl.verify = true\nauth.mongo.ssl.cacertfile = {}\n", path("ca.pem"));
+    let by_address = format!("{checked}auth.mongo.server = 127.0.0.1:{}\n", server.port);
+    for lines in [
+        base.clone(),
+        base.replace("mongo.username", "mongo.login"),
+        format!("{base}auth.mongo.username = old\nauth.mongo.auth_source = mqtt\n"),
+        checked.clone(),
+        checked.replace("ssl.cacertfile", "ssl_opts.cacertfile"),
+        format!("{by_address}auth.mongo.ssl.server_name_indication = disable\n"),
+    ] {
+        check_login(&lines, "in").await;
+    }
+    for (lines, reason) in [
+        (by_address, "CERTIFICATE_VERIFY_FAILED"),
+        (checked.replace("ca.pem", "self.pem"), "CERTIFICATE_VERIFY_FAILED"),
+        (format!("{base}auth.mongo.auth_source = mqtt\n"), "Authentication failed"),
+        (base.replace("secret", "wrong-secret"), "Authentication failed"),
+        (base.replace(ACCOUNT, ""), "requires authentication"),
+        (format!("{base}auth.mongo.database = other\n"), "not authorized on other"),
+        (format!("{base}auth.mongo.ssl = off\n"), "I/O error"),
+    ] {
+        check_fault(&lines, reason).await;
     }
 
     // The server wants a certificate.
-    std::fs::write(path("extension"), "extendedKeyUsage=clientAuth").unwrap();
-    let sign = "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -CAcreateserial -extfile extension";
-    openssl(dir.path(), &format!("{sign} -out client.pem"));
-    let own = ["client.pem", "key.pem"].map(|name| std::fs::read_to_string(path(name)).unwrap());
-    std::fs::write(path("own.pem"), own.concat()).unwrap();
-    let mut authorities = RootCertStore::empty();
-    authorities.add(certificate("ca.pem")).unwrap();
-    let verifier = WebPkiClientVerifier::builder(Arc::new(authorities)).build().unwrap();
-    let tls =
-        ServerConfig::builder().with_client_cert_verifier(verifier).with_single_cert(chain, key).unwrap();
-    let server = Server::start(0, Data { tls: Some(Arc::new(tls)), ..data() }).await;
-    let base = format!("{SELECTORS}auth.mongo.server = localhost:{}\nauth.mongo.ssl = on\n", server.port);
-    let [new, old] =
-        ["ssl", "ssl_opts"].map(|group| format!("auth.mongo.{group}.certfile = {}\n", path("own.pem")));
-    for (lines, expected) in [(new, "in"), (old, "in"), (String::new(), "fault")] {
-        let mongo = back_end("emqx_auth_mongo", &format!("{base}{lines}"));
-        let answer = login(&*mongo, &client("u"), Some("p")).await;
-        assert_eq!(answer.split(':').next(), Some(expected), "{lines}: {answer}");
+    server.restart(&tls);
+    for group in ["ssl", "ssl_opts"] {
+        check_login(&format!("{base}auth.mongo.{group}.certfile = {}\n", path("client.pem")), "in").await;
     }
+    check_fault(&base, "I/O error").await;
 }
 
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
-    let mut data = Data::default();
+    let Some(server) = Server::new("") else { return };
     for line in documented("Back end MongoDB", "js").lines().filter(|line| !line.is_empty()) {
         let (collection, rest) = line.strip_prefix("db.").unwrap().split_once(".insertOne(").unwrap();
         let document: Document = serde_json::from_str(rest.strip_suffix(')').unwrap()).unwrap();
-        data.collections.insert(format!("mqtt.{collection}"), vec![document]);
+        server.insert("mqtt", collection, vec![document]).await;
     }
-    let server = Server::start(0, data).await;
     let lines = documented("Back end MongoDB", "conf").replace("27017", &server.port.to_string());
-    let (mongo, pump) = (back_end("emqx_auth_mongo", &lines), client("pump-7"));
+    let (mongo, pump) = (back_end(PLUGIN, &lines), client("pump-7"));
     assert_eq!(login(&*mongo, &pump, Some("secret")).await, "in");
     assert_eq!(login(&*mongo, &pump, Some("other")).await, "NotAuthorized");
     assert_eq!(right(&*mongo, &pump, Operation::PUBLISH, "plant/pump-7/state").await, "allow");
@@ -245,6 +284,7 @@ async fn the_example_of_the_manual_works() {
 fn settings_without_sense_stop_the_start() {
     let cases = [
         ("auth.mongo.type = rs\n", "auth.mongo.rs_set_name"),
+        ("auth.mongo.srv_record = true\nauth.mongo.server = fleet.emqx.io:27017\n", "without a port"),
         ("auth.mongo.server = a:b\n", "auth.mongo.server"),
         (
             "auth.mongo.ssl = on\nauth.mongo.ssl.certfile = a.pem\nauth.mongo.ssl.keyfile = b.pem\n",
@@ -258,9 +298,9 @@ fn settings_without_sense_stop_the_start() {
         ),
     ];
     for (lines, cause) in cases {
-        let why = try_back_end("emqx_auth_mongo", &format!("{SELECTORS}{lines}")).map(|_| ()).unwrap_err();
+        let why = try_back_end(PLUGIN, &format!("{SELECTORS}{lines}")).map(|_| ()).unwrap_err();
         assert!(why.contains(cause), "{lines}: {why}");
     }
-    let why = try_back_end("emqx_auth_mongo", "").map(|_| ()).unwrap_err();
+    let why = try_back_end(PLUGIN, "").map(|_| ()).unwrap_err();
     assert!(why.contains("auth.mongo.auth_query.password_hash"), "{why}");
 }

@@ -1,7 +1,8 @@
-//! Servers of Debian's packages, started by a test in a directory of its own, and certificates for them.
+//! Real servers, started by a test in a directory of its own, and certificates for them.
 #![allow(dead_code, reason = "each test uses a part of it")]
 
-pub mod mariadb;
+pub mod conda;
+pub mod mysql;
 pub mod ports;
 pub mod postgresql;
 pub mod redis;
@@ -63,6 +64,12 @@ impl Process {
         }
     }
 
+    /// Kills the server and waits for its end.
+    pub fn kill(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
+
     pub fn output(&self) -> String {
         let mut text = Vec::new();
         File::open(&self.log).and_then(|mut log| log.read_to_end(&mut text)).expect("reads the log");
@@ -72,8 +79,7 @@ impl Process {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.kill();
     }
 }
 

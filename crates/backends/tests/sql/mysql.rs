@@ -1,13 +1,9 @@
-//! MariaDB, and the login of MySQL 8.
-
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+//! MariaDB and MySQL.
 
 use broker::access::Operation;
-use openssl::rsa::{Padding, Rsa};
 
-use super::process::mariadb::Server;
-use super::process::{certificates, free_port, openssl, wait_for};
+use super::process::free_port;
+use super::process::mysql::Server;
 use super::questions::{back_end, client, documented, is_expected, login, right, try_back_end};
 use super::{check_login, check_rights_of_4_4};
 
@@ -27,7 +23,19 @@ fn settings(port: u16) -> String {
 
 #[tokio::test]
 async fn answers_of_mariadb_decide() {
-    let server = Server::new();
+    check_answers(&Server::mariadb()).await;
+}
+
+/// One server does for all, as MySQL takes seconds to create its data.
+#[tokio::test]
+async fn mysql_works_like_mariadb() {
+    let Some(mut server) = Server::mysql() else { return };
+    check_answers(&server).await;
+    check_faults(&mut server).await;
+    check_example(&server).await;
+}
+
+async fn check_answers(server: &Server) {
     server.sql(
         "use mqtt; create table odd (name varchar(9) character set utf8mb4, number int, hash enum('p'), bytes varbinary(9),
             day date, part float, small smallint unsigned, big bigint);
@@ -52,14 +60,16 @@ async fn answers_of_mariadb_decide() {
         assert_eq!(login(&*shipped, &client(name), password).await, expected, "{name}");
     }
 
+    check_unknown_characters(server).await;
+
     let mut known = client("undefined");
     known.username = None;
     known.common_name = Some("7".into());
     // The query for the password, the password hash, the query for superusers, and the answer or a part of the error.
     for (auth, hash, superuser, expected) in [
-        ("select md5('sp') as password, 's' as salt", "salt,md5", "", "in"),
-        ("select md5('sp') as password, 's' as salt", "md5,salt", "", "NotAuthorized"),
-        ("select md5('p') as password", "salt,md5", "", "needs a salt"),
+        ("select sha2('sp', 256) as password, 's' as salt", "salt,sha256", "", "in"),
+        ("select sha2('sp', 256) as password, 's' as salt", "sha256,salt", "", "NotAuthorized"),
+        ("select sha2('p', 256) as password", "salt,sha256", "", "needs a salt"),
         ("select 'p' as password from odd where number = '%C' and '%d' = '%u'", "plain", "", "in"),
         ("select hash as password from odd", "plain", "", "in"),
         ("select bytes as password from odd", "plain", "", "in"),
@@ -82,7 +92,12 @@ async fn answers_of_mariadb_decide() {
         ("select password from missing", "plain", "", "missing' doesn't exist"),
         ("select password from mqtt_user where username = %u", "plain", "", "error in your SQL syntax"),
         ("select password from mqtt_user where username = ?", "plain", "", "question mark"),
-        ("select 'p' as password from seq_1_to_100000", "plain", "", "more than 10000 rows"),
+        (
+            "select 'p' as password from mqtt_acl a, mqtt_acl b, mqtt_acl c, mqtt_acl d, mqtt_acl e, mqtt_acl f",
+            "plain",
+            "",
+            "more than 10000 rows",
+        ),
         ("set @a = 1", "plain", "", "unknown"),
     ] {
         let lines =
@@ -94,21 +109,47 @@ async fn answers_of_mariadb_decide() {
     assert!(fault.contains("acl_query: a row has access = 4"), "{fault}");
 }
 
+/// A name that the columns cannot hold fits no row, and the other rows still count.
+async fn check_unknown_characters(server: &Server) {
+    let listed = ACL.replace("username = '%u' or username = '$all'", "username in ('%u', '$all')");
+    for character_set in ["latin1", "utf8mb3"] {
+        server.sql(&format!("alter table mqtt.mqtt_acl convert to character set {character_set}"));
+        for query in [ACL, &listed] {
+            let database = back_end(PLUGIN, &format!("{}{AUTH}{query}", settings(server.port)));
+            for (name, id, expected) in [
+                ("u", "😀", "deny"),
+                ("😀", "c1", "deny"),
+                ("😀", "😀", "deny"),
+                ("dashboard", "😀", "allow"),
+                ("zoë", "😀", "fault"),
+            ] {
+                let mut who = client(name);
+                who.client_id = id.into();
+                let answer = right(&*database, &who, Operation::SUBSCRIBE, "$SYS/x").await;
+                assert!(answer.starts_with(expected), "{character_set} {name} {id} {query}: {answer}");
+            }
+        }
+    }
+}
+
 #[tokio::test]
 async fn lost_and_hanging_servers_are_faults_until_they_answer_again() {
-    let mut server = Server::new();
+    check_faults(&mut Server::mariadb()).await;
+}
+
+async fn check_faults(server: &mut Server) {
     let lines =
         format!("{}{AUTH}auth.mysql.pool = 3\nauth.mysql.query_timeout = 500ms\n", settings(server.port));
     let database = back_end(PLUGIN, &lines);
     let u = client("u");
     let ask = || async { login(&*database, &u, Some("p")).await };
-    let connections =
-        || server.sql("select count(*) from information_schema.processlist where user = 'broker'");
     for answer in futures_util::future::join_all((0..50).map(|_| ask())).await {
         assert_eq!(answer, "in");
     }
-    assert_eq!(connections(), "3");
-    server.sql("kill user broker");
+    let kills = server
+        .sql("select concat('kill ', id, ';') from information_schema.processlist where user = 'broker'");
+    assert_eq!(kills.lines().count(), 3);
+    server.sql(&kills);
     assert_eq!(ask().await, "in");
 
     server.process.signal("STOP");
@@ -116,17 +157,16 @@ async fn lost_and_hanging_servers_are_faults_until_they_answer_again() {
     server.process.signal("CONT");
     assert_eq!(ask().await, "in");
 
-    server.process.signal("KILL");
-    wait_for("the end of the server", || TcpStream::connect(("127.0.0.1", server.port)).is_err());
+    server.process.kill();
     let fault = ask().await;
     assert!(fault.starts_with("fault: localhost:") && fault.contains("refused"), "{fault}");
-    server.process = Server::start(&server.dir, server.port);
+    server.restart();
     assert_eq!(ask().await, "in");
 }
 
 #[tokio::test]
 async fn tls_and_accounts_are_used() {
-    let server = Server::new();
+    let server = Server::mariadb();
     server.sql(
         "create user tls identified by 'secret' require x509; grant select on mqtt.* to tls; create user empty;
          grant select on mqtt.* to empty; install soname 'auth_ed25519'; create user modern identified via ed25519 using password('secret')",
@@ -173,51 +213,62 @@ async fn tls_and_accounts_are_used() {
     );
 }
 
-/// MySQL 8 asks for the password itself if it has not seen the account since its start. Without TLS it sends a key for it.
 #[tokio::test]
-async fn the_password_for_mysql_8_is_encrypted() {
-    let dir = tempfile::tempdir().unwrap();
-    certificates(dir.path());
-    openssl(dir.path(), "rsa -in key.pem -pubout -out public.pem");
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    let [key, public] = ["key.pem", "public.pem"].map(|name| std::fs::read(dir.path().join(name)).unwrap());
-    let nonce: Vec<u8> = (1..=20).collect();
-    let server = std::thread::spawn(move || {
-        let (mut client, _) = listener.accept().unwrap();
-        let mut greeting = b"\x0a8.0.36\0\x07\0\0\0".to_vec();
-        greeting.extend_from_slice(&nonce[..8]);
-        greeting.extend_from_slice(b"\0\xff\xff\x2d\x02\0\xff\xdf\x15\0\0\0\0\0\0\0\0\0\0");
-        greeting.extend_from_slice(&nonce[8..]);
-        greeting.extend_from_slice(b"\0caching_sha2_password\0");
-        exchange(&mut client, 0, &greeting);
-        assert_eq!(exchange(&mut client, 2, &[1, 4]), [2]);
-        let secret = exchange(&mut client, 4, &[&[1], public.as_slice()].concat());
-        let rsa = Rsa::private_key_from_pem(&key).unwrap();
-        let mut masked = vec![0; rsa.size() as usize];
-        let length = rsa.private_decrypt(&secret, &mut masked, Padding::PKCS1_OAEP).unwrap();
-        masked[..length].iter().zip(&nonce).map(|(byte, mask)| byte ^ mask).collect::<Vec<u8>>()
-    });
-    let fault =
-        login(&*back_end(PLUGIN, &format!("{AUTH}{}", settings(port))), &client("u"), Some("p")).await;
-    assert!(fault.starts_with("fault"), "{fault}");
-    assert_eq!(server.join().unwrap(), b"secret\0");
-}
+async fn login_methods_of_mysql_work_with_and_without_tls() {
+    let Some(server) = Server::mysql() else { return };
+    let check = async |lines: &str, expected: &str| {
+        let lines = format!(
+            "{AUTH}auth.mysql.server = localhost:{}\nauth.mysql.username = broker\n{lines}",
+            server.port
+        );
+        let answer = login(&*back_end(PLUGIN, &lines), &client("u"), Some("p")).await;
+        assert!(is_expected(&answer, expected) && !answer.contains("pw-x"), "{lines}: {answer}");
+    };
+    // MySQL 9 has no mysql_native_password.
+    let methods =
+        server.sql("select plugin_name from information_schema.plugins where plugin_type = 'authentication'");
+    assert!(methods.contains("caching_sha2_password"), "{methods}");
+    for method in methods.lines() {
+        for password in ["secret", "longer-than-the-20-bytes-of-the-nonce-ü", ""] {
+            server.sql(&format!("alter user broker identified with {method} by '{password}'"));
+            for tls in ["off", "on"] {
+                let base = format!("# {method}\nauth.mysql.ssl = {tls}\n");
+                let line = if password.is_empty() {
+                    String::new()
+                } else {
+                    format!("auth.mysql.password = {password}\n")
+                };
+                // This empties the cache of caching_sha2_password. The first round fills it for the second.
+                server.sql("flush privileges");
+                for _ in 0..2 {
+                    check(&format!("{base}auth.mysql.password = pw-x\n"), "Access denied").await;
+                    check(&format!("{base}{line}"), "in").await;
+                }
+            }
+        }
+    }
 
-/// Sends a packet and returns the answer.
-fn exchange(client: &mut TcpStream, number: u8, content: &[u8]) -> Vec<u8> {
-    let length = u16::try_from(content.len()).expect("a short packet").to_le_bytes();
-    client.write_all(&[&[length[0], length[1], 0, number], content].concat()).expect("writes");
-    let mut header = [0; 4];
-    client.read_exact(&mut header).expect("reads a header");
-    let mut answer = vec![0; usize::from(u16::from_le_bytes([header[0], header[1]]))];
-    client.read_exact(&mut answer).expect("reads a packet");
-    answer
+    // The certificates are those that the server has created. They do not have the name of its host.
+    server.sql("alter user broker identified with caching_sha2_password by 'secret' require x509");
+    let (tls, data) = ("auth.mysql.password = secret\nauth.mysql.ssl = on\n", server.path("data"));
+    let own = format!(
+        "{tls}auth.mysql.ssl.certfile = {data}/client-cert.pem\nauth.mysql.ssl.keyfile = {data}/client-key.pem\n"
+    );
+    let verified = format!("{own}auth.mysql.ssl.verify = true\nauth.mysql.ssl.cacertfile = {data}/ca.pem\n");
+    check(tls, "Access denied").await;
+    check(&own, "in").await;
+    check(&verified, "NotValidForName").await;
+    check(&format!("{verified}auth.mysql.ssl.server_name_indication = disable\n"), "in").await;
+    server.sql("alter user broker password expire");
+    check(&own, "password has expired").await;
 }
 
 #[tokio::test]
 async fn the_example_of_the_manual_works() {
-    let server = Server::new();
+    check_example(&Server::mariadb()).await;
+}
+
+async fn check_example(server: &Server) {
     server.sql("drop database mqtt; drop user broker");
     server.sql(&documented("Back end MySQL", "sql"));
     let lines = documented("Back end MySQL", "conf").replace("3306", &server.port.to_string());

@@ -8,7 +8,14 @@ pub(super) fn mongo(reader: &mut Reader) -> BackEndSettings {
     let is_srv = reader.truth("auth.mongo.srv_record");
     let is_single = reader.string("auth.mongo.type") == "single";
     let servers = if is_srv {
-        MongoServers::SrvRecord(reader.string("auth.mongo.server"))
+        let name = reader.string("auth.mongo.server");
+        if name.contains([':', ',']) {
+            reader.invalid(
+                "auth.mongo.server",
+                "must be one name without a port, as auth.mongo.srv_record is true",
+            );
+        }
+        MongoServers::SrvRecord(name)
     } else {
         let mut all = servers::addresses(reader, "auth.mongo.server", 27017);
         if is_single && all.len() == 1 {
@@ -18,7 +25,8 @@ pub(super) fn mongo(reader: &mut Reader) -> BackEndSettings {
         }
     };
     let replica_set = reader.text("auth.mongo.rs_set_name").filter(|name| !name.is_empty());
-    if reader.string("auth.mongo.type") == "rs" && replica_set.is_none() {
+    // A TXT record may name the replica set.
+    if reader.string("auth.mongo.type") == "rs" && replica_set.is_none() && !is_srv {
         reader.invalid("auth.mongo.rs_set_name", "must be the name of the replica set");
     }
     let password_hash = reader.string("auth.mongo.auth_query.password_hash");

@@ -1,10 +1,10 @@
-//! MariaDB, with the tables of EMQ X 4.4.
+//! MariaDB and MySQL, with the tables of EMQ X 4.4.
 
 use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::{Process, certificates, free_port, is_root};
+use super::{Process, certificates, conda, free_port, is_root, wait_for};
 
 /// The tables of 4.4.
 const TABLES: &str = "
@@ -24,13 +24,15 @@ const TABLES: &str = "
 
 /// A server with the tables of 4.4.
 pub struct Server {
-    pub dir: TempDir,
-    pub port: u16,
     pub process: Process,
+    pub port: u16,
+    /// The program with the options that only this kind of server has.
+    command: Vec<String>,
+    dir: TempDir,
 }
 
 impl Server {
-    pub fn new() -> Server {
+    pub fn mariadb() -> Server {
         let dir = tempfile::tempdir().expect("a directory");
         certificates(dir.path());
         let install =
@@ -44,26 +46,59 @@ impl Server {
             .output()
             .expect("mariadb-install-db runs; `make test` installs it");
         assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
+        let path = |name: &str| dir.path().join(name).display().to_string();
+        let options = format!(
+            "--no-defaults --ssl-cert={} --ssl-key={} --ssl-ca={} --plugin-maturity=unknown",
+            path("server.pem"),
+            path("key.pem"),
+            path("ca.pem")
+        );
+        Server::with_tables("mariadbd", &options, dir)
+    }
+
+    /// Starts MySQL, which creates its own certificates in `data`; `None`: the test is skipped.
+    pub fn mysql() -> Option<Server> {
+        let program = conda::program("mysqld")?;
+        let dir = tempfile::tempdir().expect("a directory");
+        let options = "--no-defaults --innodb-redo-log-capacity=8M --innodb-doublewrite=0 --innodb-flush-method=nosync \
+                       --performance-schema=0 --character-set-server=utf8mb4 --collation-server=utf8mb4_0900_ai_ci";
+        let installed = Command::new(&program)
+            .args(options.split(' '))
+            .arg("--initialize-insecure")
+            .arg(format!("--datadir={}", dir.path().join("data").display()))
+            .args(user())
+            .env("TMPDIR", dir.path())
+            .output()
+            .expect("mysqld runs");
+        assert!(installed.status.success(), "{}", String::from_utf8_lossy(&installed.stderr));
+        let options = format!("{options} --mysqlx=0 --loose-mysql-native-password=on");
+        Some(Server::with_tables(&program, &options, dir))
+    }
+
+    fn with_tables(program: &str, options: &str, dir: TempDir) -> Server {
+        let command: Vec<String> =
+            [program].into_iter().chain(options.split(' ')).map(str::to_owned).collect();
         let port = free_port();
-        let server = Server { process: Server::start(&dir, port), dir, port };
+        let server = Server { process: Server::start(&command, &dir, port), port, command, dir };
         server.sql(TABLES);
         server
     }
 
-    pub fn start(dir: &TempDir, port: u16) -> Process {
-        let path = |name: &str| dir.path().join(name).display().to_string();
+    /// Starts the server again after its end.
+    pub fn restart(&mut self) {
+        self.process = Server::start(&self.command, &self.dir, self.port);
+    }
+
+    fn start(command: &[String], dir: &TempDir, port: u16) -> Process {
+        let path = dir.path().display();
         let options = format!(
-            "--no-defaults --datadir={} --port={port} --bind-address=127.0.0.1 --socket={} --skip-log-bin --ssl-cert={} \
-             --ssl-key={} --ssl-ca={} --tmpdir={} --plugin-maturity=unknown",
-            path("data"),
-            path("socket"),
-            path("server.pem"),
-            path("key.pem"),
-            path("ca.pem"),
-            path("")
+            "--datadir={path}/data --port={port} --bind-address=127.0.0.1 --socket={path}/socket --skip-log-bin --tmpdir={path}"
         );
-        let arguments: Vec<&str> = options.split_whitespace().chain(user()).collect();
-        Process::start("mariadbd", &arguments, dir.path(), "mariadbd").listening(port)
+        let own = command[1..].iter().map(String::as_str);
+        let arguments: Vec<&str> = own.chain(options.split(' ')).chain(user()).collect();
+        let process = Process::start(&command[0], &arguments, dir.path(), "server").listening(port);
+        wait_for("the start", || process.output().contains("ready for connections"));
+        process
     }
 
     /// Runs statements as the administrator and returns the first column.
