@@ -83,27 +83,24 @@ impl Postgresql {
 }
 
 impl sql::Connection for Connection<Client> {
-    /// Asks without a prepared statement, so that connections may lead through PgBouncer.
+    /// A name that its column cannot hold, such as one that is no number, counts as NULL. It fits no row, but rows for the other
+    /// names and for all clients still count: they may deny a right.
     async fn ask(&mut self, query: &Query, parameters: &[Option<&str>]) -> Result<Table, Failure> {
-        let parameters = parameters.iter().map(|value| (Parameter(*value), Type::UNKNOWN));
-        let answer = async {
-            let mut rows = pin!(self.handle.query_typed_raw(&query.text, parameters).await?);
-            let mut table = Table::default();
-            while let Some(row) = rows.try_next().await? {
-                if table.rows.len() == ROWS_MAX {
-                    return Ok(None);
+        let mut answer = rows(&self.handle, query, parameters).await;
+        if is_bad_value(&answer) {
+            // The error does not say which names it means. So they come in one by one, and stay unless they cause it.
+            let mut usable = vec![None; parameters.len()];
+            answer = rows(&self.handle, query, &usable).await;
+            for (at, name) in parameters.iter().enumerate() {
+                usable[at] = *name;
+                match rows(&self.handle, query, &usable).await {
+                    refused if is_bad_value(&refused) => usable[at] = None,
+                    other => answer = other,
                 }
-                let values = (0..row.len()).map(|column| row.try_get(column));
-                table.rows.push(values.collect::<Result<_, _>>()?);
             }
-            Ok(Some(table))
-        };
-        match answer.await {
-            Ok(table) => {
-                table.ok_or_else(|| Failure::Refused(format!("a query returns more than {ROWS_MAX} rows")))
-            }
-            Err(why) => failure(&self.handle, &why),
         }
+        let table = answer.map_err(|why| failure(&self.handle, &why))?;
+        table.ok_or_else(|| Failure::Refused(format!("a query returns more than {ROWS_MAX} rows")))
     }
 
     fn is_usable(&self) -> bool {
@@ -111,16 +108,34 @@ impl sql::Connection for Connection<Client> {
     }
 }
 
-/// Returns the failure of a query, or an empty answer if the names of the client are the cause.
-fn failure(client: &Client, why: &tokio_postgres::Error) -> Result<Table, Failure> {
-    let code = why.code().map_or("", |code| code.code());
-    // A name that the column cannot hold, such as one that is no number: nobody has this name.
-    if code.starts_with("22") {
-        return Ok(Table::default());
+/// `None`: too many rows.
+type Rows = Result<Option<Table>, tokio_postgres::Error>;
+
+/// Asks without a prepared statement, so that connections may lead through PgBouncer.
+async fn rows(client: &Client, query: &Query, parameters: &[Option<&str>]) -> Rows {
+    let parameters = parameters.iter().map(|value| (Parameter(*value), Type::UNKNOWN));
+    let mut rows = pin!(client.query_typed_raw(&query.text, parameters).await?);
+    let mut table = Table::default();
+    while let Some(row) = rows.try_next().await? {
+        if table.rows.len() == ROWS_MAX {
+            return Ok(None);
+        }
+        let values = (0..row.len()).map(|column| row.try_get(column));
+        table.rows.push(values.collect::<Result<_, _>>()?);
     }
+    Ok(Some(table))
+}
+
+/// True for a data exception, the class 22 of SQLSTATE.
+fn is_bad_value(answer: &Rows) -> bool {
+    answer.as_ref().is_err_and(|why| why.code().is_some_and(|code| code.code().starts_with("22")))
+}
+
+fn failure(client: &Client, why: &tokio_postgres::Error) -> Failure {
+    let code = why.code().map_or("", |code| code.code());
     // The server ends, or a proxy has lost it.
     let is_lost = client.is_closed() || ["08", "57P"].iter().any(|class| code.starts_with(class));
-    Err(if is_lost { Failure::Lost(reason(why)) } else { Failure::Refused(reason(why)) })
+    if is_lost { Failure::Lost(reason(why)) } else { Failure::Refused(reason(why)) }
 }
 
 /// Returns the server's message, or the innermost error.
