@@ -238,6 +238,9 @@ pub trait Effects {
     /// Keeps the output of a connection back until all places know the routes of this shard.
     fn hold_until_routed(&mut self, _conn: ConnId) {}
 
+    /// Keeps the output of a connection back until the next entry of [`crate::Shard::log_sessions`] is on disk.
+    fn hold_until_stored(&mut self, _conn: ConnId) {}
+
     /// Reads from a connection again.
     fn resume(&mut self, conn: ConnId);
 

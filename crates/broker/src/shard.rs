@@ -215,8 +215,9 @@ impl Shard {
                 self.stats.messages_acked += acked;
                 let has_waiting = acked > 0 && !client.mailbox.is_unused();
                 if client.is_stored {
-                    // A QoS 2 message that the client has received must not come again.
-                    self.clients.note_stored_change(slot, ack.kind == AckKind::Pubrec);
+                    // A QoS 2 message that the client has received must not come again, nor may a new one pass for a repeated one.
+                    self.clients
+                        .note_stored_change(slot, matches!(ack.kind, AckKind::Pubrec | AckKind::Pubrel));
                 }
                 if has_waiting {
                     self.pump(slot, fx);

@@ -190,6 +190,10 @@ impl Engine {
         if let Ok(state) = self.raw.apply_conf_change(&conf_change(change)) {
             self.raw.mut_store().replicas = Replicas::from_raft(&state);
         }
+        // An earlier leader may have proposed to take the vote of this one. Raft would let it lead on.
+        if self.is_leader() && !self.raw.raft.promotable() {
+            self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
+        }
     }
 
     pub fn hand_over(&mut self, to: ReplicaId) {

@@ -104,7 +104,10 @@ impl<M: Machine, T> Group<M, T> {
                     group.give_up_id(now);
                 }
             }
-            None if is_damaged => group.out.push(Effect::Event(Event::Damaged)),
+            None if is_damaged => {
+                group.setup.is_wanted = true;
+                group.out.push(Effect::Event(Event::Damaged));
+            }
             None => {}
         }
         group

@@ -66,6 +66,10 @@ impl Peers {
         self.0.keys().copied().filter(|node| self.is_member(*node))
     }
 
+    pub fn absent(&self) -> impl Iterator<Item = NodeKey> {
+        self.0.keys().copied().filter(|node| self.standing(*node) == Standing::Absent)
+    }
+
     /// The status of a running node, if it is recent.
     pub fn status(&self, node: NodeKey, now: u64) -> Option<&Status> {
         self.0.get(&node)?.recent(now)

@@ -83,7 +83,11 @@ impl SessionLogs {
             );
         }
         let of_last = logs.into_iter().filter(|((run, _), _)| *run == complete);
-        let sessions = of_last.flat_map(|(_, log)| log.into_sessions()).collect();
+        let mut sessions: Vec<StoredSession> = of_last.flat_map(|(_, log)| log.into_sessions()).collect();
+        if shards > 1 {
+            // The log of a publisher may have a packet identifier whose message has not reached the log of a subscriber.
+            sessions.iter_mut().for_each(StoredSession::forget_unreleased);
+        }
         let first = (0..shards).map(|_| AtomicU64::new(0)).collect();
         Ok((SessionLogs { space, disk, run: last + 1, first, old: Mutex::new(old) }, sessions))
     }

@@ -58,3 +58,28 @@ fn seeds_that_once_failed_pass() {
 fn a_seed_gives_the_same_run_each_time() {
     assert_eq!(run(4, 3_000).expect("holds"), run(4, 3_000).expect("holds"));
 }
+
+/// Seeds of sessions on a quorum of disks that have found faults.
+const QUORUM_FINDS: [u64; 4] = [
+    // A node that had lost its journal and heard nobody began sessions in memory.
+    0,  // A will came twice after a snapshot.
+    12, // A new leader sent no snapshot to the voter that it needed for its first entry.
+    46, // A leader applied its own removal, and panicked at its next entry.
+    798,
+];
+
+#[test]
+fn sessions_on_a_quorum_of_disks_lose_nothing() {
+    let seeds = QUORUM_FINDS.into_iter().chain(100..200).map(|n| crate::QUORUM + n);
+    let run = |seed| {
+        println!("make sim SEED={seed}");
+        crate::quorum::run(seed, crate::CHAOS, false)
+    };
+    let all: Vec<_> = seeds.map(run).collect();
+    assert!(all.iter().any(|c| c.acknowledged > 100
+        && c.wills > 0
+        && c.elections > 1
+        && c.snapshots > 2
+        && c.recoveries > 0));
+    assert_eq!(run(crate::QUORUM), all[0], "a seed repeats its run");
+}

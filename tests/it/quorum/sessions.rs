@@ -101,7 +101,7 @@ fn a_shared_group_has_members_of_both_kinds_and_takes_back_the_messages_of_one_t
     clean.subscribe("$share/g/t", 1);
     publish(&nodes[0], 1..=10);
     assert_eq!(replica(&nodes[0])["queued"], 5);
-    nodes[1].ctl(&["clients", "kick", "durable"]).ok();
+    nodes[0].ctl(&["clients", "kick", "durable"]).ok();
     let mut all: Vec<u32> = (0..10).map(|_| clean.message().text().parse().expect("a number")).collect();
     all.sort_unstable();
     assert_eq!(all, Vec::from_iter(1..=10));
@@ -126,9 +126,9 @@ fn a_publisher_that_does_not_wait_is_slowed_down_and_loses_nothing() {
 fn operators_see_and_change_sessions_without_a_connection() {
     let nodes = quorum(2);
     absent(&nodes[0], "device", "old", 1);
-    let subscriptions = || nodes[1].ctl(&["subscriptions", "show", "device"]).out;
-    nodes[1].ctl(&["subscriptions", "add", "device", "t", "1"]).ok();
-    nodes[1].ctl(&["subscriptions", "del", "device", "old"]).ok();
+    let subscriptions = || nodes[0].ctl(&["subscriptions", "show", "device"]).out;
+    nodes[0].ctl(&["subscriptions", "add", "device", "t", "1"]).ok();
+    nodes[0].ctl(&["subscriptions", "del", "device", "old"]).ok();
     until("the subscriptions have changed", || subscriptions() == "device -> t\n");
     publish(&nodes[1], 1..=2);
     nodes[1].ctl(&["durable", "status"]).has("1 replicated session with 2 messages").has("voter, lag 0");

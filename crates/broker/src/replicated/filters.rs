@@ -92,21 +92,14 @@ pub(super) struct Filters {
     demands: Vec<Demand>,
     /// By `$share/<group>/<filter>` or `$queue/<filter>`.
     pub groups: BTreeMap<Arc<str>, Members>,
-    /// Subscriptions of sessions without a connection.
-    pub detached: u64,
+
     /// Changes that the shards do not know. `None`: they need all routes anew.
     pub changes: Option<VecDeque<Route>>,
 }
 
 impl Filters {
     pub fn new(seed: u64) -> Filters {
-        Filters {
-            plain: Table::new(seed),
-            demands: Vec::new(),
-            groups: BTreeMap::new(),
-            detached: 0,
-            changes: None,
-        }
+        Filters { plain: Table::new(seed), demands: Vec::new(), groups: BTreeMap::new(), changes: None }
     }
 
     /// The plain subscriptions to a topic. If a session has several, their order does not depend on the history of the index.
@@ -131,8 +124,7 @@ impl Filters {
     /// A subscription has begun, ended or changed, or its session has changed.
     pub fn change(&mut self, was: Subscribed<'_>, is: Subscribed<'_>) {
         let Some((Subscriber { slot, .. }, Subscription { filter, .. })) = is.or(was) else { return };
-        let detached = |side: Subscribed<'_>| u64::from(side.is_some_and(|(by, _)| !by.is_attached));
-        self.detached = self.detached + detached(is) - detached(was);
+
         let route = match shared(filter) {
             Some(_) => Some(self.change_member(slot, filter, is)),
             None => self.change_plain(slot, filter, was, is),

@@ -1,8 +1,8 @@
-//! Replicated sessions without a connection, for operators. No shard has them. Every node knows them, and one lists them.
+//! Replicated sessions without a connection, for operators. No shard has them. Every node knows them, and lists those of its own clients.
 
 use std::sync::Arc;
 
-use consensus::codec;
+use consensus::{NodeKey, codec};
 use mqtt::topic::ParsedFilter;
 use mqtt::{QoS, Version};
 
@@ -21,11 +21,6 @@ struct Listed<'a> {
 }
 
 impl<'a> Listed<'a> {
-    fn new(session: &'a Session) -> Option<Listed<'a>> {
-        let Presence::Detached { unix, .. } = session.presence else { return None };
-        Some(Listed { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix })
-    }
-
     fn entry(self) -> (Arc<str>, usize) {
         (Arc::clone(&self.session.id), self.session.subscriptions.len())
     }
@@ -61,16 +56,27 @@ impl<'a> Listed<'a> {
 
 /// The methods are those of [`crate::Shard`].
 impl Replica {
+    /// Whether this node lists the sessions whose last connection was on that one. The first node stands in for those that are down.
+    fn lists(&self, node: NodeKey) -> bool {
+        node == self.node || self.running.iter().all(|other| *other != node && *other > self.node)
+    }
+
+    fn listed_at(&self, slot: u32) -> Option<Listed<'_>> {
+        let session = self.sessions().table.pages.get(slot).filter(|session| self.lists(session.node))?;
+        let Presence::Detached { unix, .. } = session.presence else { return None };
+        Some(Listed { session, facts: codec::take(&mut &*session.facts)?, disconnected_at: unix })
+    }
+
     fn listed(&self, id: &str) -> Option<Listed<'_>> {
-        let table = &self.sessions().table;
-        Listed::new(&table[table.find(id).filter(|_| self.lists)?])
+        self.listed_at(self.sessions().table.find(id)?)
     }
 
     pub fn add_gauges(&self, gauges: &mut Gauges) {
-        let sessions = self.sessions();
-        if self.lists {
-            gauges.sessions += (sessions.len() - sessions.attached.len()) as u64;
-            gauges.subscriptions += sessions.filters.detached;
+        for (_, (sessions, subscriptions)) in
+            self.sessions().detached.iter().filter(|(node, _)| self.lists(**node))
+        {
+            gauges.sessions += *sessions as u64;
+            gauges.subscriptions += *subscriptions as u64;
         }
     }
 
@@ -84,9 +90,8 @@ impl Replica {
         limit: u32,
         matches: impl Fn(&ClientFacts<'_>) -> bool,
     ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
-        let pages = &self.sessions().table.pages;
-        let (next, end) = (from.saturating_add(limit), if self.lists { pages.end() } else { 0 });
-        let listed = (from..next.min(end)).filter_map(|slot| Listed::new(pages.get(slot)?));
+        let (next, end) = (from.saturating_add(limit), self.sessions().table.pages.end());
+        let listed = (from..next.min(end)).filter_map(|slot| self.listed_at(slot));
         (
             listed.filter(|listed| matches(&listed.facts())).map(Listed::entry).collect(),
             (next < end).then_some(next),
@@ -148,14 +153,9 @@ impl Replica {
 
     /// Only the members without a connection.
     pub fn group_members(&self, key: &str, limit: usize) -> Vec<(String, bool)> {
-        let sessions = self.sessions();
-        let members =
-            sessions.filters.groups.get(key).filter(|_| self.lists).map_or(&[][..], |all| &all.detached);
-        members
-            .iter()
-            .take(limit)
-            .map(|member| (sessions.table[member.session()].id.to_string(), false))
-            .collect()
+        let members = self.sessions().filters.groups.get(key).into_iter().flat_map(|all| &all.detached);
+        let listed = members.filter_map(|member| self.listed_at(member.session()));
+        listed.take(limit).map(|listed| (listed.session.id.to_string(), false)).collect()
     }
 
     pub fn kick(&mut self, id: &str) -> bool {
@@ -164,8 +164,8 @@ impl Replica {
     }
 
     pub fn ban(&mut self, id: Option<&str>, matches: impl Fn(&ClientIdentity<'_>) -> bool) {
-        let all = (id.is_none() && self.lists).then(|| self.sessions().table.pages.iter());
-        let listed = all.into_iter().flatten().filter_map(|(_, session)| Listed::new(session));
+        let all = id.is_none().then(|| 0..self.sessions().table.pages.end());
+        let listed = all.into_iter().flatten().filter_map(|slot| self.listed_at(slot));
         let listed = listed.chain(id.and_then(|id| self.listed(id)));
         let banned = listed.filter(|listed| listed.facts.can_be_banned && matches(&listed.facts().identity));
         for (id, _) in banned.map(Listed::entry).collect::<Vec<_>>() {

@@ -183,7 +183,7 @@ impl Outbox {
                 crate::frame::parse(&self.staged).and_then(|frame| mqtt::message::decode(frame.message).ok());
             message.is_some_and(|message| message.qos == mqtt::QoS::AtMostOnce)
         };
-        if (self.is_crowded() && is_qos0()) || !self.publish(Publisher::Unanswered) {
+        if (self.is_crowded() && is_qos0()) || !self.publish(Publisher::Any) {
             self.staged.clear();
             self.dropped += 1;
         }

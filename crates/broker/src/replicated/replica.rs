@@ -57,9 +57,9 @@ struct Unrouted {
 
 pub struct Replica {
     pub(super) group: Group<Sessions, Tag>,
-    node: NodeKey,
-    /// This node shows the sessions without a connection to operators.
-    pub(super) lists: bool,
+    pub(super) node: NodeKey,
+    /// The other nodes that run.
+    pub(super) running: Vec<NodeKey>,
     mode: Mode,
     feed: RouteFeed,
     unrouted: VecDeque<Unrouted>,
@@ -80,7 +80,7 @@ impl Replica {
         let mut replica = Replica {
             group: Group::new(setup, recovery, now),
             node: setup.node,
-            lists: false,
+            running: Vec::new(),
             mode,
             feed: RouteFeed::new(settings.shared_ack),
             unrouted: VecDeque::new(),
@@ -105,7 +105,11 @@ impl Replica {
 
     /// Sets all other nodes that the cluster knows of.
     pub fn set_nodes(&mut self, nodes: &[(NodeKey, Standing)], now: Now) {
-        self.lists = nodes.iter().all(|(node, standing)| *standing != Standing::Running || *node > self.node);
+        self.running = nodes
+            .iter()
+            .filter(|(_, standing)| *standing == Standing::Running)
+            .map(|(node, _)| *node)
+            .collect();
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
@@ -254,11 +258,17 @@ impl Replica {
         if !is_active || (group.is_applying() && now.at < self.starts_until) {
             self.starts_until = now.at + START_MS;
         }
-        let mode = match () {
-            () if group.has_begun() && group.leader(now).is_some() => Mode::Ready,
-            () if group.exists(now) => Mode::Waiting,
-            () if is_active && now.at < self.starts_until && !self.has_old_member => Mode::Waiting,
-            () => Mode::Off,
+        // Sessions are in memory only if there surely is no log. A node that merely does not hear of it must refuse them.
+        let has_no_log = || {
+            let is_over = now.at >= self.starts_until && group.is_unfounded(now);
+            !group.exists(now) && (self.mode == Mode::Off || self.has_old_member || is_over)
+        };
+        let mode = if group.has_begun() && group.leader(now).is_some() {
+            Mode::Ready
+        } else if has_no_log() && !group.has_journal() {
+            Mode::Off
+        } else {
+            Mode::Waiting
         };
         if std::mem::replace(&mut self.mode, mode) != mode {
             self.tell_all(|| Notice::Mode(mode));

@@ -48,8 +48,8 @@ pub(crate) enum Request<'a> {
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Publisher {
-    /// Nobody waits for an answer.
-    Unanswered,
+    /// The message is never withdrawn.
+    Any,
     /// The connection with this serial number.
     Connection(u64),
     /// The same with a replicated session, which notes the packet identifier of this QoS 2 message.

@@ -21,7 +21,8 @@ pub(super) struct Session {
     pub facts: Box<[u8]>,
     /// Milliseconds since 1970.
     pub created_at: u64,
-    /// The entry that has attached it last.
+    /// The node of its latest connection, and the entry that has attached that.
+    pub node: NodeKey,
     pub attached_in: u64,
     pub presence: Presence,
     /// Sorted by filter.
@@ -39,7 +40,6 @@ pub(super) struct Session {
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum Presence {
     Attached {
-        node: NodeKey,
         address: Address,
         attachment: u64,
     },
@@ -67,12 +67,13 @@ impl Presence {
 }
 
 impl Session {
-    pub fn new(terms: Terms<'_>, how: Parting, position: Position) -> Session {
+    pub fn new(node: NodeKey, terms: Terms<'_>, how: Parting, position: Position) -> Session {
         Session {
             id: terms.id.into(),
             rules: terms.rules,
             facts: terms.facts.0.into(),
             created_at: position.unix,
+            node,
             attached_in: 0,
             presence: Presence::detached(how, position),
             subscriptions: Box::default(),
@@ -94,7 +95,7 @@ impl Session {
     /// Its connection, if that is on this node.
     pub fn address_at(&self, own: Option<NodeKey>) -> Option<Address> {
         match self.presence {
-            Presence::Attached { node, address, .. } if Some(node) == own => Some(address),
+            Presence::Attached { address, .. } if Some(self.node) == own => Some(address),
             _ => None,
         }
     }

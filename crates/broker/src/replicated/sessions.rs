@@ -4,7 +4,7 @@
 mod messages;
 mod presence;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use consensus::{Machine, NodeKey, Position, codec};
 
@@ -30,6 +30,8 @@ pub struct Sessions {
     timers: BTreeSet<(u64, u32)>,
     /// Sessions with a connection, by its node.
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
+    /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
+    pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
     /// The number of attachments so far.
     pub(super) attachments: u64,
     /// The last entry with a new subscription.
@@ -55,6 +57,7 @@ impl Sessions {
             filters: Filters::new(seed),
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
+            detached: BTreeMap::new(),
             attachments: 0,
             subscribed_in: 0,
             queued: 0,
@@ -100,8 +103,8 @@ impl Sessions {
                     self.change(slot, change);
                 }
             }
-            Request::Prepare(terms, subscriptions) => _ = self.prepare(terms, subscriptions),
-            Request::Adopt(adopted) => self.adopt(*adopted),
+            Request::Prepare(terms, subscriptions) => _ = self.prepare(from, terms, subscriptions),
+            Request::Adopt(adopted) => self.adopt(from, *adopted),
             Request::Unprepare(id) => {
                 if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
                     self.end(slot);
@@ -113,8 +116,13 @@ impl Sessions {
 
     /// True if a connection still has its session.
     fn holds(&self, from: NodeKey, handle: Handle) -> bool {
-        let presence = self.table.pages.get(handle.slot).map(|session| session.presence);
-        matches!(presence, Some(Presence::Attached { node, attachment, .. }) if (node, attachment) == (from, handle.attachment))
+        let presence = self
+            .table
+            .pages
+            .get(handle.slot)
+            .filter(|session| session.node == from)
+            .map(|session| session.presence);
+        matches!(presence, Some(Presence::Attached { attachment, .. }) if attachment == handle.attachment)
     }
 
     fn change(&mut self, slot: u32, change: Change<'_>) {
@@ -126,11 +134,7 @@ impl Sessions {
             Change::Received(id) => self.table[slot].queue.release(id),
             Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
-            Change::Unsubscribe(filter) => {
-                let old = self.table[slot].set_subscription(filter, None);
-                self.filters
-                    .change(old.as_ref().map(|old| (Subscriber::of(slot, &self.table[slot]), old)), None);
-            }
+            Change::Unsubscribe(filter) => self.set_subscription(slot, filter, None),
             Change::Retained { message, options, since } => {
                 self.queue_retained(slot, message.0, options, since)
             }
@@ -145,11 +149,16 @@ impl Sessions {
 
     fn subscribe(&mut self, slot: u32, mut new: Subscription) {
         self.filters.intern(&mut new.filter);
-        let session = &mut self.table[slot];
-        let (old, by) =
-            (session.set_subscription(&new.filter, Some(new.clone())), Subscriber::of(slot, session));
-        self.filters.change(old.as_ref().map(|old| (by, old)), Some((by, &new)));
+        self.set_subscription(slot, &new.filter, Some(&new));
         self.subscribed_in = self.at.index;
+    }
+
+    fn set_subscription(&mut self, slot: u32, filter: &str, new: Option<&Subscription>) {
+        self.unlist(slot);
+        let session = &mut self.table[slot];
+        let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::of(slot, session));
+        self.filters.change(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
+        self.list(slot);
     }
 
     pub(super) fn insert(&mut self, slot: u32, mut session: Session) {
@@ -190,18 +199,26 @@ impl Sessions {
 
     fn list(&mut self, slot: u32) {
         let session = &self.table[slot];
-        self.timers.extend(session.due_at().map(|at| (at, slot)));
-        if let Presence::Attached { node, .. } = session.presence {
-            self.attached.insert((node, slot));
+        if session.is_attached() {
+            self.attached.insert((session.node, slot));
+            return;
         }
+        self.timers.extend(session.due_at().map(|at| (at, slot)));
+        let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
+        (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
     }
 
     fn unlist(&mut self, slot: u32) {
         let session = &self.table[slot];
-        if let Presence::Attached { node, .. } = session.presence {
-            self.attached.remove(&(node, slot));
-        } else if let Some(at) = session.due_at() {
+        if session.is_attached() {
+            self.attached.remove(&(session.node, slot));
+            return;
+        }
+        if let Some(at) = session.due_at() {
             self.timers.remove(&(at, slot));
+        }
+        if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
+            self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscriptions.len()));
         }
     }
 }

@@ -25,11 +25,6 @@ impl Pages {
         (self.0.len() * PAGE_SLOTS) as u32
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = (u32, &Session)> {
-        let all = (0..).zip(self.0.iter().flat_map(|page| page.iter()));
-        all.filter_map(|(slot, session)| Some((slot, session.as_ref()?)))
-    }
-
     fn place(&mut self, slot: u32) -> &mut Option<Session> {
         while self.end() <= slot {
             self.0.push(Arc::default());

@@ -261,6 +261,13 @@ impl StoredSession {
         &self.id
     }
 
+    /// Forgets the QoS 2 messages that the client has sent, if it was connected when the node ended. It may then publish one twice.
+    pub fn forget_unreleased(&mut self) {
+        if let Some(header) = self.header.as_mut().filter(|header| header.disconnected_at == 0) {
+            header.awaiting_rel.clear();
+        }
+    }
+
     /// Returns the name of its zone.
     pub fn zone(&self) -> &str {
         self.header.as_ref().map_or("", |header| &header.zone)

@@ -199,6 +199,10 @@ impl Shard {
         self.remember_receipts(slot);
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             self.pending.carry_over(slot, last_serial, serial, session);
+            // The last connection may have ended while its exchanges waited for the disk.
+            if session.inflight() + session.awaiting_rel() > 0 && self.clients[slot].is_stored {
+                self.store_before_output(slot, fx);
+            }
         }
         self.clients.connected += 1;
         self.count_accepted(newcomer);

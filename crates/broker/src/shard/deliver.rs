@@ -153,6 +153,9 @@ impl Shard {
                         }
                         if client.is_stored && options.qos > 0 {
                             self.clients.note_stored_change(slot, true);
+                            if options.qos == 2 {
+                                self.store_before_output(slot, fx);
+                            }
                         }
                         return;
                     }
@@ -315,6 +318,8 @@ impl Shard {
         }
         if delivered != DeliveryOutcome::Sent {
             self.log_dropped(slot, queued);
+        } else if client.is_stored && options.qos == 2 {
+            self.store_before_output(slot, fx);
         }
     }
 }

@@ -11,7 +11,7 @@ use crate::frame::{HOPS_MAX, Publication};
 use crate::groups::shared_key;
 use crate::mailbox::QueuedMessage;
 use crate::pending::Pending;
-use crate::replicated::notice::{Answer, Mode, Notice};
+use crate::replicated::notice::{Answer, Notice};
 use crate::replicated::outbox::{Then, Wait};
 use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{self, Address, Change, Publisher};
@@ -153,6 +153,8 @@ impl Shard {
         let conn = *conn;
         let by = match (ack.qos2_packet_id(), self.outbox.attachment(slot)) {
             (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
+            // This connection outlives a refusal. Its client may miss that and repeat the message, which later ones must not overtake.
+            _ if is_staged && client.expiry > 0 && client.info.version.is_v5() => Publisher::Any,
             _ if is_staged => Publisher::Connection(client.serial),
             _ => return false,
         };
@@ -243,10 +245,14 @@ impl Shard {
                 return self.outbox.unrouted.push_back(Wait { then, ..wait });
             }
             (Then::Release(id), _) => self.release(&id, serial, fx),
-            // If the client still waits, there is no log after all, or a snapshot has skipped the answer.
+            (Then::Attach, _) if !self.has_log() => {
+                self.log_answered(slot, serial, Answer::NoSession, now, fx)
+            }
             (Then::Attach, _) => {
-                let answer = if self.outbox.mode == Mode::Off { Answer::NoSession } else { Answer::AskAgain };
-                self.log_answered(slot, serial, answer, now, fx);
+                // A snapshot has skipped the answer. A second attach would displace the first one, and publish its will.
+                if self.attaching(slot, serial).is_some() {
+                    self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
+                }
             }
             (Then::Publish { ack, reason, stored }, Some(conn)) => {
                 if let Some(ticket) = stored.filter(|ticket| self.pending.take(*ticket).is_some()) {

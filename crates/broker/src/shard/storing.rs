@@ -21,6 +21,16 @@ impl Shard {
         self.clients.awaited_changes
     }
 
+    /// Lets the output of a client wait until its stored session is on disk. A client that had a packet identifier of QoS 2 which a
+    /// crash makes the node forget would drop the next message with it.
+    #[cold]
+    pub(super) fn store_before_output(&mut self, slot: u32, fx: &mut impl Effects) {
+        if let State::Connected { conn, .. } = self.clients[slot].state {
+            self.clients.note_stored_change(slot, true);
+            fx.hold_until_stored(conn);
+        }
+    }
+
     /// The changes of stored sessions since the last call, for the end of a turn.
     pub fn log_sessions(&mut self) -> Option<LogEntry> {
         let changed = self.clients.take_changed();

@@ -87,6 +87,10 @@ impl<M: Machine, T> Group<M, T> {
     pub fn unheard(&self, now: Now) -> Vec<NodeKey> {
         let replicas = self.engine.iter().flat_map(|engine| engine.log().replicas.all());
         let mut nodes: Vec<NodeKey> = replicas.map(ReplicaId::node).chain(self.peers.members()).collect();
+        if nodes.is_empty() {
+            // A node without state and without members may be the one that is cut off.
+            nodes.extend(self.peers.absent());
+        }
         nodes.retain(|node| {
             *node != self.setup.node
                 && !self.is_forgotten(*node)

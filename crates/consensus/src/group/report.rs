@@ -44,6 +44,16 @@ impl<M: Machine, T> Group<M, T> {
         self.engine.is_some() || self.is_superseded(now)
     }
 
+    /// True if this node has or had a replica.
+    pub fn has_journal(&self) -> bool {
+        !self.journal.records.is_empty()
+    }
+
+    /// True if most nodes say that they have no replica, and none says otherwise.
+    pub fn is_unfounded(&self, now: Now) -> bool {
+        !self.exists(now) && self.peers.statuses(now.at).count() >= self.unheard(now).len()
+    }
+
     /// True once this node has applied everything that was committed before its start.
     pub fn has_begun(&self) -> bool {
         self.proposals.has_begun()

@@ -129,7 +129,7 @@ impl<M: Machine, T> Group<M, T> {
         for status in self.peers.statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_stranger = status.group < Some(engine.group) && engine.matched(replica) == 0;
-            let is_needed = (is_stranger || engine.is_past(replica)) && engine.may_propose();
+            let is_needed = is_stranger || engine.is_past(replica);
             if is_needed && engine.log().replicas.all().any(|id| id == replica) {
                 leadership.snapshots.entry(node).or_insert_with(|| {
                     let (index, image) = (engine.applied, Some(self.machine.image()));

@@ -62,6 +62,8 @@ pub struct ShardEffects {
     pub(super) outs: Vec<Output>,
     /// Connections whose output may have grown.
     pub(super) dirty: Vec<u32>,
+    /// Connections whose output waits until the changes of this turn are on disk.
+    pub(super) unstored: Vec<u32>,
     /// Empty buffers for outputs.
     spare_buffers: Vec<Vec<u8>>,
     pub(super) lanes: Lanes,
@@ -156,6 +158,7 @@ impl ShardEffects {
             interest: None,
             outs: Vec::new(),
             dirty: Vec::new(),
+            unstored: Vec::new(),
             spare_buffers: Vec::new(),
             lanes,
             batches,
@@ -376,6 +379,14 @@ impl Effects for ShardEffects {
         let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
         if has_peers || self.shared.shards > 1 {
             self.hold_for(conn, if has_peers { Extent::Cluster } else { Extent::Node });
+        }
+    }
+
+    fn hold_until_stored(&mut self, conn: ConnId) {
+        if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN)
+            != StoredAfter::THIS_TURN
+        {
+            self.unstored.push(conn.0);
         }
     }
 

@@ -250,6 +250,7 @@ impl Worker {
         self.effects.send_all(now);
         self.effects.interest = None;
         more || !self.large_outputs.is_empty()
+            || !self.effects.unstored.is_empty()
             || !self.accept_backlog.is_empty()
             || !self.pending_connects.is_empty()
             || (!self.read_queue.is_empty() && self.effects.may_read())

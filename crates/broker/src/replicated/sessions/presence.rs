@@ -35,12 +35,12 @@ impl Sessions {
         if kept.is_none() && !creates {
             return Answer::NoSession;
         }
-        let slot = kept.unwrap_or_else(|| self.begin(terms, Parting::Disconnected));
+        let slot = kept.unwrap_or_else(|| self.begin(node, terms, Parting::Disconnected));
         self.attachments += 1;
         let (attachment, index) = (self.attachments, self.at.index);
         self.update(slot, |session| {
-            (session.presence, session.attached_in) =
-                (Presence::Attached { node, address, attachment }, index);
+            session.presence = Presence::Attached { address, attachment };
+            (session.node, session.attached_in) = (node, index);
             (session.rules, session.facts, session.will) =
                 (terms.rules, terms.facts.0.into(), will.map(Box::new));
         });
@@ -76,9 +76,9 @@ impl Sessions {
         true
     }
 
-    fn begin(&mut self, terms: Terms<'_>, how: Parting) -> u32 {
+    fn begin(&mut self, node: NodeKey, terms: Terms<'_>, how: Parting) -> u32 {
         let slot = self.table.vacant();
-        self.insert(slot, Session::new(terms, how, self.at));
+        self.insert(slot, Session::new(node, terms, how, self.at));
         slot
     }
 
@@ -125,8 +125,13 @@ impl Sessions {
     }
 
     /// Returns the slot of the session. One that the client has in the log already keeps its subscriptions.
-    pub(super) fn prepare(&mut self, terms: Terms<'_>, subscriptions: Vec<Subscription>) -> u32 {
-        let slot = self.table.find(terms.id).unwrap_or_else(|| self.begin(terms, Parting::Prepared));
+    pub(super) fn prepare(
+        &mut self,
+        node: NodeKey,
+        terms: Terms<'_>,
+        subscriptions: Vec<Subscription>,
+    ) -> u32 {
+        let slot = self.table.find(terms.id).unwrap_or_else(|| self.begin(node, terms, Parting::Prepared));
         if self.table[slot].is_prepared() {
             subscriptions.into_iter().for_each(|subscription| self.subscribe(slot, subscription));
         }
@@ -134,9 +139,9 @@ impl Sessions {
     }
 
     /// Since the session was prepared, it has got messages both in memory and here. The former go first.
-    pub(super) fn adopt(&mut self, adopted: Adopted<'_>) {
+    pub(super) fn adopt(&mut self, node: NodeKey, adopted: Adopted<'_>) {
         let Adopted { terms, subscriptions, will, awaiting_rel, messages } = adopted;
-        let slot = self.prepare(terms, subscriptions);
+        let slot = self.prepare(node, terms, subscriptions);
         let is_prepared = self.table[slot].is_prepared();
         self.change_queue(slot, |queue| {
             let logged = queue.items.split_off(queue.count_before(queue.handed));

@@ -8,11 +8,37 @@ import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number }} NodeDurable
+ * @typedef {{ role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
+ * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number, replica?: Replica | null }} NodeDurable
  */
 
 /** A longer wait for the disk is a fault, in milliseconds. */
 const LONG = 1000;
+
+/** @param {Replica} replica */
+function role(replica) {
+  return { leader: t("Leader"), voter: t("Voter"), learner: t("Learner"), waiting: t("No vote yet") }[replica.role];
+}
+
+/** @param {Replica} replica */
+function health(replica) {
+  if (replica.snapshot_bytes !== null) return `${t("Getting a copy")}: ${bytes(replica.snapshot_bytes)}`;
+  if (replica.is_disk_stuck) return html`<${Badge} kind="bad">${t("Disk is stuck")}<//>`;
+  const missing = replica.unheard.length > 0 ? ` ${t("Missing")}: ${replica.unheard.join(", ")}` : "";
+  return replica.has_quorum
+    ? html`<${Badge} kind="good">${t("Quorum")}<//>${missing}`
+    : html`<${Badge} kind="bad">${t("No quorum")}<//>${missing}`;
+}
+
+/** @returns {import("../../parts/table.js").Column<NodeDurable>[]} */
+function replicaColumns() {
+  return [
+    { title: t("Role"), cell: ({ replica }) => replica && role(replica) },
+    { title: t("State"), cell: ({ replica }) => replica && health(replica) },
+    { title: t("Entries behind"), isNumber: true, cell: ({ replica }) => replica && number(replica.lag) },
+    { title: t("Messages"), isNumber: true, cell: ({ replica }) => replica && number(replica.queued) },
+  ];
+}
 
 /** Nothing if all nodes have their sessions in memory only. */
 export function DurableSessions() {
@@ -22,8 +48,9 @@ export function DurableSessions() {
   /** @type {import("../../parts/table.js").Column<NodeDurable>[]} */
   const columns = [
     { title: t("Node"), cell: (one) => html`<b>${one.node}</b>` },
-    { title: t("Sessions"), isNumber: true, cell: (one) => number(one.sessions) },
-    { title: t("Size"), isNumber: true, cell: (one) => bytes(one.log_bytes) },
+    ...(nodes.some((one) => one.replica) ? replicaColumns() : []),
+    { title: t("Sessions"), isNumber: true, cell: (one) => number(one.sessions + (one.replica?.sessions ?? 0)) },
+    { title: t("Size"), isNumber: true, cell: (one) => bytes(one.log_bytes + (one.replica?.journal_bytes ?? 0)) },
     {
       title: t("Waiting clients"),
       cell: (one) =>

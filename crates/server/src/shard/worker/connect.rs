@@ -100,7 +100,7 @@ impl Worker {
         self.shard.connect(ConnId(at), &connect, info, now, &mut self.effects);
         if self.shard.awaited_changes() != awaited {
             // A clean start has ended a stored session, which must not come back.
-            self.await_storing(at);
+            self.effects.hold_until_stored(ConnId(at));
         }
         if let Some(profile) = profile {
             self.remember_profile(at, profile);

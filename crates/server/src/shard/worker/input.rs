@@ -350,7 +350,7 @@ impl Worker {
             let is_forwarded = frame.kind == kind::PUBLISH && frame.flags & 6 != 0;
             let is_forwarded = is_forwarded && !self.effects.siblings_with_frames().is_empty();
             if is_forwarded || self.shard.awaited_changes() != awaited {
-                self.await_storing(at);
+                self.effects.hold_until_stored(ConnId(at));
             }
         }
         if let Some(until) = paused_until {

@@ -11,8 +11,6 @@ use super::*;
 pub(super) struct Storing {
     /// Some zone stores its sessions.
     pub is_on: bool,
-    /// Connections that have asked for something in this turn that has to be on disk.
-    waiting: Vec<u32>,
     /// Connections of earlier turns, the oldest first.
     turns: VecDeque<WaitingTurn>,
     last_turn: u32,
@@ -41,15 +39,6 @@ impl Storing {
 }
 
 impl Worker {
-    /// Lets the answers of a connection wait until everything that this turn changes is on disk.
-    pub(super) fn await_storing(&mut self, at: u32) {
-        let output = self.effects.output(ConnId(at));
-        if output.stored_after == StoredAfter::NOTHING {
-            output.stored_after = StoredAfter::THIS_TURN;
-            self.storing.waiting.push(at);
-        }
-    }
-
     /// A sibling has sent frames before, and waits until their effect is on disk.
     pub(super) fn sibling_awaits_storing(&mut self, sibling: usize, turn: u32) {
         self.storing.siblings.push((sibling, turn));
@@ -57,7 +46,7 @@ impl Worker {
 
     /// Sends the frames of this turn to the siblings, and writes what has changed of sessions.
     pub(super) fn store_sessions(&mut self, now: Now) {
-        let has_waiting = !self.storing.waiting.is_empty();
+        let has_waiting = !self.effects.unstored.is_empty();
         let siblings = if has_waiting { self.effects.siblings_with_frames() } else { Vec::new() };
         self.effects.send_frames();
         self.write_session_log();
@@ -74,7 +63,7 @@ impl Worker {
             self.effects.siblings[*sibling].sender.send(message);
         }
         self.tell_when_stored(self.number, number);
-        let connections = std::mem::take(&mut self.storing.waiting);
+        let connections = std::mem::take(&mut self.effects.unstored);
         for at in &connections {
             self.effects.output(ConnId(*at)).stored_after = StoredAfter(number);
         }
