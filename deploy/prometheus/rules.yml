@@ -19,6 +19,14 @@ groups:
           summary: "The nodes of {{ $labels.job }} disagree about who runs"
           action: "Run `emqx_ctl cluster doctor` on two nodes that disagree."
 
+      - alert: EmqxSessionsWithoutQuorum
+        expr: emqx_sessions_replicated_no_quorum > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses persistent sessions and their messages"
+          action: "Run `emqx_ctl durable status`."
+
       - alert: EmqxMemberStopped
         # As shipped, cluster.autoclean removes a stopped member after 5 minutes. Then only EmqxNodeSilent is left.
         expr: max by (job) (emqx_cluster_nodes_stopped) > 0

@@ -12,7 +12,7 @@ use config::{SessionDurability, Settings};
 use consensus::{NodeKey, Now, Recovery, Setup, Standing};
 use tokio::sync::oneshot;
 
-pub use journal::{Job, Journal};
+pub use journal::{Job, Journal, back_up};
 pub use status::Alarms;
 
 use crate::shard::message::{Reply, ShardHandle, ShardMessage};

@@ -13,6 +13,7 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const SEGMENT_BYTES: u64 = 8 << 20;
+const PAGE_BYTES: usize = 4 << 10;
 const HEADER_BYTES: usize = 20;
 /// Zeros that are written ahead of a write which has less than an eighth as many bytes.
 const AHEAD_BYTES: usize = 256 << 10;
@@ -105,7 +106,9 @@ impl Segments {
         let end = open.synced + self.unsynced.len() as u64;
         if end > open.length && new.len() < AHEAD_BYTES / 8 {
             // A disk without room for the zeros may still have some for records.
-            let _ = open.file.write_all_at(&vec![0; AHEAD_BYTES], end);
+            // One large write would make one large page of the cache, all of which counts as dirty after each small record.
+            let mut pages = (end..end + AHEAD_BYTES as u64).step_by(PAGE_BYTES);
+            let _ = pages.try_for_each(|at| open.file.write_all_at(&[0; PAGE_BYTES], at));
             open.length = end + AHEAD_BYTES as u64;
         }
         self.written = self.unsynced.len();

@@ -1,7 +1,9 @@
 //! Members come and go, and change their settings.
 
+use std::path::Path;
+
 use super::*;
-use crate::node::cluster;
+use crate::node::{cluster, copy_folder};
 
 #[test]
 fn two_nodes_restart_in_turn_without_a_refusal() {
@@ -26,6 +28,11 @@ fn the_sessions_stay_with_the_last_node_when_the_others_leave() {
     }
     gets(&nodes[2], &mut resumed(&nodes[2], "device"), 1..=2);
     assert_eq!(replica(&nodes[2])["generation"], 1);
+    let backups = std::fs::read_dir(nodes[0].root.join("data/backup")).expect("a backup").flatten();
+    let (latest, mut restored) = (backups.map(|dir| dir.path()).max().expect("a backup"), Node::new());
+    std::fs::rename(latest.join("replica"), restored.root.join("data/replica")).expect("moved");
+    restored.start();
+    gets(&restored, &mut resumed(&restored, "device"), 1..=1);
 }
 
 #[test]
@@ -94,4 +101,16 @@ fn sessions_on_the_disk_of_a_node_move_into_the_log_with_their_packet_identifier
     let mut client = resumed(&node, "device");
     assert_eq!(client.message().id, second.id);
     gets(&node, &mut client, 3..=last);
+}
+
+/// The journal is that of another node, so this one goes on as the survivor.
+#[test]
+fn a_journal_of_format_1_opens() {
+    let mut node = Node::new();
+    copy_folder(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/quorum/format-1"),
+        &node.root.join("data"),
+    );
+    node.start();
+    gets(&node, &mut resumed(&node, "device"), 1..=4);
 }

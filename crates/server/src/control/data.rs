@@ -102,7 +102,7 @@ impl NodeData {
         }
     }
 
-    /// Copies the members' record, the messages and the access records to a new directory below [`NodeData::backup_dir`].
+    /// Copies the members' record, messages, replicated sessions and access records to a new directory below [`NodeData::backup_dir`].
     pub(super) fn back_up(&mut self) -> io::Result<()> {
         self.release_lock();
         make_complete_dir(&self.backup_dir().join(Clock::epoch().0.to_string()), |dir| {
@@ -119,6 +119,7 @@ impl NodeData {
                 true
             });
             write_atomically(&dir.join("retained.messages"), &records)?;
+            crate::replica::back_up(&self.dir, dir)?;
             self.delayed.back_up(&dir.join("delayed.messages"))?;
             write_atomically(&dir.join("access.records"), &self.access.dump())
         })

@@ -72,7 +72,6 @@ impl Control {
             for shard in &shards {
                 let _ = shard.ask(ShardCommand::Barrier).await;
             }
-            replica::ask(&shards, ReplicaMessage::Wipe).await;
             let Some(mut deleted) = move_data_aside(&control).await else { return };
             // Sync the deletion first: after a crash old data must not return under the new identity.
             while tokio::time::timeout(REMIND_EVERY, &mut deleted).await.is_err() {
@@ -80,6 +79,7 @@ impl Control {
                     "this node changes its cluster as soon as the disk accepts writes: free some disk space"
                 );
             }
+            replica::ask(&shards, ReplicaMessage::Wipe).await;
             control.tell(ControlCommand::StartAnew);
         });
     }

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::{fs, io, thread};
 
 use broker::replicated::Sessions;
 use consensus::Recovery;
@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::Segments;
 
+const DIR: &str = "replica";
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// Free bytes below which messages are refused, or a tenth of a small disk. The rest is for acknowledgements and checkpoints, which
@@ -43,7 +44,7 @@ impl Journal {
     /// # Errors
     /// The reason why the node cannot start.
     pub fn open(data_dir: &Path, shards: usize) -> Result<(Journal, Recovery<Sessions>), String> {
-        let (dir, random) = (data_dir.join("replica"), || u64::from_ne_bytes(platform::random::bytes()));
+        let (dir, random) = (data_dir.join(DIR), || u64::from_ne_bytes(platform::random::bytes()));
         let (mut recovery, mut is_known) = (Recovery::new(Sessions::new(shards, random())), true);
         let segments =
             Segments::open(&dir, random(), |number, record| is_known &= recovery.record(number, record))
@@ -77,6 +78,20 @@ impl Journal {
     pub fn state(&self) -> DiskState {
         self.state.lock().clone()
     }
+}
+
+/// Keeps the files of the journal below `backup`. It fails if one is removed meanwhile.
+pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
+    let (from, to) = (data_dir.join(DIR), backup.join(DIR));
+    if !from.exists() {
+        return Ok(());
+    }
+    fs::create_dir(&to)?;
+    fs::read_dir(&from)?.try_for_each(|entry| {
+        let name = entry?.file_name();
+        let (from, to) = (from.join(&name), to.join(&name));
+        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))
+    })
 }
 
 struct Writer {

@@ -1,0 +1,32 @@
+#!/usr/bin/env bash
+# Test: sessions are in memory while a node of release 66cae53 is a member, and survive their node when all are upgraded.
+set -euo pipefail
+. "$(dirname "$0")/../lab/lib.sh"
+git cat-file -e '66cae53^{commit}' 2>/dev/null || skip "this clone does not have the commit 66cae53"
+old=$(tools/released.sh 66cae53)
+new=$(realpath "$INSTALLATION")
+lab 3
+
+for h in s1 s2 s3; do INSTALLATION=$old node $h "emqx@$h.emqx.io"; start $h; done
+for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+whole=$(status emqx@s1.emqx.io emqx@s2.emqx.io emqx@s3.emqx.io)
+
+upgrade() {
+	says "" on "$1" bash -ec "bin/emqx stop; cp --remove-destination '$new/bin/emqx' bin/
+		echo 'mqtt.session_durability = quorum' >>etc/emqx.conf; bin/emqx start"
+	all_see "s1 s2 s3" "$whole"
+}
+device() { on "$1" mosquitto_sub -i device -c -q 1 -t t "${@:2}"; }
+is_replicated() { [[ $(ctl s2 durable status) == "1 replicated session with 2 messages"*"Voters: emqx@s1.emqx.io, emqx@s2.emqx.io, emqx@s3.emqx.io"* ]]; }
+
+upgrade s1
+upgrade s2
+says "No sessions are replicated yet; waiting for emqx@s3.emqx.io" ctl s1 durable status
+device s1 -E
+on s3 mosquitto_pub -q 1 -t t -m from-old
+upgrade s3
+until_ok 10 eval '[[ $(ctl s2 durable status) == "1 replicated session with 1 message"* ]]' || fail "the session stays in memory"
+on s3 mosquitto_pub -q 1 -t t -m from-new
+until_ok 10 is_replicated || fail "not all nodes vote: $(ctl s2 durable status)"
+kill9 s1
+says $'from-old\nfrom-new' device s2 -C 2 -W 10
