@@ -94,7 +94,11 @@ bench-guard: ## instruction counts of the hot path against the table in the repo
 sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many
 	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS))
 
-chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others
+chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5, FAULTS=a,b
+	@tools/setup.sh lab
+	@tools/release.sh quick
+	@. tools/lib.sh && build_bench
+	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
 soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; writes the results to docs/figures.md

@@ -83,7 +83,7 @@ browser() {
 
 lab() {
 	local c
-	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
+	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl jq:jq mkfs.ext4:e2fsprogs nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
 		command -v "${c%%:*}" >/dev/null || apt "${c#*:}"
 	done
 	# Only the programs are needed, not the servers that the packages start.

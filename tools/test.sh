@@ -100,6 +100,7 @@ scripts() { # FOLDER NAME...
 	done
 	# The earlier release for the test of an upgrade is built here, because a test has a time limit.
 	[[ $folder != install ]] || tools/released.sh 66cae53 >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"
+	[[ ${all[*]} != *lab/chaos* ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
 	# Hosts of the lab have separate networks, and their tests mostly wait, so two can run at once.
 	[[ $folder != clients ]] && n=2
 	run_parallel $n "${all[@]}"

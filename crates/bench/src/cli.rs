@@ -13,7 +13,7 @@ use crate::scenarios::{Figures, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
-use crate::{Fallible, compare, guard, process, relay, tables, tls};
+use crate::{Fallible, chaos, compare, guard, process, relay, tables, tls};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -131,6 +131,16 @@ fn command() -> Command {
                 .arg(option("work", None, "", "one figure, in a process of its own").hide(true)),
         )
         .subcommand(compare_command())
+        .subcommand(chaos_command())
+}
+
+fn chaos_command() -> Command {
+    Command::new("chaos")
+        .about("The clients and the checker of `make chaos`; reads commands from standard input")
+        .arg(option("host", None, "", "the nodes, HOST or HOST:PORT, with commas between").required(true))
+        .arg(option("history", None, "", "the file for all events").required(true))
+        .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))
+        .arg(number_option(option("rate", None, "150", "messages a second of all publishers")))
 }
 
 fn pub_command() -> Command {
@@ -227,6 +237,7 @@ pub fn main() -> ExitCode {
             relay::run(SocketAddr::from(([127, 0, 0, 1], port))).map_err(Into::into)
         }
         Some(("compare", m)) => compare_brokers(m),
+        Some(("chaos", m)) => run_chaos(m),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
     };
@@ -403,6 +414,12 @@ fn print(scenario: &Scenario, figures: &Figures, as_json: bool) {
     for (name, value) in figures {
         println!("  {name:28} {value:14.2}");
     }
+}
+
+fn run_chaos(m: &ArgMatches) -> Fallible<()> {
+    let hosts = text(m, "host").unwrap_or_default().split(',');
+    let nodes = hosts.map(|host| resolve(host, 1883)).collect::<Fallible<_>>()?;
+    chaos::run(nodes, number(m, "seed"), number(m, "rate"), Path::new(text(m, "history").unwrap_or_default()))
 }
 
 fn compare_brokers(m: &ArgMatches) -> Fallible<()> {

@@ -3,6 +3,8 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used, reason = "a test may panic"))]
 
+mod blocking;
+mod chaos;
 pub mod cli;
 pub mod compare;
 pub mod connections;

@@ -1,0 +1,196 @@
+//! Checks the events of a run against the guarantees. It has no clock and no sockets.
+//!
+//! A message without a positive acknowledgement may arrive late or never. All other rules apply to it too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::workload::{Message, PUBLISHERS, SUBSCRIBERS};
+
+/// An observation of a client.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Event {
+    /// A persistent client got a positive CONNACK.
+    Connected {
+        session_present: bool,
+    },
+    Subscribed,
+    /// The message is about to be sent for the first time.
+    Published(Message),
+    Acknowledged(Message),
+    Refused,
+    /// The message was passed to the application of a subscriber.
+    Delivered {
+        subscriber: usize,
+        message: Message,
+        qos: u8,
+    },
+    /// The broker sent bytes that are not MQTT, or a changed topic or payload.
+    Corrupt,
+}
+
+/// The kinds of violations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rule {
+    SessionLost,
+    MessageLost,
+    Qos2Duplicate,
+    Reordered,
+    NoMatchingFilter,
+    WrongQos,
+    Corrupt,
+    NoProgress,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Violation {
+    pub rule: Rule,
+    pub evidence: String,
+}
+
+/// The number of messages that each publisher had sent at some moment.
+pub(super) struct Mark([usize; PUBLISHERS.len()]);
+
+#[derive(Default)]
+pub(super) struct Checker {
+    /// For each publisher and message number: the message is acknowledged.
+    acknowledged: [Vec<bool>; PUBLISHERS.len()],
+    /// Published messages that a matching consumer has not received yet.
+    undelivered: BTreeSet<(Message, &'static str)>,
+    /// The newest delivered message, by subscriber and topic.
+    newest: BTreeMap<(usize, String), Message>,
+    /// First deliveries after a newer message. Each counts as a violation once its message is acknowledged.
+    late: Vec<(Message, Violation)>,
+    sessions: BTreeSet<String>,
+    subscribed: BTreeSet<String>,
+    violations: Vec<Violation>,
+    counts: Counts,
+}
+
+#[derive(Default)]
+struct Counts {
+    acknowledged: u64,
+    refused: u64,
+    delivered: u64,
+    repeated: u64,
+    resumed: u64,
+}
+
+impl Checker {
+    pub fn record(&mut self, client_id: &str, event: Event) {
+        match event {
+            Event::Connected { session_present } => {
+                let is_first = self.sessions.insert(client_id.to_owned());
+                self.counts.resumed += u64::from(session_present);
+                if !is_first && !session_present {
+                    self.report(Rule::SessionLost, format!("{client_id} got a new session"));
+                }
+            }
+            Event::Subscribed => {
+                self.subscribed.insert(client_id.to_owned());
+            }
+            Event::Published(message) => {
+                self.acknowledged[message.publisher].push(false);
+                let topic = message.topic();
+                let matching = SUBSCRIBERS.iter().filter(|spec| spec.matches(&topic));
+                self.undelivered.extend(matching.map(|spec| (message, spec.consumer())));
+            }
+            Event::Acknowledged(message) => {
+                self.acknowledged[message.publisher][message.number] = true;
+                self.counts.acknowledged += 1;
+            }
+            Event::Refused => self.counts.refused += 1,
+            Event::Delivered { subscriber, message, qos } => self.deliver(subscriber, message, qos),
+            Event::Corrupt => self.report(Rule::Corrupt, format!("{client_id} got damaged bytes")),
+        }
+    }
+
+    fn deliver(&mut self, subscriber: usize, message: Message, qos: u8) {
+        let (spec, topic) = (&SUBSCRIBERS[subscriber], message.topic());
+        let evidence = format!("{} got {message:?} with QoS {qos}", spec.login.client_id);
+        self.counts.delivered += 1;
+        if self.acknowledged.get(message.publisher).is_none_or(|sent| message.number >= sent.len()) {
+            return self.report(Rule::Corrupt, format!("{evidence}, which was never published"));
+        }
+        if !spec.matches(&topic) {
+            return self.report(Rule::NoMatchingFilter, evidence);
+        }
+        if qos != spec.qos.min(PUBLISHERS[message.publisher].qos) {
+            self.report(Rule::WrongQos, evidence.clone());
+        }
+        if !self.undelivered.remove(&(message, spec.consumer())) {
+            match qos {
+                2 => self.report(Rule::Qos2Duplicate, evidence),
+                _ => self.counts.repeated += 1,
+            }
+            return;
+        }
+        // A shared group has no order, because a member may inherit the messages of another. [MQTT-4.6.0-6]
+        let newest = self.newest.entry((subscriber, topic)).or_insert(message);
+        if message < *newest && spec.group.is_none() {
+            let evidence = format!("{evidence} after {newest:?}");
+            self.late.push((message, Violation { rule: Rule::Reordered, evidence }));
+        }
+        *newest = message.max(*newest);
+    }
+
+    fn report(&mut self, rule: Rule, evidence: String) {
+        self.violations.push(Violation { rule, evidence });
+    }
+
+    fn is_acknowledged(&self, message: Message) -> bool {
+        self.acknowledged[message.publisher][message.number]
+    }
+
+    pub fn mark(&self) -> Mark {
+        Mark(self.acknowledged.each_ref().map(Vec::len))
+    }
+
+    /// Returns the violations that no later event can undo.
+    pub fn violations(&self) -> Vec<Violation> {
+        let late = self.late.iter().filter(|(message, _)| self.is_acknowledged(*message));
+        self.violations.iter().chain(late.map(|(_, violation)| violation)).cloned().collect()
+    }
+
+    /// Reports the acknowledged messages from before the mark that a consumer has not received.
+    pub fn missing(&self, mark: &Mark) -> Vec<Violation> {
+        self.undelivered
+            .iter()
+            .filter(|(message, _)| {
+                message.number < mark.0[message.publisher] && self.is_acknowledged(*message)
+            })
+            .map(|(message, consumer)| format!("{consumer} did not get {message:?}"))
+            .map(|evidence| Violation { rule: Rule::MessageLost, evidence })
+            .collect()
+    }
+
+    /// Reports the publishers that have no acknowledgement for a message from after the mark.
+    pub fn stalled(&self, mark: &Mark) -> Vec<Violation> {
+        (0..PUBLISHERS.len())
+            .filter(|&index| !self.acknowledged[index][mark.0[index]..].contains(&true))
+            .map(|index| format!("{} gets no acknowledgement", PUBLISHERS[index].login.client_id))
+            .map(|evidence| Violation { rule: Rule::NoProgress, evidence })
+            .collect()
+    }
+
+    /// Reports the subscribers that have no positive SUBACK.
+    pub fn unsubscribed(&self) -> Vec<Violation> {
+        SUBSCRIBERS
+            .iter()
+            .filter(|spec| !self.subscribed.contains(spec.login.client_id))
+            .map(|spec| format!("{} gets no SUBACK", spec.login.client_id))
+            .map(|evidence| Violation { rule: Rule::NoProgress, evidence })
+            .collect()
+    }
+
+    pub fn summary(&self) -> String {
+        let Counts { acknowledged, refused, delivered, repeated, resumed } = self.counts;
+        let (published, late) = (self.mark().0.iter().sum::<usize>(), self.late.len());
+        format!(
+            "{acknowledged} acknowledged, {refused} refused, {published} published; \
+             {delivered} deliveries ({repeated} repeated with QoS 1, {late} late); {resumed} sessions resumed"
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,89 @@
+//! Each rule has a history that breaks it.
+
+use super::*;
+
+/// Indexes of publishers.
+const QOS_1: usize = 0;
+const QOS_2: usize = 1;
+/// Indexes of subscribers.
+const ALL: usize = 0;
+const ODD: usize = 1;
+const MEMBERS: [usize; 2] = [4, 5];
+
+/// Publishes the messages 0 to 3, delivers pairs of subscriber and number, and then acknowledges some numbers.
+fn history(publisher: usize, deliveries: &[(usize, usize)], acknowledged: &[usize]) -> Checker {
+    let mut checker = Checker::default();
+    for number in 0..4 {
+        checker.record("p", Event::Published(Message { publisher, number }));
+    }
+    for &(subscriber, number) in deliveries {
+        let (message, qos) = (Message { publisher, number }, PUBLISHERS[publisher].qos);
+        checker.record("s", Event::Delivered { subscriber, message, qos });
+    }
+    for &number in acknowledged {
+        checker.record("p", Event::Acknowledged(Message { publisher, number }));
+    }
+    checker
+}
+
+fn broken(checker: &Checker) -> Vec<Rule> {
+    checker.violations().iter().map(|violation| violation.rule).collect()
+}
+
+#[test]
+fn an_acknowledged_message_must_reach_each_subscriber_and_one_member() {
+    let missing = |deliveries: &[(usize, usize)]| -> Vec<String> {
+        let checker = history(QOS_1, deliveries, &[1]);
+        checker.missing(&checker.mark()).into_iter().map(|violation| violation.evidence).collect()
+    };
+    assert!(missing(&[(ALL, 1), (ODD, 1), (MEMBERS[1], 1)]).is_empty());
+    assert_eq!(missing(&[(ALL, 1), (MEMBERS[0], 1)]), ["odd-v4-q2 did not get p0#1"]);
+    assert_eq!(missing(&[(ALL, 1), (ODD, 1)]), ["g did not get p0#1"]);
+}
+
+#[test]
+fn only_qos_1_may_be_repeated() {
+    assert_eq!(broken(&history(QOS_1, &[(ALL, 1), (ALL, 3), (ALL, 1)], &[1, 3])), []);
+    assert_eq!(broken(&history(QOS_2, &[(ALL, 1), (ALL, 1)], &[])), [Rule::Qos2Duplicate]);
+    assert_eq!(broken(&history(QOS_2, &[(MEMBERS[0], 1), (MEMBERS[1], 1)], &[1])), [Rule::Qos2Duplicate]);
+}
+
+#[test]
+fn acknowledged_messages_of_one_topic_keep_their_order() {
+    assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 1)], &[1, 3])), [Rule::Reordered]);
+    assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 1)], &[3])), []);
+    assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 2)], &[2, 3])), []);
+}
+
+#[test]
+fn a_delivery_needs_a_filter_a_publisher_and_the_right_qos() {
+    assert_eq!(broken(&history(QOS_1, &[(ODD, 2)], &[])), [Rule::NoMatchingFilter]);
+    assert_eq!(broken(&history(QOS_1, &[(ALL, 4)], &[])), [Rule::Corrupt]);
+    let (mut checker, message) = (history(QOS_2, &[], &[]), Message { publisher: QOS_2, number: 0 });
+    checker.record("s", Event::Delivered { subscriber: ALL, message, qos: 1 });
+    assert_eq!(broken(&checker), [Rule::WrongQos]);
+}
+
+#[test]
+fn a_changed_topic_or_payload_is_no_message() {
+    assert_eq!(Message::parse(b"chaos/0/odd", b"p0#1 p0#1 "), Some(Message { publisher: 0, number: 1 }));
+    assert_eq!(Message::parse(b"chaos/0/odd", b"p0#1 p0#3 "), None);
+    assert_eq!(Message::parse(b"chaos/1/odd", b"p0#1 p0#1 "), None);
+}
+
+#[test]
+fn only_the_first_connection_may_find_no_session() {
+    let mut checker = Checker::default();
+    for session_present in [false, true, false] {
+        assert_eq!(broken(&checker), []);
+        checker.record("s", Event::Connected { session_present });
+    }
+    assert_eq!(broken(&checker), [Rule::SessionLost]);
+}
+
+#[test]
+fn progress_needs_an_acknowledgement_from_after_the_mark() {
+    let checker = history(QOS_1, &[], &[3]);
+    assert_eq!(checker.stalled(&Checker::default().mark()).len(), PUBLISHERS.len() - 1);
+    assert_eq!(checker.stalled(&checker.mark()).len(), PUBLISHERS.len());
+}

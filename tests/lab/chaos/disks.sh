@@ -1,0 +1,44 @@
+# The disk of each node: an ext4 image on a loop device, mounted as its data directory.
+
+# new_disk HOST : gives the host an empty disk.
+new_disk() {
+	local image=$DIR/$1/disk.new
+	truncate -s 1G "$image" && mkfs.ext4 -q -m 0 -E lazy_itable_init=1,lazy_journal_init=1 "$image" && swap_disk "$1"
+}
+
+# swap_disk HOST : mounts disk.new instead of the present disk. With the long commit interval only a sync commits the journal of ext4.
+swap_disk() {
+	local at=$DIR/$1
+	! mountpoint -q "$at/data" || umount "$at/data"
+	mv "$at/disk.new" "$at/disk"
+	mount -o loop,noinit_itable,commit=600 "$at/disk" "$at/data"
+}
+
+# drop_unsynced HOST... : discards the page cache of killed nodes. A copy of the image has only the blocks that reached the device.
+drop_unsynced() {
+	local h
+	note "drop unsynced writes of $*"
+	for h; do cp --sparse=always "$DIR/$h/disk" "$DIR/$h/disk.new"; done
+	for h; do swap_disk "$h"; done
+}
+
+# fill_disk HOST : takes all free blocks. Both commands end with ENOSPC.
+fill_disk() {
+	note "fill the disk of $1"
+	fallocate -l 1G "$DIR/$1/data/fill" 2>/dev/null || true
+	! dd if=/dev/zero of="$DIR/$1/data/fill.rest" bs=4k count=16k 2>/dev/null || fail "the disk of $1 did not fill"
+}
+free_disk() { rm -f "$DIR/$1"/data/fill{,.rest}; }
+
+# flip_bit HOST PATTERN : flips a random bit in a random file of the store whose name matches.
+flip_bit() {
+	local files size blocks file at byte bit=$((1 << RANDOM % 8))
+	mapfile -t files < <(find "$DIR/$1/data/store" -type f -name "$2" -size +0 -printf '%s %b %p\n' | awk '$2 > 0' | sort -k 3)
+	((${#files[@]})) || return 0
+	read -r size blocks file <<<"${files[RANDOM % ${#files[@]}]}"
+	# The end of a journal is a hole.
+	at=$(((RANDOM << 15 | RANDOM) % (size < blocks * 512 ? size : blocks * 512)))
+	byte=$(od -An -tu1 -j "$at" -N 1 "$file")
+	note "flip bit $bit of byte $at in ${file#"$DIR/"}"
+	printf "\\$(printf %o $((byte ^ bit)))" | dd of="$file" bs=1 seek="$at" conv=notrunc,fsync status=none
+}

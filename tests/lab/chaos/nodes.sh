@@ -1,0 +1,91 @@
+# The nodes of a run with faults. They are children of the script, so that it notices when one ends by itself.
+
+declare -A pids=() # of the nodes that should be running, by host
+
+make_cluster() {
+	local h settings=(
+		mqtt.session_durability="$DURABILITY" mqtt.session_quorum_wait=2s node.shards=2
+		# A full queue, or an expiry after a jump of the clock, would be a loss that the guarantees allow.
+		zone.external.max_mqueue_len=0 zone.external.session_expiry_interval=365d zone.external.await_rel_timeout=365d
+	)
+	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS")
+	cc -shared -fPIC -o "$DIR/faults.so" tests/it/{failing_sync,wrong_clock}.c -ldl
+	for h in "${hosts[@]}"; do
+		node "$h" "emqx@$h.emqx.io" "${settings[@]}"
+		new_disk "$h" || skip "no ext4 image can be mounted here"
+	done
+	start_nodes "${hosts[@]}"
+	for h in "${hosts[@]:1}"; do join_node "$h" s1; done
+	await_health
+}
+
+start_nodes() {
+	local h
+	note "start $*"
+	for h; do
+		$NET exec "$h" env -C "$DIR/$h" LD_PRELOAD="$DIR/faults.so" FAILING_SYNC="$DIR/$h/syncs-fail" WRONG_CLOCK="$DIR/$h/clock" \
+			RUST_BACKTRACE=1 ./bin/emqx foreground >>"$DIR/$h/log/console.log" 2>&1 </dev/null &
+		pids[$h]=$!
+		disown
+	done
+	for h; do until_ok 30 ctl "$h" status || fail "$h does not start"; done
+}
+
+# signal_nodes SIGNAL HOST...
+signal_nodes() {
+	local signal=$1 h
+	shift
+	note "SIG$signal to $*"
+	for h; do kill -"$signal" "${pids[$h]}" || fail "$h has ended by itself"; done
+}
+
+# end_nodes SIGNAL HOST... : sends the signal and waits for the end of the processes.
+end_nodes() {
+	local h
+	signal_nodes "$@"
+	for h in "${@:2}"; do
+		until_ok 30 test ! -e "/proc/${pids[$h]}" || fail "$h does not end after SIG$1"
+		unset "pids[$h]"
+	done
+}
+kill_nodes() { end_nodes KILL "$@"; }
+
+expect_no_crash() {
+	local h
+	for h in "${!pids[@]}"; do kill -0 "${pids[$h]}" 2>/dev/null || fail "$h has ended by itself"; done
+	! grep -a -m 1 -A 1 'panicked at' "$DIR"/*/log/console.log || fail "a node has panicked"
+}
+
+# join_node HOST OTHER : joins the cluster of OTHER, unless the node is a member.
+join_node() {
+	[[ $(ctl "$1" cluster status) != *"$(name_of "$2")"* ]] || return 0
+	note "$1 joins $2"
+	until_ok 30 ctl "$1" cluster join "$(name_of "$2")" || fail "$1 cannot join $2"
+}
+
+# refuse_clients HOST : rejects new MQTT connections, as a load balancer would. A node outside the cluster is another broker, and
+# would give the clients new sessions.
+refuse_clients() {
+	on "$1" nft 'add table inet chaos; add chain inet chaos input { type filter hook input priority 0; }
+		add rule inet chaos input tcp dport 1883 tcp flags == syn reject with tcp reset'
+}
+admit_clients() { on "$1" nft delete table inet chaos; }
+
+await_health() {
+	note "repaired"
+	until_ok 60 is_healthy || { expect_no_crash; fail "the cluster does not become healthy in round $round"; }
+}
+
+# is_healthy : succeeds if all nodes run and follow one leader, and the voters are complete.
+is_healthy() {
+	ctl s1 durable status --json | tee "$DIR/status.json" &&
+		jq -e --argjson nodes "$NODES" --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
+			def count(role): map(select(.role == role)) | length;
+			.nodes | map(.replica) | length == $nodes and ($durability != "quorum" or (
+				all(.has_quorum and .lag < 100) and (map(.generation) | unique | length) == 1 and
+				count("waiting") == 0 and count("leader") == 1 and count("voter") + 1 == ([$nodes, $replicas] | min)
+			))' "$DIR/status.json" || { sleep 0.2; return 1; }
+}
+
+# last_leader : prints the host of the leader at the last check of health.
+last_leader() { jq -r '.nodes[] | select(.replica.role == "leader") | .node | sub(".*@"; "") | sub("[.].*"; "")' "$DIR/status.json"; }
