@@ -82,7 +82,7 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers; ONLY=scenarios, ROUNDS=n
+bench: ## the same load on FlockMQ and on its peers; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk
 	@tools/setup.sh bench
 	@tools/bench.sh
 

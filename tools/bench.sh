@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
-# passed to `emqx_bench compare`.
+# passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
 tools/release.sh
 $CARGO build --release --locked -p flockmq-bench ${JOBS:+-j "$JOBS"}
+if [[ ${ONLY:-} == durable ]]; then
+	peers=(--peer mosquitto)
+	for peer in flashmq nats-server; do
+		if command -v $peer >/dev/null; then peers+=(--peer $peer); else say "$peer is not installed and is left out"; fi
+	done
+	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} "$@"
+fi
 # Only a complete run updates docs/benchmarks.md.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \
 	$([[ -n ${ONLY:-} ]] || echo --out docs/benchmarks.md) "$@"

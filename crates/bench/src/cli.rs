@@ -13,7 +13,7 @@ use crate::scenarios::{Figures, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
-use crate::{Fallible, chaos, compare, guard, process, relay, tables, tls};
+use crate::{Fallible, chaos, compare, durable, guard, process, relay, tables, tls};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -132,6 +132,40 @@ fn command() -> Command {
         )
         .subcommand(compare_command())
         .subcommand(chaos_command())
+        .subcommand(durable_command())
+}
+
+fn durable_command() -> Command {
+    Command::new("durable")
+        .about("Measures persistent sessions on disk, with brokers that it starts on this host")
+        .arg(option("ours", None, "_rel/emqx", "the program emqx, or the directory of a release"))
+        .arg(
+            option("peer", None, "", "mosquitto, flashmq or nats-server; or NAME=PROGRAM")
+                .action(ArgAction::Append),
+        )
+        .arg(
+            option("parts", None, "rate,peers,fail-over,fan-out,size", "the parts, with commas between")
+                .value_delimiter(',')
+                .value_parser(durable::part_names()),
+        )
+        .arg(option("dir", None, "/var/tmp", "a directory on the disk to measure"))
+        .arg(
+            option("secs", None, "2", "length of each measurement of a rate")
+                .value_parser(value_parser!(f64)),
+        )
+        .arg(
+            option("size", Some('s'), "100", "bytes of a payload")
+                .value_parser(value_parser!(u64).range(24..)),
+        )
+        .arg(
+            option("windows", None, "1,8,64", "messages of a publisher on their way; one run for each")
+                .value_delimiter(',')
+                .value_parser(value_parser!(u64).range(1..)),
+        )
+        .arg(
+            option("scale", None, "1", "multiplies sessions, messages and kills")
+                .value_parser(value_parser!(f64)),
+        )
 }
 
 fn chaos_command() -> Command {
@@ -238,6 +272,7 @@ pub fn main() -> ExitCode {
         }
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
+        Some(("durable", m)) => run_durable(m),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
     };
@@ -420,6 +455,25 @@ fn run_chaos(m: &ArgMatches) -> Fallible<()> {
     let hosts = text(m, "host").unwrap_or_default().split(',');
     let nodes = hosts.map(|host| resolve(host, 1883)).collect::<Fallible<_>>()?;
     chaos::run(nodes, number(m, "seed"), number(m, "rate"), Path::new(text(m, "history").unwrap_or_default()))
+}
+
+fn run_durable(m: &ArgMatches) -> Fallible<()> {
+    let path = |name| {
+        let path = text(m, name).unwrap_or_default();
+        std::fs::canonicalize(path).map_err(|e| format!("--{name} {path}: {e}"))
+    };
+    let ours = path("ours")?;
+    let options = durable::Options {
+        ours: if ours.is_dir() { ours.join("bin/emqx") } else { ours },
+        peers: m.get_many("peer").into_iter().flatten().cloned().collect(),
+        dir: path("dir")?,
+        measure: Duration::try_from_secs_f64(m.get_one("secs").copied().unwrap_or(2.0))?,
+        payload_bytes: usize::try_from(number(m, "size"))?,
+        windows: m.get_many("windows").into_iter().flatten().copied().collect(),
+        scale: m.get_one("scale").copied().unwrap_or(1.0),
+    };
+    let parts: Vec<String> = m.get_many("parts").into_iter().flatten().cloned().collect();
+    durable::run(&options, &parts)
 }
 
 fn compare_brokers(m: &ArgMatches) -> Fallible<()> {

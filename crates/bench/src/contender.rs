@@ -31,7 +31,7 @@ enum Kind {
 }
 
 /// Debian's path of the program. It is only in root's PATH.
-const MOSQUITTO: &str = "/usr/sbin/mosquitto";
+pub(crate) const MOSQUITTO: &str = "/usr/sbin/mosquitto";
 
 impl Contender {
     /// Our release in a directory.
@@ -87,11 +87,12 @@ fn crate_version() -> String {
 }
 
 /// Returns the first word with a leading digit in the output of a program.
-fn version_of(program: &str, option: &str, remedy: &str) -> Fallible<String> {
+pub(crate) fn version_of(program: &str, option: &str, remedy: &str) -> Fallible<String> {
     let said = Command::new(program).arg(option).output();
     let said = said.map_err(|e| format!("{program}: {e} ({remedy})"))?;
     let text = String::from_utf8_lossy(&said.stdout).into_owned();
-    let number = text.split_whitespace().find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
+    let mut words = text.split_whitespace().map(|word| word.trim_start_matches('v'));
+    let number = words.find(|word| word.starts_with(|c: char| c.is_ascii_digit()));
     Ok(number.unwrap_or("of unknown version").to_owned())
 }
 
@@ -153,7 +154,7 @@ pub struct Ports {
 
 impl Ports {
     /// Finds free ports. The port between nodes that results from the node's name is free too.
-    fn free() -> Fallible<Ports> {
+    pub(crate) fn free() -> Fallible<Ports> {
         loop {
             let ports = Ports { plain: free_port()?, tls: free_port()? };
             if TcpListener::bind(("127.0.0.1", FIRST_NODE_PORT + ports.node_number())).is_ok() {
@@ -288,7 +289,7 @@ fn start(contender: &Contender, cores: &str) -> Fallible<Running> {
 }
 
 /// Returns a node name whose number gives the node a port of its own between nodes.
-fn node_name(ports: Ports) -> String {
+pub(crate) fn node_name(ports: Ports) -> String {
     format!("bench{}@127.0.0.1", ports.node_number())
 }
 

@@ -9,6 +9,7 @@ pub mod cli;
 pub mod compare;
 pub mod connections;
 pub mod contender;
+mod durable;
 pub mod fleet;
 mod guard;
 pub mod histogram;

@@ -203,6 +203,11 @@ impl Traffic {
         self.received
     }
 
+    /// Changes the pace of the following runs.
+    pub fn set_pace(&mut self, pace: Pace) {
+        self.pace = pace;
+    }
+
     /// Changes the number of deliveries of each message.
     pub fn set_fan_out(&mut self, fan_out: u64) {
         self.fan_out = fan_out;

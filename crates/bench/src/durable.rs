@@ -1,0 +1,70 @@
+//! Measures persistent sessions on disk. Each part starts its own brokers on loopback and prints its figures.
+
+mod clients;
+mod cluster;
+mod disk;
+mod failover;
+mod rate;
+mod restart;
+mod setup;
+mod size;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::{Fallible, report};
+
+/// The arguments of a measurement.
+pub(crate) struct Options {
+    /// The program `emqx`.
+    pub ours: PathBuf,
+    /// Other brokers: `NAME` or `NAME=PROGRAM`.
+    pub peers: Vec<String>,
+    /// A directory on the disk to measure.
+    pub dir: PathBuf,
+    pub measure: Duration,
+    pub payload_bytes: usize,
+    /// Outstanding messages of each publisher; one run for each value.
+    pub windows: Vec<u64>,
+    /// Multiplies the numbers of sessions, messages and kills.
+    pub scale: f64,
+}
+
+impl Options {
+    fn scaled(&self, count: usize) -> usize {
+        ((count as f64 * self.scale) as usize).max(2)
+    }
+}
+
+type Part = fn(&Options) -> Fallible<()>;
+
+const PARTS: &[(&str, Part)] = &[
+    ("rate", rate::ours),
+    ("peers", rate::peers),
+    ("fail-over", failover::run),
+    ("fan-out", size::fan_out),
+    ("size", size::sessions_and_messages),
+    ("restart", restart::run),
+];
+
+/// Returns the names of all parts.
+pub(crate) fn part_names() -> Vec<&'static str> {
+    PARTS.iter().map(|(name, _)| *name).collect()
+}
+
+/// Runs the parts with these names. A part that fails does not stop the others.
+pub(crate) fn run(options: &Options, names: &[String]) -> Fallible<()> {
+    let syncs = disk::sync_times(&options.dir)?;
+    let (p50, p99) = (syncs.quantile(0.5), syncs.quantile(0.99));
+    println!("machine: {}", report::machine());
+    println!("fdatasync after appending 4 KiB in {}: p50 {p50:.2?}, p99 {p99:.2?}", options.dir.display());
+    let mut failed = Vec::new();
+    for (name, part) in PARTS.iter().filter(|(name, _)| names.iter().any(|wanted| wanted == name)) {
+        println!("\n## {name}\n");
+        if let Err(e) = part(options) {
+            println!("FAILED: {e}");
+            failed.push(*name);
+        }
+    }
+    if failed.is_empty() { Ok(()) } else { Err(format!("failed: {}", failed.join(", ")).into()) }
+}

@@ -1,0 +1,152 @@
+//! The running nodes of a setup. They can be killed and started again with their data.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use serde_json::Value;
+
+use super::setup::{Kind, Setup};
+use super::{Options, clients};
+use crate::Fallible;
+use crate::connections::{Connections, Target};
+use crate::contender::{Ports, node_name};
+use crate::stream::Layers;
+use crate::wire::Version;
+
+const READY_LIMIT: Duration = Duration::from_secs(20);
+
+/// One node or several. Their processes and files are removed when this value is dropped.
+pub(super) struct Cluster {
+    pub nodes: Vec<Node>,
+}
+
+impl Cluster {
+    /// Starts the nodes, and waits until each accepts a persistent session.
+    pub fn start(options: &Options, setup: &Setup) -> Fallible<Cluster> {
+        let all = distinct_ports(setup.nodes)?;
+        let mut cluster = Cluster { nodes: Vec::new() };
+        for &ports in &all {
+            let home = options.dir.join(format!("emqx_bench-{}-{}", std::process::id(), ports.plain));
+            let mut command = setup.install(&home, ports, &all)?;
+            let log = fs::File::create(home.join("output.txt"))?;
+            let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+            cluster.nodes.push(Node { home, ports, command, child });
+        }
+        if setup.kind == Kind::Quorum {
+            for node in &cluster.nodes[1..] {
+                retry(|| node.control(&["cluster", "join", &node_name(all[0])]))?;
+            }
+            cluster.await_leader()?;
+        }
+        for (index, node) in cluster.nodes.iter().enumerate() {
+            clients::resume(node.address(), &format!("probe{index}"), 0, READY_LIMIT).map_err(|e| {
+                let output = fs::read_to_string(node.home.join("output.txt")).unwrap_or_default();
+                format!("{e}; its last line: {}", output.lines().last().unwrap_or_default())
+            })?;
+        }
+        Ok(cluster)
+    }
+
+    /// Waits until all nodes vote and have the whole log. Returns the index of the leader.
+    pub fn await_leader(&self) -> Fallible<usize> {
+        retry(|| {
+            let status: Value =
+                serde_json::from_slice(&self.nodes[0].control(&["durable", "status", "--json"])?)?;
+            let role = |node: &Node| {
+                let name = node_name(node.ports);
+                let replica = &status["nodes"].as_array()?.iter().find(|row| row["node"] == name)?["replica"];
+                replica["role"].as_str().filter(|_| replica["has_quorum"] == true && replica["lag"] == 0)
+            };
+            let voters = self.nodes.iter().filter(|node| role(node) == Some("voter")).count();
+            let leader = self.nodes.iter().position(|node| role(node) == Some("leader"));
+            leader
+                .filter(|_| voters + 1 == self.nodes.len())
+                .ok_or_else(|| format!("not healthy: {status}").into())
+        })
+    }
+
+    /// Returns a load generator for MQTT 3.1.1, the only version of NATS. Its addresses provide ports for a million connections.
+    pub fn connections(&self) -> io::Result<Connections> {
+        Connections::new(Target {
+            addresses: self.nodes.iter().map(Node::address).collect(),
+            version: Version::V4,
+            layers: Layers::default(),
+            sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
+        })
+    }
+}
+
+/// Finds ports for all nodes. None of them listens yet, so the kernel may offer a port twice.
+fn distinct_ports(nodes: usize) -> Fallible<Vec<Ports>> {
+    let (mut all, mut taken, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+    while all.len() < nodes {
+        let ports = Ports::free()?;
+        if taken.insert(ports.plain) && taken.insert(ports.tls) && names.insert(node_name(ports)) {
+            all.push(ports);
+        }
+    }
+    Ok(all)
+}
+
+fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {
+    let begun = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if begun.elapsed() < READY_LIMIT => thread::sleep(Duration::from_millis(100)),
+            outcome => return outcome,
+        }
+    }
+}
+
+pub(super) struct Node {
+    home: PathBuf,
+    ports: Ports,
+    command: Command,
+    child: Child,
+}
+
+impl Node {
+    pub fn address(&self) -> SocketAddr {
+        (Ipv4Addr::LOCALHOST, self.ports.plain).into()
+    }
+
+    pub fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
+    pub fn data_dir(&self) -> PathBuf {
+        self.home.join("data")
+    }
+
+    /// Sends SIGKILL and waits for the end of the process.
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.child.kill()?;
+        self.child.wait().map(drop)
+    }
+
+    /// Starts a killed node, and does not wait for it.
+    pub fn start(&mut self) -> io::Result<()> {
+        self.child = self.command.spawn()?;
+        Ok(())
+    }
+
+    fn control(&self, words: &[&str]) -> Fallible<Vec<u8>> {
+        let output = Command::new(self.home.join("bin/emqx_ctl")).args(words).output()?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let said = [output.stdout, output.stderr, fs::read(self.home.join("output.txt"))?].concat();
+        Err(format!("emqx_ctl {}: {}", words.join(" "), String::from_utf8_lossy(&said)).into())
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let _ = self.kill();
+        let _ = fs::remove_dir_all(&self.home);
+    }
+}

@@ -1,0 +1,109 @@
+//! Rate, latency and CPU time of QoS 1 messages to connected persistent sessions.
+
+use std::time::Duration;
+
+use super::Options;
+use super::clients::{own_topic, subscribe};
+use super::cluster::Cluster;
+use super::setup::{Kind, Setup};
+use crate::Fallible;
+use crate::connections::Connections;
+use crate::fleet::{ClientSpec, connect_all, wait_idle};
+use crate::traffic::{Pace, RunLength, Traffic};
+use crate::verify::Faults;
+
+const PAIRS: usize = 50;
+/// A broker gets no window that it would need longer to drain, at the rate of its previous window.
+const BACKLOG_SECONDS_MAX: f64 = 2.0;
+const WARM_UP: Duration = Duration::from_millis(500);
+
+pub(super) fn ours(options: &Options) -> Fallible<()> {
+    print_head(options);
+    let run = |kind, nodes| print_rows(options, &Setup::ours(options, kind, nodes));
+    let (memory, local, quorum) = (run(Kind::Memory, 1)?, run(Kind::Local, 1)?, run(Kind::Quorum, 1)?);
+    run(Kind::Quorum, 3)?;
+    println!("\nMessages per CPU-second on one node, relative to memory:");
+    for (at, window) in
+        options.windows.iter().enumerate().take(memory.len().min(local.len()).min(quorum.len()))
+    {
+        println!(
+            "- window {window}: local {:.2}, quorum {:.2}",
+            local[at] / memory[at],
+            quorum[at] / memory[at]
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn peers(options: &Options) -> Fallible<()> {
+    print_head(options);
+    let mut failures = Vec::new();
+    for peer in &options.peers {
+        for setup in Setup::of_peer(peer)? {
+            if let Err(e) = print_rows(options, &setup) {
+                failures.push(format!("{}, {} nodes: {e}", setup.name, setup.nodes));
+            }
+        }
+    }
+    if failures.is_empty() { Ok(()) } else { Err(failures.join("\n").into()) }
+}
+
+fn print_head(options: &Options) {
+    println!(
+        "{PAIRS} publishers, each with one persistent subscriber on the next node; QoS 1, {} bytes. \
+         Latency is from PUBLISH to delivery.\n\n\
+         | broker | nodes | window | messages/s | p50 | p99 | CPU per message | cores: brokers + load | at its PUBACK a message is |\n\
+         |---|---|---|---|---|---|---|---|---|",
+        options.payload_bytes
+    );
+}
+
+/// Prints a row for each window, and returns the messages per CPU-second of each.
+fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<f64>> {
+    let cluster = Cluster::start(options, setup)?;
+    let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid()).collect();
+    let (mut connections, mut traffic) = connect_pairs(options, &cluster)?;
+    let (mut efficiency, mut rate) = (Vec::new(), f64::INFINITY);
+    for &window in &options.windows {
+        if PAIRS as f64 * window as f64 > rate * BACKLOG_SECONDS_MAX {
+            break;
+        }
+        traffic.set_pace(Pace::Window(window));
+        let run = traffic.run(
+            &mut connections,
+            &pids,
+            RunLength::Time { warm: WARM_UP, measure: options.measure },
+        )?;
+        rate = run.delivered as f64 / run.time.as_secs_f64();
+        println!(
+            "| {} | {} | {window} | {rate:.0} | {:.1?} | {:.1?} | {:.1}µs | {:.2} + {:.2} | {} |",
+            setup.name,
+            setup.nodes,
+            run.latency.quantile(0.5),
+            run.latency.quantile(0.99),
+            1e6 / run.per_cpu_second(),
+            run.broker_cpu.div_duration_f64(run.time),
+            run.own_cpu.div_duration_f64(run.time),
+            setup.promise(),
+        );
+        if run.faults != Faults::default() {
+            return Err(format!("{:?}; very late messages count as lost", run.faults).into());
+        }
+        efficiency.push(run.per_cpu_second());
+    }
+    Ok(efficiency)
+}
+
+fn connect_pairs(options: &Options, cluster: &Cluster) -> Fallible<(Connections, Traffic)> {
+    let mut connections = cluster.connections()?;
+    let mut traffic = Traffic::new(options.payload_bytes, 1, 1, Pace::Window(1));
+    for (publisher, n) in (0..).zip(0..PAIRS) {
+        let receiver = subscribe(&mut connections, n..n + 1, |n| n + 1, own_topic)?[0];
+        let sender = connect_all(&mut connections, &[ClientSpec::clean(format!("p{n}")).at(n)], 1)?[0];
+        traffic.add_sender(&connections, sender, &own_topic(n), false);
+        traffic.add_receiver(receiver, publisher, 1);
+    }
+    // Other nodes may learn a route shortly after its SUBACK.
+    wait_idle(&mut connections, Duration::from_millis(200))?;
+    Ok((connections, traffic))
+}

@@ -1,0 +1,195 @@
+//! The brokers of the measurement: their settings, and the promise of a PUBACK with these settings.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use super::Options;
+use crate::Fallible;
+use crate::contender::{MOSQUITTO, Ports, node_name, version_of};
+
+/// A broker with one choice of settings.
+pub(super) struct Setup {
+    pub name: String,
+    pub kind: Kind,
+    pub nodes: usize,
+    program: PathBuf,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    Memory,
+    Local,
+    Quorum,
+    Mosquitto,
+    MosquittoEachChange,
+    FlashMq,
+    Nats,
+    NatsAlways,
+}
+
+impl Kind {
+    /// Returns the value of the setting that tells the kinds of one broker apart.
+    fn mode(self) -> &'static str {
+        match self {
+            Kind::Memory => "memory",
+            Kind::Local => "local",
+            Kind::Quorum => "quorum",
+            Kind::Mosquitto => "persistence",
+            Kind::MosquittoEachChange => "autosave_on_changes",
+            Kind::FlashMq => "storage_dir",
+            Kind::Nats => "default sync_interval",
+            Kind::NatsAlways => "sync_interval always",
+        }
+    }
+}
+
+impl Setup {
+    pub fn ours(options: &Options, kind: Kind, nodes: usize) -> Setup {
+        Setup { name: format!("FlockMQ, {}", kind.mode()), kind, nodes, program: options.ours.clone() }
+    }
+
+    /// Returns the setups of `NAME` or `NAME=PROGRAM`.
+    pub fn of_peer(word: &str) -> Fallible<Vec<Setup>> {
+        let usual = if word == "mosquitto" && Path::new(MOSQUITTO).exists() { MOSQUITTO } else { word };
+        let (name, program) = word.split_once('=').unwrap_or((word, usual));
+        let (title, option, variants): (_, _, &[_]) = match name {
+            "mosquitto" => ("Mosquitto", "-h", &[(Kind::Mosquitto, 1), (Kind::MosquittoEachChange, 1)]),
+            "flashmq" => ("FlashMQ", "--version", &[(Kind::FlashMq, 1)]),
+            "nats-server" => (
+                "NATS",
+                "-v",
+                &[(Kind::Nats, 1), (Kind::NatsAlways, 1), (Kind::Nats, 3), (Kind::NatsAlways, 3)],
+            ),
+            _ => {
+                return Err(
+                    format!("no peer {name} is known; there are: mosquitto, flashmq, nats-server").into()
+                );
+            }
+        };
+        let version = version_of(program, option, "name it with NAME=PROGRAM")?;
+        let setup = |&(kind, nodes): &(Kind, usize)| Setup {
+            name: format!("{title} {version}, {}", kind.mode()),
+            kind,
+            nodes,
+            program: program.into(),
+        };
+        Ok(variants.iter().map(setup).collect())
+    }
+
+    /// Returns the place of a message at the time of its PUBACK.
+    pub fn promise(&self) -> &'static str {
+        match (self.kind, self.nodes) {
+            (Kind::Memory, _) => "in memory",
+            (Kind::Mosquitto, _) => "in memory; saved every 30 minutes",
+            (Kind::MosquittoEachChange, _) => "in memory; the whole database is saved after changes",
+            (Kind::FlashMq, _) => "in memory; saved periodically",
+            (Kind::Nats, 1) => "in the page cache; synced every 2 minutes",
+            (Kind::Nats, _) => "on a quorum of nodes; synced every 2 minutes",
+            (Kind::Local, _) | (Kind::Quorum | Kind::NatsAlways, 1) => "synced to one disk",
+            (Kind::Quorum, _) => "synced to a quorum of disks",
+            (Kind::NatsAlways, _) => "on a quorum of nodes, which are set to sync each write",
+        }
+    }
+
+    /// Writes the files of one node, and returns the command that starts it. All brokers get unlimited queues, and windows of 100.
+    pub fn install(&self, home: &Path, own: Ports, all: &[Ports]) -> Fallible<Command> {
+        for part in ["bin", "etc", "data", "log"] {
+            fs::create_dir_all(home.join(part))?;
+        }
+        let data = home.join("data").display().to_string();
+        let settings = match self.kind {
+            Kind::Memory | Kind::Local | Kind::Quorum => return self.install_ours(home, own),
+            Kind::Mosquitto => mosquitto(own.plain, &data),
+            Kind::MosquittoEachChange => {
+                mosquitto(own.plain, &data) + "autosave_on_changes true\nautosave_interval 1\n"
+            }
+            Kind::FlashMq => flashmq(own.plain, &data),
+            Kind::Nats => nats(own, all, &data, ""),
+            Kind::NatsAlways => nats(own, all, &data, ", sync_interval: always"),
+        };
+        let file = home.join("etc/broker.conf");
+        fs::write(&file, settings)?;
+        let mut command = Command::new(&self.program);
+        command.arg("-c").arg(file);
+        Ok(command)
+    }
+
+    fn install_ours(&self, home: &Path, own: Ports) -> Fallible<Command> {
+        let (program, original) = (home.join("bin/emqx"), fs::canonicalize(&self.program)?);
+        // A copy would be written to the disk during the measurement.
+        if fs::hard_link(&original, &program).is_err() {
+            fs::copy(&original, &program)?;
+            fs::File::open(&program)?.sync_all()?;
+        }
+        std::os::unix::fs::symlink("emqx", home.join("bin/emqx_ctl"))?;
+        let (name, port, durability) = (node_name(own), own.plain, self.kind.mode());
+        let settings = format!(
+            "node.name = {name}\n\
+             node.cookie = bench\n\
+             node.dist_use_interface = 127.0.0.1\n\
+             cluster.discovery = manual\n\
+             cluster.autoheal = on\n\
+             allow_anonymous = true\n\
+             mqtt.session_durability = {durability}\n\
+             listener.tcp.external = 127.0.0.1:{port}\n\
+             listener.tcp.external.max_connections = 100000\n\
+             listener.tcp.external.zone = external\n\
+             zone.external.max_inflight = 100\n\
+             zone.external.max_mqueue_len = 0\n\
+             log.level = error\n"
+        );
+        fs::write(home.join("etc/emqx.conf"), settings)?;
+        let mut command = Command::new(program);
+        command.arg("foreground").current_dir(home);
+        Ok(command)
+    }
+}
+
+fn mosquitto(port: u16, data: &str) -> String {
+    format!(
+        "listener {port} 127.0.0.1\n\
+         allow_anonymous true\n\
+         persistence true\n\
+         persistence_location {data}/\n\
+         set_tcp_nodelay true\n\
+         max_inflight_messages 100\n\
+         max_queued_messages 0\n\
+         user root\n\
+         log_dest none\n"
+    )
+}
+
+/// The window of FlashMQ also limits its queues, so it has the largest value.
+fn flashmq(port: u16, data: &str) -> String {
+    format!(
+        "listen {{\n\
+         protocol mqtt\n\
+         port {port}\n\
+         inet4_bind_address 127.0.0.1\n\
+         inet_protocol ip4\n\
+         }}\n\
+         allow_anonymous true\n\
+         storage_dir {data}\n\
+         max_qos_msg_pending_per_client 65535\n\
+         max_qos_bytes_pending_per_client 1000000000\n\
+         log_level error\n"
+    )
+}
+
+/// No client uses TLS here, so that port serves the routes between the servers.
+fn nats(own: Ports, all: &[Ports], data: &str, sync: &str) -> String {
+    let (Ports { plain, tls }, replicas) = (own, all.len());
+    let mut settings = format!(
+        "server_name: n{plain}\n\
+         host: 127.0.0.1\n\
+         port: -1\n\
+         jetstream {{ store_dir: \"{data}\"{sync} }}\n\
+         mqtt {{ listen: \"127.0.0.1:{plain}\", max_ack_pending: 100, stream_replicas: {replicas} }}\n"
+    );
+    if replicas > 1 {
+        let routes: Vec<String> = all.iter().map(|ports| format!("nats://127.0.0.1:{}", ports.tls)).collect();
+        settings += &format!("cluster {{ name: bench, listen: \"127.0.0.1:{tls}\", routes: {routes:?} }}\n");
+    }
+    settings
+}
