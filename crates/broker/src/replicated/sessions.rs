@@ -3,6 +3,8 @@
 
 mod messages;
 mod presence;
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
