@@ -48,7 +48,10 @@ impl World {
             Kind::Regular(_) => true,
         };
         let Some(conn) = &device.client.conn else {
-            return is_wanted.then(|| self.connect(n)).unwrap_or_default();
+            if is_wanted {
+                self.connect(n);
+            }
+            return;
         };
         if !is_wanted || (is_chaos && self.rng.random_ratio(1, 12)) {
             // The node may notice long after the client is back.
