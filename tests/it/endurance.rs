@@ -27,9 +27,10 @@ fn node() -> Node {
     node
 }
 
+/// The resident memory without the file of the program. The kernel maps that in steps of megabytes when seldom-used code runs.
 fn resident_kib(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).expect("Linux says so");
+    let line = status.lines().find(|line| line.starts_with("RssAnon:")).expect("Linux says so");
     line.split_whitespace().nth(1).and_then(|word| word.parse().ok()).expect("a number")
 }
 
@@ -159,7 +160,6 @@ fn invalid_connects_do_not_increase_the_memory() {
         packets.len(),
         from.elapsed()
     );
-    let (low, high) = (warm * 95 / 100, warm * 105 / 100);
-    assert!(seen.iter().all(|kib| (low..=high).contains(kib)), "{warm} KiB, then {seen:?}");
+    assert!(seen.iter().all(|kib| kib.abs_diff(warm) <= 1024), "{warm} KiB, then {seen:?}");
     node.client("good").ping();
 }
