@@ -402,7 +402,7 @@ fn run(m: &ArgMatches) -> Fallible<()> {
     let names: Vec<String> = m.get_many("scenario").into_iter().flatten().cloned().collect();
     if names == ["list"] {
         for scenario in SCENARIOS {
-            println!("{:12} {}", scenario.name, scenario.about);
+            println!("{:20} {}", scenario.name, scenario.about);
         }
         return Ok(());
     }
@@ -428,8 +428,9 @@ fn run(m: &ArgMatches) -> Fallible<()> {
     let fits = |scenario: &&Scenario| match scenario.needs {
         Needs::Plain => true,
         Needs::Tls => options.target.layers.tls.is_some(),
+        Needs::WebSocket => options.target.layers.web_path.is_some(),
         Needs::Cluster => options.target.addresses.len() > 1,
-        Needs::TwoCores => false,
+        Needs::Login | Needs::TwoCores => false,
     };
     let all = names.is_empty();
     for scenario in chosen(&names)?.into_iter().filter(|scenario| !all || fits(scenario)) {

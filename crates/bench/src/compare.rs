@@ -98,14 +98,14 @@ fn run_once(
     let both = format!("{},{}", comparison.broker_core, comparison.load_core);
     let cores = if scenario.needs == Needs::TwoCores { &both } else { &comparison.broker_core };
     let running = contender.start(scenario, cores)?;
-    let tls = scenario.needs == Needs::Tls;
-    let hosts =
-        running.iter().map(|one| format!("127.0.0.1:{}", if tls { one.ports.tls } else { one.ports.plain }));
+    let hosts = running.iter().map(|one| format!("127.0.0.1:{}", one.ports.of(scenario.needs)));
     let hosts: Vec<String> = hosts.collect();
     let pids: Vec<String> = running.iter().map(|one| one.pid.to_string()).collect();
     let mut command = Command::new("taskset");
     command.args(["-c", &comparison.load_core]).arg(std::env::current_exe()?);
-    command.args(["run", scenario.name, "--json", "--ssl", if tls { "true" } else { "false" }]);
+    command.args(["run", scenario.name, "--json"]);
+    command.args(["--ssl", &(scenario.needs == Needs::Tls).to_string()]);
+    command.args(["--ws", &(scenario.needs == Needs::WebSocket).to_string()]);
     command.args(["-h", &hosts.join(","), "--pid", &pids.join(",")]);
     for (name, value) in &comparison.sizes {
         command.arg(format!("--{name}")).arg(value);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::fleet::LOGIN;
 use crate::scenarios::{Needs, Scenario};
 use crate::{Fallible, process};
 
@@ -32,6 +33,9 @@ enum Kind {
 
 /// Debian's path of the program. It is only in root's PATH.
 pub(crate) const MOSQUITTO: &str = "/usr/sbin/mosquitto";
+
+/// The password of [`LOGIN`] as Mosquitto and FlashMQ store it: one round of SHA-512 with a salt.
+const PASSWORD_HASH: &str = "$6$ZmxvY2ttcWJlbmNo$oS4XtPNEMWV9qXi+X9sMlB9lIeOkjXCtdTvZ8DK6foiWkPZvZJF8i64I6X+6ucq4hI/SquyqSUffROXoQy1qWQ==";
 
 impl Contender {
     /// Our release in a directory.
@@ -67,8 +71,9 @@ impl Contender {
             Kind::Mosquitto(_) => !matches!(scenario.needs, Needs::Cluster | Needs::TwoCores),
             Kind::FlashMq(_) => scenario.needs != Needs::Cluster,
             Kind::Relay => {
-                let at_qos_0 = ["pairs-q0", "fan-out", "fan-in", "latency-q0", "latency-70"];
-                at_qos_0.contains(&scenario.name) || scenario.name.starts_with("connects")
+                let in_rows = ["pairs-q0", "fan-out", "fan-in", "latency-q0", "latency-70"];
+                let singly = ["devices-q0", "devices-in-q0", "connects", "connects-three"];
+                in_rows.contains(&scenario.name) || singly.contains(&scenario.name)
             }
         }
     }
@@ -77,7 +82,7 @@ impl Contender {
     pub fn start(&self, scenario: &Scenario, cores: &str) -> Fallible<Vec<Running>> {
         match scenario.needs {
             Needs::Cluster => start_cluster(self, cores),
-            Needs::Plain | Needs::Tls | Needs::TwoCores => Ok(vec![start(self, cores)?]),
+            needs => Ok(vec![start(self, cores, needs)?]),
         }
     }
 }
@@ -114,8 +119,10 @@ impl Drop for Running {
     }
 }
 
-fn free_port() -> Fallible<u16> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?.port())
+fn free_port() -> Fallible<(TcpListener, u16)> {
+    let socket = TcpListener::bind("127.0.0.1:0")?;
+    let port = socket.local_addr()?.port();
+    Ok((socket, port))
 }
 
 /// Copies program and configuration of a release, without data and logs.
@@ -150,16 +157,29 @@ pub struct Ports {
     pub plain: u16,
     /// TLS.
     pub tls: u16,
+    /// WebSocket.
+    pub web: u16,
 }
 
 impl Ports {
     /// Finds free ports. The port between nodes that results from the node's name is free too.
     pub(crate) fn free() -> Fallible<Ports> {
         loop {
-            let ports = Ports { plain: free_port()?, tls: free_port()? };
+            // All are held at once, or the kernel might offer a port twice.
+            let held = [free_port()?, free_port()?, free_port()?];
+            let ports = Ports { plain: held[0].1, tls: held[1].1, web: held[2].1 };
             if TcpListener::bind(("127.0.0.1", FIRST_NODE_PORT + ports.node_number())).is_ok() {
                 return Ok(ports);
             }
+        }
+    }
+
+    /// Returns the port for a scenario.
+    pub fn of(self, needs: Needs) -> u16 {
+        match needs {
+            Needs::Tls => self.tls,
+            Needs::WebSocket => self.web,
+            _ => self.plain,
         }
     }
 
@@ -172,33 +192,43 @@ impl Ports {
 /// The port between nodes, for names without a number.
 const FIRST_NODE_PORT: u16 = 4370;
 
-/// Settings with the same limits as the other brokers: windows of 100, unlimited queues, no passwords.
-fn our_settings(ports: Ports, home: &str) -> String {
-    let Ports { plain, tls } = ports;
+/// Settings with the same limits as the other brokers: windows of 100, unlimited queues.
+fn our_settings(ports: Ports, home: &str, needs: Needs) -> String {
+    let Ports { plain, tls, web } = ports;
     format!(
         "node.name = {name}\n\
          node.cookie = bench\n\
          cluster.discovery = manual\n\
-         allow_anonymous = true\n\
+         allow_anonymous = {anonymous}\n\
          listener.tcp.external = 127.0.0.1:{plain}\n\
          listener.tcp.external.acceptors = 4\n\
-         listener.tcp.external.max_connections = 100000\n\
+         listener.tcp.external.max_connections = 200000\n\
          listener.tcp.external.zone = external\n\
          listener.ssl.external = 127.0.0.1:{tls}\n\
          listener.ssl.external.max_connections = 100000\n\
          listener.ssl.external.zone = external\n\
          listener.ssl.external.certfile = {home}/cert.pem\n\
          listener.ssl.external.keyfile = {home}/key.pem\n\
+         listener.ws.external = 127.0.0.1:{web}\n\
+         listener.ws.external.max_connections = 100000\n\
+         listener.ws.external.zone = external\n\
          zone.external.max_inflight = 100\n\
          zone.external.max_awaiting_rel = 1000\n\
          zone.external.max_mqueue_len = 0\n\
          log.level = error\n",
         name = node_name(ports),
+        anonymous = needs != Needs::Login,
     )
 }
 
-fn mosquitto_settings(ports: Ports, home: &str) -> String {
-    let Ports { plain, tls } = ports;
+/// A WebSocket listener slows down all clients of Mosquitto, so it exists only where it is needed.
+fn mosquitto_settings(ports: Ports, home: &str, needs: Needs) -> String {
+    let Ports { plain, tls, web } = ports;
+    let needed = match needs {
+        Needs::WebSocket => format!("listener {web} 127.0.0.1\nprotocol websockets\nsocket_domain ipv4\n"),
+        Needs::Login => format!("password_file {home}/passwords\n"),
+        _ => String::new(),
+    };
     format!(
         "listener {plain} 127.0.0.1\n\
          listener {tls} 127.0.0.1\n\
@@ -210,13 +240,14 @@ fn mosquitto_settings(ports: Ports, home: &str) -> String {
          max_inflight_messages 100\n\
          max_queued_messages 0\n\
          user root\n\
-         log_dest none\n"
+         log_dest none\n\
+         {needed}"
     )
 }
 
 /// The window of FlashMQ also limits the queue of a client, so it is as long as the longest queue.
 fn flashmq_settings(ports: Ports, home: &str, threads: usize) -> String {
-    let Ports { plain, tls } = ports;
+    let Ports { plain, tls, web } = ports;
     format!(
         "listen {{\n\
          protocol mqtt\n\
@@ -232,6 +263,13 @@ fn flashmq_settings(ports: Ports, home: &str, threads: usize) -> String {
          fullchain {home}/cert.pem\n\
          privkey {home}/key.pem\n\
          }}\n\
+         listen {{\n\
+         protocol websockets\n\
+         port {web}\n\
+         inet4_bind_address 127.0.0.1\n\
+         inet_protocol ip4\n\
+         }}\n\
+         mosquitto_password_file {home}/passwords\n\
          allow_anonymous true\n\
          thread_count {threads}\n\
          max_qos_msg_pending_per_client 65535\n\
@@ -242,7 +280,7 @@ fn flashmq_settings(ports: Ports, home: &str, threads: usize) -> String {
     )
 }
 
-fn start(contender: &Contender, cores: &str) -> Fallible<Running> {
+fn start(contender: &Contender, cores: &str, needs: Needs) -> Fallible<Running> {
     let ports = Ports::free()?;
     let home = std::env::temp_dir().join(format!("emqx_bench-{}-{}", std::process::id(), ports.plain));
     let place = home.to_str().ok_or("the temporary directory's name is not UTF-8")?;
@@ -250,12 +288,14 @@ fn start(contender: &Contender, cores: &str) -> Fallible<Running> {
     let certificate = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()])?;
     fs::write(home.join("cert.pem"), certificate.cert.pem())?;
     fs::write(home.join("key.pem"), certificate.signing_key.serialize_pem())?;
+    let (user, password) = LOGIN;
+    fs::write(home.join("passwords"), format!("{user}:{PASSWORD_HASH}\n"))?;
     let mut command = Command::new("taskset");
     command.args(["-c", cores]).stdin(Stdio::null());
     match &contender.kind {
         Kind::Mosquitto(program) => {
             let file = home.join("mosquitto.conf");
-            fs::write(&file, mosquitto_settings(ports, place))?;
+            fs::write(&file, mosquitto_settings(ports, place, needs))?;
             command.arg(program).arg("-c").arg(file);
         }
         Kind::FlashMq(program) => {
@@ -268,7 +308,11 @@ fn start(contender: &Contender, cores: &str) -> Fallible<Running> {
         }
         Kind::Ours(release) => {
             copy_release(release, &home)?;
-            fs::write(home.join("etc/emqx.conf"), our_settings(ports, place))?;
+            fs::write(home.join("etc/emqx.conf"), our_settings(ports, place, needs))?;
+            if needs == Needs::Login {
+                let users = format!("auth.user.1.username = {user}\nauth.user.1.password = {password}\n");
+                fs::write(home.join("etc/plugins/emqx_auth_mnesia.conf"), users)?;
+            }
             command.arg(home.join("bin/emqx")).arg("foreground").current_dir(&home);
         }
     }
@@ -297,7 +341,7 @@ pub(crate) fn node_name(ports: Ports) -> String {
 fn start_cluster(contender: &Contender, cores: &str) -> Fallible<Vec<Running>> {
     let mut nodes = Vec::new();
     for _ in 0..3 {
-        nodes.push(start(contender, cores)?);
+        nodes.push(start(contender, cores, Needs::Cluster)?);
     }
     if let Kind::Relay = contender.kind {
         return Ok(nodes);

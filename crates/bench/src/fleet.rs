@@ -14,6 +14,9 @@ const PROGRESS_LIMIT: Duration = Duration::from_secs(10);
 /// Longest wait of one turn.
 const TURN: Duration = Duration::from_millis(20);
 
+/// User name and password of clients that log in.
+pub const LOGIN: (&str, &str) = ("device", "secret");
+
 /// Client id, session and broker address of a client.
 #[derive(Clone, Debug)]
 pub struct ClientSpec {
@@ -25,22 +28,30 @@ pub struct ClientSpec {
     pub expiry: u32,
     /// Index of the broker's address in [`crate::connections::Target`].
     pub address: usize,
+    /// The client sends [`LOGIN`].
+    pub logs_in: bool,
 }
 
 impl ClientSpec {
     /// A client with a clean session.
     pub fn clean(client_id: String) -> ClientSpec {
-        ClientSpec { client_id, clean: true, expiry: 0, address: 0 }
+        ClientSpec { client_id, clean: true, expiry: 0, address: 0, logs_in: false }
     }
 
     /// A client whose session outlives its connection.
     pub fn persistent(client_id: String) -> ClientSpec {
-        ClientSpec { client_id, clean: false, expiry: 7200, address: 0 }
+        ClientSpec { client_id, clean: false, expiry: 7200, address: 0, logs_in: false }
     }
 
     /// The same client at another address.
     pub fn at(mut self, address: usize) -> ClientSpec {
         self.address = address;
+        self
+    }
+
+    /// The same client with a user name and a password.
+    pub fn with_login(mut self) -> ClientSpec {
+        self.logs_in = true;
         self
     }
 
@@ -51,8 +62,8 @@ impl ClientSpec {
             client_id: &self.client_id,
             clean: self.clean,
             keep_alive: 300,
-            username: None,
-            password: None,
+            username: self.logs_in.then_some(LOGIN.0),
+            password: self.logs_in.then_some(LOGIN.1),
             session_expiry: self.expiry,
         };
         connect(connections.out(id), &options);

@@ -79,7 +79,7 @@ pub fn run(file: &Path, write: bool) -> Fallible<()> {
         let count = count(case)?;
         let old = before.iter().find(|(name, _)| name == case.name).map(|(_, count)| *count);
         let change = old.map_or("new".to_owned(), |old| format!("{:+.1} %", (count / old - 1.0) * 100.0));
-        println!("{:12} {count:10.1}  {change}", case.name);
+        println!("{:18} {count:10.1}  {change}", case.name);
         if old.is_none_or(|old| count > old * (1.0 + GROWTH_MAX)) {
             grown.push(case.name);
         }

@@ -26,7 +26,7 @@ pub struct Case {
     pub name: &'static str,
     /// Number of clients that publish, each to a topic of its own.
     pub publishers: usize,
-    /// Number of clients that subscribe to all topics.
+    /// Number of clients that subscribe: to all topics, or in pairs to one each.
     pub subscribers: usize,
     /// QoS of messages and subscriptions.
     pub qos: u8,
@@ -36,20 +36,27 @@ pub struct Case {
     pub single: bool,
     /// The subscribers are a shared group, so each message goes to one of them.
     pub shared: bool,
+    /// Each publisher has a subscriber of its own.
+    pub paired: bool,
 }
 
 const fn case(name: &'static str, publishers: usize, subscribers: usize, qos: u8, across: bool) -> Case {
-    Case { name, publishers, subscribers, qos, across, single: false, shared: false }
+    Case { name, publishers, subscribers, qos, across, single: false, shared: false, paired: false }
 }
 
 const fn single(name: &'static str, subscribers: usize, across: bool) -> Case {
     Case { single: true, ..case(name, 1, subscribers, 0, across) }
 }
 
+/// Devices that send one message each in turn.
+const fn fleet(name: &'static str, devices: usize, subscribers: usize, qos: u8) -> Case {
+    Case { single: true, paired: subscribers > 1, ..case(name, devices, subscribers, qos, false) }
+}
+
 impl Case {
     /// Number of clients that get each message.
     pub fn receivers(&self) -> usize {
-        if self.shared { 1 } else { self.subscribers }
+        if self.shared || self.paired { 1 } else { self.subscribers }
     }
 }
 
@@ -71,6 +78,10 @@ pub const CASES: &[Case] = &[
     case("across-q1", 1, 1, 1, true),
     case("across-q2", 1, 1, 2, true),
     Case { shared: true, ..case("shared-q1", 50, 10, 1, false) },
+    fleet("devices-q0", 2_000, 2_000, 0),
+    fleet("devices-q1", 2_000, 2_000, 1),
+    fleet("devices-in-q1", 4_000, 1, 1),
+    fleet("devices-100000-q0", 100_000, 1, 0),
 ];
 
 /// Stores the effects of a shard in memory.
@@ -210,7 +221,13 @@ impl Node {
 
 /// Processes bytes of a client: framing, decoding, routing, and encoding for all receivers. callgrind counts this function.
 #[inline(never)]
-fn process_bytes(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
+fn process_bytes(node: &mut Node, conn: ConnId, bytes: &[u8]) {
+    feed(node, conn, std::hint::black_box(bytes));
+}
+
+/// The same without being counted.
+#[inline(always)]
+fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
     while let Ok(Some(frame)) = mqtt::frame(bytes, 1 << 20) {
         let Ok(packet) = Packet::decode(Version::V311, &frame) else { panic!("the packet is valid") };
         let input = Input { bytes, packet: frame.length };
@@ -229,6 +246,7 @@ fn process_frame(node: &mut Node, frame: &[u8]) {
 pub struct Cluster {
     nodes: Vec<Node>,
     case: Case,
+    process: fn(&mut Node, ConnId, &[u8]),
     templates: Vec<PublishTemplate>,
     next_id: u16,
     delivered: u64,
@@ -257,8 +275,9 @@ impl Cluster {
             nodes[far].connect(conn, &format!("subscriber-{n}"));
             let mut bytes = Vec::new();
             let shared = if case.shared { "$share/group/" } else { "" };
+            let filter = if case.paired { topic(n - case.publishers) } else { filter.clone() };
             wire::subscribe(&mut bytes, wire::Version::V4, 1, &[&format!("{shared}{filter}")], case.qos);
-            process_bytes(&mut nodes[far], conn, &bytes);
+            feed(&mut nodes[far], conn, &bytes);
         }
         if case.across {
             let (place, filter) = (Place::peer(1), filter.as_str().into());
@@ -270,6 +289,7 @@ impl Cluster {
         let mut cluster = Cluster {
             nodes,
             case,
+            process: feed,
             templates,
             next_id: 1,
             delivered: 0,
@@ -279,27 +299,25 @@ impl Cluster {
             spare: Vec::new(),
         };
         cluster.exchange();
-        cluster.delivered = 0;
+        // The first message of a client looks up its subscribers, and the later ones do not.
+        cluster.run(1);
+        (cluster.delivered, cluster.process) = (0, process_bytes);
         cluster
     }
 
     /// Sends at least this number of messages and handles all acknowledgements. Returns the number of deliveries.
     pub fn run(&mut self, messages: usize) -> u64 {
         let before = self.delivered;
-        let mut sent = 0;
+        let (mut sent, in_a_row) = (0, if self.case.single { 1 } else { BATCH });
         while sent < messages {
             for n in 0..self.case.publishers {
                 self.buffer.clear();
-                for _ in 0..BATCH {
+                for _ in 0..in_a_row {
                     self.templates[n].write(&mut self.buffer, self.next_id);
                     self.next_id = self.next_id % 60_000 + 1;
-                    if self.case.single {
-                        process_bytes(&mut self.nodes[0], ConnId(n as u32), &self.buffer);
-                        self.buffer.clear();
-                    }
                 }
-                process_bytes(&mut self.nodes[0], ConnId(n as u32), &self.buffer);
-                sent += BATCH;
+                (self.process)(&mut self.nodes[0], ConnId(n as u32), &self.buffer);
+                sent += in_a_row;
                 self.exchange();
             }
         }
@@ -318,7 +336,7 @@ impl Cluster {
             }
             std::mem::swap(&mut self.replies, &mut self.answering);
             for (node, conn, bytes) in self.answering.drain(..) {
-                process_bytes(&mut self.nodes[node], conn, &bytes);
+                (self.process)(&mut self.nodes[node], conn, &bytes);
                 self.spare.push(bytes);
             }
         }

@@ -81,6 +81,13 @@ pub fn raise_files_max() -> u64 {
     reached.unwrap_or(u64::MAX)
 }
 
+/// Lets the calling thread run only while no other one wants its core.
+#[allow(unsafe_code, reason = "no safe library has this system call")]
+pub fn run_when_idle() {
+    // SAFETY: the parameter lives through the call. If that fails, the thread runs as before.
+    unsafe { libc::sched_setscheduler(0, libc::SCHED_IDLE, &libc::sched_param { sched_priority: 0 }) };
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,10 @@
 //! The loads of the broker comparison. Each connects its own clients, measures one thing and verifies every payload.
 
+mod devices;
 mod retained;
+mod storms;
 
+use std::convert::identity;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::{Duration, Instant};
 
@@ -45,6 +48,11 @@ pub struct RunOptions {
 impl RunOptions {
     fn count(&self, number: usize) -> usize {
         ((number as f64 * self.scale) as usize).max(1)
+    }
+
+    /// The same with twice the clients.
+    fn doubled(&self) -> RunOptions {
+        RunOptions { scale: 2.0 * self.scale, ..self.clone() }
     }
 
     fn connections(&self) -> Fallible<Connections> {
@@ -111,6 +119,10 @@ pub enum Needs {
     Plain,
     /// A TLS listener.
     Tls,
+    /// A WebSocket listener.
+    WebSocket,
+    /// The user of [`crate::fleet::LOGIN`].
+    Login,
     /// A cluster of three nodes.
     Cluster,
     /// A broker that may also use the core of the load generator.
@@ -140,6 +152,13 @@ const fn lower(figure: &'static str, words: &'static str) -> Metric {
 const THROUGHPUT: &[Metric] = &[higher("per_cpu_second", "deliveries per CPU-second")];
 const LATENCY: &[Metric] =
     &[lower("p50_us", "p50, µs"), lower("p99_us", "p99, µs"), lower("p999_us", "p99.9, µs")];
+const DEVICES: &[Metric] =
+    &[higher("per_cpu_second", "deliveries per CPU-second"), lower("p50_us", "p50, µs")];
+const STORM: &[Metric] = &[
+    lower("quiet_p99_us", "p99 of a connected client before, µs"),
+    lower("storm_p99_us", "its p99 meanwhile, µs"),
+    lower("all_connected_ms", "time until all are connected, ms"),
+];
 const CONNECTS: &[Metric] = &[higher("per_cpu_second", "connects per CPU-second")];
 const SUBSCRIPTIONS: &[Metric] = &[
     lower("bytes_per_subscription", "bytes per subscription"),
@@ -179,11 +198,69 @@ pub const SCENARIOS: &[Scenario] = &[
     load("fan-out", "fan-out 1→200, QoS 0", THROUGHPUT, fan_out),
     load("fan-in", "fan-in 50→1, QoS 0", THROUGHPUT, fan_in),
     load("shared", "shared, 50→10 members, QoS 1", THROUGHPUT, shared),
+    load("devices-q0", "2,000 pairs, 20,000/s, QoS 0", DEVICES, |s| devices::pairs(s, 0, 20_000.0)),
+    load("devices-two-q0", "4,000 pairs, 40,000/s, QoS 0, two cores", THROUGHPUT, |s| {
+        devices::pairs(&s.doubled(), 0, 40_000.0)
+    })
+    .with_needs(Needs::TwoCores)
+    .with_baseline("devices-q0"),
+    load("devices-q1", "2,000 pairs, 10,000/s, QoS 1", DEVICES, |s| devices::pairs(s, 1, 10_000.0)),
+    load("devices-two-q1", "4,000 pairs, 20,000/s, QoS 1, two cores", THROUGHPUT, |s| {
+        devices::pairs(&s.doubled(), 1, 20_000.0)
+    })
+    .with_needs(Needs::TwoCores)
+    .with_baseline("devices-q1"),
+    load("devices-in-q0", "4,000 devices→1, 20,000/s, QoS 0", DEVICES, |s| devices::fan_in(s, 4_000, 0)),
+    load("devices-in-q1", "4,000 devices→1, 20,000/s, QoS 1", DEVICES, |s| devices::fan_in(s, 4_000, 1)),
+    load(
+        "devices-many",
+        "up to 100,000 devices→1, 20,000/s, QoS 0",
+        &[
+            higher("per_cpu_second", "deliveries per CPU-second"),
+            higher("devices", "devices within the limit of open files"),
+        ],
+        |s| devices::fan_in(s, 100_000, 0),
+    ),
+    load("devices-tls-q0", "2,000 pairs, 10,000/s, QoS 0, TLS", THROUGHPUT, |s| {
+        devices::pairs(s, 0, 10_000.0)
+    })
+    .with_needs(Needs::Tls),
+    load("devices-tls-q1", "2,000 pairs, 5,000/s, QoS 1, TLS", THROUGHPUT, |s| devices::pairs(s, 1, 5_000.0))
+        .with_needs(Needs::Tls),
+    load("devices-ws-q0", "2,000 pairs, 10,000/s, QoS 0, WebSocket", THROUGHPUT, |s| {
+        devices::pairs(s, 0, 10_000.0)
+    })
+    .with_needs(Needs::WebSocket),
+    load("devices-ws-q1", "2,000 pairs, 5,000/s, QoS 1, WebSocket", THROUGHPUT, |s| {
+        devices::pairs(s, 1, 5_000.0)
+    })
+    .with_needs(Needs::WebSocket),
     load("latency-q0", "5,000/s over 50 pairs, QoS 0", LATENCY, |s| latency(s, 0)),
     load("latency-q1", "5,000/s over 50 pairs, QoS 1", LATENCY, |s| latency(s, 1)),
     load("latency-70", "70 % of saturation, 50 pairs, QoS 0", LATENCY, latency_at_70),
-    load("connects", "connects", CONNECTS, connects),
-    load("connects-three", "connects to three nodes in turn", CONNECTS, connects).with_needs(Needs::Cluster),
+    load("connects", "connects", CONNECTS, |s| storms::connects(s, 5_000, identity)),
+    load("connects-three", "connects to three nodes in turn", CONNECTS, |s| {
+        storms::connects(s, 5_000, identity)
+    })
+    .with_needs(Needs::Cluster),
+    load("connects-persistent", "connects with persistent sessions", CONNECTS, |s| {
+        storms::connects(s, 5_000, |spec| ClientSpec::persistent(spec.client_id))
+    }),
+    load("connects-login", "connects with a password", CONNECTS, |s| {
+        storms::connects(s, 5_000, ClientSpec::with_login)
+    })
+    .with_needs(Needs::Login),
+    load("connects-tls", "connects with a full TLS handshake", CONNECTS, |s| {
+        storms::connects(s, 1_000, identity)
+    })
+    .with_needs(Needs::Tls),
+    load("storm", "2,000 connects at once", STORM, |s| storms::noticed(s, identity)),
+    load("storm-login", "2,000 connects at once, with a password", STORM, |s| {
+        storms::noticed(s, ClientSpec::with_login)
+    })
+    .with_needs(Needs::Login),
+    load("storm-tls", "2,000 connects at once, TLS", STORM, |s| storms::noticed(s, identity))
+        .with_needs(Needs::Tls),
     load("idle", "idle connections", &[lower("bytes_per_connection", "bytes per connection")], idle),
     load(
         "idle-tls",
@@ -416,17 +493,6 @@ fn latency_at_70(options: &RunOptions) -> Fallible<Figures> {
 fn is_sustained(measure: &Measurement, rate: f64) -> bool {
     let delivered = measure.delivered as f64 / measure.time.as_secs_f64();
     measure.faults.lost == 0 && delivered > 0.97 * rate && measure.latency.quantile(0.99) < SETTLE / 20
-}
-
-fn connects(options: &RunOptions) -> Fallible<Figures> {
-    let mut connections = options.connections()?;
-    let count = options.count(5000);
-    let specs = spread("c", count);
-    connect_and_disconnect(&mut connections, &specs[..count.min(100)], AT_ONCE)?;
-    let before = options.cpu()?;
-    connect_and_disconnect(&mut connections, &specs, AT_ONCE)?;
-    let cpu = (options.cpu()? - before).as_secs_f64();
-    Ok(vec![("per_cpu_second", count as f64 / cpu.max(1e-9)), ("cpu_us_each", cpu * 1e6 / count as f64)])
 }
 
 fn idle(options: &RunOptions) -> Fallible<Figures> {

@@ -69,7 +69,7 @@ pub fn config(ca: Option<&str>, cert: Option<&str>, key: Option<&str>) -> Fallib
             builder.dangerous().with_custom_certificate_verifier(Arc::new(AcceptAnyCertificate(provider)))
         }
     };
-    let config = match (cert, key) {
+    let mut config = match (cert, key) {
         (Some(cert), Some(key)) => {
             let chain: Result<Vec<_>, _> =
                 CertificateDer::pem_file_iter(cert).map_err(|e| format!("{cert}: {e}"))?.collect();
@@ -78,5 +78,7 @@ pub fn config(ca: Option<&str>, cert: Option<&str>, key: Option<&str>) -> Fallib
         }
         _ => builder.with_no_client_auth(),
     };
+    // Each client stands for a device of its own, which has no ticket of another one.
+    config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
 }

@@ -1,6 +1,6 @@
 //! Counts the allocations of the hot path for each message, independent of the number of receivers: none with QoS 0, one with QoS
-//! 1 and
-//! 2. With QoS 2 the set of packet ids sometimes allocates too. A frame from another node costs two more, for its look-up.
+//! 1 and 2. With QoS 2 the set of packet ids sometimes allocates too. A frame from another node costs two more, for its look-up. So
+//! does the only message in a window, as an idle client has none.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 #![allow(unsafe_code, reason = "a counting allocator has to implement an unsafe trait")]
@@ -47,7 +47,9 @@ fn a_message_costs_no_allocation_at_qos_0_and_one_above() {
         let messages = deliveries / case.receivers() as u64;
         let each = (COUNT.get() - before) as f64 / messages as f64;
         // The tolerance covers buffers that still grow.
-        let allowed = [0.01, 1.01, 1.15][usize::from(case.qos)] + if case.across { 2.0 } else { 0.0 };
+        let opens_window = case.single && case.qos > 0;
+        let allowed =
+            [0.01, 1.01, 1.15][usize::from(case.qos)] + if case.across || opens_window { 2.0 } else { 0.0 };
         if each > allowed {
             wrong.push(format!("{}: {each:.2} allocations a message", case.name));
         }

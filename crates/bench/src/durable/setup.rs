@@ -179,7 +179,7 @@ fn flashmq(port: u16, data: &str) -> String {
 
 /// No client uses TLS here, so that port serves the routes between the servers.
 fn nats(own: Ports, all: &[Ports], data: &str, sync: &str) -> String {
-    let (Ports { plain, tls }, replicas) = (own, all.len());
+    let (Ports { plain, tls, .. }, replicas) = (own, all.len());
     let mut settings = format!(
         "server_name: n{plain}\n\
          host: 127.0.0.1\n\

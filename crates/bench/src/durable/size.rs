@@ -10,8 +10,9 @@ use super::{Options, disk};
 use crate::{Fallible, process};
 
 const FAN_OUT_MESSAGES: usize = 100;
-/// Sessions that are created before the measurement, so that it leaves out the buffers of connections.
-const WARM_UP_SESSIONS: usize = 1000;
+/// Sessions that are created before the measurement, so that it leaves out buffers of a fixed size: those of connections, and the
+/// latest 16 MiB of the log.
+const WARM_UP_SESSIONS: usize = 80_000;
 const QUEUED: usize = 2;
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -29,8 +30,8 @@ pub(super) fn fan_out(options: &Options) -> Fallible<()> {
 
 pub(super) fn sessions_and_messages(options: &Options) -> Fallible<()> {
     let cluster = Cluster::start(options, &Setup::ours(options, Kind::Quorum, 3))?;
-    let (sessions, bytes) = (options.scaled(50_000), options.payload_bytes);
-    create_offline(&cluster, sessions..sessions + WARM_UP_SESSIONS, own_topic)?;
+    let (sessions, bytes) = (options.scaled(200_000), options.payload_bytes);
+    create_offline(&cluster, sessions..sessions + options.scaled(WARM_UP_SESSIONS), own_topic)?;
     println!("One offline session with a filter of its own (mean of {sessions}):");
     print_growth(&cluster, sessions, || create_offline(&cluster, 0..sessions, own_topic))?;
     let topics: Vec<String> = (0..sessions).cycle().take(sessions * QUEUED).map(own_topic).collect();
