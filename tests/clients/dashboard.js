@@ -91,6 +91,11 @@ await step("names from devices are text, and a client can be disconnected", asyn
   await closed;
 });
 
+await step("the replicas of the sessions are shown with their roles", async () => {
+  await page.goto("/#/cluster");
+  for (const name of ["Leader", "Voter"]) await page.getByRole("cell", { name, exact: true }).waitFor();
+});
+
 await step("a change of the cluster is seen without reloading", async () => {
   await page.goto("/#/clients");
   await page.getByLabel("Client id, user name or address").fill("worker");

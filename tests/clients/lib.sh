@@ -1,7 +1,7 @@
 # Provides two brokers for the tests of a client: A and B, as HOST:PORT. Sourced.
 #
 # BROKERS="host:port host:port" names running brokers; both may be the same. Otherwise two nodes of the release are
-# started and joined, and stopped when the script ends.
+# started and joined, and stopped when the script ends. SETTINGS="key=value…" is added to their configuration.
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . tools/lib.sh
 no_emqx_variables
@@ -41,7 +41,7 @@ else
 		make_node "$nodes/$n" "$n$((ports + 5 - 4370))@127.0.0.1" node.cookie=cookie-of-the-tests node.dist_use_interface=127.0.0.1 \
 			listener.tcp.external="127.0.0.1:$ports" listener.tcp.internal="127.0.0.1:$((ports + 1))" \
 			listener.ssl.external="127.0.0.1:$((ports + 2))" listener.ws.external="127.0.0.1:$((ports + 3))" \
-			listener.wss.external="127.0.0.1:$((ports + 4))"
+			listener.wss.external="127.0.0.1:$((ports + 4))" ${SETTINGS:-}
 		set_key "$nodes/$n/etc/plugins/emqx_management.conf" management.listener.http "127.0.0.1:$((ports + 6))"
 		set_key "$nodes/$n/etc/plugins/emqx_dashboard.conf" dashboard.listener.http "127.0.0.1:$((ports + 7))"
 		"$nodes/$n/bin/emqx" start

@@ -9,7 +9,7 @@ use crate::client::LIMIT;
 use crate::node::{Node, cluster, until};
 
 /// The metrics of a node as text.
-fn scrape(node: &Node) -> String {
+pub fn scrape(node: &Node) -> String {
     let mut socket = UnixStream::connect(node.root.join("data/ctl.sock")).expect("the node listens");
     socket.set_read_timeout(Some(LIMIT)).unwrap();
     socket.write_all(b"GET /metrics HTTP/1.1\r\nhost: node\r\nconnection: close\r\n\r\n").unwrap();
@@ -21,7 +21,7 @@ fn scrape(node: &Node) -> String {
 }
 
 /// The value of a metric, with its labels if it has some.
-fn value(text: &str, name: &str) -> f64 {
+pub fn value(text: &str, name: &str) -> f64 {
     let line = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     line.unwrap_or_else(|| panic!("no {name} in {text}")).parse().expect("a number")
 }

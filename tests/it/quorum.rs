@@ -3,6 +3,7 @@
 mod failures;
 mod members;
 mod sessions;
+mod settings;
 
 use std::ops::RangeInclusive;
 

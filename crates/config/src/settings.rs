@@ -92,6 +92,10 @@ pub struct Node {
     pub shards: usize,
     /// Maximum memory of the node.
     pub max_memory: MemoryLimit,
+    /// `node.coalesce_wakeups`.
+    pub coalesce_wakeups: bool,
+    /// `node.io_uring`.
+    pub io_uring: bool,
 }
 
 /// `node.max_memory`.
@@ -351,6 +355,8 @@ pub struct Broker {
     pub enable_session_registry: bool,
     /// Nodes that vote on replicated sessions.
     pub session_replicas: usize,
+    /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
+    pub session_quorum_wait: Duration,
     /// Strategy of shared groups.
     pub shared_strategy: SharedStrategy,
     /// Strategies of single groups.

@@ -30,6 +30,8 @@ const SETTLE: Duration = Duration::from_secs(2);
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Longest wait until replicated sessions have a batch, before it is removed from the disk.
+const LOG_LIMIT: Duration = Duration::from_secs(5);
 
 /// Key of a record: the time when it is due, in milliseconds since 1970, then the time of its stamp, which is unique. On disk it
 /// is big-endian, so that the records are in the order in which they are due.
@@ -287,7 +289,7 @@ async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> bool {
     let published = shard.ask(|reply| ShardCommand::PublishAll { messages, reply });
     let Ok(Some(logged)) = published.await else { return false };
     // Without a quorum they wait in the memory of the replica.
-    crate::replica::in_time(logged).await;
+    let _ = tokio::time::timeout(LOG_LIMIT, logged).await;
     // The barrier is answered after the turn that publishes, when its output is on its way.
     shard.ask(ShardCommand::Barrier).await.is_ok()
 }

@@ -19,7 +19,6 @@ use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
 const LOG_BYTES: usize = 16 << 20;
-const LOG_LIMIT: Duration = Duration::from_secs(5);
 
 /// The cluster as the control thread sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,11 +59,6 @@ pub async fn until(shards: &[ShardHandle], question: impl Fn(Reply<bool>) -> Rep
     while ask(shards, &question).await == Some(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-}
-
-/// Waits for the log to have messages of the node itself. Returns false if that takes too long.
-pub async fn in_time(logged: oneshot::Receiver<()>) -> bool {
-    tokio::time::timeout(LOG_LIMIT, logged).await == Ok(Ok(()))
 }
 
 /// `None` if the node ends.

@@ -213,10 +213,13 @@ impl Node {
         peer.lane.disconnected();
         peer.lost_at = now.at;
         let (name, stopping) = (peer.name.clone(), peer.is_stopping);
-        if age > PAUSE_MAX
-            && let Some(dial) = self.dials.get_mut(&name)
-        {
-            *dial = Dial { next_at: now.at + delay, ..Dial::default() };
+        match self.dials.get_mut(&name) {
+            Some(dial) if age > PAUSE_MAX => *dial = Dial { next_at: now.at + delay, ..Dial::default() },
+            // A node may die right after its start. Its clients wait until a dial has shown that.
+            Some(dial) if peer.running && !is_early_close => {
+                dial.next_at = dial.next_at.min(now.at + PAUSE_MIN + delay)
+            }
+            _ => {}
         }
         if stopping {
             self.mark_down(id, DownReason::Stopped, fx);

@@ -57,6 +57,8 @@ pub(super) fn node(reader: &mut Reader, environment: &Environment) -> Node {
         epmd: environment.epmd(),
         shards: reader.number("node.shards").unwrap_or(0),
         max_memory,
+        coalesce_wakeups: reader.flag("node.coalesce_wakeups"),
+        io_uring: reader.flag("node.io_uring"),
     }
 }
 
@@ -136,6 +138,7 @@ pub(super) fn broker(reader: &mut Reader) -> Broker {
         sys_heartbeat: reader.duration("broker.sys_heartbeat"),
         enable_session_registry: reader.flag("broker.enable_session_registry"),
         session_replicas: reader.string("mqtt.session_replicas").parse().unwrap_or(3),
+        session_quorum_wait: reader.duration("mqtt.session_quorum_wait"),
         shared_strategy: strategy(&reader.string("broker.shared_subscription_strategy")),
         shared_strategy_of: of_group,
         shared_dispatch_ack: reader.truth("broker.shared_dispatch_ack_enabled"),

@@ -17,6 +17,12 @@ pub(super) const ROWS: &[Row] = rows! {
     /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
     /// control group.
     "node.max_memory": ByteSizeOr["off"];
+    /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.2 ms between its turns. That saves processor
+    /// time, and delays messages by as much. Choose `off` if such a delay matters.
+    "node.coalesce_wakeups": Flag = "on";
+    /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
+    /// system calls ends processes that try.
+    "node.io_uring": Flag = "on";
     /// Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a
     /// warning for each kind once a day and names a client.
     "node.weak_tls": OneOf["allow", "deny"] = "allow";

@@ -106,6 +106,8 @@ pub struct Operator {
     first_accounts: FirstAccounts,
     /// `management.max_row_limit`.
     row_limit: usize,
+    /// `mqtt.session_quorum_wait`.
+    quorum_wait: std::time::Duration,
     pub(crate) transfer: Transfer,
     audit: Audit,
     memory: Arc<Gauge>,
@@ -160,6 +162,7 @@ impl Operator {
             legacy_hash: LegacyHash::of(settings),
             first_accounts: FirstAccounts::new(&settings.management),
             row_limit: settings.management.row_limit,
+            quorum_wait: settings.broker.session_quorum_wait,
             transfer: Transfer::new(settings, shared.control.clone(), shared.retained.clone()),
             audit: Audit::open(settings.log.audit.as_ref()),
             memory: shared.memory.clone(),

@@ -6,7 +6,6 @@ use mqtt::{Message, MessageRef, Properties, QoS};
 use platform::Clock;
 
 use super::Operator;
-use crate::replica;
 use crate::shard::message::ShardCommand;
 
 impl Publishing for Operator {
@@ -18,7 +17,7 @@ impl Publishing for Operator {
         let logged = published.ok_or_else(|| Refusal::new(Code::Unknown, "busy", text))?;
         let text =
             "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
-        if replica::in_time(logged).await {
+        if tokio::time::timeout(self.quorum_wait, logged).await == Ok(Ok(())) {
             Ok(())
         } else {
             Err(Refusal::new(Code::Unknown, "no_quorum", text))

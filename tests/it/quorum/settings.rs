@@ -1,0 +1,78 @@
+//! Settings, and the view of operators.
+
+use std::time::{Duration, Instant};
+
+use super::*;
+use crate::client::Connect;
+use crate::http_api::{API, send};
+use crate::metrics::{scrape, value};
+
+#[test]
+fn five_voters_survive_the_loss_of_two() {
+    let mut nodes = cluster_with(5, |node| {
+        replicating(node);
+        node.set("mqtt.session_replicas", "5");
+    });
+    until("all vote", || {
+        nodes.iter().all(|node| replica(node)["voters"].as_array().map(Vec::len) == Some(5))
+    });
+    nodes.sort_by_cached_key(|node| replica(node)["role"] != "leader");
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[1], 1..=20);
+    nodes[..2].iter_mut().for_each(Node::kill);
+    publish(&nodes[2], 21..=30);
+    gets(&nodes[3], &mut resumed(&nodes[4], "device"), 1..=30);
+}
+
+#[test]
+fn a_single_voter_goes_on_without_its_learners() {
+    let mut nodes = cluster_with(3, |node| {
+        replicating(node);
+        node.set("mqtt.session_replicas", "1");
+    });
+    let learners = |nodes: &[Node]| nodes.iter().filter(|node| replica(node)["role"] == "learner").count();
+    until("two nodes only learn", || learners(&nodes) == 2);
+    nodes.sort_by_cached_key(|node| replica(node)["role"] != "leader");
+    absent(&nodes[1], "device", "t", 1);
+    nodes[1..].iter_mut().for_each(Node::kill);
+    publish(&nodes[0], 1..=20);
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=20);
+}
+
+#[test]
+fn one_zone_may_replicate_its_sessions_while_another_does_not() {
+    let mut node = Node::new();
+    node.set("zone.external.session_durability", "quorum");
+    node.start();
+    let internal =
+        |node: &Node| Connect::new(([127, 0, 0, 1], node.port(1)).into(), "internal").expiry(600).open();
+    internal(&node).subscribe("t", 1);
+    absent(&node, "external", "t", 1);
+    publish(&node, 1..=5);
+    assert_eq!(internal(&node).message().text(), "1");
+    node.kill();
+    node.start();
+    assert!(!internal(&node).present);
+    gets(&node, &mut resumed(&node, "external"), 1..=5);
+}
+
+#[test]
+fn the_api_confirms_a_message_only_with_a_quorum_and_the_metrics_show_the_replicas() {
+    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "1s"));
+    absent(&nodes[0], "device", "t", 1);
+    let post = |node: &Node| {
+        let body = r#"{"topic": "t", "payload": "1", "qos": 1}"#;
+        send(node, API, "admin:public", "POST /api/v4/mqtt/publish", body).json()
+    };
+    assert_eq!(post(&nodes[0])["code"], 0);
+    let metric = |node: &Node, name: &str| value(&scrape(node), &format!("emqx_sessions_replicated_{name}"));
+    let figures = ["count", "queued", "leader", "voters", "no_quorum"].map(|name| metric(&nodes[0], name));
+    assert_eq!(figures, [1.0, 1.0, 1.0, 3.0, 0.0]);
+    assert_eq!(metric(&nodes[1], "leader"), 0.0);
+
+    nodes[..2].iter_mut().for_each(Node::kill);
+    let began = Instant::now();
+    assert_eq!(post(&nodes[2]), serde_json::json!({"message": "no_quorum"}));
+    assert!((Duration::from_secs(1)..Duration::from_secs(4)).contains(&began.elapsed()));
+    assert_eq!(metric(&nodes[2], "no_quorum"), 1.0);
+}

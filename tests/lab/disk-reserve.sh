@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# Test: on a nearly full disk a node refuses messages for replicated sessions, still delivers theirs, and recovers by itself.
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+lab 1
+node s1 emqx@s1.emqx.io mqtt.session_durability=quorum
+disk=$DIR/s1/data
+mount -t tmpfs -o size=100m none "$disk" || skip "no file system can be mounted here"
+trap 'rc=$?; umount -l "$disk"; set +e; (exit $rc); end_lab' EXIT
+start s1
+device() { on s1 mosquitto_sub -h "$(mqtt_host)" -i device -c -q 1 -t t "$@"; }
+publish() { on s1 mosquitto_pub -h "$(mqtt_host)" -V 5 -q 1 -t t -m "$1" 2>&1; }
+has_alarm() { ctl s1 alarms list | grep -q sessions_disk_full; }
+has_no_alarm() { ! has_alarm; }
+device -E
+prints "" publish before
+
+fallocate -l $(($(df -B1 --output=avail "$disk" | tail -n 1) - 5000000)) "$disk/fill"
+until_ok 10 has_alarm
+[[ $(publish refused) == *"Quota exceeded"* ]] || fail "a message was not refused"
+prints before device -C 1 -W 10
+
+rm "$disk/fill"
+until_ok 10 has_no_alarm
+prints "" publish after
+# The first message comes again if the client has left before its PUBACK.
+got=$(device -W 2 2>/dev/null || true)
+[[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
