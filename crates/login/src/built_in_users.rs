@@ -1,12 +1,13 @@
 //! The login method of the built-in users: those that `emqx_ctl users` and the settings name, with a password hash for each.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use parking_lot::RwLock;
 
 use crate::lists::Lists;
 use crate::method::{Answer, Check, Denial, LoginRequest, Method, Work};
-use crate::passwords::{is_legacy, verify};
+use crate::passwords::is_legacy;
+use crate::verified::Verified;
 
 /// Hash that no password matches. A comparison with it costs as much as one with a new hash.
 const STAND_IN: &str =
@@ -57,7 +58,8 @@ fn pad(mut hashes: Vec<String>, names: usize) -> Vec<String> {
 }
 
 fn matches_one(hashes: &[String], password: &[u8]) -> bool {
-    hashes.iter().any(|hash| verify(hash, password) && hash != STAND_IN)
+    static VERIFIED: LazyLock<Verified> = LazyLock::new(Verified::new);
+    VERIFIED.matches_one(hashes, password)
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@ pub mod passwords;
 mod scram;
 mod store;
 mod traces;
+mod verified;
 mod worker_pool;
 
 use std::path::{Path, PathBuf};
