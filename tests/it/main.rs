@@ -24,6 +24,7 @@ mod disk;
 mod durable;
 mod endurance;
 mod exclusive;
+mod fleet;
 mod following;
 mod hostile;
 mod http_api;

@@ -5,6 +5,7 @@
 mod removed;
 mod sorted;
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -115,14 +116,14 @@ impl Retained {
     /// `unix_ms`. Ranges of topics that cannot match are skipped. Returns true if there may be more.
     pub fn matches(&self, search: &mut Search<'_>, unix_ms: u64, into: &mut Vec<Message>) -> bool {
         let mut from = match &search.after {
-            Some(topic) => Bound::Excluded(topic.to_string()),
-            None => Bound::Included(first_candidate(search.filter).to_owned()),
+            Some(topic) => Bound::Excluded(Cow::Owned(topic.to_string())),
+            None => Bound::Included(Cow::Borrowed(first_candidate(search.filter))),
         };
         // A look-up that finds nothing takes time too.
         search.looks_left = search.looks_left.saturating_sub(1);
         let mut last = None;
         'seek: loop {
-            let low = from.as_ref().map(String::as_bytes);
+            let low = from.as_ref().map(|topic| topic.as_bytes());
             for entry in self.entries.from(low) {
                 if let Some(last) = last
                     && (search.messages_left == 0 || search.looks_left == 0)
@@ -142,7 +143,7 @@ impl Retained {
                     }
                     Step::Next => {}
                     Step::Seek(to) => {
-                        from = Bound::Included(to);
+                        from = Bound::Included(Cow::Owned(to));
                         continue 'seek;
                     }
                     Step::End => return false,
@@ -309,7 +310,7 @@ enum Step {
 
 /// The first topic that can match: the levels before the first wildcard.
 fn first_candidate(filter: &str) -> &str {
-    let wildcard = filter.find(['+', '#']).unwrap_or(filter.len());
+    let wildcard = filter.bytes().position(|byte| matches!(byte, b'+' | b'#')).unwrap_or(filter.len());
     filter[..wildcard].trim_end_matches('/')
 }
 

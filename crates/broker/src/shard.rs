@@ -99,6 +99,7 @@ pub struct Shard {
     session_log: SessionLog,
     outbox: Outbox,
     stats: Stats,
+    window_stalls: u64,
     buffers: Buffers,
 }
 
@@ -139,6 +140,7 @@ impl Shard {
             session_log: SessionLog::default(),
             outbox: Outbox::default(),
             stats: Stats::default(),
+            window_stalls: 0,
             buffers: Buffers::default(),
             settings,
             rng,
@@ -373,6 +375,11 @@ impl Shard {
     /// Counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
+    }
+
+    /// Counts the times that a client has made room in its window, and not for all messages that wait.
+    pub fn window_stalls(&self) -> u64 {
+        self.window_stalls
     }
 
     /// Current numbers of connections, sessions and subscriptions.

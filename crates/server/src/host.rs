@@ -125,6 +125,15 @@ pub fn descriptors() -> (u64, u64) {
 const RESERVED_SHARE: u64 = 16;
 /// Most file descriptors that are reserved.
 const RESERVED_MAX: u64 = 1024;
+/// Descriptors that the kernel has room for from the start. They take 8 bytes each.
+const RESERVED_TABLE: u64 = 1 << 17;
+
+/// Makes the kernel's table of file descriptors large enough for `limit` of them, or for [`RESERVED_TABLE`]. Once a process has
+/// several threads, each doubling of that table stops the shard that accepts for some milliseconds.
+pub fn reserve_descriptors(limit: u64) {
+    let highest = limit.min(RESERVED_TABLE).saturating_sub(1) as i32;
+    drop(rustix::io::fcntl_dupfd_cloexec(std::io::stderr(), highest));
+}
 
 /// Returns a client's new file descriptor, or an error if it is a reserved one. Without free descriptors the node could not write
 /// records, reconnect to peers or serve operators. The kernel assigns the lowest free number, so a high number means that few are

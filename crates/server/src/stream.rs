@@ -2,6 +2,7 @@
 //! non-blocking socket, so that it can move between threads and an idle one has no buffer. MQTT packets are unknown here.
 
 use std::io::{self, IoSlice, Write};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
 use openssl::ssl::SslContext;
@@ -96,6 +97,20 @@ impl Stream {
         matches!(self.wire(), Some(Wire::Client(tls)) if tls.is_handshaking())
     }
 
+    /// Goes on with the TLS handshake. Returns true when it is done, and false if the client has ended the stream.
+    pub fn shake_hands(&mut self) -> io::Result<bool> {
+        match self.wire() {
+            Some(Wire::Client(tls)) => tls.shake_hands(),
+            _ => Ok(true),
+        }
+    }
+
+    /// Returns the socket if MQTT runs directly on it.
+    pub fn plain(&self) -> Option<BorrowedFd<'_>> {
+        let Stream::Wire(Wire::Plain(socket)) = self else { return None };
+        Some(socket.as_fd())
+    }
+
     /// Returns the socket, for registration with a poll; `None` after a failed WebSocket upgrade.
     pub fn socket(&mut self) -> Option<&mut Socket> {
         match self {
@@ -129,12 +144,12 @@ impl Stream {
         }
     }
 
-    /// Returns whether the layers above the socket may hold data, which a poll of the socket does not announce.
+    /// Returns whether a read that has not filled its buffer may have left input, which a poll of the socket does not announce.
     pub fn may_hold_more(&self) -> bool {
         match self {
             Stream::AwaitingProxy(_) => false,
-            Stream::Wire(wire) => wire.is_tls(),
-            Stream::Web(_) => true,
+            Stream::Wire(wire) => wire.may_hold_more(),
+            Stream::Web(web) => web.may_hold_more(),
         }
     }
 

@@ -61,6 +61,10 @@ pub struct WebStream {
     state: WebState,
     /// The rest of a message that did not fit into the last read.
     unread: Bytes,
+    /// The end of the stream, or an error, that the last read has found behind its messages.
+    end: Option<io::Result<usize>>,
+    /// Until the login a read takes one message, as the limits for the next one are not known.
+    is_logged_in: bool,
     /// The address that a proxy has named in the upgrade request, until it is taken.
     forwarded: Option<Forwarded>,
     rules: Arc<WebRules>,
@@ -79,6 +83,8 @@ enum WebState {
 struct Metered {
     wire: Wire,
     bytes_left: usize,
+    /// The last read has taken all input of the wire, so an event announces any more.
+    is_drained: bool,
 }
 
 impl Read for Metered {
@@ -86,6 +92,7 @@ impl Read for Metered {
         if self.bytes_left == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        self.is_drained = false;
         let count = match self.wire.read_within(buffer, EMPTY_RECORDS_MAX) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {
                 self.bytes_left = 0;
@@ -94,6 +101,7 @@ impl Read for Metered {
             outcome => outcome?,
         };
         self.bytes_left = self.bytes_left.saturating_sub(count);
+        self.is_drained = count < buffer.len() && !self.wire.may_hold_more();
         Ok(count)
     }
 }
@@ -111,10 +119,12 @@ impl Write for Metered {
 impl WebStream {
     /// Creates a stream that awaits the upgrade request on `wire`.
     pub fn new(wire: Wire, rules: Arc<WebRules>) -> WebStream {
-        let metered = Metered { wire, bytes_left: WEB_TURN_BYTES };
+        let metered = Metered { wire, bytes_left: WEB_TURN_BYTES, is_drained: false };
         WebStream {
             state: WebState::Upgrading(Some(metered), Vec::new()),
             unread: Bytes::new(),
+            end: None,
+            is_logged_in: false,
             forwarded: None,
             rules,
         }
@@ -122,6 +132,7 @@ impl WebStream {
 
     pub(crate) fn logged_in(&mut self) {
         let WebState::Open(socket) = &mut self.state else { return };
+        self.is_logged_in = true;
         let message_bytes_max = self.rules.message_bytes_max;
         socket.set_config(|config| {
             config.max_message_size = Some(message_bytes_max);
@@ -134,6 +145,12 @@ impl WebStream {
     /// Takes the address that a proxy has named in the upgrade request.
     pub(crate) fn forwarded(&mut self) -> Option<Forwarded> {
         self.forwarded.take()
+    }
+
+    /// See [`crate::stream::Stream::may_hold_more`].
+    pub(crate) fn may_hold_more(&self) -> bool {
+        let is_drained = matches!(&self.state, WebState::Open(socket) if socket.get_ref().is_drained);
+        !(is_drained && self.is_logged_in && self.end.is_none())
     }
 
     fn metered(&mut self) -> Option<&mut Metered> {
@@ -192,17 +209,30 @@ impl WebStream {
     /// answered, and the connection must be closed so that the answer arrives.
     pub(crate) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         if let Some(metered) = self.metered() {
-            metered.bytes_left = WEB_TURN_BYTES;
+            (metered.bytes_left, metered.is_drained) = (WEB_TURN_BYTES, false);
         }
-        self.read_metered(buffer).map_err(|error| match self.metered() {
+        let first = self.end.take().unwrap_or_else(|| self.read_message(buffer));
+        let mut count = first.map_err(|error| match self.metered() {
             Some(Metered { bytes_left: 0, .. }) if error.kind() == io::ErrorKind::WouldBlock => {
                 io::ErrorKind::Interrupted.into()
             }
             _ => error,
-        })
+        })?;
+        while self.is_logged_in && (1..buffer.len()).contains(&count) && self.end.is_none() {
+            // Only the messages that the library has buffered are left then. That saves a system call.
+            if let Some(metered) = self.metered().filter(|metered| metered.is_drained) {
+                metered.bytes_left = 0;
+            }
+            match self.read_message(&mut buffer[count..]) {
+                Ok(more @ 1..) => count += more,
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
+                end => self.end = Some(end),
+            }
+        }
+        Ok(count)
     }
 
-    fn read_metered(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+    fn read_message(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self.upgrade() {
             Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => return Ok(0),
             outcome => outcome?,

@@ -60,6 +60,15 @@ impl Wire {
         !matches!(self, Wire::Plain(_))
     }
 
+    /// See [`crate::stream::Stream::may_hold_more`].
+    pub fn may_hold_more(&self) -> bool {
+        match self {
+            Wire::Plain(_) => false,
+            Wire::Client(tls) => tls.may_hold_more(),
+            Wire::Link(_) => true,
+        }
+    }
+
     /// Returns keying material that only the two ends of this link have (RFC 8446 §7.5). `None` without TLS and before the end of
     /// the handshake.
     pub fn keying_material(&self) -> Option<[u8; 32]> {

@@ -94,7 +94,8 @@ async fn answers_of_postgresql_decide() {
     }
     // A client id that is no number must not hide the rows of the user.
     let query = "select 0, null, name, null, 3, 'a' from odd where number = '%c' or name = '%u'";
-    let numeric = back_end(PLUGIN, &format!("{}{AUTH}auth.pgsql.acl_query = {query}\n", settings(server.port)));
+    let numeric =
+        back_end(PLUGIN, &format!("{}{AUTH}auth.pgsql.acl_query = {query}\n", settings(server.port)));
     assert_eq!(right(&*numeric, &known, Operation::PUBLISH, "a").await, "deny");
     server.sql("insert into mqtt_acl (allow, username, access, topic) values (1, 'u', 4, 'a')");
     let fault = right(&*shipped, &client("u"), Operation::PUBLISH, "a").await;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
+use mqtt::topic::has_wildcard;
 use slab::Slab;
 
 use super::set::{Member, Set};
@@ -57,15 +58,15 @@ impl<T: Member> Table<T> {
     /// Adds a member to a filter, or replaces the one with the same key.
     pub fn insert(&mut self, filter: impl AsRef<str> + Into<Arc<str>>, member: T) -> Inserted<T> {
         self.version += 1;
-        if let Some(id) = self.find(filter.as_ref()) {
+        let hash = self.hasher.hash_one(filter.as_ref());
+        if let Some(id) = self.find_hashed(hash, filter.as_ref()) {
             let replaced = self.entries[id.0 as usize].members.insert(member);
             self.members += usize::from(replaced.is_none());
             return Inserted { id, first: false, replaced };
         }
         self.members += 1;
         let filter = filter.into();
-        let hash = self.hasher.hash_one(&*filter);
-        let is_wildcard = is_wildcard(&filter);
+        let is_wildcard = has_wildcard(&filter);
         let id = self.entries.insert(Entry { filter, members: Set::One(member) });
         let (entries, hasher) = (&self.entries, &self.hasher);
         let rehash = |&n: &u32| hasher.hash_one(&*entries[n as usize].filter);
@@ -98,7 +99,11 @@ impl<T: Member> Table<T> {
 
     /// The id of a filter that has members.
     pub fn find(&self, filter: &str) -> Option<FilterId> {
-        let hash = self.hasher.hash_one(filter);
+        self.find_hashed(self.hasher.hash_one(filter), filter)
+    }
+
+    #[inline]
+    fn find_hashed(&self, hash: u64, filter: &str) -> Option<FilterId> {
         self.numbers.find(hash, |&n| *self.entries[n as usize].filter == *filter).map(|&n| FilterId(n))
     }
 
@@ -161,14 +166,10 @@ impl<T: Member> Table<T> {
         if let Ok(found) = self.numbers.find_entry(self.hasher.hash_one(&*entry.filter), |&n| n == id.0) {
             found.remove();
         }
-        if is_wildcard(&entry.filter) {
+        if has_wildcard(&entry.filter) {
             self.trie.remove(&entry.filter);
         }
     }
-}
-
-fn is_wildcard(filter: &str) -> bool {
-    filter.bytes().any(|b| b == b'+' || b == b'#')
 }
 
 #[cfg(test)]

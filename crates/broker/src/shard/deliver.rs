@@ -268,6 +268,7 @@ impl Shard {
             };
             let options = next.options();
             if options.qos > 0 && !session.has_room() {
+                self.window_stalls += 1;
                 return;
             }
             let Some(queued) = client.mailbox.pop() else { return };

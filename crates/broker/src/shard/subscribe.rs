@@ -1,5 +1,6 @@
 //! SUBSCRIBE and UNSUBSCRIBE.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{DenyAction, Zone};
@@ -253,9 +254,11 @@ impl Shard {
     }
 
     /// The group, and the filter with the client's mountpoint.
-    fn mounted(&self, slot: u32, subscribed: ParsedFilter<'_>) -> (Option<String>, String) {
-        let mount = self.clients[slot].mount();
-        let filter = format!("{mount}{}", subscribed.filter());
+    fn mounted<'a>(&self, slot: u32, subscribed: ParsedFilter<'a>) -> (Option<String>, Cow<'a, str>) {
+        let filter = match self.clients[slot].mount() {
+            "" => Cow::Borrowed(subscribed.filter()),
+            mount => Cow::Owned([mount, subscribed.filter()].concat()),
+        };
         match subscribed {
             ParsedFilter::Shared { group, .. } => (Some(group.to_owned()), filter),
             ParsedFilter::Plain(_) | ParsedFilter::Exclusive(_) => (None, filter),

@@ -167,6 +167,9 @@ pub fn valid_filter(filter: &str, levels_max: Option<u16>) -> bool {
     if !has_at_most_levels(filter, levels_max) {
         return false;
     }
+    if !has_wildcard(filter) {
+        return true;
+    }
     let mut levels = filter.split('/').peekable();
     while let Some(level) = levels.next() {
         match level {

@@ -213,7 +213,7 @@ fn prepare_and_run(install: &Install, node: Node, ready: &Ready) -> Result<(), S
         .map_err(|problems| StartError(problems.to_string()))?;
     std::env::set_current_dir(&install.root)
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
-    raise_open_files();
+    crate::host::reserve_descriptors(raise_open_files());
     let data_dir = &settings.node.data_dir;
     let unusable = |error: io::Error| {
         StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()))

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
 
+use super::coalescing::Activity;
 use super::rate_limit::RateLimiter;
 use crate::identity::Names;
 use crate::listener::Listener;
@@ -39,6 +40,9 @@ pub struct Conn {
     pub read_closed: bool,
     /// The client has closed its side, and all its input has been read.
     pub all_input_read: bool,
+    /// The last read had few bytes, so the next one may be part of a batch.
+    pub reads_little: bool,
+    pub activity: Activity,
     /// The client's sending rate against its limits, if there are any.
     pub rate_limiter: Option<Box<RateLimiter>>,
 }
@@ -76,7 +80,7 @@ pub struct PendingConnection {
     pub check: LoginCheck,
     /// The client authenticates by AUTH packets, and has to answer.
     pub exchange: Option<Arc<Exchange>>,
-    /// The CONNECT is complete, and is handled at the end of this turn.
+    /// The CONNECT is complete, and waits to be handled.
     pub connect_is_complete: bool,
 }
 
@@ -258,9 +262,14 @@ impl Conn {
 
     fn try_flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> io::Result<bool> {
         while !out.is_empty() {
-            let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
-            let count = out.pieces(&mut pieces);
-            let written = self.stream.write(&pieces[..count])?;
+            let written = match out.single_piece() {
+                Some(piece) => self.stream.write(&[IoSlice::new(piece)])?,
+                None => {
+                    let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
+                    let count = out.pieces(&mut pieces);
+                    self.stream.write(&pieces[..count])?
+                }
+            };
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }

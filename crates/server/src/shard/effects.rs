@@ -141,6 +141,13 @@ pub struct Output {
     pub(super) quota: Option<Box<PublishQuota>>,
 }
 
+impl Output {
+    /// Returns whether the output must not leave yet. The end of the hold marks it as dirty again.
+    pub(super) fn is_held(&self) -> bool {
+        (self.hold > 0 && self.ended.is_none()) || self.stored_after != StoredAfter::NOTHING
+    }
+}
+
 impl ShardEffects {
     pub(super) fn new(
         shared: Arc<Shared>,
@@ -610,6 +617,8 @@ mod tests {
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
         let shared = Shared {
             shards: 2,
+            coalesces_wakeups: false,
+            tries_io_uring: false,
             interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
                 .reader(),
             retained: Arc::new(parking_lot::RwLock::new(retained.expect("opens"))),

@@ -54,6 +54,8 @@ pub enum ShardMessage {
     Listen(Arc<Listener>, ListenSocket),
     /// A connection that moves to its home shard, with the bytes that were already read.
     Adopt(Box<Adopted>),
+    /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
+    HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
     /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
     Forwards { from: Place, frames: Vec<u8>, read_at: Instant },
     /// The connection of this shard's data lane to a peer.
@@ -231,7 +233,7 @@ pub struct ShardFigures {
     pub replica: Option<ReplicaStatus>,
 }
 
-/// A connection on its way to another shard.
+/// A connection on its way to another thread.
 pub struct Adopted {
     pub stream: Stream,
     pub listener: Arc<Listener>,

@@ -2,16 +2,19 @@
 //! Messages from other threads come through the inbox. Outgoing messages leave in one batch per receiver and turn.
 
 mod authentication;
+mod coalescing;
 mod conn;
 mod connect_packet;
 mod disconnects;
 mod effects;
 pub mod flapping;
+mod handshakes;
 pub mod history;
 pub mod lanes;
 mod latency;
 pub mod message;
 pub mod rate_limit;
+mod ring;
 mod tracer;
 pub mod traffic;
 mod worker;
@@ -43,6 +46,10 @@ use worker::Worker;
 pub struct Shared {
     /// Number of shards.
     pub shards: usize,
+    /// `node.coalesce_wakeups`.
+    pub coalesces_wakeups: bool,
+    /// `node.io_uring`.
+    pub tries_io_uring: bool,
     /// Filters that are subscribed on other shards and nodes.
     pub interest: Reader<Interest>,
     /// Retained messages of the node.

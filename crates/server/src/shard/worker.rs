@@ -6,20 +6,23 @@
 //!
 //! 1. Accept, within the limits of the listener: `accept.rs`.
 //! 2. PROXY header, if a load balancer sends one: [`Worker::read_proxy_header`].
-//! 3. TLS handshake, then the upgrade request of a WebSocket: inside [`crate::stream::Stream::read`].
-//! 4. CONNECT. When it is complete, it waits for the end of the turn: [`Worker::handle_connects`].
+//! 3. TLS handshake, on another thread: [`Worker::hand_off_handshake`]. Then the upgrade request of a WebSocket: inside
+//!    [`crate::stream::Stream::read`].
+//! 4. CONNECT. When it is complete, it waits until the inbox is empty: [`Worker::handle_connect`].
 //! 5. Client id: [`Worker::read_connect`] decodes the CONNECT. If another shard is the home of the client id, the connection moves:
 //!    [`Worker::move_home`] here, [`Worker::adopt`] there. Step 4 is repeated.
 //! 6. Check of bans, memory and login. A client that names an authentication method answers an AUTH first. If the login takes time, another thread checks it, and step 4 is repeated with its answer:
 //!    [`Worker::start_login_check`].
 //! 7. Login: [`Worker::log_in`].
 //!
-//! QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a shard, which adopts it.
+//! `newcomers.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a shard, which adopts it.
 
 mod accept;
+mod batches;
 mod commands;
 mod connect;
 mod input;
+mod newcomers;
 mod output;
 mod replicating;
 mod rights;
@@ -42,19 +45,23 @@ use slab::Slab;
 
 use super::Shared;
 use super::authentication::Authenticated;
+use super::coalescing::Coalescing;
 use super::conn::{Conn, FlushOutcome, HandshakeStep, LoginCheck, PendingConnection, Phase};
 use super::disconnects::{self, BadPacket};
 use super::effects::{InputPause, ShardEffects, StoredAfter};
 use super::flapping::{Flapping, FlappingPolicy};
+use super::handshakes::{self, Handshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{Adopted, Note, PeerChange, Reply, ShardHandle, ShardMessage};
 use super::rate_limit::{PublishQuota, RateLimiter};
+use super::ring::Ring;
 use crate::listen::ListenSocket;
 use crate::listener::Listener;
 use crate::replica::Host;
 use crate::socket::Socket;
 use login::{Ban, Kind};
-use platform::inbox::Inbox;
+use newcomers::Newcomers;
+use platform::inbox::{Inbox, Sender};
 use replicating::REPLICA_ROUTES;
 use rights::AskedClient;
 use storing::Storing;
@@ -64,9 +71,6 @@ const LISTENERS: usize = 1 << 48;
 const LANES: usize = 1 << 49;
 /// Maximum bytes read from one connection in one turn.
 const READ_BYTES: usize = 64 << 10;
-/// Maximum connections that are accepted from one listener in one turn, that are read before their login, and whose CONNECT is
-/// handled. A fleet that comes back at once must not delay the messages of those who are here.
-const NEWCOMERS: usize = 16;
 /// Time after which publishers or peers that wait for another peer or a sibling shard are tried again.
 const RETRY: Duration = Duration::from_millis(5);
 /// Maximum time for a login check, including the wait for a free thread.
@@ -92,12 +96,13 @@ pub struct Worker {
     read_buffer: Vec<u8>,
     /// Buffer for the frames of peers. Empty between turns.
     received_frames: ReceivedFrames,
-    /// Connections whose CONNECT has become complete in this turn.
-    pending_connects: VecDeque<u32>,
-    /// The inbox has been emptied since those CONNECTs were read.
+    newcomers: Newcomers,
+    /// The inbox has been emptied since the CONNECT was read that is being handled.
     inbox_is_drained: bool,
-    /// Listeners with more new clients than were accepted in one turn.
-    accept_backlog: Vec<usize>,
+    coalescing: Coalescing,
+    ring: Ring,
+    /// The thread for TLS handshakes. It starts with the first one.
+    handshakes: Option<Sender<Handshake>>,
     /// Connections that may have input.
     read_queue: Vec<u32>,
     /// Connections with too much output to be flushed with the small ones, in order.
@@ -145,6 +150,11 @@ impl Worker {
         let lanes = Lanes::new(LANES);
         let storing = Storing::new(shared.stores_sessions);
         let effects = ShardEffects::new(shared.clone(), siblings, Place::shard(number as u16), lanes);
+        let ring = shared.tries_io_uring.then(Ring::open).transpose().unwrap_or_else(|error| {
+            tracing::info!(shard = number, %error, "io_uring is not available, so each read and write is a system call");
+            None
+        });
+        let ring = ring.unwrap_or_default();
         Worker {
             number,
             poll,
@@ -157,9 +167,11 @@ impl Worker {
             shared,
             read_buffer: vec![0; READ_BYTES],
             received_frames: ReceivedFrames::default(),
-            pending_connects: VecDeque::new(),
+            newcomers: Newcomers::default(),
             inbox_is_drained: false,
-            accept_backlog: Vec::new(),
+            coalescing: Coalescing::default(),
+            ring,
+            handshakes: None,
             read_queue: Vec::new(),
             large_outputs: VecDeque::new(),
             read_pauses: BinaryHeap::new(),
@@ -189,13 +201,24 @@ impl Worker {
                 tracing::error!(shard = self.number, %error, "a shard cannot wait for its sockets");
                 return;
             }
-            has_more = self.turn(&events);
+            let now = self.shared.clock.now();
+            has_more = self.turn(&events, now);
+            if let Some(interval) = self.coalescing.end_turn(self.shard.window_stalls(), now)
+                && self.shared.coalesces_wakeups
+                && !has_more
+                && let Some(rest) = interval.checked_sub(self.effects.latency.turn_began().elapsed())
+            {
+                std::thread::sleep(rest);
+            }
         }
     }
 
     /// Returns the time until something is due; `None` if nothing is.
     fn poll_timeout(&self) -> Option<Duration> {
-        if !self.read_queue.is_empty() || self.effects.siblings_are_behind {
+        if !self.read_queue.is_empty()
+            || !self.newcomers.readable.is_empty()
+            || self.effects.siblings_are_behind
+        {
             return Some(RETRY);
         }
         let now = self.shared.clock.now();
@@ -218,23 +241,19 @@ impl Worker {
     }
 
     /// Runs one turn: all input first, then all output. Returns whether there is more to do at once.
-    fn turn(&mut self, events: &Events) -> bool {
-        let now = self.shared.clock.now();
+    fn turn(&mut self, events: &Events, now: Now) -> bool {
         self.effects.epoch = platform::Clock::epoch();
         self.effects.latency.begin_turn(self.shard.stats().messages_sent);
         self.effects.interest = Some(self.shared.interest.load_full());
         self.receive_messages(now);
-        for listener in std::mem::take(&mut self.accept_backlog) {
-            self.accept(listener, now);
-        }
-        self.handle_events(events, now);
+        self.handle_events(events);
         self.resume_reads(now);
         self.effects.check_siblings();
         let mut more = self.read_lanes(now);
         if self.effects.may_read() {
             more |= self.read_queued(now);
         }
-        self.handle_connects(now);
+        self.serve_newcomers(now);
         if self.shard.wake_at().is_some_and(|at| at <= now) {
             self.shard.expire(now, &mut self.effects);
         }
@@ -251,8 +270,7 @@ impl Worker {
         self.effects.interest = None;
         more || !self.large_outputs.is_empty()
             || !self.effects.unstored.is_empty()
-            || !self.accept_backlog.is_empty()
-            || !self.pending_connects.is_empty()
+            || self.has_newcomers()
             || (!self.read_queue.is_empty() && self.effects.may_read())
     }
 
@@ -270,6 +288,7 @@ impl Worker {
         match message {
             ShardMessage::Listen(listener, socket) => self.listen(listener, socket),
             ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
+            ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
             ShardMessage::Forwards { from, frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
                 self.handle_frames(from, &frames);
@@ -358,14 +377,14 @@ impl Worker {
         }
     }
 
-    fn handle_events(&mut self, events: &Events, now: Now) {
+    fn handle_events(&mut self, events: &Events) {
         for event in events {
             match event.token().0 {
                 token if token == WAKE.0 => {}
                 token if token >= LANES => {
                     self.effects.lanes.ready(token, event.is_readable(), event.is_writable());
                 }
-                token if token >= LISTENERS => self.accept(token - LISTENERS, now),
+                token if token >= LISTENERS => self.newcomers.add_listener(token - LISTENERS),
                 token => {
                     let Some(conn) = self.conns.get_mut(token) else { continue };
                     if event.is_writable() && conn.write_blocked {
@@ -409,27 +428,6 @@ impl Worker {
 
     fn cluster_now(&self, now: Now) -> cluster::Now {
         cluster::Now::new(now.0, self.effects.epoch.0)
-    }
-
-    /// Handles the CONNECT packets that have become complete in this turn.
-    ///
-    /// The inbox is emptied before. Another thread may have told this shard something, and the client only then to connect: the
-    /// client relies on it, but its CONNECT may have been read first.
-    fn handle_connects(&mut self, now: Now) {
-        if self.pending_connects.is_empty() {
-            return;
-        }
-        let some = self.pending_connects.len().min(NEWCOMERS);
-        let pending: Vec<u32> = self.pending_connects.drain(..some).collect();
-        self.receive_messages(now);
-        self.inbox_is_drained = true;
-        for at in pending {
-            if let Some(pending) = self.conns.get_mut(at as usize).and_then(Conn::pending) {
-                pending.connect_is_complete = false;
-            }
-            self.process_partial(at, now);
-        }
-        self.inbox_is_drained = false;
     }
 
     /// Drops a connection whose client has closed it, or that is broken.
@@ -484,9 +482,8 @@ impl Worker {
         for at in overdue {
             self.drop_connection(at, "send_timeout", now);
         }
-        let paused: Vec<usize> = self.listeners.iter().filter(|(_, l)| l.paused).map(|(at, _)| at).collect();
-        for at in paused {
-            self.accept(at, now);
+        for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {
+            self.newcomers.add_listener(at);
         }
     }
 
@@ -504,10 +501,14 @@ impl Worker {
             })
             .collect();
         for (at, cause) in overdue {
-            self.effects.traffic.tls_failures += u64::from(cause == HandshakeStep::Tls.timeout_cause());
-            self.remove(at, cause);
+            self.time_out(at, cause);
         }
         self.has_deadlines = self.conns.iter().any(|(_, conn)| !conn.is_open());
+    }
+
+    fn time_out(&mut self, at: u32, cause: &'static str) {
+        self.effects.traffic.tls_failures += u64::from(cause == HandshakeStep::Tls.timeout_cause());
+        self.remove(at, cause);
     }
 
     /// Returns whether messages of the node itself may be published now. They wait while a peer or a sibling is too far behind,

@@ -26,6 +26,8 @@ struct Buffered {
     socket: Socket,
     /// Encrypted bytes that the socket has not taken: at most one record, or one flight of the handshake.
     unsent: Vec<u8>,
+    /// The current read has taken all input of the socket, so an event announces any more.
+    is_drained: bool,
 }
 
 impl ClientTls {
@@ -33,7 +35,7 @@ impl ClientTls {
         let mut ssl = Ssl::new(context)?;
         ssl.set_accept_state();
         ffi::drop_settings_after_handshake(&mut ssl);
-        Ok(ClientTls(SslStream::new(ssl, Buffered { socket, unsent: Vec::new() })?))
+        Ok(ClientTls(SslStream::new(ssl, Buffered { socket, unsent: Vec::new(), is_drained: false })?))
     }
 
     pub fn socket(&mut self) -> &mut Socket {
@@ -58,6 +60,10 @@ impl ClientTls {
         !self.0.get_ref().unsent.is_empty()
     }
 
+    pub fn may_hold_more(&self) -> bool {
+        !self.0.get_ref().is_drained || ffi::has_more(self.0.ssl())
+    }
+
     pub fn push(&mut self) -> io::Result<bool> {
         self.0.get_mut().push()
     }
@@ -65,7 +71,17 @@ impl ClientTls {
     /// Reads all records that have arrived and fit into `buffer`. Returns 0 if the client has ended the stream.
     pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let outcome = self.read_records(buffer);
-        // The socket reports that it is writable only after it has refused something, so unsent bytes must be offered to it.
+        self.push_after(outcome)
+    }
+
+    /// See [`crate::stream::Stream::shake_hands`].
+    pub fn shake_hands(&mut self) -> io::Result<bool> {
+        let outcome = self.0.do_handshake().map(|()| true).or_else(|error| ended(error).map(|_| false));
+        self.push_after(outcome)
+    }
+
+    /// The socket reports that it is writable only after it has refused something, so unsent bytes must be offered to it.
+    fn push_after<T>(&mut self, outcome: io::Result<T>) -> io::Result<T> {
         let pushed = if self.has_unsent() { self.push() } else { Ok(true) };
         match outcome {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => pushed.and(Err(error)),
@@ -75,11 +91,15 @@ impl ClientTls {
 
     fn read_records(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut count = 0;
+        self.0.get_mut().is_drained = false;
         loop {
             match self.0.ssl_read(&mut buffer[count..]) {
                 Ok(read) => count += read,
-                // The library reports the error again at the next read.
-                Err(_) if count > 0 => return Ok(count),
+                Err(_) if count > 0 => {
+                    // The library reports the error again at the next read.
+                    self.0.get_mut().is_drained = false;
+                    return Ok(count);
+                }
                 Err(error) => return ended(error),
             }
             if count == buffer.len() || !ffi::has_more(self.0.ssl()) {
@@ -163,7 +183,9 @@ impl Buffered {
 
 impl Read for Buffered {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        retry(|| self.socket.read(buffer))
+        let count = retry(|| self.socket.read(buffer))?;
+        self.is_drained = count < buffer.len();
+        Ok(count)
     }
 }
 

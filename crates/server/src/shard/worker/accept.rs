@@ -1,4 +1,4 @@
-//! Listening sockets, and connections from their accept until their first byte of TLS, WebSocket or MQTT.
+//! Listening sockets, and connections from their accept until their first byte of WebSocket or MQTT.
 
 use super::*;
 
@@ -13,34 +13,32 @@ impl Worker {
         }
     }
 
-    /// Accepts waiting clients within the limits of the listener.
-    pub(super) fn accept(&mut self, at: usize, now: Now) {
-        for _ in 0..NEWCOMERS {
-            let Some(open) = self.listeners.get_mut(at) else { return };
-            let was_paused =
-                std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));
-            if open.paused {
-                return;
+    /// Accepts a waiting client within the limits of the listener. Returns whether more may wait: no event announces them again.
+    pub(super) fn accept(&mut self, at: usize, now: Now) -> bool {
+        let Some(open) = self.listeners.get_mut(at) else { return false };
+        let was_paused =
+            std::mem::replace(&mut open.paused, !open.listener.may_accept(self.effects.epoch.0 / 1000));
+        if open.paused {
+            return false;
+        }
+        match open.socket.accept() {
+            Ok((socket, peer)) => {
+                let listener = open.listener.clone();
+                self.accepted(listener, socket, peer, now);
+                true
             }
-            let listener = open.listener.clone();
-            match open.socket.accept() {
-                Ok((socket, peer)) => self.accepted(listener, socket, peer, now),
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return,
-                // The client has closed the connection before it was accepted.
-                Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => {}
-                Err(error) => {
-                    // Probably no descriptor is left. The next sweep tries again, as other connections may end. One log line is
-                    // enough.
-                    if !was_paused {
-                        tracing::warn!(listener = %listener.id, %error, "cannot accept clients, trying again");
-                    }
-                    open.paused = true;
-                    return;
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => false,
+            // The client has closed the connection before it was accepted.
+            Err(e) if e.kind() == io::ErrorKind::ConnectionAborted => true,
+            Err(error) => {
+                // Probably no descriptor is left. The next sweep tries again, as other connections may end. One log line is enough.
+                if !was_paused {
+                    tracing::warn!(listener = %open.listener.id, %error, "cannot accept clients, trying again");
                 }
+                open.paused = true;
+                false
             }
         }
-        // More clients may wait, and no event will announce them again.
-        self.accept_backlog.push(at);
     }
 
     fn accepted(&mut self, listener: Arc<Listener>, socket: Socket, peer: std::net::SocketAddr, now: Now) {
@@ -93,11 +91,13 @@ impl Worker {
             in_read_queue: true,
             read_closed: false,
             all_input_read: false,
+            activity: Default::default(),
+            reads_little: true,
             rate_limiter: None,
         });
         self.has_deadlines = true;
         self.effects.open(ConnId(at));
-        self.read_queue.push(at);
+        self.newcomers.readable.push_back(at);
         Some(at)
     }
 
@@ -131,16 +131,64 @@ impl Worker {
         }
     }
 
+    /// Gives a connection to the thread for TLS handshakes, if it needs one. Returns false if it stays here. If that thread cannot
+    /// start, reads perform the handshake.
+    pub(super) fn hand_off_handshake(&mut self, at: u32) -> bool {
+        let conn = &mut self.conns[at as usize];
+        let deadline = conn
+            .pending()
+            .filter(|pending| pending.step == HandshakeStep::Tls)
+            .map(|pending| pending.deadline);
+        let Some(deadline) = deadline.filter(|_| conn.stream.is_handshaking()) else { return false };
+        if self.handshakes.is_none() {
+            let own = self.effects.siblings[self.number].sender.clone();
+            self.handshakes = handshakes::start(self.number, own, self.shared.clock.clone()).ok();
+        }
+        let Some(thread) = self.handshakes.clone() else { return false };
+        if let Some(conn) = self.release(at, Vec::new()) {
+            thread.send(Handshake { conn, deadline });
+        }
+        true
+    }
+
+    pub(super) fn handshake_ended(&mut self, conn: Adopted, outcome: io::Result<bool>, now: Now) {
+        let Some(at) = self.insert(conn, now) else { return };
+        if let Some(pending) = self.conns[at as usize].pending() {
+            // The next read notes the end of this step.
+            pending.step = HandshakeStep::Tls;
+        }
+        match outcome {
+            Ok(true) => {}
+            Ok(false) => self.connection_lost(at, now),
+            Err(error) if error.kind() == io::ErrorKind::TimedOut => {
+                self.time_out(at, HandshakeStep::Tls.timeout_cause())
+            }
+            Err(error) => self.read_failed(at, &error, now),
+        }
+    }
+
+    /// Takes a connection out of this shard before its login, for another thread. `bytes`: its input so far.
+    pub(super) fn release(&mut self, at: u32, bytes: Vec<u8>) -> Option<Box<Adopted>> {
+        let Conn { mut stream, listener, phase, .. } = self.conns.remove(at as usize);
+        self.write_blocked.remove(&at);
+        if let Phase::Pending(pending) = phase
+            && let Some(socket) = stream.socket()
+            && self.poll.registry().deregister(socket).is_ok()
+        {
+            let PendingConnection { peer, names, .. } = *pending;
+            return Some(Box::new(Adopted { stream, listener, peer, names, bytes }));
+        }
+        listener.release("poll_error");
+        None
+    }
+
     /// Closes a listener's socket. Clients in its backlog are accepted before, if they have sent something.
     pub(super) fn unlisten(&mut self, id: &str) {
         let now = self.shared.clock.now();
         let own: Vec<usize> =
             self.listeners.iter().filter(|(_, l)| *l.listener.id == *id).map(|(at, _)| at).collect();
         for at in own {
-            self.accept(at, now);
-            while self.accept_backlog.pop_if(|waiting| *waiting == at).is_some() {
-                self.accept(at, now);
-            }
+            while self.accept(at, now) {}
             self.listeners.remove(at);
         }
     }

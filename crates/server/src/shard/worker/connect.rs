@@ -16,8 +16,8 @@ impl Worker {
         let conn = &mut self.conns[at as usize];
         let Phase::Pending(pending) = &mut conn.phase else { return None };
         if !self.inbox_is_drained && connect_packet::is_complete(bytes, &conn.listener) {
-            // `handle_connects` calls this again.
-            self.pending_connects.push_back(at);
+            // `handle_connect` calls this again.
+            self.newcomers.connects.push_back(at);
             pending.connect_is_complete = true;
             return None;
         }
@@ -149,15 +149,16 @@ impl Worker {
         }
     }
 
-    /// Stores the answer of a login check, and reads the CONNECT again in the next turn.
+    /// Stores the answer of a login check, and lets the CONNECT be handled again.
     pub(super) fn login_checked(&mut self, at: u32, check: u64, answer: SlowAnswer) {
         if let Some(conn) = self.conns.get_mut(at as usize)
             && let Some(pending) = conn.pending()
             && matches!(pending.check, LoginCheck::Running { id, .. } if id == check)
         {
             pending.check = LoginCheck::Done(answer);
-            conn.input_deferred = true;
-            if !std::mem::replace(&mut conn.in_read_queue, true) {
+            pending.connect_is_complete = true;
+            self.newcomers.connects.push_back(at);
+            if conn.input_deferred && !std::mem::replace(&mut conn.in_read_queue, true) {
                 self.read_queue.push(at);
             }
         }
@@ -190,17 +191,8 @@ impl Worker {
 
     /// Passes a connection, with the bytes that were read, to the home shard of its client id.
     fn move_home(&mut self, at: u32, bytes: Vec<u8>, home: usize) {
-        let Conn { mut stream, listener, phase, .. } = self.conns.remove(at as usize);
-        self.write_blocked.remove(&at);
-        if let Phase::Pending(pending) = phase
-            && let Some(socket) = stream.socket()
-            && self.poll.registry().deregister(socket).is_ok()
-        {
-            let PendingConnection { peer, names, .. } = *pending;
-            let adopted = Adopted { stream, listener, peer, names, bytes };
-            self.effects.siblings[home].sender.send(ShardMessage::Adopt(Box::new(adopted)));
-        } else {
-            listener.release("poll_error");
+        if let Some(conn) = self.release(at, bytes) {
+            self.effects.siblings[home].sender.send(ShardMessage::Adopt(conn));
         }
     }
 }

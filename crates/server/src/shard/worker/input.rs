@@ -5,6 +5,8 @@ use std::collections::binary_heap::PeekMut;
 use mqtt::session::packet_bytes_max;
 use mqtt::{Frame, frame_of};
 
+use super::super::ring::{BATCH_MAX, BATCH_MIN};
+use super::batches::SLOT_BYTES;
 use super::*;
 
 /// Milliseconds for the packets of one connection before the others have their turn.
@@ -38,8 +40,10 @@ struct Accepted<'a> {
 }
 
 /// The share of a turn that one connection has.
+#[derive(Default)]
 struct TimeSlice {
-    began: Now,
+    /// The first reading of the clock. A single packet needs none.
+    began: Option<Now>,
     packets: u32,
     /// Deliveries of the shard when the clock was last read.
     deliveries: u64,
@@ -51,26 +55,35 @@ impl TimeSlice {
         self.packets += 1;
         let reads_clock = self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
             || deliveries - self.deliveries > DELIVERIES_PER_CLOCK_READ;
-        if reads_clock {
-            self.deliveries = deliveries;
+        if !reads_clock {
+            return false;
         }
-        reads_clock && clock.now().since(self.began) > TURN_MS
+        self.deliveries = deliveries;
+        let now = clock.now();
+        now.since(*self.began.get_or_insert(now)) > TURN_MS
     }
 }
 
 impl Worker {
-    /// Reads from the connections in the read queue. Returns whether some have more.
+    /// Reads from the connected clients in the read queue. Returns whether some have more.
     pub(super) fn read_queued(&mut self, now: Now) -> bool {
         let mut queue = std::mem::take(&mut self.read_queue);
-        let mut newcomers = 0;
-        for at in &queue {
-            let is_newcomer = self.conns.get(*at as usize).is_some_and(|conn| !conn.is_open());
-            newcomers += usize::from(is_newcomer);
-            if is_newcomer && newcomers > NEWCOMERS {
-                self.read_queue.push(*at);
+        let may_batch = self.ring.is_open() && queue.len() >= BATCH_MIN;
+        let mut rest = &queue[..];
+        while let [first, ..] = *rest {
+            let batch = rest
+                .iter()
+                .take(BATCH_MAX)
+                .take_while(|at| may_batch && self.may_batch_read(**at, now))
+                .count();
+            if batch > 0 {
+                self.read_batch(&rest[..batch], now);
+            } else if self.conns.get(first as usize).is_some_and(Conn::is_open) {
+                self.read(first, now);
             } else {
-                self.read(*at, now);
+                self.newcomers.readable.push_back(first);
             }
+            rest = &rest[batch.max(1)..];
         }
         // Connections with more input are in the new queue. If there are none, the old one keeps its allocation.
         queue.clear();
@@ -81,7 +94,7 @@ impl Worker {
     }
 
     /// Reads once from a connection and handles the packets that are complete.
-    fn read(&mut self, at: u32, now: Now) {
+    pub(super) fn read(&mut self, at: u32, now: Now) {
         if !self.can_read(at, now) {
             return;
         }
@@ -96,16 +109,7 @@ impl Worker {
                 conn.in_read_queue = false;
                 self.connection_lost(at, now);
             }
-            Ok(count) => {
-                let may_have_more = count == buffer.len() || conn.stream.may_hold_more();
-                conn.all_input_read = conn.read_closed && !may_have_more;
-                conn.in_read_queue = conn.read_closed || may_have_more;
-                if conn.in_read_queue {
-                    self.read_queue.push(at);
-                }
-                self.effects.traffic.bytes_received += count as u64;
-                self.received(at, &buffer[..count], now);
-            }
+            Ok(count) => self.has_read(at, &buffer[..count], buffer.len(), now),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => conn.in_read_queue = false,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {
                 conn.in_read_queue = true;
@@ -119,7 +123,26 @@ impl Worker {
         self.read_buffer = buffer;
     }
 
-    /// Returns whether a connection can be read now. Input that was deferred is handled first, and so is a PROXY header.
+    /// Handles the bytes of a read that had room for so many.
+    #[inline]
+    pub(super) fn has_read(&mut self, at: u32, bytes: &[u8], room: usize, now: Now) {
+        let Some(conn) = self.conns.get_mut(at as usize) else { return };
+        let may_have_more = bytes.len() == room || conn.stream.may_hold_more();
+        conn.all_input_read = conn.read_closed && !may_have_more;
+        conn.in_read_queue = conn.read_closed || may_have_more;
+        if conn.in_read_queue {
+            self.read_queue.push(at);
+        }
+        conn.reads_little = bytes.len() < SLOT_BYTES / 2;
+        if conn.is_open() {
+            self.coalescing.hear(&mut conn.activity, bytes[0]);
+        }
+        self.effects.traffic.bytes_received += bytes.len() as u64;
+        self.received(at, bytes, now);
+    }
+
+    /// Returns whether a connection can be read now. Input that was deferred is handled first, and so are PROXY header and TLS
+    /// handshake.
     fn can_read(&mut self, at: u32, now: Now) -> bool {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         let pause = self.effects.output(ConnId(at)).pause;
@@ -155,11 +178,12 @@ impl Worker {
             self.read_queue.push(at);
             return false;
         }
-        pending.step != HandshakeStep::ProxyHeader || self.read_proxy_header(at, now)
+        let is_past_proxy = pending.step != HandshakeStep::ProxyHeader || self.read_proxy_header(at, now);
+        is_past_proxy && !self.hand_off_handshake(at)
     }
 
     /// Handles the error of a read that ends the connection.
-    fn read_failed(&mut self, at: u32, error: &io::Error, now: Now) {
+    pub(super) fn read_failed(&mut self, at: u32, error: &io::Error, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let Phase::Pending(pending) = &conn.phase else { return self.connection_lost(at, now) };
         if pending.step == HandshakeStep::Tls {
@@ -249,7 +273,8 @@ impl Worker {
     /// Handles the complete packets in `bytes` and returns their length. If the connection has ended, that is all bytes.
     fn process(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let mut used = 0;
-        let mut slice = TimeSlice { began: self.shared.clock.now(), packets: 0, deliveries: 0 };
+        let mut slice =
+            TimeSlice { deliveries: self.shard.stats().messages_delivered, ..TimeSlice::default() };
         loop {
             let Some(conn) = self.conns.get_mut(at as usize) else { return bytes.len() };
             match &conn.phase {

@@ -5,7 +5,7 @@ use super::*;
 /// Output above which a client counts as a slow reader, until less than half of it is left.
 const SLOW_BYTES: usize = 512 << 10;
 /// Outputs up to this size are written first.
-const SMALL_BYTES: usize = 8 << 10;
+pub(super) const SMALL_BYTES: usize = 8 << 10;
 /// Bytes of larger outputs that are written in one turn. The rest waits, so that new input is not delayed.
 const TURN_WRITE_BYTES: usize = 1 << 20;
 
@@ -13,6 +13,7 @@ impl Worker {
     /// Writes the outputs of all connections and lanes, and closes the connections that have ended. Small outputs go first. Large
     /// ones follow up to the limit of a turn.
     pub(super) fn flush(&mut self, now: Now) {
+        self.write_batches();
         let mut left = TURN_WRITE_BYTES as u64;
         loop {
             while let Some(at) = self.effects.dirty.pop() {
@@ -49,8 +50,7 @@ impl Worker {
             conn.in_read_queue = true;
             self.read_queue.push(at);
         }
-        if (output.hold > 0 && output.ended.is_none()) || output.stored_after != StoredAfter::NOTHING {
-            // The end of the hold marks the output again.
+        if output.is_held() {
             return;
         }
         let before = output.out.len();

@@ -1,0 +1,75 @@
+//! Small reads and writes of many clients without TLS and WebSocket, in one system call. All others, and all that fail here, go the
+//! plain way of `input.rs` and `output.rs`.
+
+use super::super::ring::{BATCH_MAX, BATCH_MIN};
+use super::output::SMALL_BYTES;
+use super::*;
+
+/// The part of the read buffer for each connection of a batch.
+pub(super) const SLOT_BYTES: usize = READ_BYTES / BATCH_MAX;
+
+impl Worker {
+    /// Returns whether a connection has only new input, and probably little.
+    pub(super) fn may_batch_read(&self, at: u32, now: Now) -> bool {
+        let (Some(conn), output) = (self.conns.get(at as usize), &self.effects.outs[at as usize]) else {
+            return false;
+        };
+        let is_paused = conn.input_deferred || output.pause != InputPause::None || output.paused_until > now;
+        conn.reads_little
+            && conn.is_open()
+            && !conn.read_closed
+            && !is_paused
+            && conn.stream.plain().is_some()
+    }
+
+    /// Reads from up to [`BATCH_MAX`] such connections, and handles their packets.
+    pub(super) fn read_batch(&mut self, batch: &[u32], now: Now) {
+        if batch.len() < BATCH_MIN {
+            return batch.iter().for_each(|at| self.read(*at, now));
+        }
+        let mut buffer = std::mem::take(&mut self.read_buffer);
+        let sockets = batch.iter().map_while(|at| self.conns[*at as usize].stream.plain());
+        let counts = self.ring.receive(sockets.zip(buffer.chunks_mut(SLOT_BYTES)));
+        for ((&at, slot), count) in batch.iter().zip(buffer.chunks(SLOT_BYTES)).zip(counts) {
+            if count > 0 {
+                self.has_read(at, &slot[..count], SLOT_BYTES, now);
+            } else if let Some(conn) = self.conns.get_mut(at as usize) {
+                conn.reads_little = false;
+                self.read_queue.push(at);
+            }
+        }
+        self.read_buffer = buffer;
+    }
+
+    /// Writes the small outputs of this turn, the latest first. The connections stay marked as dirty.
+    pub(super) fn write_batches(&mut self) {
+        let mut left = self.effects.dirty.len();
+        while left >= BATCH_MIN && self.ring.is_open() && self.effects.tracer.is_none() {
+            let ShardEffects { dirty, outs, .. } = &self.effects;
+            let (mut batch, mut size) = ([0; BATCH_MAX], 0);
+            let writes = dirty[..left].iter().rev().filter_map(|&at| {
+                left -= 1;
+                let (conn, output) = (self.conns.get(at as usize)?, &outs[at as usize]);
+                let bytes =
+                    output.out.single_piece().filter(|bytes| (1..=SMALL_BYTES).contains(&bytes.len()))?;
+                let socket = conn.stream.plain().filter(|_| !conn.write_blocked && !output.is_held())?;
+                // A connection is in the list twice if it has got the slot of one that has just ended.
+                batch[..size].iter().all(|other| *other != at).then_some(())?;
+                batch[size] = at;
+                size += 1;
+                Some((socket, bytes))
+            });
+            let counts = self.ring.send(writes);
+            for (&at, count) in batch[..size].iter().zip(counts) {
+                self.effects.traffic.bytes_sent += count as u64;
+                let out = &mut self.effects.output(ConnId(at)).out;
+                if count == out.len() {
+                    let buffer = out.reclaim_buffer();
+                    self.effects.recycle_buffer(buffer);
+                } else {
+                    out.advance(count);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,125 @@
+//! The share of a shard's time for connections that have not logged in, or are closing. A fleet that comes back at once must not
+//! delay the messages of those who are here: while there are such messages, newcomers get one step in a turn of their own, or as
+//! much time as the others have just had.
+
+use std::time::Instant;
+
+use super::*;
+
+/// Milliseconds after a message in which the next one is expected.
+const IN_USE_MS: u64 = 1_000;
+/// Time for newcomers in one turn of a shard without messages, and at most in any turn.
+const UNUSED_SHARE: Duration = Duration::from_millis(1);
+const SHARE_MAX: Duration = Duration::from_millis(20);
+
+/// The work that waits, each kind in the order of arrival.
+#[derive(Default)]
+pub(super) struct Newcomers {
+    /// Listeners that may have clients in their backlog.
+    pub listeners: VecDeque<usize>,
+    /// Connections that may have input.
+    pub readable: VecDeque<u32>,
+    /// Connections whose CONNECT is complete.
+    pub connects: VecDeque<u32>,
+    /// The beginning of the last turn, if that has left them out.
+    waiting_since: Option<Instant>,
+    /// The number of the shard's messages when it was last seen to grow, and the end of [`IN_USE_MS`] from then.
+    messages: u64,
+    in_use_until: Now,
+}
+
+impl Newcomers {
+    pub fn add_listener(&mut self, listener: usize) {
+        if !self.listeners.contains(&listener) {
+            self.listeners.push_back(listener);
+        }
+    }
+
+    /// Returns the time after which no further step begins in this turn; `None`: the turn has output that must not wait for one.
+    fn share(&mut self, messages: u64, has_output: bool, began: Instant, now: Now) -> Option<Duration> {
+        if std::mem::replace(&mut self.messages, messages) != messages {
+            self.in_use_until = now.plus(IN_USE_MS);
+        }
+        match self.waiting_since.take() {
+            _ if now >= self.in_use_until => Some(UNUSED_SHARE),
+            Some(since) => Some(((began - since) / 2).min(SHARE_MAX)),
+            None if has_output => {
+                self.waiting_since = Some(began);
+                None
+            }
+            None => Some(Duration::ZERO),
+        }
+    }
+}
+
+impl Worker {
+    pub(super) fn has_newcomers(&self) -> bool {
+        let Newcomers { listeners, readable, connects, .. } = &self.newcomers;
+        !listeners.is_empty() || !connects.is_empty() || (!readable.is_empty() && self.effects.may_read())
+    }
+
+    pub(super) fn serve_newcomers(&mut self, now: Now) {
+        if !self.has_newcomers() {
+            self.newcomers.waiting_since = None;
+            return;
+        }
+        let (stats, turn) = (self.shard.stats(), self.effects.latency.turn_began());
+        let (messages, has_output) =
+            (stats.messages_received + stats.messages_sent, !self.effects.dirty.is_empty());
+        let Some(share) = self.newcomers.share(messages, has_output, turn, now) else { return };
+        let began = Instant::now();
+        loop {
+            self.step_newcomers(now);
+            if !self.has_newcomers() || began.elapsed() >= share {
+                return;
+            }
+        }
+    }
+
+    /// Accepts one connection and reads two, as most need a second read.
+    fn step_newcomers(&mut self, now: Now) {
+        if let Some(listener) = self.newcomers.listeners.pop_front()
+            && self.accept(listener, now)
+        {
+            self.newcomers.listeners.push_back(listener);
+        }
+        for _ in 0..2 {
+            if let Some(at) = self.newcomers.readable.pop_front_if(|_| self.effects.may_read()) {
+                self.read(at, now);
+            }
+            if let Some(at) = self.newcomers.connects.pop_front() {
+                self.handle_connect(at, now);
+            }
+        }
+    }
+
+    /// Handles a complete CONNECT.
+    ///
+    /// The inbox is emptied before. Another thread may have told this shard something, and the client only then to connect: the
+    /// client relies on it, but its CONNECT may have been read first.
+    fn handle_connect(&mut self, at: u32, now: Now) {
+        self.receive_messages(now);
+        if let Some(pending) = self.conns.get_mut(at as usize).and_then(Conn::pending) {
+            pending.connect_is_complete = false;
+        }
+        self.inbox_is_drained = true;
+        self.process_partial(at, now);
+        self.inbox_is_drained = false;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn newcomers_wait_one_turn_for_messages_and_then_get_a_share_of_its_time() {
+        let (mut newcomers, start) = (Newcomers::default(), Instant::now());
+        let at = |millis| start + Duration::from_millis(millis);
+        assert_eq!(newcomers.share(0, true, at(0), Now(1)), Some(UNUSED_SHARE));
+        assert_eq!(newcomers.share(5, false, at(1), Now(2)), Some(Duration::ZERO));
+        assert_eq!(newcomers.share(6, true, at(2), Now(3)), None);
+        assert_eq!(newcomers.share(7, true, at(10), Now(11)), Some(Duration::from_millis(4)));
+        assert_eq!(newcomers.share(7, true, at(2_000), Now(2_001)), Some(UNUSED_SHARE));
+    }
+}
