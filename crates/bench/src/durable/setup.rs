@@ -74,7 +74,9 @@ impl Setup {
             nodes,
             program: program.into(),
         };
-        Ok(variants.iter().map(setup).collect())
+        // Older versions of NATS cannot sync each write.
+        let can_sync = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([2, 10]);
+        Ok(variants.iter().filter(|(kind, _)| can_sync || *kind != Kind::NatsAlways).map(setup).collect())
     }
 
     /// Returns the place of a message at the time of its PUBACK.

@@ -496,6 +496,7 @@ impl Session {
         outcome
     }
 
+    #[inline(always)]
     fn try_deliver(
         &mut self,
         message: &MessageRef<'_>,

@@ -1,6 +1,6 @@
 //! The share of a shard's time for connections that have not logged in, or are closing. A fleet that comes back at once must not
-//! delay the messages of those who are here: while there are such messages, newcomers get one step in a turn of their own, or as
-//! much time as the others have just had.
+//! delay the messages of those who are here: while there are such messages, newcomers get one step in a turn of their own, or
+//! half the time that the others have just had.
 
 use std::time::Instant;
 
