@@ -308,13 +308,18 @@ impl Cluster {
     /// Sends at least this number of messages and handles all acknowledgements. Returns the number of deliveries.
     pub fn run(&mut self, messages: usize) -> u64 {
         let before = self.delivered;
-        let (mut sent, in_a_row) = (0, if self.case.single { 1 } else { BATCH });
+        let is_fleet = self.case.single && self.case.publishers > 1;
+        let (mut sent, in_a_row) = (0, if is_fleet { 1 } else { BATCH });
         while sent < messages {
             for n in 0..self.case.publishers {
                 self.buffer.clear();
                 for _ in 0..in_a_row {
                     self.templates[n].write(&mut self.buffer, self.next_id);
                     self.next_id = self.next_id % 60_000 + 1;
+                    if self.case.single {
+                        (self.process)(&mut self.nodes[0], ConnId(n as u32), &self.buffer);
+                        self.buffer.clear();
+                    }
                 }
                 (self.process)(&mut self.nodes[0], ConnId(n as u32), &self.buffer);
                 sent += in_a_row;

@@ -346,7 +346,7 @@ impl Session {
 
     /// Like [`Session::receive`], for PUBACK, PUBREC, PUBREL and PUBCOMP. Returns [`Request::Acked`],
     /// [`Request::Missed`] or `None`.
-    #[inline]
+    #[inline(always)]
     pub fn receive_ack<'p>(
         &mut self,
         ack: &Ack<'_>,
@@ -496,7 +496,6 @@ impl Session {
         outcome
     }
 
-    #[inline(always)]
     fn try_deliver(
         &mut self,
         message: &MessageRef<'_>,

@@ -15,7 +15,8 @@
 //!    [`Worker::start_login_check`].
 //! 7. Login: [`Worker::log_in`].
 //!
-//! `newcomers.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a shard, which adopts it.
+//! `newcomers.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a
+//! shard, which adopts it.
 
 mod accept;
 mod batches;

@@ -40,10 +40,8 @@ struct Accepted<'a> {
 }
 
 /// The share of a turn that one connection has.
-#[derive(Default)]
 struct TimeSlice {
-    /// The first reading of the clock. A single packet needs none.
-    began: Option<Now>,
+    began: Now,
     packets: u32,
     /// Deliveries of the shard when the clock was last read.
     deliveries: u64,
@@ -55,12 +53,10 @@ impl TimeSlice {
         self.packets += 1;
         let reads_clock = self.packets.is_multiple_of(PACKETS_PER_CLOCK_READ)
             || deliveries - self.deliveries > DELIVERIES_PER_CLOCK_READ;
-        if !reads_clock {
-            return false;
+        if reads_clock {
+            self.deliveries = deliveries;
         }
-        self.deliveries = deliveries;
-        let now = clock.now();
-        now.since(*self.began.get_or_insert(now)) > TURN_MS
+        reads_clock && clock.now().since(self.began) > TURN_MS
     }
 }
 
@@ -273,8 +269,7 @@ impl Worker {
     /// Handles the complete packets in `bytes` and returns their length. If the connection has ended, that is all bytes.
     fn process(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let mut used = 0;
-        let mut slice =
-            TimeSlice { deliveries: self.shard.stats().messages_delivered, ..TimeSlice::default() };
+        let mut slice = TimeSlice { began: self.shared.clock.now(), packets: 0, deliveries: 0 };
         loop {
             let Some(conn) = self.conns.get_mut(at as usize) else { return bytes.len() };
             match &conn.phase {
