@@ -395,6 +395,8 @@ fn sys_topics_of_every_node_are_readable_on_every_node() {
             client.message_within(Duration::from_secs(3)).is_some_and(|m| m.text() == both)
         });
         client.unsubscribe("$SYS/brokers");
+        // More of them may have come before the UNSUBACK.
+        while client.message_within(Duration::ZERO).is_some() {}
         let uptime = format!("$SYS/brokers/{}/uptime", nodes[of].name);
         client.subscribe(&uptime, 0);
         assert_eq!(client.message().topic, uptime);
