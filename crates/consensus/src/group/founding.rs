@@ -71,6 +71,11 @@ impl<M: Machine, T> Group<M, T> {
             return None;
         }
         let voters = &engine.log().replicas.voters;
+        // A damaged log may lack the entries that made others voters, and a node that was cleaned away may be one of them.
+        let is_damaged = engine.log().replicas.all().all(|id| id != self.replica);
+        if is_damaged && self.peers.absent().next().is_some() {
+            return None;
+        }
         let is_gone = |id: &&ReplicaId| {
             **id != self.replica
                 && (id.node() == self.setup.node
