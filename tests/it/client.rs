@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::ops::RangeInclusive;
 use std::time::{Duration, Instant};
 
 /// Time for any answer before a test fails.
@@ -615,6 +616,32 @@ impl Client {
 
     /// Sends a PUBLISH and returns its packet id without waiting.
     pub fn send_publish(&mut self, topic: &str, payload: &[u8], qos: u8, retain: bool, props: Props) -> u16 {
+        let (id, packet) = self.encode_publish(topic, payload, qos, retain, props);
+        self.send_raw(&packet);
+        id
+    }
+
+    /// Sends these numbers with QoS 1 in one write, and returns the reason codes of their PUBACKs, which have to come in order.
+    pub fn publish_burst(&mut self, topic: &str, numbers: RangeInclusive<u32>) -> Vec<u8> {
+        let encode =
+            |number: u32| self.encode_publish(topic, number.to_string().as_bytes(), 1, false, vec![]);
+        let (ids, packets): (Vec<u16>, Vec<Vec<u8>>) = numbers.map(encode).unzip();
+        self.send_raw(&packets.concat());
+        let code = |expected| match self.packet() {
+            Packet::Puback { id, code } if id == expected => code,
+            other => panic!("{other:?} instead of the PUBACK for {expected}"),
+        };
+        ids.into_iter().map(code).collect()
+    }
+
+    fn encode_publish(
+        &mut self,
+        topic: &str,
+        payload: &[u8],
+        qos: u8,
+        retain: bool,
+        props: Props,
+    ) -> (u16, Vec<u8>) {
         let id = if qos > 0 { self.next_id() } else { 0 };
         let mut body = Vec::new();
         put_text(&mut body, topic.as_bytes());
@@ -625,8 +652,7 @@ impl Client {
             put_props(&mut body, &props);
         }
         body.extend(payload);
-        self.send_raw(&frame(0x30 | qos << 1 | u8::from(retain), body));
-        id
+        (id, frame(0x30 | qos << 1 | u8::from(retain), body))
     }
 
     /// Publishes, waits for the acknowledgement (QoS 1 and 2) and returns its reason code.

@@ -199,7 +199,9 @@ impl Shard {
                     self.stats.packets_publish_inuse += 1;
                 }
             }
-            Packet::Ack(ack) if client.is_replicated => self.log_ack(slot, &ack, now, fx),
+            Packet::Ack(ack) if client.is_replicated => {
+                used = self.log_acks(slot, &ack, &input.bytes[input.packet..], now, fx);
+            }
             Packet::Ack(ack) => {
                 let (mut ack, mut acked, rest) = (ack, 0, &input.bytes[input.packet..]);
                 loop {

@@ -1,8 +1,10 @@
 //! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
-//! sessions are on disk. Seeds from 17179869184 on are those of sessions on a quorum of disks.
+//! sessions are on disk. Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts.
 
 use std::process::ExitCode;
+use std::sync::Mutex;
+use std::thread;
 
 const USAGE: &str = "usage: simulate [--seed N] [--seeds COUNT] [--steps MS]
   --seed N       the first seed (0)
@@ -29,7 +31,9 @@ fn main() -> ExitCode {
     if first >= sim::QUORUM {
         return quorum(first..first.saturating_add(count), chaos);
     }
-    if seed.is_none() && quorum(sim::QUORUM..sim::QUORUM + 10 * count, chaos) != ExitCode::SUCCESS {
+    if seed.is_none()
+        && quorum(sim::QUORUM_BURSTS..sim::QUORUM_BURSTS + 10 * count, chaos) != ExitCode::SUCCESS
+    {
         return ExitCode::FAILURE;
     }
     // The failure report contains the message of a panic.
@@ -53,28 +57,43 @@ fn main() -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// Runs seeds of sessions on a quorum of disks, until ten have failed. A single one prints its trace.
+/// The sums of the seeds of [`quorum`] that have ended.
+#[derive(Default)]
+struct Totals {
+    seeds: u64,
+    faults: u64,
+    acknowledged: u64,
+    failed: u64,
+}
+
+/// Runs seeds of sessions on a quorum of disks on all cores, until ten have failed. A single one prints its trace.
 fn quorum(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
     let (first, count) = (seeds.start, seeds.end - seeds.start);
-    let (mut faults, mut acknowledged, mut failed) = (0, 0, 0);
-    for (done, seed) in (1..).zip(seeds) {
-        match std::panic::catch_unwind(|| sim::quorum::run(seed, chaos, count == 1)) {
-            Ok(counts) => {
-                (faults, acknowledged) = (faults + counts.faults, acknowledged + counts.acknowledged)
-            }
-            Err(_) => {
+    let shared = Mutex::new((seeds, Totals::default()));
+    let lock = || shared.lock().expect("no seed runs with the lock");
+    let next = || lock().0.next();
+    let work = || {
+        while let Some(seed) = next() {
+            let outcome = std::panic::catch_unwind(|| sim::quorum::run(seed, chaos, count == 1));
+            let (left, Totals { seeds, faults, acknowledged, failed }) = &mut *lock();
+            *seeds += 1;
+            if let Ok(counts) = outcome {
+                (*faults, *acknowledged) = (*faults + counts.faults, *acknowledged + counts.acknowledged);
+            } else {
                 println!("repeat with: make sim SEED={seed}");
-                failed += 1;
+                *failed += 1;
+            }
+            if *failed == 10 {
+                left.end = left.start;
+            }
+            if *seeds % 1_000 == 0 || first + *seeds == left.end {
+                println!(
+                    "{seeds} seeds from {first} on, {faults} faults, {acknowledged} acknowledged messages: {failed} failed"
+                );
             }
         }
-        if done % 10_000 == 0 || done == count || failed == 10 {
-            println!(
-                "{done} seeds from {first} on, {faults} faults, {acknowledged} acknowledged messages: {failed} failed"
-            );
-        }
-        if failed == 10 {
-            break;
-        }
-    }
-    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    };
+    let cores = thread::available_parallelism().map_or(1, usize::from);
+    thread::scope(|scope| (0..cores).for_each(|_| _ = scope.spawn(work)));
+    if lock().1.failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

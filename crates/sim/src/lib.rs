@@ -34,6 +34,8 @@ pub const EXCLUSIVE: u64 = 1 << 32;
 pub const STORED: u64 = 1 << 33;
 /// First seed of the runs of [`quorum`].
 pub const QUORUM: u64 = 1 << 34;
+/// First seed of those runs of [`quorum`] in which a client's messages arrive together, so that they make bursts.
+pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
 /// Time for the cluster to recover after the chaos phase, in milliseconds.
 const RECOVERY: u64 = 95_000;
 

@@ -1,7 +1,7 @@
 //! Simulation of sessions on a quorum of disks: real shards and replicas with simulated disks, network and clients.
 //!
 //! The machine of the cluster is left out. Nodes learn who runs late or wrongly, and know nothing of one another's client ids, so only
-//! the log keeps two connections of a client apart. A run takes some milliseconds.
+//! the log keeps two connections of a client apart. A run takes about 50 ms.
 
 mod clients;
 mod faults;
@@ -60,6 +60,8 @@ struct World {
     loss: f64,
     devices: Vec<Device>,
     history: History,
+    /// See [`crate::QUORUM_BURSTS`].
+    has_bursts: bool,
     is_traced: bool,
 }
 
@@ -84,6 +86,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         loss: 0.0,
         devices,
         history,
+        has_bursts: seed >= crate::QUORUM_BURSTS,
         is_traced,
     };
     (0..count).for_each(|host| world.start(host));

@@ -71,6 +71,7 @@ const QUORUM_FINDS: [u64; 5] = [
 #[test]
 fn sessions_on_a_quorum_of_disks_lose_nothing() {
     let seeds = QUORUM_FINDS.into_iter().chain(100..200).map(|n| crate::QUORUM + n);
+    let seeds = seeds.chain(crate::QUORUM_BURSTS..crate::QUORUM_BURSTS + 50);
     let run = |seed| {
         println!("make sim SEED={seed}");
         crate::quorum::run(seed, crate::CHAOS, false)

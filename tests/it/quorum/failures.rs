@@ -34,6 +34,31 @@ fn sessions_survive_the_death_of_all_nodes_at_once() {
 }
 
 #[test]
+fn a_burst_reaches_sessions_of_all_kinds_once_and_survives_all_nodes() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "absent", "t", 1);
+    let mut connected = Vec::new();
+    for (n, node) in nodes[..2].iter().enumerate() {
+        for qos in [0, 1] {
+            connected.extend([device(node, &format!("d{n}{qos}")), node.client(&format!("c{n}{qos}"))]);
+            connected.iter_mut().rev().take(2).for_each(|client| _ = client.subscribe("t", qos));
+        }
+    }
+    // Each is more than one wait for the log stands for, and more than the Receive Maximum of the node.
+    for (level, numbers) in [(Level::V5, 1..=300), (Level::V311, 301..=600)] {
+        let mut publisher = nodes[0].connect("publisher").level(level).open();
+        assert_eq!(publisher.publish_burst("t", numbers), [0; 300]);
+    }
+    let all: Vec<_> = (1..=600).map(|number| format!("t {number}")).collect();
+    for client in &mut connected {
+        assert_eq!((0..600).map(|_| client.message().line()).collect::<Vec<_>>(), all);
+    }
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(|node| _ = node.start());
+    gets(&nodes[0], &mut resumed(&nodes[2], "absent"), 1..=600);
+}
+
+#[test]
 fn both_halves_of_a_qos_2_exchange_go_on_after_the_death_of_their_node() {
     let mut nodes = quorum(3);
     let (mut publisher, mut subscriber) = (device(&nodes[0], "from"), device(&nodes[0], "to"));
@@ -87,6 +112,7 @@ fn without_a_quorum_durable_requests_are_refused_and_live_traffic_goes_on() {
     old.send_publish("t", b"unanswered", 1, false, vec![]);
     assert_eq!(publisher.publish_with("t", "refused", 1, false, vec![]), 0x97);
     assert_eq!(old.packet(), Packet::Closed);
+    assert_eq!(publisher.publish_burst("t", 11..=20), [0x97; 10]);
     assert_eq!(node.connect("device").refused(), 0x97, "a clean start cannot end the session");
     clean.subscribe("live", 1);
     publisher.publish("live", "1", 1);

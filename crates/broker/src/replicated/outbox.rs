@@ -164,11 +164,28 @@ impl Outbox {
 
     /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if there is no room.
     pub fn publish(&mut self, by: Publisher) -> bool {
-        let has_room = !self.is_full() && !self.is_disk_full;
-        if has_room {
+        self.publish_staged(by, std::iter::once(&[][..]))
+    }
+
+    /// Requests messages whose frames differ in their ends. Returns false if there is no room; none is requested then.
+    pub fn publish_all<'a>(
+        &mut self,
+        by: Publisher,
+        head: &[u8],
+        ends: impl Iterator<Item = &'a [u8]>,
+    ) -> bool {
+        self.stage([head, &[]]);
+        self.publish_staged(by, ends)
+    }
+
+    fn publish_staged<'a>(&mut self, by: Publisher, ends: impl Iterator<Item = &'a [u8]>) -> bool {
+        let (has_room, head) = (!self.is_full() && !self.is_disk_full, self.staged.len());
+        for end in ends.take_while(|_| has_room) {
+            self.staged.truncate(head);
+            self.staged.extend_from_slice(end);
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
-            self.is_urgent = true;
         }
+        self.is_urgent |= has_room;
         self.staged.clear();
         self.staged.shrink_to(64 << 10);
         has_room
@@ -219,7 +236,10 @@ impl Outbox {
             (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
             self.sizes.push_back(requests.len() + OVERHEAD_BYTES);
             self.bytes += requests.len() + OVERHEAD_BYTES;
-            return Some(Batch { shard, number: self.last, ..std::mem::take(&mut self.batch) });
+            // The next batch is likely to be as large, and should not be copied while it grows.
+            let next =
+                Batch { requests: Vec::with_capacity(requests.len().min(64 << 10)), ..Batch::default() };
+            return Some(Batch { shard, number: self.last, ..std::mem::replace(&mut self.batch, next) });
         }
         let has_any = !probes.is_empty() || !refused.is_empty();
         has_any.then(|| Batch {

@@ -1,11 +1,11 @@
 //! Bursts: many messages of one client to one topic, one behind the other. All subscribers get all of them, and every decision
 //! for the first message holds for the others.
 
-use mqtt::session::{Burst, EncodeCache, Published, Topic, packet_bytes_max};
+use mqtt::session::{AckTicket, Burst, EncodeCache, Published, Topic, packet_bytes_max};
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::deliver::OUTPUT_HIGH_BYTES;
+use super::deliver::{OUTPUT_HIGH_BYTES, granted};
 use super::dispatch::Recipients;
 use super::{Input, Shard};
 use crate::access::Operation;
@@ -18,6 +18,8 @@ use crate::targets::{RouteCache, Targets};
 
 /// Deliveries of one burst, at most: other clients have to be served too.
 const DELIVERIES_MAX: usize = 50_000;
+/// Bytes of topics and client ids of one burst in the log, where each message has its own.
+const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 
 impl Shard {
     /// A PUBLISH and the messages behind it, if there are any that can be handled with it. `topic` is that of the message with
@@ -43,14 +45,17 @@ impl Shard {
             return None;
         }
         let is_answered = published.qos > QoS::AtMostOnce;
-        // Answers leave in order.
-        if is_answered
-            && matches!(&client.state, State::Connected { session, .. } if session.has_pending_acks())
-        {
+        let State::Connected { session, .. } = &client.state else { return None };
+        // Answers leave in order, and only those that wait for the log can queue up behind others.
+        let is_behind_others = is_answered && session.has_pending_acks();
+        if is_behind_others && !self.has_log() {
             return None;
         }
         self.look_up(targets, topic, fx);
-        if targets.has_log && (is_answered || targets.places.contains(&Place::LOG)) {
+        let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
+        if is_answered && targets.has_log {
+            count_max = count_max.min(self.room_in_log(slot, topic, targets));
+        } else if is_behind_others || (targets.has_log && targets.places.contains(&Place::LOG)) {
             return None;
         }
         if is_answered && targets.out_of_reach().next().is_some() {
@@ -60,14 +65,26 @@ impl Shard {
         if (is_answered || !targets.groups.is_empty()) && targets.own.iter().any(|t| t.is_session(slot)) {
             return None;
         }
-        let count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         let client = &self.clients[slot];
         let bytes_max = packet_bytes_max(&client.zone);
         let burst = Burst::scan(text, published.qos, client.info.version, input.bytes, bytes_max, count_max);
         (burst.count() > 1).then_some(burst)
     }
 
-    /// Gives a burst to all subscribers of its topic. `first`: its first message, from which the others differ in the payload.
+    /// The most messages of a burst with QoS 1 that [`Shard::log_burst`] takes.
+    #[inline(never)]
+    fn room_in_log(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
+        let client = &self.clients[slot];
+        match &client.state {
+            State::Connected { session, .. } if self.has_log() && targets.groups.is_empty() => {
+                let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
+                session.room_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)
+            }
+            _ => 0,
+        }
+    }
+
+    /// Gives a burst to all subscribers of its topic but the log. `first`: its first message, from which the others differ in the payload.
     pub(super) fn publish_burst(
         &mut self,
         from: u32,
@@ -182,20 +199,21 @@ impl Shard {
         places: &[Place],
         fx: &mut impl Effects,
     ) {
-        if places.is_empty() {
+        let places = places.iter().filter(|place| !place.is_log());
+        if places.clone().next().is_none() {
             return;
         }
         let head = Head { publication, reach: Reach::Everyone, retained: None, is_burst: true };
         let mut bytes = std::mem::take(&mut self.buffers.frame);
         frame::begin(&mut bytes, head);
-        // The payload is at the end of an cache message, so the burst can follow the head.
+        // The payload is at the end of an encoded message, so the burst can follow the head.
         message.encode_head(&mut bytes);
         let packets = burst.write(message.topic, &mut bytes);
-        for place in places {
+        for place in places.clone() {
             self.send_frame(*place, [&bytes, packets], fx);
         }
         self.buffers.frame = bytes;
-        let peers = places.iter().filter(|place| place.is_peer()).count();
+        let peers = places.filter(|place| place.is_peer()).count();
         self.stats.messages_forward += (peers * (burst.count() - 1)) as u64;
     }
 
@@ -210,6 +228,10 @@ impl Shard {
     ) -> bool {
         let options = target.options();
         let Some(client) = self.clients.get_mut(target.session()) else { return true };
+        if client.is_replicated && granted(options.qos, first.qos, &client.zone) > 0 {
+            // It comes through the log.
+            return true;
+        }
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)
             && options.identifier == 0
             && !client.zone.upgrade_qos

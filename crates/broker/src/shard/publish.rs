@@ -150,7 +150,12 @@ impl Shard {
             }
             None => self.dispatch::<false>(message, &mut cache, Some(slot), retained, routes, fx),
         };
-        if message.qos > QoS::AtMostOnce {
+        if let Some(burst) = &burst
+            && message.qos > QoS::AtMostOnce
+            && routes.targets.has_log
+        {
+            self.log_burst(slot, published.ticket, burst, message, now, fx);
+        } else if message.qos > QoS::AtMostOnce {
             // A PUBREC does not say so, as it does not end the exchange.
             let is_unwanted = recipients == Recipients::default() && message.qos == QoS::AtLeastOnce;
             let reason = if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success };

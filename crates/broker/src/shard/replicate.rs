@@ -1,13 +1,13 @@
 //! Messages into the replicated log and out of it, and the answers that wait until a quorum of disks has a request.
 
 use mqtt::packet::{Ack, AckKind};
-use mqtt::session::{AckTicket, Request};
-use mqtt::{Message, Now, Reason};
+use mqtt::session::{AckTicket, Burst, Request};
+use mqtt::{Message, MessageRef, Now, Reason};
 
 use super::{Shard, count_ack};
-use crate::client::{ConnId, State};
+use crate::client::{Client, ConnId, State};
 use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
-use crate::frame::{HOPS_MAX, Publication};
+use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
 use crate::mailbox::QueuedMessage;
 use crate::pending::Pending;
@@ -149,15 +149,13 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let (client, is_staged) = (&mut self.clients[slot], self.outbox.staged_count != staged);
-        let State::Connected { conn, session } = &mut client.state else { return false };
-        let conn = *conn;
         let by = match (ack.qos2_packet_id(), self.outbox.attachment(slot)) {
             (Some(id), Some(attachment)) => Publisher::Once(client.serial, attachment.handle, id),
-            // This connection outlives a refusal. Its client may miss that and repeat the message, which later ones must not overtake.
-            _ if is_staged && client.expiry > 0 && client.info.version.is_v5() => Publisher::Any,
-            _ if is_staged => Publisher::Connection(client.serial),
+            _ if is_staged => publisher(client),
             _ => return false,
         };
+        let State::Connected { conn, session } = &mut client.state else { return false };
+        let conn = *conn;
         if !is_staged {
             self.outbox.flush_staged();
         }
@@ -175,6 +173,32 @@ impl Shard {
         true
     }
 
+    /// Requests all messages of a burst with QoS 1, and lets their answers wait. `ack` and `first` are those of the first message.
+    #[inline(never)]
+    pub(super) fn log_burst(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        burst: &Burst<'_>,
+        first: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let client = &mut self.clients[slot];
+        let by = publisher(client);
+        let State::Connected { conn, session } = &mut client.state else { return };
+        let (conn, ack) = (*conn, session.defer_burst(ack, burst));
+        let (publication, head) = (self.publications.last(), &mut self.buffers.frame);
+        frame::begin(head, Head { publication, reach: Reach::Everyone, retained: None, is_burst: false });
+        first.encode_head(head);
+        if !self.outbox.publish_all(by, head, burst.payloads()) {
+            self.stats.durable_refused += ack.messages() as u64;
+            return self.refuse_publish(slot, conn, ack, fx);
+        }
+        fx.hold_back(conn, Passing::Messages);
+        self.answer_after_log(slot, Then::Publish { ack, reason: Reason::Success, stored: None }, now, fx);
+    }
+
     /// A session in memory must not confirm a QoS 2 message to its next connection that the log may never get.
     pub(super) fn forget_unlogged(&mut self, slot: u32) {
         let client = &mut self.clients[slot];
@@ -189,10 +213,32 @@ impl Shard {
         }
     }
 
-    /// Takes an acknowledgement of a client with a replicated session. PUBREL and PUBCOMP let the client use a packet identifier
-    /// again, so they leave only when no node can take it for the old message.
+    /// Takes an acknowledgement of a client with a replicated session; with a PUBACK, also those at the start of `rest`. Returns their
+    /// length.
     #[inline(never)]
-    pub(super) fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
+    pub(super) fn log_acks(
+        &mut self,
+        slot: u32,
+        ack: &Ack<'_>,
+        rest: &[u8],
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> usize {
+        self.log_ack(slot, ack, now, fx);
+        let is_puback = |next: &Ack<'_>| next.kind == AckKind::Puback && ack.kind == AckKind::Puback;
+        let mut used = 0;
+        while let Some(next) = Ack::plain(&rest[used..]).filter(is_puback) {
+            used += Ack::PLAIN_BYTES;
+            self.stats.packets_received += 1;
+            self.clients[slot].info.counts.packets_in += 1;
+            self.take_ack(slot, &next, now, fx);
+        }
+        used
+    }
+
+    /// PUBREL and PUBCOMP let the client use a packet identifier again, so they leave only when no node can take it for the old
+    /// message.
+    fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
         let (kind, id) = (ack.kind, ack.packet_id);
         let change = match kind {
             AckKind::Pubrec if !ack.reason.is_error() => Change::Received(id),
@@ -314,7 +360,8 @@ impl Shard {
             Then::Retained => return self.confirm_retained(slot, serial, fx),
             _ => {}
         }
-        self.stats.durable_refused += 1;
+        self.stats.durable_refused +=
+            if let Then::Publish { ack, .. } = then { ack.messages() as u64 } else { 1 };
         let Some(conn) = self.clients.still_connected(slot, serial) else { return };
         let client = &self.clients[slot];
         match then {
@@ -344,6 +391,13 @@ impl Shard {
         }
         self.end_if_closing(slot, conn, None, now, fx);
     }
+}
+
+/// The publisher of a client's message, unless its replicated session notes the packet identifier.
+fn publisher(client: &Client) -> Publisher {
+    // Such a connection outlives a refusal. Its client may miss that and repeat the message, which later ones must not overtake.
+    let outlives = client.expiry > 0 && client.info.version.is_v5();
+    if outlives { Publisher::Any } else { Publisher::Connection(client.serial) }
 }
 
 /// Messages out of the log.

@@ -12,9 +12,19 @@ pub struct AckTicket {
     qos: QoS,
     packet_id: u16,
     number: u32,
+    /// The ticket also stands for so many that were issued after it: see [`AckQueue::defer_all`].
+    followers: u8,
 }
 
 impl AckTicket {
+    /// The most messages that one ticket stands for.
+    pub const MESSAGES_MAX: usize = 1 + u8::MAX as usize;
+
+    /// Returns the number of messages that the ticket stands for.
+    pub fn messages(&self) -> usize {
+        1 + usize::from(self.followers)
+    }
+
     /// Returns the type of the acknowledgement, or `None` for QoS 0.
     pub(super) fn kind(&self) -> Option<AckKind> {
         match self.qos {
@@ -56,7 +66,7 @@ impl AckQueue {
         if qos > QoS::AtMostOnce {
             self.next_number = self.next_number.wrapping_add(1);
         }
-        AckTicket { qos, packet_id, number }
+        AckTicket { qos, packet_id, number, followers: 0 }
     }
 
     /// Returns the number of unsent acknowledgements.
@@ -82,6 +92,18 @@ impl AckQueue {
         }
     }
 
+    /// Defers the latest ticket, and QoS 1 messages with these packet identifiers behind it. Returns one ticket for all of them.
+    pub(super) fn defer_all(&mut self, first: AckTicket, others: impl Iterator<Item = u16>) -> AckTicket {
+        let before = self.len();
+        self.defer(first);
+        for packet_id in others {
+            let ticket = self.issue(QoS::AtLeastOnce, packet_id);
+            self.defer(ticket);
+        }
+        let followers = u8::try_from(self.len() - before - 1).expect("the caller keeps `MESSAGES_MAX`");
+        AckTicket { followers, ..first }
+    }
+
     /// Sets the reason of an acknowledgement. Calls `send`, in order, for each one that can be sent now.
     pub(super) fn acknowledge(
         &mut self,
@@ -94,7 +116,9 @@ impl AckQueue {
         }
         let Some(pending) = &mut self.pending else { return send(ticket, reason) };
         match pending.find(ticket) {
-            Some(place) => *place = Some(reason),
+            Some(at) => {
+                pending.queue.range_mut(at..at + ticket.messages()).for_each(|it| it.1 = Some(reason))
+            }
             None => pending.push(ticket, Some(reason)),
         }
         while let Some((ticket, Some(reason))) = pending.queue.front().copied() {
@@ -114,13 +138,12 @@ impl Pending {
         self.queue.push_back((ticket, reason));
     }
 
-    fn find(&mut self, ticket: AckTicket) -> Option<&mut Option<Reason>> {
+    fn find(&self, ticket: AckTicket) -> Option<usize> {
         let first = self.queue.front()?.0.number;
         // Ticket numbers wrap around. All numbers in the queue are close to the first one, so their distance gives the
         // order.
         let distance = |t: &AckTicket| t.number.wrapping_sub(first);
-        let place = self.queue.binary_search_by_key(&distance(&ticket), |(t, _)| distance(t)).ok()?;
-        self.queue.get_mut(place).map(|(_, reason)| reason)
+        self.queue.binary_search_by_key(&distance(&ticket), |(t, _)| distance(t)).ok()
     }
 }
 
@@ -159,6 +182,22 @@ mod tests {
                 assert_eq!(order(next_number, &[1, 2, 3, 4, 5], deferred), [1, 2, 3, 4, 5], "{deferred:?}");
             }
         }
+    }
+
+    #[test]
+    fn the_ticket_of_a_burst_answers_all_its_messages_in_their_turn() {
+        let (mut acks, mut sent) = (AckQueue { next_number: u32::MAX - 2, pending: None }, Vec::new());
+        let [earlier, burst, later] = [&[1][..], &[2, 3, 4], &[5, 6]].map(|ids| {
+            let first = acks.issue(QoS::AtLeastOnce, ids[0]);
+            acks.defer_all(first, ids[1..].iter().copied())
+        });
+        assert_eq!((acks.qos1(), burst.messages()), (6, 3));
+        let (full, fine) = (Reason::QuotaExceeded, Reason::Success);
+        for (ticket, reason, count) in [(burst, full, 0), (earlier, fine, 4), (later, fine, 6)] {
+            acks.acknowledge(ticket, reason, |t, reason| sent.push((t.packet_id, reason)));
+            assert_eq!(sent.len(), count);
+        }
+        assert_eq!(sent, [(1, fine), (2, full), (3, full), (4, full), (5, fine), (6, fine)]);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod ack_queue;
 mod alias;
 mod burst;
 mod connect;
+mod deliveries;
 mod encode_cache;
 mod incoming;
 mod inflight;
@@ -34,7 +35,6 @@ use crate::packet::{
 };
 use crate::{Epoch, Message, MessageRef, Now, QoS, Reason, Version, topic};
 use ack_queue::AckQueue;
-use encode_cache::CacheKey;
 use incoming::{Incoming, Rejection};
 use outgoing::{AckOutcome, Outgoing};
 
@@ -446,6 +446,12 @@ impl Session {
         self.acks.defer(ticket);
     }
 
+    /// The same for a burst with QoS 1 of at most [`AckTicket::MESSAGES_MAX`] messages. `first` is the ticket of its first message.
+    /// Returns the ticket that acknowledges all.
+    pub fn defer_burst(&mut self, first: AckTicket, burst: &Burst<'_>) -> AckTicket {
+        self.acks.defer_all(first, burst.packet_ids().skip(1))
+    }
+
     /// Continues to wait for the acknowledgement of a PUBLISH from the previous connection. Returns its new ticket, or
     /// `None` if the client will send the message again as a new one.
     pub fn restore_deferred_ack(&mut self, previous: AckTicket) -> Option<AckTicket> {
@@ -473,96 +479,6 @@ impl Session {
     pub fn unsuback(&mut self, packet_id: u16, codes: &[u8], out: &mut OutputBuffer) {
         let unsuback = Unsuback { packet_id, properties: Properties::NONE, codes };
         self.send_packet(out, |bytes| unsuback.encode(self.version(), bytes));
-    }
-
-    /// Sends a message to the client if possible. Encodings that other clients can use are kept in `cache`.
-    #[inline(always)]
-    pub fn deliver(
-        &mut self,
-        message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
-        options: &DeliveryOptions<'_>,
-        epoch: Epoch,
-        out: &mut OutputBuffer,
-    ) -> DeliveryOutcome {
-        let outcome = self.try_deliver(message, cache, options, epoch, out);
-        // A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto
-        // see the same gap, because Mosquitto numbers messages on arrival.
-        if options.qos > QoS::AtMostOnce
-            && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired)
-        {
-            self.outgoing.next_id();
-        }
-        outcome
-    }
-
-    /// Sends the packet again that another client has just got with QoS 0. Returns false if it does not fit this client, so that
-    /// [`Session::deliver`] is needed.
-    #[inline(always)]
-    pub fn deliver_again(
-        &self,
-        message: &MessageRef<'_>,
-        cache: &EncodeCache,
-        retain: bool,
-        out: &mut OutputBuffer,
-    ) -> bool {
-        let key = CacheKey { is_v5: self.version().is_v5(), qos: QoS::AtMostOnce, retain };
-        let (packet, _) = cache.packet();
-        let fits = cache.has_packet(key)
-            && message.expiry.is_none()
-            && message.payload.len() < LARGE_PAYLOAD_BYTES
-            && packet.len() <= self.rules.client_packet_max as usize
-            && !self.outgoing.rewrites_topics();
-        if fits {
-            out.repeat_packet(packet, None, None);
-        }
-        fits
-    }
-
-    fn try_deliver(
-        &mut self,
-        message: &MessageRef<'_>,
-        cache: &mut EncodeCache,
-        options: &DeliveryOptions<'_>,
-        epoch: Epoch,
-        out: &mut OutputBuffer,
-    ) -> DeliveryOutcome {
-        let is_plain = options.subscription_ids.is_empty() && !self.outgoing.rewrites_topics();
-        if cache.has_several_receivers() && is_plain {
-            if message.is_expired(epoch) {
-                return DeliveryOutcome::Expired;
-            }
-            let key = CacheKey { is_v5: self.version().is_v5(), qos: options.qos, retain: options.retain };
-            if !cache.has_packet(key) && !cache.encode_packet(key, message, self.version(), epoch) {
-                return DeliveryOutcome::TooLarge;
-            }
-            return self.outgoing.deliver_cached(
-                message,
-                cache,
-                options,
-                self.rules.client_packet_max as usize,
-                out,
-            );
-        }
-        self.outgoing.deliver(self.capabilities(), message, cache, options, epoch, out)
-    }
-
-    /// Sends a whole burst with QoS 0 to the client. `topic` is the topic of the messages. Returns false if the
-    /// messages have to be delivered one by one.
-    #[inline]
-    pub fn deliver_burst(
-        &self,
-        burst: &Burst<'_>,
-        topic: &str,
-        cache: &mut EncodeCache,
-        out: &mut OutputBuffer,
-    ) -> bool {
-        let accepts_all = burst.packet_bytes_max(topic) <= self.rules.client_packet_max as usize;
-        if !accepts_all || self.outgoing.rewrites_topics() {
-            return false;
-        }
-        cache.write_burst(burst, topic, self.version(), out);
-        true
     }
 
     /// Returns whether there is room in the window for a QoS 1 or 2 message.

@@ -60,14 +60,23 @@ impl World {
             self.devices[n].client.conn = None;
         } else if is_chaos && conn.accepted && n < PUBLISHERS {
             let room = PENDING_MAX - device.client.pending.len();
+            let mut bytes = Vec::new();
             for _ in 0..self.rng.random_range(0..=room.min(3)) {
                 let qos = if self.rng.random() { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
                 let (message, topic) = self.history.publish(n, qos);
                 self.trace(format_args!("c{n} publishes {message} to {topic}"));
-                let bytes =
-                    self.devices[n].client.publish(message, &topic, qos, false, &message.to_be_bytes());
-                self.send(n, bytes);
+                bytes.extend(self.devices[n].client.publish(
+                    message,
+                    &topic,
+                    qos,
+                    false,
+                    &message.to_be_bytes(),
+                ));
+                if !self.has_bursts {
+                    self.send(n, std::mem::take(&mut bytes));
+                }
             }
+            self.send(n, bytes);
         }
     }
 

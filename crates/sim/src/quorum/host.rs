@@ -189,7 +189,7 @@ impl World {
         let (now, clock, run) = (Now(self.now), host.clock(self.now), host.run);
         let Some(process) = &mut host.process else { return };
         process.io.epoch = Epoch(clock.unix);
-        while process.read(now) {}
+        while process.read(self.has_bursts, now) {}
         process.shard.expire(now, &mut process.io);
         if let Some(batch) = process.shard.take_batch(now) {
             process.replica.submit(batch, clock);
@@ -198,7 +198,7 @@ impl World {
         for (_, notices) in notices {
             process.shard.receive_notices(notices, now, &mut process.io);
         }
-        while process.read(now) {}
+        while process.read(self.has_bursts, now) {}
         let written = process.io.sockets.values_mut().filter(|socket| socket.ended || !socket.out.is_empty());
         let outputs: Vec<Event> = written
             .map(|s| Event::Output { attempt: s.attempt, bytes: s.out.take_bytes(), is_closed: s.ended })

@@ -8,8 +8,8 @@ use broker::replicated::Replica;
 use broker::retained::Search;
 use broker::routes::{Interest, Place};
 use broker::{
-    Cause, ConnId, ConnInfo, Effects, Event, Extent, InterestChange, SessionDurability, Settings, Shard,
-    ShardConfig, Stamp, Ticket, Wait, Zone,
+    Cause, ConnId, ConnInfo, Effects, Event, Extent, Input, InterestChange, SessionDurability, Settings,
+    Shard, ShardConfig, Stamp, Ticket, Wait, Zone,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, Now, Packet, Version};
@@ -53,8 +53,8 @@ impl Process {
         self.io.sockets.insert(ConnId(attempt as u32), socket);
     }
 
-    /// Hands the next packet of any connection to the shard. Returns false if there is none.
-    pub fn read(&mut self, now: Now) -> bool {
+    /// Hands the next packet or burst of any connection to the shard. Returns false if there is none.
+    pub fn read(&mut self, has_bursts: bool, now: Now) -> bool {
         let mut sockets = self.io.sockets.iter_mut();
         let Some((&conn, socket)) = sockets.find(|(_, s)| !s.paused && !s.ended && !s.input.is_empty())
         else {
@@ -63,7 +63,7 @@ impl Process {
         let input = std::mem::take(&mut socket.input);
         let frame =
             mqtt::codec::frame(&input, usize::MAX).ok().flatten().expect("clients send whole packets");
-        socket.input = input[frame.length..].to_vec();
+        let mut used = frame.length;
         match Packet::decode(socket.version, &frame).expect("their packets are sound") {
             Packet::Connect(connect) => {
                 let (peer, zone) = (([127, 0, 0, 1], 1).into(), Arc::clone(&self.zone));
@@ -80,8 +80,12 @@ impl Process {
                 };
                 self.shard.connect(conn, &connect, info, now, &mut self.io);
             }
-            packet => self.shard.packet(conn, packet, now, &mut self.io),
+            packet => {
+                let input = Input { bytes: if has_bursts { &input } else { &input[..used] }, packet: used };
+                used += self.shard.packets(conn, packet, input, now, &mut self.io);
+            }
         }
+        self.io.socket(conn).input = input[used..].to_vec();
         true
     }
 }

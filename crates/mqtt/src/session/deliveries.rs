@@ -1,0 +1,108 @@
+//! The ways in which a message gets into the output of a client: encoded for it alone, as a copy of another client's packet, or in a
+//! burst.
+
+use super::encode_cache::CacheKey;
+use super::{
+    Burst, DeliveryOptions, DeliveryOutcome, EncodeCache, LARGE_PAYLOAD_BYTES, OutputBuffer, Session,
+};
+use crate::{Epoch, MessageRef, QoS};
+
+impl Session {
+    /// Sends a message to the client if possible. Encodings that other clients can use are kept in `cache`.
+    #[inline(always)]
+    pub fn deliver(
+        &mut self,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        options: &DeliveryOptions<'_>,
+        epoch: Epoch,
+        out: &mut OutputBuffer,
+    ) -> DeliveryOutcome {
+        let outcome = self.try_deliver(message, cache, options, epoch, out);
+        // A dropped message uses up a packet identifier, as if it had been sent [MQTT-3.1.2-25]. Clients of Mosquitto
+        // see the same gap, because Mosquitto numbers messages on arrival.
+        if options.qos > QoS::AtMostOnce
+            && matches!(outcome, DeliveryOutcome::TooLarge | DeliveryOutcome::Expired)
+        {
+            self.outgoing.next_id();
+        }
+        outcome
+    }
+
+    /// Sends the packet again that another client has just got with QoS 0. Returns false if it does not fit this client, so that
+    /// [`Session::deliver`] is needed.
+    #[inline(always)]
+    pub fn deliver_again(
+        &self,
+        message: &MessageRef<'_>,
+        cache: &EncodeCache,
+        retain: bool,
+        out: &mut OutputBuffer,
+    ) -> bool {
+        let (packet, _) = cache.packet();
+        let fits = cache.has_packet(self.cache_key(QoS::AtMostOnce, retain))
+            && message.expiry.is_none()
+            && message.payload.len() < LARGE_PAYLOAD_BYTES
+            && self.takes_unchanged(packet.len());
+        if fits {
+            out.repeat_packet(packet, None, None);
+        }
+        fits
+    }
+
+    fn try_deliver(
+        &mut self,
+        message: &MessageRef<'_>,
+        cache: &mut EncodeCache,
+        options: &DeliveryOptions<'_>,
+        epoch: Epoch,
+        out: &mut OutputBuffer,
+    ) -> DeliveryOutcome {
+        let is_plain = options.subscription_ids.is_empty() && !self.outgoing.rewrites_topics();
+        if cache.has_several_receivers() && is_plain {
+            if message.is_expired(epoch) {
+                return DeliveryOutcome::Expired;
+            }
+            let key = self.cache_key(options.qos, options.retain);
+            if !cache.has_packet(key) && !cache.encode_packet(key, message, self.version(), epoch) {
+                return DeliveryOutcome::TooLarge;
+            }
+            return self.outgoing.deliver_cached(
+                message,
+                cache,
+                options,
+                self.rules.client_packet_max as usize,
+                out,
+            );
+        }
+        self.outgoing.deliver(self.capabilities(), message, cache, options, epoch, out)
+    }
+
+    /// Sends a whole burst with QoS 0 to the client. `topic` is the topic of the messages. Returns false if the
+    /// messages have to be delivered one by one.
+    #[inline]
+    pub fn deliver_burst(
+        &self,
+        burst: &Burst<'_>,
+        topic: &str,
+        cache: &mut EncodeCache,
+        out: &mut OutputBuffer,
+    ) -> bool {
+        if !self.takes_unchanged(burst.packet_bytes_max(topic)) {
+            return false;
+        }
+        cache.write_burst(burst, topic, self.version(), out);
+        true
+    }
+
+    #[inline(always)]
+    fn cache_key(&self, qos: QoS, retain: bool) -> CacheKey {
+        CacheKey { is_v5: self.version().is_v5(), qos, retain }
+    }
+
+    /// Returns whether a packet of this size that was encoded for another client suits this one.
+    #[inline(always)]
+    fn takes_unchanged(&self, packet_bytes: usize) -> bool {
+        packet_bytes <= self.rules.client_packet_max as usize && !self.outgoing.rewrites_topics()
+    }
+}
