@@ -175,6 +175,31 @@ fn the_rights_of_a_token_end_with_it() {
     assert!(number > 1);
 }
 
+/// A shard checks a token itself once its key is known. That must not keep the pause after the errors from ending.
+#[test]
+fn a_key_set_that_comes_late_lets_clients_in_and_ends_the_alarm() {
+    let mut node = with_plugin("emqx_auth_jwt", "");
+    let port = node.port(6);
+    let lines =
+        format!("auth.jwt.jwks = http://127.0.0.1:{port}/keys\nauth.jwt.jwks.refresh_interval = 1s\n");
+    fs::write(node.root.join("etc/plugins/emqx_auth_jwt.conf"), lines).expect("written");
+    let made = include_str!("../../crates/backends/tests/web/pyjwt.json");
+    fs::write(node.root.join("keys"), made).expect("written");
+    let made: serde_json::Value = serde_json::from_str(made).expect("JSON");
+    node.start();
+    let pump = || node.connect("pump").login("pump-7", made["tokens"]["RS256"].as_str().expect("a token"));
+    let has_alarm = || node.ctl(&["alarms", "list"]).out.contains("login_back_end_down/jwt");
+    until("the alarm is raised", || {
+        assert_eq!(pump().refused(), UNAVAILABLE);
+        has_alarm()
+    });
+    let arguments = ["-m", "http.server", "--bind", "127.0.0.1", &port.to_string()];
+    let _keys = Process::start("python3", &arguments, &node.root, "keys").listening(port);
+    until("the token counts", || matches!(pump().answer().1, Packet::Connack { code: 0, .. }));
+    until("the alarm ends", || !has_alarm());
+    pump().open().ping();
+}
+
 #[test]
 fn new_secrets_in_files_count_without_a_restart() {
     let mut node = with_web_service();

@@ -8,6 +8,7 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use platform::background;
 
 /// Checks that may wait.
 const QUEUE_MAX: usize = 10_000;
@@ -108,15 +109,19 @@ fn start_threads() -> Arc<Shared> {
 }
 
 fn work(shared: &Shared) {
-    platform::background::enter();
+    background::enter();
     let mut queue = shared.queue.lock();
     loop {
         let Some(job) = queue.pop() else {
             shared.job_added.wait(&mut queue);
+            background::woke_up();
             continue;
         };
         if job.is_wanted.strong_count() > 0 {
-            MutexGuard::unlocked(&mut queue, job.run);
+            MutexGuard::unlocked(&mut queue, || {
+                background::give_way();
+                (job.run)();
+            });
         }
     }
 }
