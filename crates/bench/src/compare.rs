@@ -5,12 +5,17 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::contender::Contender;
 use crate::scenarios::{Goal, Needs, Scenario};
-use crate::{Fallible, plot, report};
+use crate::{Fallible, plot, process, report};
+
+/// See [`run_undisturbed`].
+const ATTEMPTS: usize = 3;
+const STOLEN_MAX: Duration = Duration::from_millis(50);
 
 /// The arguments of a comparison.
 pub struct Comparison {
@@ -90,14 +95,29 @@ fn contenders(comparison: &Comparison) -> Fallible<Vec<Contender>> {
     Ok(list)
 }
 
-fn run_once(
-    comparison: &Comparison,
-    contender: &Contender,
-    scenario: &Scenario,
-) -> Fallible<Vec<(String, f64)>> {
+/// The figures of a run, and the time for which the host of a virtual machine has taken its processors away meanwhile.
+struct Run {
+    figures: Vec<(String, f64)>,
+    stolen: Duration,
+}
+
+/// Runs a load. If it has a p99, which would show the pauses of the whole machine, it gets several attempts, and the least disturbed
+/// one counts. The figures play no part in that choice.
+fn run_undisturbed(comparison: &Comparison, contender: &Contender, scenario: &Scenario) -> Fallible<Run> {
+    let has_p99 = scenario.metrics.iter().any(|metric| metric.figure.contains("p99"));
+    let mut best = run_once(comparison, contender, scenario)?;
+    for _ in 1..ATTEMPTS {
+        if has_p99 && best.stolen > STOLEN_MAX {
+            best = std::cmp::min_by_key(best, run_once(comparison, contender, scenario)?, |run| run.stolen);
+        }
+    }
+    Ok(best)
+}
+
+fn run_once(comparison: &Comparison, contender: &Contender, scenario: &Scenario) -> Fallible<Run> {
     let both = format!("{},{}", comparison.broker_core, comparison.load_core);
     let cores = if scenario.needs == Needs::TwoCores { &both } else { &comparison.broker_core };
-    let running = contender.start(scenario, cores)?;
+    let running = contender.start(scenario, cores, &comparison.load_core)?;
     let hosts = running.iter().map(|one| format!("127.0.0.1:{}", one.ports.of(scenario.needs)));
     let hosts: Vec<String> = hosts.collect();
     let pids: Vec<String> = running.iter().map(|one| one.pid.to_string()).collect();
@@ -110,13 +130,16 @@ fn run_once(
     for (name, value) in &comparison.sizes {
         command.arg(format!("--{name}")).arg(value);
     }
+    let before = process::stolen_time()?;
     let output = command.output()?;
+    let stolen = process::stolen_time()?.saturating_sub(before);
     if !output.status.success() {
         return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned().into());
     }
     let value: Value = serde_json::from_slice(&output.stdout)?;
     let figures = value.get("figures").and_then(Value::as_object).ok_or("no figures")?;
-    Ok(figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect())
+    let figures = figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect();
+    Ok(Run { figures, stolen })
 }
 
 /// Runs a comparison, prints the results, and writes the report if one is requested.
@@ -131,8 +154,8 @@ pub fn run(comparison: &Comparison) -> Fallible<()> {
             let name = row.scenario.name;
             eprintln!("round {round} of {}: {name}", comparison.rounds);
             for (at, contender) in contenders.iter().enumerate().filter(|(_, c)| c.supports(row.scenario)) {
-                match run_once(comparison, contender, row.scenario) {
-                    Ok(figures) => add_figures(&mut row.figures[at], figures),
+                match run_undisturbed(comparison, contender, row.scenario) {
+                    Ok(run) => add_figures(&mut row.figures[at], run.figures),
                     Err(e) => row.failures.push(format!("{}, {name}: {e}", contender.name)),
                 }
             }

@@ -85,12 +85,13 @@ impl Contender {
         }
     }
 
-    /// Starts a broker on these cores (`taskset -c`), or a cluster of three nodes if the scenario needs one.
-    pub fn start(&self, scenario: &Scenario, cores: &str) -> Fallible<Vec<Running>> {
+    /// Starts a broker on these cores (`taskset -c`), or a cluster of three nodes if the scenario needs one. `spare`: the core
+    /// for nodes that stand for other hosts.
+    pub fn start(&self, scenario: &Scenario, cores: &str, spare: &str) -> Fallible<Vec<Running>> {
         match scenario.needs {
-            Needs::Cluster => start_cluster(self, cores),
+            Needs::Cluster => start_cluster(self, [cores; 3]),
             Needs::Hosts => {
-                let nodes = start_cluster(self, cores)?;
+                let nodes = start_cluster(self, [cores, spare, spare])?;
                 nodes[1..].iter().try_for_each(|node| process::run_all_when_idle(node.pid))?;
                 Ok(nodes)
             }
@@ -350,9 +351,9 @@ pub(crate) fn node_name(ports: Ports) -> String {
 }
 
 /// Starts a cluster of three nodes, or three independent relays.
-fn start_cluster(contender: &Contender, cores: &str) -> Fallible<Vec<Running>> {
+fn start_cluster(contender: &Contender, cores: [&str; 3]) -> Fallible<Vec<Running>> {
     let mut nodes = Vec::new();
-    for _ in 0..3 {
+    for cores in cores {
         nodes.push(start(contender, cores, Needs::Cluster)?);
     }
     if let Kind::Relay = contender.kind {

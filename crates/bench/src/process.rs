@@ -86,6 +86,16 @@ pub fn run_when_idle() {
     set_policy(0, libc::SCHED_IDLE, 0);
 }
 
+/// The time for which the host of a virtual machine has taken its processors away since its start.
+pub fn stolen_time() -> io::Result<Duration> {
+    // proc_stat(5): the eighth number of the first line.
+    let ticks =
+        fs::read_to_string("/proc/stat")?.split_whitespace().nth(8).and_then(|word| word.parse().ok());
+    ticks
+        .map(|ticks: u64| Duration::from_millis(ticks * 1_000 / TICKS_PER_SECOND))
+        .ok_or_else(|| invalid("no stolen time"))
+}
+
 /// Runs `work` ahead of all ordinary threads, if this user may do that.
 pub fn run_first<T>(work: impl FnOnce() -> T) -> T {
     set_policy(0, libc::SCHED_FIFO, 1);

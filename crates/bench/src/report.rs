@@ -79,7 +79,9 @@ fn introduction(comparison: &Comparison, contenders: &[Contender]) -> String {
          another, and they talk over loopback. Brokers that can switch persistence off run without it. Windows hold 100 messages \
          (FlashMQ: 65,535, which also limits its queues); queues have no limit. Relay is not a broker: it only copies QoS 0 messages, \
          and shows how much time the network alone takes. The two clients that are timed during connects run at \
-         real-time priority if the user may set it; with three nodes, theirs goes before the other two.\n\n\
+         real-time priority if the user may set it; with three nodes, the other two share the generator's core. A load with \
+         a p99 is run up to three times if the host of a virtual machine takes more than 50 ms of its processors; the run with the least \
+         stolen time counts.\n\n\
          The table shows medians, with the lowest and the highest value in brackets. CPU is user and system time of the broker's \
          process; memory is the growth of its resident set. Every payload is verified. The speed of the machine varies, so compare \
          ratios only: `×` says how many times better FlockMQ is, as the median of the ratios of each round.\n\n",

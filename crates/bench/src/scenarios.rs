@@ -125,7 +125,7 @@ pub enum Needs {
     Login,
     /// A cluster of three nodes.
     Cluster,
-    /// The same, but the first node does not wait for the others, as if they had processors of their own.
+    /// The same, but the first node has its core to itself. The others get the time that the load generator leaves of its core.
     Hosts,
     /// A broker that may also use the core of the load generator.
     TwoCores,
