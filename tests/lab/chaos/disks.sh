@@ -28,7 +28,8 @@ fill_disk() {
 	fallocate -l 1G "$DIR/$1/data/fill" 2>/dev/null || true
 	! dd if=/dev/zero of="$DIR/$1/data/fill.rest" bs=4k count=16k 2>/dev/null || fail "the disk of $1 did not fill"
 }
-free_disk() { rm -f "$DIR/$1"/data/fill{,.rest}; }
+# Without the sync, a power cut in the next round would bring the files back.
+free_disk() { rm -f "$DIR/$1"/data/fill{,.rest} && sync "$DIR/$1/data"; }
 
 # flip_bit HOST PATTERN : flips a random bit in a random file of the store whose name matches.
 flip_bit() {
