@@ -320,6 +320,37 @@ fn rights_set_by_command_precede_the_rules_of_the_file() {
 }
 
 #[test]
+fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_exported() {
+    let (mut node, _) = with_rules("{deny, all}.\n");
+    node.start();
+    let add = |rest: &[&str]| node.ctl(&[&["acl", "add", "username", "joe", "t"], rest].concat());
+    add(&["pubsub", "allow", "qos0,qos1"]).ok();
+    add(&["pub", "deny", "retained"]).ok();
+    add(&["pub", "allow", "qos=2"]).has("is no list of qos0").fails();
+    add(&["sub", "allow", "retained"]).has("only a right to publish").fails();
+    let check = |node: &Node| {
+        let mut joe = node.connect("c").login("joe", "x").open();
+        let codes = [(1, false), (1, true), (2, false)]
+            .map(|(qos, retain)| joe.publish_with("t", "x", qos, retain, vec![]));
+        assert_eq!(codes.map(|code| code == NOT_AUTHORIZED), [false, true, true]);
+        assert_eq!([2, 1].map(|qos| joe.subscribe_code("t", qos, vec![])), [NOT_AUTHORIZED, 1]);
+        node.ctl(&["acl", "list"]).has("action = pub access = deny only = retained)");
+        node.ctl(&["acl", "explain", "c", "publish", "t", "qos1,retained"])
+            .has("deny: A right of its user name, for t (retained).");
+    };
+    check(&node);
+    let exported = node.ctl(&["data", "export"]);
+    let file = exported.ok().split_whitespace().last().expect("a path").trim_end_matches('.');
+    let export: serde_json::Value =
+        serde_json::from_slice(&std::fs::read(file).expect("written")).expect("JSON");
+    assert_eq!(export["acl_mnesia"], serde_json::json!([]), "4.4 would not see the restrictions");
+    node.ctl(&["acl", "del", "username", "joe", "t"]).ok();
+    assert_eq!(node.ctl(&["acl", "list"]).ok(), "");
+    node.ctl(&["data", "import", file]).ok();
+    check(&node);
+}
+
+#[test]
 fn the_rights_to_publish_and_to_subscribe_are_independent() {
     let (mut node, _) = with_rules("{allow, all}.\n");
     node.start();

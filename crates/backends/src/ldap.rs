@@ -8,12 +8,16 @@ use broker::access::{Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
 use ldap3::{SearchEntry, dn_escape, ldap_escape};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
+use serde_json::Value;
 
 use crate::connection::{Servers, Shared};
 use crate::placeholders::subject;
+use crate::rule;
 use directory::{Binds, Directory, result, search};
 
 const USER: &str = "${user}";
+/// The attribute with rules of EMQX 5. A directory whose schema lacks it leaves it out (RFC 4511, 4.5.1.8).
+const RULES: &str = "mqttAclRule";
 
 // Result codes (RFC 4511, appendix A).
 const SUCCESS: u32 = 0;
@@ -123,14 +127,32 @@ impl Ldap {
             Operation::Publish { .. } => ["mqttPublishTopic", "mqttPubSubTopic"],
             Operation::Subscribe { .. } => ["mqttSubscriptionTopic", "mqttPubSubTopic"],
         };
-        let Some(entry) = self.entry(username, &attributes).await? else { return Ok(None) };
-        let client = subject(client);
+        let wanted = [&attributes[..], &[RULES]].concat();
+        let Some(entry) = self.entry(username, &wanted).await? else { return Ok(None) };
+        let who = subject(client);
         let mut filters = attributes.iter().flat_map(|attribute| values(&entry, attribute));
         let is_allowed = filters.any(|filter| {
-            std::str::from_utf8(filter).is_ok_and(|filter| covers(filter, topic, &client, Verdict::Allow))
+            std::str::from_utf8(filter).is_ok_and(|filter| covers(filter, topic, &who, Verdict::Allow))
         });
-        Ok(is_allowed.then_some(Verdict::Allow))
+        if is_allowed {
+            Ok(Some(Verdict::Allow))
+        } else {
+            rule::decide(&rules(&entry)?, client, operation, topic)
+        }
     }
+}
+
+/// Returns the rules of an entry. Each value has one, or a list.
+fn rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
+    let mut rules = Vec::new();
+    for value in values(entry, RULES) {
+        match serde_json::from_slice(value) {
+            Ok(Value::Array(list)) => rules.extend(list),
+            Ok(one) => rules.push(one),
+            Err(why) => return Err(Fault::BadAnswer(format!("{RULES} of {:?} is no JSON: {why}", entry.dn))),
+        }
+    }
+    Ok(rules)
 }
 
 /// A client without a user name has no entry.

@@ -14,6 +14,7 @@ mod pgsql;
 pub mod placeholders;
 mod redis;
 mod reloading;
+mod rule;
 mod sql;
 pub mod tls;
 

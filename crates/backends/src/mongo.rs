@@ -20,10 +20,13 @@ use tokio::time::timeout;
 
 use crate::password_hash::PasswordHash;
 use crate::placeholders::{allows, name};
+use crate::rule;
 use crate::tls::unusable;
 
 /// Most documents whose rights count.
 const DOCUMENTS_MAX: i64 = 1_000;
+/// The fields of a document that is a rule of EMQX 5.
+const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
 
 pub struct Mongo {
     settings: MongoBackEnd,
@@ -154,7 +157,15 @@ impl Mongo {
             Operation::Publish { .. } => ["publish", "pubsub"],
             Operation::Subscribe { .. } => ["subscribe", "pubsub"],
         };
-        let documents = self.find(&self.settings.acl, client, &fields, DOCUMENTS_MAX).await?;
+        let wanted = [&fields[..], &RULE_FIELDS].concat();
+        let found = self.find(&self.settings.acl, client, &wanted, DOCUMENTS_MAX).await?;
+        let is_rule =
+            |document: &Document| document.contains_key("permission") && document.contains_key("action");
+        let (rules, documents): (Vec<_>, Vec<_>) = found.into_iter().partition(is_rule);
+        let rules: Vec<_> = rules.iter().map(|rule| serde_json::to_value(rule).unwrap_or_default()).collect();
+        if let Some(verdict) = rule::decide(&rules, client, operation, topic)? {
+            return Ok(Some(verdict));
+        }
         let lists = documents.iter().flat_map(|document| fields.map(|field| document.get_array(field)));
         let mut filters = lists.flatten().flatten().filter_map(Bson::as_str);
         Ok(match filters.any(|filter| allows(filter, topic, client)) {

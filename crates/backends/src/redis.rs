@@ -5,10 +5,11 @@ mod servers;
 use ::redis::{Cmd, Value};
 use broker::access::{Operation, Verdict};
 use config::{RedisBackEnd, RedisCommands};
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
+use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, Restriction};
 
 use crate::password_hash::PasswordHash;
 use crate::placeholders::{allows, fill};
+use crate::rule;
 use servers::{Installation, reason};
 
 pub struct Redis {
@@ -82,15 +83,8 @@ impl Redis {
         }
         for [filter, access] in pairs {
             let (filter, access) = (text(filter)?, text(access)?);
-            let access: i64 = access.trim().parse().map_err(|_| {
-                Fault::BadAnswer(format!(
-                    "the right for {filter:?} is {access:?}, not 1 (subscribe), 2 (publish) or 3 (both)"
-                ))
-            })?;
-            let includes = match operation {
-                Operation::Subscribe { .. } => matches!(access, 1 | 3),
-                Operation::Publish { .. } => matches!(access, 2 | 3),
-            };
+            let includes = includes(access, operation)
+                .map_err(|why| Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}")))?;
             is_allowed |= includes && allows(filter, topic, client);
         }
         Ok(match (pairs, is_allowed) {
@@ -99,6 +93,21 @@ impl Redis {
             (_, false) => Some(Verdict::Deny),
         })
     }
+}
+
+/// Returns whether a right includes an operation. It is a number as in 4.4, or as in EMQX 5 an action or JSON with one.
+fn includes(access: &str, operation: Operation) -> Result<bool, String> {
+    let access = access.trim();
+    if let Ok(number) = access.parse::<i64>() {
+        return Ok(number == 3 || number == if operation.is_publish() { 2 } else { 1 });
+    }
+    let right = if access.starts_with('{') {
+        serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?
+    } else {
+        serde_json::json!({ "action": access })
+    };
+    let conditions = Restriction::of_fields(&right)?.conditions();
+    Ok(rule::operations(&right["action"])?.include(operation) && conditions.hold(operation))
 }
 
 /// Returns whether an answer is `1`, as a text or a number.

@@ -18,6 +18,21 @@ const CLIENTS: &[(&str, &str, &str)] = &[
         "mqttPublishTopic: out/#\nmqttSubscriptionTopic: in/+\nmqttPubSubTopic: both\n",
     ),
     ("md5", "{MD5}gdyb21LQTcIANtvYMT7QVQ==", ""),
+    (
+        "five",
+        "1234",
+        concat!(
+            r#"mqttAclRule: [{"permission": "allow", "action": "publish", "topic": "five/${clientid}", "qos": [0, 1], "retain": false}]"#,
+            "\n",
+            r#"mqttAclRule: {"permission": "allow", "action": "subscribe", "topic": "five/+", "qos": 2}"#,
+            "\n",
+        ),
+    ),
+    (
+        "five-bad",
+        "1234",
+        "mqttAclRule: {\"permission\": \"deny\", \"action\": \"all\", \"topic\": \"#\", \"qos\": 3}\n",
+    ),
     ("crypt", "{CRYPT}$1$x$y", ""),
     ("clear", "1234", ""),
     ("off", "{MD5}gdyb21LQTcIANtvYMT7QVQ==", "isEnabled: FALSE\n"),
@@ -105,6 +120,8 @@ async fn entries_of_the_directory_decide() {
             "{name} {operation:?} {topic}"
         );
     }
+
+    questions::check_qos_and_retain(&*compared, "none").await;
 
     // One connection is for all searches, and `pool` of them are for binds.
     let before = connections(port);

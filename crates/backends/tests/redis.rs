@@ -110,6 +110,13 @@ async fn rights_are_lists_of_filters(port: u16, redis: &dyn BackEnd) {
     run(port, &["HSET", "mqtt_acl:u", "in/+", "1", "out/#", "2", "both", "3", "dev-%c/%u", "3", "none", "0"]);
     run(port, &["HSET", "mqtt_acl:bad", "a", "3", "b", "yes"]);
     run(port, &["SET", "mqtt_acl:text", "a"]);
+    run(
+        port,
+        &["HSET", "mqtt_acl:five", "five/%c", r#"{"action": "publish", "qos": [0, 1], "retain": false}"#],
+    );
+    run(port, &["HSET", "mqtt_acl:five", "five/+", r#"{"action": "subscribe", "qos": 2}"#, "word", "all"]);
+    run(port, &["HSET", "mqtt_acl:five-bad", "#", r#"{"action": "all", "qos": 3}"#]);
+    questions::check_qos_and_retain(redis, "deny").await;
     let cases = [
         ("u", Operation::SUBSCRIBE, "in/1", "allow"),
         ("u", Operation::SUBSCRIBE, "in/+", "allow"),
@@ -123,6 +130,7 @@ async fn rights_are_lists_of_filters(port: u16, redis: &dyn BackEnd) {
         ("u", Operation::PUBLISH, "dev-c1/u", "allow"),
         ("u", Operation::PUBLISH, "dev-c2/u", "deny"),
         ("nobody", Operation::PUBLISH, "both", "none"),
+        ("five", Operation::PUBLISH, "word", "allow"),
         ("bad", Operation::PUBLISH, "a", "fault"),
         ("text", Operation::PUBLISH, "a", "fault"),
     ];

@@ -4,7 +4,7 @@ use std::fmt;
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use login::{Account, AccountKind, Action, Ban, Kind, Right, Role, is_name};
+use login::{Account, AccountKind, Action, Ban, Kind, Restriction, Right, Role, is_name};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
@@ -75,7 +75,8 @@ impl Data {
                 None => data.invalid.push(format!("user {}", name_of(row, "login"))),
             }
         }
-        for row in rows("acl_mnesia") {
+        let own = export.get(OWN).unwrap_or(&Value::Null);
+        for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
             match right(row, kind_of_all) {
                 Some((holder, right)) => data.add_right(&holder, right),
                 None => data.invalid.push(format!("right {}", name_of(row, "topic"))),
@@ -87,7 +88,6 @@ impl Data {
                 None => data.invalid.push(format!("ban {}", row.get("who").unwrap_or(row))),
             }
         }
-        let own = export.get(OWN).unwrap_or(&Value::Null);
         for (list, kind, read) in [
             ("apps", AccountKind::Application, application as fn(&Value) -> Option<(String, OldAccount)>),
             ("users", AccountKind::User, dashboard_user),
@@ -178,7 +178,8 @@ fn right(row: &Value, kind_of_all: Option<Kind>) -> Option<((Kind, String), Righ
         (_, name) => holder(row, name?, kind_of_all)?,
     };
     let topic = field(row, "topic").filter(|topic| is_name(topic))?.to_owned();
-    Some((holder, Right { topic, action, allow, created_at: created_at(row) }))
+    let only = Restriction::of_fields(row).ok()?;
+    Some((holder, Right { topic, action, allow, only, created_at: created_at(row) }))
 }
 
 /// `who` is an object with one field, such as `{"clientid": "x"}`. An address is a list of character codes.

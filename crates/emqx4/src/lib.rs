@@ -55,7 +55,7 @@ pub struct Record {
 }
 
 /// Holder, topic and action of a right. The holder `Kind::All` has an empty name.
-pub type RightKey = (Kind, String, String, Action);
+pub type RightKey = (Kind, String, String, Action, login::Restriction);
 
 /// A user of `emqx_auth_mnesia`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -149,8 +149,8 @@ impl Data {
             let user = login::User { hash, scram: None, created_at: user.created_at };
             record("users", login::User::key(*kind, name), json!(user), user.created_at)
         });
-        let rights = self.rights.iter().map(move |((kind, name, topic, action), right)| {
-            record("rights", Right::key(*kind, name, topic, *action), json!(right), right.created_at)
+        let rights = self.rights.iter().map(move |((kind, name, ..), right)| {
+            record("rights", right.key(*kind, name), json!(right), right.created_at)
         });
         // The maps have no entry without a hash, so nothing is lost here.
         bans.chain(accounts).chain(users).chain(rights).flatten()
@@ -173,7 +173,7 @@ impl Data {
     fn add_right(&mut self, holder: &(Kind, String), right: Right) {
         for action in right.action.each() {
             let (kind, name) = holder.clone();
-            let key = (kind, name, right.topic.clone(), *action);
+            let key = (kind, name, right.topic.clone(), *action, right.only.clone());
             if self.rights.get(&key).is_none_or(|known| known.created_at <= right.created_at) {
                 self.rights.insert(key, Right { action: *action, ..right.clone() });
             }

@@ -161,7 +161,7 @@ fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Optio
         _ => return None,
     };
     let topic = text(topic).filter(|topic| is_name(topic))?;
-    Some(Right { topic, action, allow, created_at: time(created_at)? })
+    Some(Right { topic, action, allow, only: login::Restriction::default(), created_at: time(created_at)? })
 }
 
 /// `{banned, {Kind, Who}, By, Reason, At, Until}`, with an address as a tuple of numbers.

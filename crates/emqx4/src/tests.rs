@@ -166,7 +166,7 @@ fn a_database_is_read_with_its_last_transactions() {
     let rights: Vec<String> = data
         .rights
         .iter()
-        .map(|((kind, name, topic, action), right)| {
+        .map(|((kind, name, topic, action, _), right)| {
             assert_eq!((&right.topic, right.action), (topic, *action));
             format!("{} {name} {topic} {action:?} {} {}", kind.word(), right.allow, right.created_at)
         })
@@ -272,7 +272,10 @@ fn exports_of_all_releases_are_read() {
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe")]);
     assert_eq!(names(&data.bans), [(Kind::PeerHost, "10.0.0.1")]);
     assert_eq!(data.rights.len(), 3);
-    assert!(data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub)].allow);
+    assert!(
+        data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())]
+            .allow
+    );
     assert_eq!(data.others.keys().collect::<Vec<_>>(), ["rules"]);
     assert_eq!(data.invalid, [r#"ban {"peerhost":7}"#]);
     let admin =
@@ -284,7 +287,10 @@ fn exports_of_all_releases_are_read() {
         "acl_mnesia": [{"login": "joe", "topic": "t", "action": "sub", "allow": true}]}"#;
     let data = Data::from_export(old).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "c"), (Kind::Username, "joe")]);
-    assert!(data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub)].allow);
+    assert!(
+        data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())]
+            .allow
+    );
     let without_kind = Data::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
     assert!(without_kind.ends_with(r#"add "auth.mnesia.as": "username" to the file, or "clientid""#));
     assert!(Data::from_export("{}").unwrap_err().to_string().contains("no version"));
@@ -309,6 +315,7 @@ fn an_export_comes_back_as_it_was() {
         topic: topic.to_owned(),
         action: Action::Pub,
         allow: true,
+        only: login::Restriction::default(),
         created_at,
     };
     let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None };
@@ -323,8 +330,8 @@ fn an_export_comes_back_as_it_was() {
     let night = Account { name: String::new(), expires_at: None, role: Role::Operator, ..viewer.clone() };
     let records = [
         (login::User::key(Kind::Username, "joe"), json!(joe)),
-        (Right::key(Kind::All, "", "new", Action::Pub), json!(right("new", 8))),
-        (Right::key(Kind::ClientId, "c", "old", Action::Pub), json!(right("old", 7))),
+        (right("new", 8).key(Kind::All, ""), json!(right("new", 8))),
+        (right("old", 7).key(Kind::ClientId, "c"), json!(right("old", 7))),
         (Ban::key(Kind::PeerHost, "10.0.0.1"), json!(ban)),
         (Account::key(AccountKind::Application, "grafana"), json!(viewer)),
         (Account::key(AccountKind::User, "night"), json!(night)),

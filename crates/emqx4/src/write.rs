@@ -37,6 +37,9 @@ impl<W: Write> ExportWriter<W> {
         // In 4.4 the order of rights decides which of them is the newest.
         let mut rights = lists.rights();
         rights.sort_by_key(|(_, _, right)| right.created_at);
+        // 4.4 would overlook a restriction, and grant the whole right.
+        let (rights, restricted): (Vec<_>, Vec<_>) =
+            rights.into_iter().partition(|(_, _, right)| right.only.is_none());
         let applications = || lists.accounts(AccountKind::Application);
         let users = || lists.accounts(AccountKind::User);
 
@@ -59,6 +62,9 @@ impl<W: Write> ExportWriter<W> {
         write!(self.out, "\"date\":{},\n\"{OWN}\":{{", json!(date))?;
         let all = std::iter::from_fn(|| Some(messages()).filter(|next| !next.is_empty())).flatten();
         self.rows("retained", all.map(|message| retained(&message)))?;
+        if !restricted.is_empty() {
+            self.rows("restricted_rights", restricted.into_iter().map(right))?;
+        }
         writeln!(self.out, "\"roles\":{roles}}}}}")?;
         Ok(self.out)
     }
@@ -106,6 +112,9 @@ fn right((kind, name, right): (Kind, &str, &Right)) -> Value {
     row["action"] = json!(right.action);
     row["access"] = json!(access);
     row["created_at"] = json!(right.created_at);
+    if let (Some(row), Value::Object(only)) = (row.as_object_mut(), json!(right.only)) {
+        row.extend(only);
+    }
     row
 }
 

@@ -135,7 +135,8 @@ pub(crate) fn right(kind: Kind, right: &Right) -> String {
         Kind::Username => "its user name",
         Kind::PeerHost | Kind::All => "all clients",
     };
-    format!("A right of {of}, for {}.", right.topic)
+    let only = if right.only.is_none() { String::new() } else { format!(" ({})", right.only) };
+    format!("A right of {of}, for {}{only}.", right.topic)
 }
 
 pub(crate) fn grant(who: &Subject<'_>) -> String {

@@ -11,6 +11,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::accounts::{ACCOUNT, Account, AccountKind};
+use super::restriction::Restriction;
 use super::scram::ScramKeys;
 use super::traces::{ClusterTrace, TRACE};
 
@@ -110,6 +111,8 @@ pub struct Right {
     pub topic: String,
     pub action: Action,
     pub allow: bool,
+    #[serde(flatten)]
+    pub only: Restriction,
     /// Milliseconds since 1970. Of the rights that match, the newest decides.
     pub created_at: u64,
 }
@@ -217,6 +220,7 @@ impl Lists {
     ) -> Option<(Kind, &'a Right)> {
         let fits = |(_, right): &(Kind, &Right)| {
             Operations::from(right.action).include(operation)
+                && right.only.conditions().hold(operation)
                 && covers(&right.topic, topic, who, right.verdict())
         };
         self.rights_of(who).find(fits)
@@ -329,14 +333,19 @@ impl Lists {
                 self.users.set(kind, name, read(value));
                 None
             }
-            (RIGHT, [topic, action]) => {
-                let is_same = |right: &Right| right.topic == *topic && right.action.word() == *action;
+            (RIGHT, _) => {
+                let is_same = |right: &Right| right.has_key(rest);
                 let mut rights = self.rights.get(kind, name).cloned().unwrap_or_default();
                 rights.retain(|right| !is_same(right));
                 rights.extend(read::<Right>(value).filter(is_same));
                 // Every node has the same order, in whatever order the records arrive.
                 rights.sort_by(|a, b| {
-                    (b.created_at, &b.topic, b.action).cmp(&(a.created_at, &a.topic, a.action))
+                    (b.created_at, &b.topic, b.action, &b.only).cmp(&(
+                        a.created_at,
+                        &a.topic,
+                        a.action,
+                        &a.only,
+                    ))
                 });
                 self.rights.set(kind, name, Some(rights).filter(|rights| !rights.is_empty()));
                 Some(Change::Rights)
@@ -396,10 +405,18 @@ impl Right {
         if self.allow { Verdict::Allow } else { Verdict::Deny }
     }
 
-    /// Returns the record key of a right. Publishing and subscribing have separate records, so one can change alone.
-    pub fn key(kind: Kind, name: &str, topic: &str, action: Action) -> Vec<u8> {
-        let holder = key(RIGHT, kind, name);
-        [&holder[..], topic.as_bytes(), action.word().as_bytes()].join(&0u8)
+    /// Returns the record key of this right of a holder. Publishing and subscribing have separate records, so one can change alone.
+    /// A restriction is one more word: a version without restrictions skips the record, and does not take it for the whole right.
+    pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
+        let (holder, only) = (key(RIGHT, kind, name), self.only.to_string());
+        let words = [&holder[..], self.topic.as_bytes(), self.action.word().as_bytes(), only.as_bytes()];
+        words[..if only.is_empty() { 3 } else { 4 }].join(&0u8)
+    }
+
+    /// True if these are the words of its key behind the holder.
+    fn has_key(&self, words: &[&str]) -> bool {
+        let [topic, action, only @ ..] = words else { return false };
+        self.topic == *topic && self.action.word() == *action && self.only.to_string() == only.join("\0")
     }
 }
 
@@ -416,6 +433,20 @@ pub fn is_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn right(topic: &str, action: Action, allow: bool, created_at: u64) -> Right {
+        Right { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
+    }
+
+    #[test]
+    fn only_a_restricted_right_has_a_record_that_older_versions_skip() {
+        let whole = right("t", Action::Pub, true, 1);
+        assert_eq!(whole.key(Kind::All, ""), b"right\0all\0\0t\0pub");
+        let json = r#"{"topic":"t","action":"pub","allow":true,"created_at":1}"#;
+        assert_eq!(serde_json::to_string(&whole).expect("JSON"), json);
+        let restricted = Right { only: Restriction::of_words("qos1").expect("words"), ..whole };
+        assert_eq!(restricted.key(Kind::All, ""), b"right\0all\0\0t\0pub\0qos1");
+    }
 
     fn who(id: &'static str, username: Option<&'static str>) -> Subject<'static> {
         let peer = "127.0.0.1:1".parse().expect("an address");
@@ -457,11 +488,14 @@ mod tests {
     fn the_newest_matching_right_of_the_client_itself_decides_before_those_of_all() {
         let mut lists = Lists::default();
         let both = Action::PubSub;
-        let right =
-            |topic: &str, allow, at| Right { topic: topic.into(), action: both, allow, created_at: at };
-        put(&mut lists, &Right::key(Kind::All, "", "#", both), &right("#", false, 3));
-        put(&mut lists, &Right::key(Kind::Username, "joe", "a/#", both), &right("a/#", true, 1));
-        put(&mut lists, &Right::key(Kind::Username, "joe", "a/b", both), &right("a/b", false, 2));
+        for (kind, name, topic, allow, at) in [
+            (Kind::All, "", "#", false, 3),
+            (Kind::Username, "joe", "a/#", true, 1),
+            (Kind::Username, "joe", "a/b", false, 2),
+        ] {
+            let right = right(topic, both, allow, at);
+            put(&mut lists, &right.key(kind, name), &right);
+        }
         let joe = who("c", Some("joe"));
         let first = |who: &Subject<'_>, topic| {
             lists.first(who, Operation::SUBSCRIBE, topic).map(|(kind, right)| (kind, right.allow))
@@ -470,17 +504,15 @@ mod tests {
         assert_eq!(first(&joe, "a/b"), Some((Kind::Username, false)));
         assert_eq!(first(&who("c", None), "a/c"), Some((Kind::All, false)));
         assert!(lists.has_rights_for(&joe));
-        lists.apply(&Right::key(Kind::All, "", "#", both), None);
+        lists.apply(&right("#", both, false, 3).key(Kind::All, ""), None);
         assert!(!lists.has_rights_for(&who("c", None)));
     }
 
     #[test]
     fn rights_with_the_same_time_have_the_same_order_on_every_node() {
         let record = |topic: &str, action, allow| {
-            (
-                Right::key(Kind::All, "", topic, action),
-                Right { topic: topic.into(), action, allow, created_at: 1 },
-            )
+            let right = right(topic, action, allow, 1);
+            (right.key(Kind::All, ""), right)
         };
         let mut rights = [
             record("a/#", Action::Pub, true),

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use login::{Action, Kind};
+use login::{Action, Kind, Restriction, Right};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -21,7 +21,7 @@ pub(super) fn endpoints<N: Acl>() -> Vec<Endpoint<N>> {
         GET "/api/v4/acl" rights, "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRight> where FILTERS;
         GET "/api/v4/acl/{kind}" rights, "Lists the rights of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRight> where FILTERS;
         GET "/api/v4/acl/{kind}/{name}" rights, "Lists the rights of one client id or user." -> Listing<ListedRight> where FILTERS;
-        POST "/api/v4/acl" grant, "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny); or a list of them." (OneOrMore<RightJson>) -> OneOrMore<GrantedRight>;
+        POST "/api/v4/acl" grant, "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<RightJson>) -> OneOrMore<GrantedRight>;
         DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes a right of everybody." -> Done;
         DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes a right of a client id or user." -> Done;
         DELETE "/api/v4/acl-cache" clear_cache, "Clears the ACL caches on all nodes." -> Done;
@@ -87,17 +87,20 @@ pub struct RightJson {
     pub action: Action,
     /// `allow`, `deny`.
     pub access: String,
+    #[serde(flatten)]
+    pub only: Restriction,
 }
 
 impl RightJson {
-    pub fn new(kind: Kind, name: &str, topic: &str, action: Action, allow: bool) -> RightJson {
+    pub fn new(kind: Kind, name: &str, right: &Right) -> RightJson {
         let name = || Some(name.to_owned());
         RightJson {
             clientid: (kind == Kind::ClientId).then(name).flatten(),
             username: (kind == Kind::Username).then(name).flatten(),
-            topic: topic.to_owned(),
-            action,
-            access: if allow { "allow" } else { "deny" }.to_owned(),
+            topic: right.topic.clone(),
+            action: right.action,
+            access: if right.allow { "allow" } else { "deny" }.to_owned(),
+            only: right.only.clone(),
         }
     }
 
@@ -203,6 +206,9 @@ async fn grant_one<N: Acl>(node: &N, right: RightJson) -> Result<()> {
     if right.topic.contains('\0') || mqtt::topic::ParsedFilter::parse(&right.topic, None).is_none() {
         return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{} is no topic filter", right.topic)));
     }
+    if right.action == Action::Sub && right.only.retain.is_some() {
+        return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
+    }
     node.add_right(right).await
 }
 
@@ -239,7 +245,9 @@ mod tests {
 
     impl Acl for FakeNode {
         async fn rights(&self, _: Option<Kind>, _: Option<String>, page: Page) -> Result<Listing<RightJson>> {
-            let right = |kind, name| RightJson::new(kind, name, "t/#", Action::PubSub, false);
+            let (topic, only) = ("t/#".into(), Restriction::default());
+            let denied = Right { topic, action: Action::PubSub, allow: false, only, created_at: 0 };
+            let right = |kind, name| RightJson::new(kind, name, &denied);
             Ok(page.of([right(Kind::Username, "joe"), right(Kind::All, "")].into_iter()))
         }
 

@@ -1,7 +1,7 @@
 //! Commands about rights to publish and subscribe: `acl`.
 
 use hyper::Method;
-use login::Action;
+use login::{Action, Restriction};
 use serde_json::{Value, json};
 
 use super::api_client::path_part;
@@ -23,11 +23,16 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "acl add clientid <Clientid> <Topic> <Action> <Access>" => |call| add(call, Some("clientid")), "Add clientid acl";
     "acl add username <Username> <Topic> <Action> <Access>" => |call| add(call, Some("username")), "Add username acl";
     "acl add _all <Topic> <Action> <Access>" => |call| add(call, None), "Add $all acl";
+    "acl add clientid <Clientid> <Topic> <Action> <Access> <Only>" => |call| add(call, Some("clientid")), "The same for some messages only, such as qos0,qos1,unretained";
+    "acl add username <Username> <Topic> <Action> <Access> <Only>" => |call| add(call, Some("username")), "The same for a user";
+    "acl add _all <Topic> <Action> <Access> <Only>" => |call| add(call, None), "The same for everybody";
     "acl del clientid <Clientid> <Topic>" => |call| delete(call, "clientid"), "Delete clientid acl";
     "acl del username <Username> <Topic>" => |call| delete(call, "username"), "Delete username acl";
     "acl del _all <Topic>" => |call| delete(call, "$all"), "Delete $all acl";
     "acl explain <ClientId> publish <Topic>" => |call| explain(call, "publish"), "Say whether a client may publish, and why";
     "acl explain <ClientId> subscribe <Topic>" => |call| explain(call, "subscribe"), "Say whether a client may subscribe, and why";
+    "acl explain <ClientId> publish <Topic> <Only>" => |call| explain(call, "publish"), "The same for a message such as qos1,retained";
+    "acl explain <ClientId> subscribe <Topic> <Only>" => |call| explain(call, "subscribe"), "The same for a subscription such as qos2";
     "acl cache-clean all" => clear_cache, "Clears acl cache on all nodes";
     "acl cache-clean node <Node>" => clear_cache_of_node, "Clears acl cache on given node";
     "acl cache-clean <ClientId>" => clear_cache_of_client, "Clears acl cache for given client";
@@ -45,7 +50,14 @@ fn right_line(right: &RightJson) -> String {
         Action::PubSub => "pubsub",
     };
     let (topic, access) = (plain(&right.topic), &right.access);
-    format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access})\n")
+    let only = if right.only.is_none() { String::new() } else { format!(" only = {}", right.only) };
+    format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
+}
+
+/// Reads the n-th argument, if the command has it.
+fn restriction(call: &Call<'_>, n: usize) -> Result<Restriction, Failure> {
+    let read = call.args.get(n).map_or(Ok(Restriction::default()), |words| Restriction::of_words(words));
+    read.map_err(|why| Failure::message("bad_parameter", &why, format!("Error: {why}\n")))
 }
 
 /// Lists all rights, or those of a holder: `/clientid`, `/clientid/c1`.
@@ -65,7 +77,8 @@ fn add(call: &mut Call<'_>, kind: Option<&str>) -> Outcome {
     if !["pub", "sub", "pubsub"].contains(&&*action) || !["allow", "deny"].contains(&&*access) {
         return Err(Failure::message("bad_parameter", "Input is illegal", "Error: Input is illegal\n"));
     }
-    let mut body = json!({"topic": call.arg(first), "action": action, "access": access});
+    let mut body = json!(restriction(call, first + 3)?);
+    (body["topic"], body["action"], body["access"]) = (json!(call.arg(first)), json!(action), json!(access));
     if let Some(kind) = kind {
         body[kind] = Value::String(call.arg(0));
     }
@@ -85,7 +98,10 @@ fn delete(call: &mut Call<'_>, kind: &str) -> Outcome {
 
 fn explain(call: &mut Call<'_>, action: &str) -> Outcome {
     let (client, topic) = (path_part(&call.arg(0)), path_part(&call.arg(1)));
-    let path = format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}");
+    let Restriction { qos, retain } = restriction(call, 2)?;
+    let (qos, retain) = (qos.last().unwrap_or(&0), retain.unwrap_or(false));
+    let path =
+        format!("/api/v4/explain?action={action}&clientid={client}&topic={topic}&qos={qos}&retain={retain}");
     let explained: Explanation = call.api.get(&path)?;
     let mut text = format!("{}: {}\n", explained.result, plain(&explained.reason));
     for step in &explained.steps {

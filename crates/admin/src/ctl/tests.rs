@@ -59,6 +59,7 @@ const DISCONNECTED_LINE: &str = "Client(gone\\nline, username=undefined, peernam
     session_expiry_interval=7200, subscriptions=1, inflight=2, awaiting_rel=3, delivered_msgs=4, enqueued_msgs=5, \
     dropped_msgs=6, connected=false, created_at=1582249657001, connected_at=1582249657002, disconnected_at=1582249658000)\n";
 
+const NO_RESTRICTION: &str = "Error: \"qos\" is no list of qos0, qos1, qos2, and retained or unretained\n";
 const ACL_LINES: &str = "Acl(username = <<\"joe\">> topic = <<\"t/#\">> action = pubsub access = deny)\n\
     Acl($all topic = <<\"t/#\">> action = pubsub access = deny)\n";
 
@@ -265,6 +266,11 @@ fn commands_have_the_texts_and_exit_statuses_of_4_4() {
         ("acl add clientid c t/# pub allow", 0, "ok\n".into()),
         ("acl add username joe t/# pubsub deny", 0, "ok\n".into()),
         ("acl add _all t/# sub deny", 0, "ok\n".into()),
+        ("acl add clientid c t/# pub allow qos0,qos1", 0, "ok\n".into()),
+        ("acl add username joe t/# pub deny retained", 0, "ok\n".into()),
+        ("acl add _all t/# sub deny qos2", 0, "ok\n".into()),
+        ("acl explain c1 publish t/1 qos", 1, NO_RESTRICTION.into()),
+        ("acl explain c1 subscribe t/1 qos", 1, NO_RESTRICTION.into()),
         ("acl add _all t/# sub perhaps", 1, "Error: Input is illegal\n".into()),
         ("acl add _all t/#/x sub deny", 1, "Error: t/#/x is no topic filter\n".into()),
         ("acl del clientid c t/#", 0, "ok\n".into()),

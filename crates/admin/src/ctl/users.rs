@@ -106,7 +106,7 @@ fn import(call: &mut Call<'_>) -> Outcome {
     let mut rights: Vec<_> = data.rights.iter().collect();
     rights.sort_by_key(|(_, right)| right.created_at);
     for ((kind, name, ..), right) in &rights {
-        let right = RightJson::new(*kind, name, &right.topic, right.action, right.allow);
+        let right = RightJson::new(*kind, name, right);
         call.api.send::<Done>(Method::POST, "/api/v4/acl", Some(json!(right)))?;
     }
     let rights = rights.len();

@@ -37,6 +37,10 @@ async fn fill(server: &Server) {
         doc! { "username": "u", "publish": ["out/#"], "subscribe": ["in/+", "dev-%c"], "pubsub": ["both"] },
         doc! { "username": "empty" },
         doc! { "username": "$all", "pubsub": ["all"] },
+        doc! { "username": "five", "permission": "allow", "action": "publish", "topics": ["five/${clientid}"], "qos": [0, 1.0], "retain": 0 },
+        doc! { "username": "five", "permission": "allow", "action": "subscribe", "topic": "five/+", "qos": 2_i64 },
+        doc! { "username": "five-bad", "permission": "deny", "action": "all", "topic": "#", "qos": 3 },
+        doc! { "username": "u", "permission": "deny", "action": "publish", "topic": "out/secret" },
     ];
     // The first batch of an answer has 101 documents.
     rights.extend((0..150).map(|number| doc! { "username": "many", "publish": [number.to_string()] }));
@@ -98,6 +102,7 @@ async fn documents_decide() {
 
     let rights = [
         ("u", Operation::PUBLISH, "out/a", "allow"),
+        ("u", Operation::PUBLISH, "out/secret", "deny"),
         ("u", Operation::SUBSCRIBE, "out/a", "deny"),
         ("u", Operation::SUBSCRIBE, "in/a", "allow"),
         ("u", Operation::SUBSCRIBE, "dev-c1", "allow"),
@@ -115,6 +120,8 @@ async fn documents_decide() {
             "{name} {operation:?} {topic}"
         );
     }
+
+    questions::check_qos_and_retain(&*mongo, "none").await;
 
     // More lines of the file, and the answers to a login and to a right.
     let cases = [

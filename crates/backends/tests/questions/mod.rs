@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use broker::access::{Operation, Verdict};
+use broker::access::{Operation, QoS, Verdict};
 use login::{BackEnd, ClientProfile, LoginAnswer};
 
 /// Returns the examples of a language in a section of `docs/operate/back-ends.md`.
@@ -73,6 +73,29 @@ pub async fn right(
         Ok(None) => "none".into(),
         Err(fault) => format!("fault: {}", fault.why()),
     }
+}
+
+/// Checks a back end in which the user `five` may publish to `five/ID` with QoS 0 and 1 and without the retain flag, and subscribe it
+/// with QoS 2. `otherwise`: its answer about other operations. The right of `five-bad` has QoS 3.
+pub async fn check_qos_and_retain(back_end: &dyn BackEnd, otherwise: &str) {
+    let publish = |qos, retain| Operation::Publish { qos, retain };
+    for (operation, topic, expected) in [
+        (publish(QoS::AtMostOnce, false), "five/c1", "allow"),
+        (publish(QoS::AtLeastOnce, false), "five/c1", "allow"),
+        (publish(QoS::AtLeastOnce, false), "five/c2", otherwise),
+        (publish(QoS::AtLeastOnce, true), "five/c1", otherwise),
+        (publish(QoS::ExactlyOnce, false), "five/c1", otherwise),
+        (Operation::Subscribe { qos: QoS::ExactlyOnce }, "five/c1", "allow"),
+        (Operation::Subscribe { qos: QoS::AtLeastOnce }, "five/c1", otherwise),
+    ] {
+        assert_eq!(
+            right(back_end, &client("five"), operation, topic).await,
+            expected,
+            "{operation:?} {topic}"
+        );
+    }
+    let fault = right(back_end, &client("five-bad"), Operation::PUBLISH, "five/c1").await;
+    assert!(is_expected(&fault, "qos is 3, not 0, 1, 2"), "{fault}");
 }
 
 /// Returns whether an answer of [`login`] is the expected one. A fault needs to contain the text only.

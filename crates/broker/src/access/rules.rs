@@ -88,7 +88,7 @@ impl Conditions {
         self.qos |= 1 << qos as u8;
     }
 
-    fn hold(self, operation: Operation) -> bool {
+    pub fn hold(self, operation: Operation) -> bool {
         let has_qos = self.qos == 0 || self.qos & 1 << operation.qos() as u8 != 0;
         let has_retain = match operation {
             Operation::Publish { retain, .. } => self.retain.is_none_or(|wanted| wanted == retain),

@@ -41,9 +41,7 @@ impl Acl for Operator {
             kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
         };
         let all: Vec<_> = lists.rights().into_iter().filter(matches).collect();
-        let json = |(kind, name, right): (Kind, &str, &Right)| {
-            RightJson::new(kind, name, &right.topic, right.action, right.allow)
-        };
+        let json = |(kind, name, right): (Kind, &str, &Right)| RightJson::new(kind, name, right);
         Ok(page.of(all.into_iter().map(json)))
     }
 
@@ -63,14 +61,15 @@ impl Acl for Operator {
             .map_or(0, |right| right.created_at);
         let created_at = Clock::epoch().0.max(newest.saturating_add(1));
         let records = right.action.each().iter().map(|action| {
-            let record = Right { topic: right.topic.clone(), action: *action, allow, created_at };
-            (Right::key(kind, name, &right.topic, *action), Some(json!(record)))
+            let (topic, only) = (right.topic.clone(), right.only.clone());
+            let record = Right { topic, action: *action, allow, only, created_at };
+            (record.key(kind, name), Some(json!(record)))
         });
         self.write_access(records.collect()).await
     }
 
     async fn delete_right(&self, kind: Kind, name: String, topic: String) -> Result<bool> {
-        let key = |right: &Right| (Right::key(kind, &name, &topic, right.action), None);
+        let key = |right: &Right| (right.key(kind, &name), None);
         let matches = |right: &&Right| right.topic == topic;
         let records: Vec<_> = self
             .access_control

@@ -96,7 +96,7 @@ impl Report {
             leave_out(
                 "rights",
                 why,
-                rights.map(|(kind, name, topic, _)| format!("{} {name} {topic}", kind.word())).collect(),
+                rights.map(|(kind, name, topic, ..)| format!("{} {name} {topic}", kind.word())).collect(),
             );
         }
         if !settings.retainer.enabled {
