@@ -7,10 +7,12 @@ use raft::eraftpb::EntryType;
 use super::Group;
 use super::apply::Clock;
 use crate::engine::Engine;
+use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::Stored;
 use crate::ledger::EntryHead;
 use crate::log::{Log, Replicas};
+use crate::plan::Change;
 use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 
 /// Milliseconds for which a survivor has to have the longest log. The statuses of the others are final by then.
@@ -70,22 +72,49 @@ impl<M: Machine, T> Group<M, T> {
         if engine.leader().is_some() || self.is_superseded(now) || !self.unheard(now).is_empty() {
             return None;
         }
-        let voters = &engine.log().replicas.voters;
         // A damaged log may lack the entries that made others voters, and a node that was cleaned away may be one of them.
         let is_damaged = engine.log().replicas.all().all(|id| id != self.replica);
         if is_damaged && self.peers.absent().next().is_some() {
             return None;
         }
-        let is_gone = |id: &&ReplicaId| {
-            **id != self.replica
-                && (id.node() == self.setup.node
-                    || self.is_forgotten(id.node())
-                    || self.peers.is_gone(**id, now.at))
-        };
-        let gone: Vec<NodeKey> = voters.iter().filter(is_gone).map(|id| id.node()).collect();
         let mut others = self.peers.statuses(now.at).filter(|status| status.group == Some(engine.group));
         let is_longest = others.all(|s| !s.has_leader && (s.last, s.replica) < (engine.last(), self.replica));
-        (is_longest && 2 * gone.len() >= voters.len()).then_some(gone)
+        is_longest.then(|| self.lost_quorum(engine, now)).flatten()
+    }
+
+    /// Returns the voters that are gone for good, if the others are no quorum: now, or after changes that each leader has to apply.
+    /// Another node may have applied those already. It could not be elected then, and its log is not the longest.
+    fn lost_quorum(&self, engine: &Engine, now: Now) -> Option<Vec<NodeKey>> {
+        let is_gone = |id: &ReplicaId| {
+            *id != self.replica
+                && (id.node() == self.setup.node
+                    || self.is_forgotten(id.node())
+                    || self.peers.is_gone(*id, now.at))
+        };
+        let mut voters = engine.log().replicas.voters.clone();
+        let mut changes =
+            engine.log().since(engine.applied).filter(|e| e.entry_type != EntryType::EntryNormal);
+        loop {
+            let (gone, left): (Vec<ReplicaId>, Vec<ReplicaId>) = voters.iter().copied().partition(is_gone);
+            if !gone.is_empty() && gone.len() >= left.len() {
+                return Some(gone.into_iter().map(ReplicaId::node).collect());
+            }
+            let entry = changes.next()?;
+            let has_it = |status: &Status| {
+                status.group == Some(engine.group) && status.last >= (entry.term, entry.index)
+            };
+            let lacks_it = |id: &&ReplicaId| {
+                **id != self.replica && !self.peers.status(id.node(), now.at).is_some_and(has_it)
+            };
+            // These could elect a leader that drops the change.
+            if 2 * left.iter().filter(lacks_it).count() > voters.len() {
+                return None;
+            }
+            match codec::decode(&entry.context)? {
+                Change::Voter(id) => voters.extend((!voters.contains(&id)).then_some(id)),
+                Change::Learner(id) | Change::Remove(id) => voters.retain(|voter| *voter != id),
+            }
+        }
     }
 
     /// Nodes that may have a log and do not answer.
