@@ -3,8 +3,6 @@
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixStream;
-use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
@@ -194,12 +192,7 @@ fn a_node_is_ready_only_while_it_should_get_new_clients() {
 fn clocks_that_are_far_apart_are_reported() {
     let mut nodes = cluster(1);
     let mut ahead = Node::new();
-    let (source, library) = ("tests/it/wrong_clock.c", ahead.root.join("wrong_clock.so"));
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
-    let built =
-        Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl").status();
-    assert!(built.unwrap().success());
-    ahead.env("LD_PRELOAD", library.to_str().unwrap());
+    ahead.preload("wrong_clock");
     ahead.env("WRONG_CLOCK", "300");
     ahead.start();
     ahead.join(&nodes[0]);

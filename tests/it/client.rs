@@ -314,11 +314,16 @@ impl Connect {
 
     /// Sends the CONNECT. Returns the client and the first packet of the server.
     pub fn answer(self) -> (Client, Packet) {
-        let stream = TcpStream::connect_timeout(&self.address, LIMIT)
-            .unwrap_or_else(|e| panic!("cannot connect to {}: {e}", self.address));
-        let mut client = self.greet(stream);
+        let mut client = self.send();
         let first = client.packet();
         (client, first)
+    }
+
+    /// Sends the CONNECT, and does not wait for its answer.
+    pub fn send(self) -> Client {
+        let stream = TcpStream::connect_timeout(&self.address, LIMIT)
+            .unwrap_or_else(|e| panic!("cannot connect to {}: {e}", self.address));
+        self.greet(stream)
     }
 
     /// Connects to a node that may be down, or may go down meanwhile.

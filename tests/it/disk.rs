@@ -4,7 +4,6 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use crate::node::{Node, cluster, until};
 
@@ -107,12 +106,8 @@ fn a_node_gets_records_that_its_disk_has_lost_from_its_peers() {
 /// Linux reports a failed write-back once, and the next sync succeeds without the pages that were lost.
 /// Prepares a node whose disk accepts no data for good while the returned file exists.
 pub fn with_failing_syncs(node: &mut Node) -> PathBuf {
-    let (library, switch) = (node.root.join("failing_sync.so"), node.root.join("fails"));
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/failing_sync.c");
-    let built =
-        Command::new("cc").args(["-shared", "-fPIC", "-o"]).args([&library, &source]).arg("-ldl").status();
-    assert!(built.unwrap().success());
-    node.env("LD_PRELOAD", library.to_str().unwrap());
+    let switch = node.root.join("fails");
+    node.preload("failing_sync");
     node.env("FAILING_SYNC", switch.to_str().unwrap());
     switch
 }

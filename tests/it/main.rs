@@ -9,6 +9,7 @@
 mod access;
 mod alarms;
 mod authority;
+mod back_end_faults;
 mod carriers;
 mod certificates;
 mod chaos;

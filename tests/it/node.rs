@@ -131,6 +131,19 @@ impl Node {
         self.env.clear();
     }
 
+    /// Builds the library `tests/it/NAME.c`, whose functions replace those of the system from the next start on.
+    pub fn preload(&mut self, name: &str) {
+        let library = self.root.join(format!("{name}.so"));
+        let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/{name}.c"));
+        let built = Command::new("cc")
+            .args(["-shared", "-fPIC", "-o"])
+            .args([&library, &source])
+            .arg("-ldl")
+            .status();
+        assert!(built.unwrap().success());
+        self.env("LD_PRELOAD", library.to_str().unwrap());
+    }
+
     /// The address for MQTT clients.
     pub fn mqtt(&self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.ports.base))

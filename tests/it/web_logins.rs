@@ -73,9 +73,14 @@ fn with_web_service() -> Node {
     node
 }
 
-/// Connects to the listener whose clients are not checked, and subscribes all topics.
+/// Connects to the listener whose clients are not checked.
+pub fn unchecked(node: &Node, id: &str) -> Client {
+    Connect::new(([127, 0, 0, 1], node.port(1)).into(), id).open()
+}
+
+/// Such a client that subscribes all topics.
 pub fn observer(node: &Node) -> Client {
-    let mut observer = Connect::new(([127, 0, 0, 1], node.port(1)).into(), "observer").open();
+    let mut observer = unchecked(node, "observer");
     observer.subscribe("#", 1);
     observer
 }

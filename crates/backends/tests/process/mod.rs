@@ -3,6 +3,7 @@
 
 pub mod conda;
 pub mod mysql;
+pub mod nginx;
 pub mod ports;
 pub mod postgresql;
 pub mod redis;

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use broker::access::{Operation, Verdict};
 use login::{BackEnd, Denial, Fault, Grant, LoginAnswer};
 
+use super::process::nginx;
 use super::process::{Process, certificates, free_port};
 use super::service::{Reaction, Service};
-use super::{client, example, nginx};
+use super::{client, example};
 
 fn open(dir: &Path, lines: &str) -> Arc<dyn BackEnd> {
     super::open(dir, "emqx_auth_http", lines).unwrap()

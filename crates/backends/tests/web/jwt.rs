@@ -14,9 +14,10 @@ use broker::access::{Operation, Verdict};
 use login::{BackEnd, ClientProfile, Denial, Grant, LoginAnswer};
 use serde_json::{Value, json};
 
+use super::process::nginx;
 use super::process::{certificates, free_port, openssl};
 use super::service::{Reaction, Service};
-use super::{client, example, nginx};
+use super::{client, example};
 
 const REFUSED: LoginAnswer = LoginAnswer::Deny(Denial::NotAuthorized);
 const UNAVAILABLE: LoginAnswer = LoginAnswer::Deny(Denial::ServerUnavailable);

@@ -3,7 +3,6 @@
 
 mod http;
 mod jwt;
-mod nginx;
 #[path = "../process/mod.rs"]
 mod process;
 mod service;

@@ -1,0 +1,235 @@
+//! Each kind of server that knows the clients fails in each way, while clients are connected. The node reaches a real server through
+//! a relay of the test. The server does not know the clients, so they get in as anonymous ones exactly if it answers.
+
+use std::io::{Read, Write};
+use std::net::{Shutdown, TcpListener, TcpStream};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fs, thread};
+
+use crate::client::{Client, Packet};
+use crate::node::{Node, until};
+use crate::process::{
+    Process, certificates, conda, free_port, mysql, nginx, postgresql, redis, slapd, wait_for,
+};
+use crate::web_logins::{observer, unchecked, with_plugin};
+
+const UNAVAILABLE: u8 = 0x88;
+/// Longer than a node waits for any answer.
+const LOGIN_LIMIT: Duration = Duration::from_secs(25);
+
+/// What happens to the answers of the server.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Answers {
+    Pass,
+    Late,
+    Never,
+    Wrong,
+    /// The connections are cut, and new ones are refused.
+    Dead,
+}
+
+/// The relay. It dies when it is dropped.
+struct Relay {
+    listener: Arc<TcpListener>,
+    answers: Arc<Mutex<Answers>>,
+    sockets: Arc<Mutex<Vec<TcpStream>>>,
+}
+
+impl Relay {
+    fn start(address: &str, port: u16, server: u16) -> Relay {
+        let listener = Arc::new(TcpListener::bind((address, port)).unwrap());
+        let (answers, sockets) = (Arc::new(Mutex::new(Answers::Pass)), Arc::<Mutex<Vec<_>>>::default());
+        let relay = Relay { listener: listener.clone(), answers: answers.clone(), sockets: sockets.clone() };
+        thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                let mut sockets = sockets.lock().unwrap();
+                if *answers.lock().unwrap() == Answers::Dead {
+                    return;
+                }
+                let far = TcpStream::connect(("127.0.0.1", server)).unwrap();
+                let [to_node, to_server] = [&near, &far].map(|socket| socket.try_clone().unwrap());
+                sockets.push(near.try_clone().unwrap());
+                let answers = answers.clone();
+                thread::spawn(move || copy(near, to_server, || Answers::Pass));
+                thread::spawn(move || copy(far, to_node, || *answers.lock().unwrap()));
+            }
+        });
+        relay
+    }
+
+    fn set(&self, answers: Answers) {
+        *self.answers.lock().unwrap() = answers;
+    }
+}
+
+impl Drop for Relay {
+    fn drop(&mut self) {
+        self.set(Answers::Dead);
+        self.sockets.lock().unwrap().iter().for_each(|socket| _ = socket.shutdown(Shutdown::Both));
+        // A connection wakes the thread that accepts.
+        let _ = TcpStream::connect(self.listener.local_addr().unwrap());
+    }
+}
+
+fn copy(mut from: TcpStream, mut to: TcpStream, answers: impl Fn() -> Answers) {
+    let mut buffer = [0; 4096];
+    while let Ok(count @ 1..) = from.read(&mut buffer) {
+        while answers() == Answers::Never {
+            thread::sleep(Duration::from_millis(10));
+        }
+        match answers() {
+            Answers::Late => thread::sleep(Duration::from_millis(200)),
+            Answers::Wrong => buffer[..count].fill(b'x'),
+            _ => {}
+        }
+        if to.write_all(&buffer[..count]).is_err() {
+            break;
+        }
+    }
+    let _ = to.shutdown(Shutdown::Both);
+}
+
+/// Starts a node that asks a back end at `back-end.test`. `lines` are its settings without their prefix.
+fn start(name: &str, lines: &str) -> Node {
+    let lines: String = lines.lines().map(|line| format!("auth.{name}.{}\n", line.trim())).collect();
+    let mut node = with_plugin(&format!("emqx_auth_{name}"), &lines);
+    node.line("allow_anonymous = true\nacl_cache_ttl = 1h");
+    node.preload("moving_name");
+    let link = node.root.join("address");
+    node.env("MOVING_NAME", link.to_str().unwrap());
+    move_name(&node, "127.0.0.1");
+    node.start();
+    node
+}
+
+fn move_name(node: &Node, address: &str) {
+    let _ = fs::remove_file(node.root.join("address"));
+    std::os::unix::fs::symlink(address, node.root.join("address")).unwrap();
+}
+
+/// Returns the code of a login. Meanwhile two connected clients exchange a message.
+fn login(node: &Node, [from, to]: &mut [Client; 2]) -> u8 {
+    let mut newcomer = node.connect("newcomer").login("stranger", "x").send();
+    from.publish("t", "on", 1);
+    assert_eq!(to.message().line(), "t on");
+    match newcomer.packet_within(LOGIN_LIMIT) {
+        Some(Packet::Connack { code, .. }) => code,
+        other => panic!("CONNECT was answered with {other:?}"),
+    }
+}
+
+/// `lines` has `PORT` for the port of the server. `tls`: the lines for a checked certificate, and the port of a server whose certificate
+/// the node's authority has not signed.
+fn survives_all_faults(name: &str, lines: &str, server: u16, (tls, impostor): (&str, u16)) {
+    let port = free_port();
+    let mut relay = Relay::start("127.0.0.1", port, server);
+    let node = start(name, &lines.replace("PORT", &port.to_string()));
+    let clients = &mut [node.connect("device").login("stranger", "x").open(), observer(&node)];
+    assert_eq!(login(&node, clients), 0);
+    relay.set(Answers::Late);
+    assert_eq!(login(&node, clients), 0, "a slow server");
+    for fault in [Answers::Never, Answers::Wrong, Answers::Dead] {
+        if fault == Answers::Dead {
+            drop(relay);
+            assert_eq!(login(&node, clients), UNAVAILABLE, "{fault:?}");
+            relay = Relay::start("127.0.0.2", port, server);
+            move_name(&node, "127.0.0.2");
+        } else {
+            relay.set(fault);
+            assert_eq!(login(&node, clients), UNAVAILABLE, "{fault:?}");
+            relay.set(Answers::Pass);
+        }
+        wait_for(&format!("a login after {fault:?}"), || login(&node, clients) == 0);
+    }
+
+    let authority = tempfile::tempdir().unwrap();
+    certificates(authority.path());
+    let lines = format!("{lines}\n{tls}\nssl.cacertfile = {}/ca.pem", authority.path().display());
+    let node = start(name, &lines.replace("PORT", &impostor.to_string()).replace("http:", "https:"));
+    let clients = &mut [unchecked(&node, "program"), observer(&node)];
+    assert_eq!(login(&node, clients), UNAVAILABLE, "a wrong certificate");
+    let names_it =
+        |line: &str| line.contains("a question about a client has failed") && line.contains("certificate");
+    until("the log names the certificate", || node.console().to_lowercase().lines().any(names_it));
+}
+
+/// The same for a protocol that begins with the TLS handshake.
+fn survives_with_impostor(name: &str, lines: &str, server: u16, tls: &str, dir: &Path) {
+    certificates(dir);
+    let port = free_port();
+    let arguments = format!("s_server -accept 127.0.0.1:{port} -cert self.pem -key key.pem -quiet");
+    let _impostor =
+        Process::start("openssl", &arguments.split(' ').collect::<Vec<_>>(), dir, "impostor").listening(port);
+    survives_all_faults(name, lines, server, (tls, port));
+}
+
+const VERIFY: &str = "ssl = on\nssl.verify = true";
+const QUERIES: &str =
+    "server = back-end.test:PORT\nusername = broker\npassword = secret\npassword_hash = plain
+    auth_query = select password from mqtt_user where username = '%u'
+    acl_query = select allow, ipaddr, username, clientid, access, topic from mqtt_acl where username = '%u'";
+
+#[test]
+fn postgresql_fails() {
+    let server = postgresql::Server::new();
+    survives_all_faults(
+        "pgsql",
+        &format!("{QUERIES}\ndatabase = postgres"),
+        server.port,
+        (VERIFY, server.port),
+    );
+}
+
+#[test]
+fn mariadb_fails() {
+    let server = mysql::Server::mariadb();
+    survives_all_faults(
+        "mysql",
+        &format!("{QUERIES}\nquery_timeout = 3s"),
+        server.port,
+        (VERIFY, server.port),
+    );
+}
+
+#[test]
+fn redis_fails() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = redis::server(dir.path(), port, "");
+    let lines = "server = back-end.test:PORT\nquery_timeout = 3s\npassword_hash = plain
+        auth_cmd = HMGET u:%u password\nacl_cmd = HGETALL a:%u";
+    survives_with_impostor("redis", lines, port, VERIFY, dir.path());
+}
+
+#[test]
+fn ldap_fails() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    slapd::fill(dir.path(), "", "");
+    let _server = slapd::server(dir.path(), "ldap", port);
+    let lines = "servers = back-end.test\nport = PORT\ntimeout = 3s";
+    survives_with_impostor("ldap", lines, port, "ssl = true\nssl.verify = verify_peer", dir.path());
+}
+
+#[test]
+fn mongodb_fails() {
+    let Some(program) = conda::program("mongod") else { return };
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let options =
+        format!("--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25");
+    let _server = Process::start(&program, &options.split(' ').collect::<Vec<_>>(), dir.path(), "mongod")
+        .listening(port);
+    let lines =
+        "server = back-end.test:PORT\nauth_query.selector = username=%u\nacl_query.collection = mqtt_acl
+        acl_query.selector = username=%u\nauth_query.password_hash = plain";
+    survives_with_impostor("mongo", lines, port, VERIFY, dir.path());
+}
+
+#[test]
+fn a_web_service_fails() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = nginx::start(dir.path(), port, &format!("listen 127.0.0.1:{port}; return 200 ignore;"));
+    let lines =
+        "auth_req.url = http://back-end.test:PORT/\nacl_req.url = http://back-end.test:PORT/\ntimeout = 3s";
+    survives_with_impostor("http", lines, port, "ssl.verify = true", dir.path());
+}
