@@ -100,7 +100,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     world.run_for(chaos);
     world.end_faults();
     world.run_until("the group is whole again", World::is_healthy);
-    world.phase = Phase::Recovery;
+    (world.phase, world.history.are_faults_over) = (Phase::Recovery, true);
     world.run_until("all acknowledged messages and all wills arrive", |world| {
         world.history.missing().is_none()
     });

@@ -61,6 +61,9 @@ pub(super) struct History {
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
     wills_delivered: BTreeSet<String>,
+    /// Those of them that came after the faults. An earlier one may come again, as its PUBACK may be lost.
+    wills_settled: BTreeSet<String>,
+    pub are_faults_over: bool,
 }
 
 impl History {
@@ -92,7 +95,9 @@ impl History {
         assert!(audience.wants(topic), "{audience:?} has a filter for {topic}");
         if audience == Audience::Wills {
             self.counts.wills += 1;
-            return assert!(self.wills_delivered.insert(topic.into()), "the will {topic} comes once");
+            self.wills_delivered.insert(topic.into());
+            let is_first = !self.are_faults_over || self.wills_settled.insert(topic.into());
+            return assert!(is_first, "the will {topic} comes once");
         }
         let number = u64::from_be_bytes(payload.try_into().expect("a number"));
         let message = &mut self.messages[number as usize];
