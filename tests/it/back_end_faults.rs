@@ -19,7 +19,7 @@ const UNAVAILABLE: u8 = 0x88;
 /// Longer than a node waits for any answer.
 const LOGIN_LIMIT: Duration = Duration::from_secs(25);
 
-/// What happens to the answers of the server.
+/// The fate of the answers of the server.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Answers {
     Pass,

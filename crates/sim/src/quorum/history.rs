@@ -61,7 +61,7 @@ pub(super) struct History {
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
     wills_delivered: BTreeSet<String>,
-    /// Those of them that came after the faults. An earlier one may come again, as its PUBACK may be lost.
+    /// The wills that came after the faults. An earlier one may come again, as its PUBACK may be lost.
     wills_settled: BTreeSet<String>,
     pub are_faults_over: bool,
 }
