@@ -1,7 +1,7 @@
 //! The encoding of frames, records and entries: that of `postcard`, whose wire format is stable. Fields have no names there. So the
 //! order of fields and variants is part of the format, and new variants go to the end.
 
-use serde::{Deserialize, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes that are written in one piece, and borrowed when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
@@ -23,6 +23,13 @@ pub fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
     let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
     *bytes = rest;
     Some(value)
+}
+
+/// Reads a field that was added at the end of a frame. A decoder without it ignores its bytes.
+pub(crate) fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
+    Ok(T::deserialize(from).unwrap_or_default())
 }
 
 /// Encodes a value behind the number of the format.

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType};
+use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
 use crate::Effect;
@@ -110,6 +110,14 @@ impl Engine {
         (self.raw.raft.raft_log.last_term(), self.raw.raft.raft_log.last_index())
     }
 
+    /// The same of the last entry that was applied.
+    pub fn last_applied(&self) -> (u64, u64) {
+        (
+            self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry"),
+            self.applied,
+        )
+    }
+
     pub fn has_work(&self) -> bool {
         self.raw.has_ready()
     }
@@ -171,6 +179,20 @@ impl Engine {
         true
     }
 
+    /// Another replica has applied this entry. A change of the voters up to it must not wait for a leader: the former voters may
+    /// be unable to elect one. Raft's requests for votes tell the same, but a replica that has given up its id sends none.
+    pub fn learn_commit(&mut self, (term, index): (u64, u64)) {
+        let is_change = |entry: &Entry| entry.index <= index && entry.entry_type != EntryType::EntryNormal;
+        if self.leader().is_none()
+            && term > 0
+            && self.log().since(self.applied).any(is_change)
+            && self.raw.raft.raft_log.maybe_commit(index, term)
+        {
+            // Votes must not be counted across a change.
+            self.raw.raft.become_follower(self.term(), raft::INVALID_ID);
+        }
+    }
+
     /// Appends an entry. Needs [`Engine::may_propose`].
     pub fn propose(&mut self, entry: Vec<u8>) {
         self.raw.propose(Vec::new(), entry).expect("a leader that is not handing over takes entries");
@@ -221,9 +243,8 @@ impl Engine {
 
     /// The head of an image that is taken now.
     pub fn head(&self, ledger: &Ledger) -> Head {
-        let term = self.raw.raft.raft_log.term(self.applied).expect("the log goes back to the applied entry");
-        let replicas = self.log().replicas.clone();
-        Head { group: self.group, index: self.applied, term, replicas, ledger: ledger.clone() }
+        let ((term, index), replicas) = (self.last_applied(), self.log().replicas.clone());
+        Head { group: self.group, index, term, replicas, ledger: ledger.clone() }
     }
 
     /// The record with which a checkpoint begins now.

@@ -3,7 +3,7 @@
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::Raw;
+use crate::codec::{self, Raw};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::Head;
 use crate::ledger::Proposal;
@@ -49,6 +49,9 @@ pub(crate) struct Status {
     pub marks: Marks,
     /// Term and index of its last entry.
     pub last: (u64, u64),
+    /// The same of the last one that it has applied. Earlier versions end their status before this field.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub applied: (u64, u64),
 }
 
 /// Two indices by which the user of a group finds out when an entry is in force on all nodes.
@@ -147,5 +150,19 @@ impl<'a> RaftMessage<'a> {
             entries: self.entries.iter().map(Entry::from).collect(),
             ..Message::default()
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_status_of_an_earlier_version_has_applied_nothing() {
+        let Some(Frame::Status(status)) = codec::decode(&[crate::FORMAT, 0, 0, 7, 1, 0, 0, 0, 0, 0, 2, 9])
+        else {
+            panic!("a status")
+        };
+        assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (0, 0)));
     }
 }

@@ -195,6 +195,10 @@ impl<M: Machine, T> Group<M, T> {
                 if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
                     self.told = None;
                 }
+                if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group)
+                {
+                    engine.learn_commit(status.applied);
+                }
             }
             Frame::Raft(group, message) if self.is_part_of(group, now) => self.step(from, &message, now),
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
@@ -285,9 +289,10 @@ impl<M: Machine, T> Group<M, T> {
             is_stuck: self.journal.is_stuck(now.at),
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), Engine::last),
+            applied: self.engine.as_ref().map_or((0, 0), Engine::last_applied),
         };
         let is_known = |(told, at): (Status, u64)| {
-            Status { last: status.last, ..told } == status && now.at < at + STATUS_MS
+            Status { last: status.last, applied: status.applied, ..told } == status && now.at < at + STATUS_MS
         };
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));

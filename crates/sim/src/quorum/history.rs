@@ -28,7 +28,12 @@ impl Audience {
     }
 
     fn wants(self, topic: &str) -> bool {
-        mqtt::topic::matches(self.filter().trim_start_matches("$share/g/"), topic)
+        match self {
+            Audience::Everything => topic.starts_with("t/"),
+            Audience::OnePublisher => topic.starts_with("t/0/"),
+            Audience::Group => topic.starts_with("t/1/"),
+            Audience::Wills => topic.starts_with("w/"),
+        }
     }
 }
 

@@ -129,11 +129,12 @@ impl World {
 
     pub(super) fn input(&mut self, n: usize, input: Input) {
         let host = &mut self.hosts[n];
-        host.backlog.push(input);
-        if self.now >= host.paused_until {
-            std::mem::take(&mut host.backlog).into_iter().for_each(|input| self.take(n, input));
-            self.turn(n);
+        if self.now < host.paused_until {
+            return host.backlog.push(input);
         }
+        std::mem::take(&mut host.backlog).into_iter().for_each(|input| self.take(n, input));
+        self.take(n, input);
+        self.turn(n);
     }
 
     fn view(&mut self, n: usize) -> Vec<(NodeKey, Standing)> {
