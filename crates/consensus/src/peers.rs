@@ -21,10 +21,12 @@ pub enum Standing {
     Gone,
 }
 
+/// Sorted by node. Each turn goes through all of them several times.
 #[derive(Default)]
-pub(crate) struct Peers(BTreeMap<NodeKey, Peer>);
+pub(crate) struct Peers(Vec<Peer>);
 
 struct Peer {
+    node: NodeKey,
     standing: Standing,
     status: Option<Status>,
     /// The time of the status; without one, the time since which the node is known.
@@ -34,16 +36,20 @@ struct Peer {
 impl Peers {
     pub fn set(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: u64) {
         let peer = |(node, standing)| {
-            let (status, heard_at) = self.0.get(&node).map_or((None, now), |old| (old.status, old.heard_at));
-            (node, Peer { standing, status, heard_at })
+            let (status, heard_at) = self.get(node).map_or((None, now), |old| (old.status, old.heard_at));
+            Peer { node, standing, status, heard_at }
         };
-        self.0 = nodes.map(peer).collect();
+        self.0 = nodes.collect::<BTreeMap<_, _>>().into_iter().map(peer).collect();
+    }
+
+    fn get(&self, node: NodeKey) -> Option<&Peer> {
+        self.0.iter().find(|peer| peer.node == node)
     }
 
     /// Returns true if the node had not been heard for a while.
     pub fn hear(&mut self, node: NodeKey, status: Status, now: u64) -> bool {
         let is_new = self.status(node, now).is_none();
-        if let Some(peer) = self.0.get_mut(&node) {
+        if let Some(peer) = self.0.iter_mut().find(|peer| peer.node == node) {
             (peer.status, peer.heard_at) = (Some(status), now);
         }
         is_new
@@ -51,7 +57,7 @@ impl Peers {
 
     /// A node that is not known here may have joined behind a network split.
     pub fn standing(&self, node: NodeKey) -> Standing {
-        self.0.get(&node).map_or(Standing::Absent, |peer| peer.standing)
+        self.get(node).map_or(Standing::Absent, |peer| peer.standing)
     }
 
     pub fn is_empty(&self) -> bool {
@@ -59,35 +65,35 @@ impl Peers {
     }
 
     pub fn is_member(&self, node: NodeKey) -> bool {
-        matches!(self.standing(node), Standing::Running | Standing::Down)
+        self.get(node).is_some_and(Peer::is_member)
     }
 
     pub fn members(&self) -> impl Iterator<Item = NodeKey> {
-        self.0.keys().copied().filter(|node| self.is_member(*node))
+        self.0.iter().filter(|peer| peer.is_member()).map(|peer| peer.node)
     }
 
     pub fn absent(&self) -> impl Iterator<Item = NodeKey> {
-        self.0.keys().copied().filter(|node| self.standing(*node) == Standing::Absent)
+        self.0.iter().filter(|peer| peer.standing == Standing::Absent).map(|peer| peer.node)
     }
 
     /// The status of a running node, if it is recent.
     pub fn status(&self, node: NodeKey, now: u64) -> Option<&Status> {
-        self.0.get(&node)?.recent(now)
+        self.get(node)?.recent(now)
     }
 
     pub fn statuses(&self, now: u64) -> impl Iterator<Item = &Status> {
-        self.0.values().filter_map(move |peer| peer.recent(now))
+        self.0.iter().filter_map(move |peer| peer.recent(now))
     }
 
     /// The last status of each running node, however old.
     pub fn of_running(&self) -> impl Iterator<Item = &Status> {
-        let running = self.0.values().filter(|peer| peer.standing == Standing::Running);
+        let running = self.0.iter().filter(|peer| peer.standing == Standing::Running);
         running.filter_map(|peer| peer.status.as_ref())
     }
 
     /// Milliseconds since the last status of a node.
     pub fn silence(&self, node: NodeKey, now: u64) -> u64 {
-        self.0.get(&node).map_or(u64::MAX, |peer| now.saturating_sub(peer.heard_at))
+        self.get(node).map_or(u64::MAX, |peer| now.saturating_sub(peer.heard_at))
     }
 
     /// True if a replica of another node never returns.
@@ -98,6 +104,10 @@ impl Peers {
 }
 
 impl Peer {
+    fn is_member(&self) -> bool {
+        matches!(self.standing, Standing::Running | Standing::Down)
+    }
+
     fn recent(&self, now: u64) -> Option<&Status> {
         self.status.as_ref().filter(|_| self.standing == Standing::Running && now < self.heard_at + FRESH_MS)
     }

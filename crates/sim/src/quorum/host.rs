@@ -111,7 +111,7 @@ impl World {
     /// Ends a process, and starts the next one later.
     pub(super) fn kill(&mut self, n: usize) {
         let Some(process) = self.hosts[n].process.take() else { return };
-        for socket in process.io.sockets.into_values() {
+        for socket in process.io.sockets {
             self.close(socket.attempt);
         }
         let longest = if self.rng.random_ratio(1, 8) { 14_000 } else { 2_000 };
@@ -170,16 +170,13 @@ impl World {
                 process.replica.routes_in();
             }
             (Input::Bytes(attempt, bytes), Some(process)) => {
-                process
-                    .io
-                    .sockets
-                    .entry(ConnId(attempt as u32))
-                    .and_modify(|socket| socket.input.extend(bytes));
+                if let Some(socket) = process.io.find(attempt) {
+                    socket.input.extend(bytes);
+                }
             }
             (Input::Close(attempt), Some(process)) => {
-                let conn = ConnId(attempt as u32);
-                process.shard.closed(conn, Now(now.at), &mut process.io);
-                process.io.sockets.remove(&conn);
+                process.shard.closed(ConnId(attempt as u32), Now(now.at), &mut process.io);
+                process.io.sockets.retain(|socket| socket.attempt != attempt);
             }
             _ => {}
         }
@@ -200,11 +197,11 @@ impl World {
             process.shard.receive_notices(notices, now, &mut process.io);
         }
         while process.read(self.has_bursts, now) {}
-        let written = process.io.sockets.values_mut().filter(|socket| socket.ended || !socket.out.is_empty());
+        let written = process.io.sockets.iter_mut().filter(|socket| socket.ended || !socket.out.is_empty());
         let outputs: Vec<Event> = written
             .map(|s| Event::Output { attempt: s.attempt, bytes: s.out.take_bytes(), is_closed: s.ended })
             .collect();
-        process.io.sockets.retain(|_, socket| !socket.ended);
+        process.io.sockets.retain(|socket| !socket.ended);
         let has_stopped = process.is_stopping && process.replica.set_stopping(true, clock);
         let due =
             process.shard.wake_at().map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();

@@ -1,6 +1,5 @@
 //! A running node: one shard, its connections, and the replica.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use broker::access::AllowAll;
@@ -27,8 +26,8 @@ pub(super) struct Process {
 pub(super) struct Io {
     pub epoch: Epoch,
     pub interest: Interest,
-    /// A connection has the number of its attempt.
-    pub sockets: BTreeMap<ConnId, Socket>,
+    /// Sorted by their attempts, which are the numbers of their connections.
+    pub sockets: Vec<Socket>,
 }
 
 impl Process {
@@ -43,24 +42,24 @@ impl Process {
             max_inflight: Some(4),
             ..Zone::default()
         };
-        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: BTreeMap::new() };
+        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new() };
         Process { shard: Shard::new(config), replica, io, is_stopping: false, zone: Arc::new(zone) }
     }
 
     pub fn accept(&mut self, attempt: u64, version: Version, input: Vec<u8>) {
         let socket =
             Socket { attempt, version, input, out: OutputBuffer::default(), paused: false, ended: false };
-        self.io.sockets.insert(ConnId(attempt as u32), socket);
+        let at = self.io.sockets.partition_point(|socket| socket.attempt < attempt);
+        self.io.sockets.insert(at, socket);
     }
 
     /// Hands the next packet or burst of any connection to the shard. Returns false if there is none.
     pub fn read(&mut self, has_bursts: bool, now: Now) -> bool {
         let mut sockets = self.io.sockets.iter_mut();
-        let Some((&conn, socket)) = sockets.find(|(_, s)| !s.paused && !s.ended && !s.input.is_empty())
-        else {
+        let Some(socket) = sockets.find(|s| !s.paused && !s.ended && !s.input.is_empty()) else {
             return false;
         };
-        let input = std::mem::take(&mut socket.input);
+        let (conn, input) = (ConnId(socket.attempt as u32), std::mem::take(&mut socket.input));
         let frame =
             mqtt::codec::frame(&input, usize::MAX).ok().flatten().expect("clients send whole packets");
         let mut used = frame.length;
@@ -91,8 +90,12 @@ impl Process {
 }
 
 impl Io {
+    pub fn find(&mut self, attempt: u64) -> Option<&mut Socket> {
+        self.sockets.iter_mut().find(|socket| socket.attempt == attempt)
+    }
+
     fn socket(&mut self, conn: ConnId) -> &mut Socket {
-        self.sockets.get_mut(&conn).expect("a shard names only connections that have not ended")
+        self.find(conn.0.into()).expect("a shard names only connections that have not ended")
     }
 }
 
