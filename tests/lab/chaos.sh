@@ -8,7 +8,7 @@ set -euo pipefail
 for part in dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
-: "${REPLICAS:=3}" "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
+: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
 for kind in "${kinds[@]}"; do declare -F "fault_$kind" >/dev/null || die "no fault $kind; there are: $(all_faults)"; done
 [[ -x $BENCH ]] || die "$BENCH is missing: run make chaos"
 mapfile -t hosts < <(seq -f 's%g' "$NODES")
@@ -60,7 +60,7 @@ end_run() {
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
 	echo "$totals"
-	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE${FAULTS:+ FAULTS=$FAULTS}"
+	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS${FAULTS:+ FAULTS=$FAULTS}"
 	exit $rc
 }
 

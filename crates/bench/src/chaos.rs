@@ -2,15 +2,17 @@
 //!
 //! - `note TEXT` adds a line to the history.
 //! - `settle` waits until each publisher has a new acknowledgement and all messages up to it are delivered.
-//! - `finish` does the same, then stops the publishers, waits for the rest, and ends.
+//! - `finish` does the same, then stops the publishers, waits for the rest and for all wills, and ends.
 //!
 //! The answer to `settle` and `finish` is one line that begins with `ok` or `failed`. Violations go to standard error.
 
 mod checker;
 mod client;
+mod dice;
 mod history;
 mod publisher;
 mod subscriber;
+mod wills;
 mod workload;
 
 use std::net::SocketAddr;
@@ -61,6 +63,7 @@ pub(crate) fn run(nodes: Vec<SocketAddr>, seed: u64, rate: u64, history: &Path) 
         for (index, spec) in PUBLISHERS.iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
         }
+        scope.spawn(|| wills::run(run));
         let outcome = run.serve_commands();
         run.is_over.store(true, Ordering::Relaxed);
         outcome
@@ -91,7 +94,7 @@ impl Run {
         self.is_settling.store(true, Ordering::Relaxed);
         let before = self.history.check(Checker::mark);
         let mut violations = self.wait_for(|checker| checker.stalled(&before));
-        let after = self.history.check(Checker::mark);
+        let after = self.history.check(Checker::mark).without_wills();
         violations.extend(self.wait_for(|checker| checker.missing(&after)));
         violations
     }

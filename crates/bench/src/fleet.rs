@@ -70,6 +70,7 @@ impl ClientSpec {
             username: self.logs_in.then_some(LOGIN.0),
             password: self.logs_in.then_some(LOGIN.1),
             session_expiry: self.expiry,
+            will: None,
         };
         connect(connections.out(id), &options);
     }

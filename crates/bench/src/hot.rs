@@ -198,6 +198,7 @@ impl Node {
             username: None,
             password: None,
             session_expiry: 0,
+            will: None,
         };
         wire::connect(&mut bytes, &options);
         let frame = mqtt::frame(&bytes, bytes.len()).ok().flatten().expect("the CONNECT is complete");

@@ -425,6 +425,7 @@ impl Callbacks for Clients {
             username: login.username.as_ref().map(|_| client.username.as_str()),
             password: login.password.as_deref(),
             session_expiry: login.expiry,
+            will: None,
         };
         connect(connections.out(id), &options);
     }

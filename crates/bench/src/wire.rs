@@ -29,6 +29,21 @@ pub struct Connect<'a> {
     pub password: Option<&'a str>,
     /// Session expiry in seconds; only sent with version 5.
     pub session_expiry: u32,
+    /// The will.
+    pub will: Option<Will<'a>>,
+}
+
+/// The will of a CONNECT.
+#[derive(Clone, Copy, Debug)]
+pub struct Will<'a> {
+    /// The topic.
+    pub topic: &'a str,
+    /// The payload.
+    pub payload: &'a [u8],
+    /// QoS 0, 1 or 2.
+    pub qos: u8,
+    /// Will delay in seconds; only sent with version 5.
+    pub delay: u32,
 }
 
 /// A packet from the broker.
@@ -125,6 +140,7 @@ pub fn connect(out: &mut Vec<u8>, options: &Connect<'_>) {
     body.push(options.version as u8);
     let flags = u8::from(options.username.is_some()) << 7
         | u8::from(options.password.is_some()) << 6
+        | options.will.map_or(0, |will| will.qos << 3 | 4)
         | u8::from(options.clean) << 1;
     body.push(flags);
     body.extend_from_slice(&options.keep_alive.to_be_bytes());
@@ -138,6 +154,14 @@ pub fn connect(out: &mut Vec<u8>, options: &Connect<'_>) {
         }
     }
     text(&mut body, options.client_id.as_bytes());
+    if let Some(will) = options.will {
+        if options.version == Version::V5 {
+            body.extend_from_slice(&[5, 0x18]);
+            body.extend_from_slice(&will.delay.to_be_bytes());
+        }
+        text(&mut body, will.topic.as_bytes());
+        text(&mut body, will.payload);
+    }
     for part in [options.username, options.password].into_iter().flatten() {
         text(&mut body, part.as_bytes());
     }
@@ -301,6 +325,7 @@ mod tests {
             username: Some("u"),
             password: None,
             session_expiry: 0,
+            will: None,
         };
         connect(&mut out, &options);
         assert_eq!(out, b"\x10\x11\x00\x04MQTT\x04\x82\x01\x2c\x00\x02ab\x00\x01u");

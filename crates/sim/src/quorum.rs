@@ -98,7 +98,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     world.run_for(chaos);
     world.end_faults();
     world.run_until("the group is whole again", World::is_healthy);
-    (world.phase, world.history.are_faults_over) = (Phase::Recovery, true);
+    world.phase = Phase::Recovery;
     world.run_until("all acknowledged messages and all wills arrive", |world| {
         world.history.missing().is_none()
     });

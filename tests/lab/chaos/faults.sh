@@ -5,7 +5,7 @@ all_faults() { compgen -A function fault_ | sed 's/^fault_//' | LC_ALL=C sort | 
 # choose_victims : sets `order` to all hosts, `some` to the first few or all of them, and `victim` and `other` to the first two.
 # The leader is moved to the front in half of the rounds.
 choose_victims() {
-	order=("${hosts[@]}") leader=$(last_leader)
+	order=("${hosts[@]}") leader=$(<"$DIR/leader")
 	shuffle order
 	if coin && [[ -n $leader ]]; then
 		while [[ ${order[0]} != "$leader" ]]; do order=("${order[@]:1}" "${order[0]}"); done
@@ -13,8 +13,9 @@ choose_victims() {
 	victim=${order[0]} other=${order[1]:-} some=("${order[@]:0:1 + RANDOM % NODES}")
 }
 
-# hold : lets a fault last. The range includes the times of an election, of the failure detector and of the wait for a quorum.
-hold() { wait_ms 300 3500; }
+# hold : lets a fault last. 3.5 s include the times of an election, of the failure detector and of the wait for a quorum. After 10 s the
+# leader replaces a voter.
+hold() { if coin; then wait_ms 300 3500; else wait_ms 300 "$HOLD_MS"; fi; }
 
 net() { note "net $*"; $NET "$@"; }
 commas() { local IFS=,; echo "$*"; }

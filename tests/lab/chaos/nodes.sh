@@ -2,6 +2,9 @@
 
 declare -A pids=() # of the nodes that should be running, by host
 
+# The control socket is a file, so the command need not enter the host. That would take most of the processor time of a run.
+ctl() { timeout -k 5 "${LAB_TIMEOUT:-60}" "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
+
 make_cluster() {
 	local h settings=(
 		mqtt.session_durability="$DURABILITY" mqtt.session_quorum_wait=2s node.shards=2
@@ -76,16 +79,15 @@ await_health() {
 	until_ok 60 is_healthy || { expect_no_crash; fail "the cluster does not become healthy in round $round"; }
 }
 
-# is_healthy : succeeds if all nodes run and follow one leader, and the voters are complete.
+# is_healthy : succeeds if all nodes run and follow one leader, and the voters are complete. Writes the leader's host to a file.
 is_healthy() {
-	ctl s1 durable status --json | tee "$DIR/status.json" &&
-		jq -e --argjson nodes "$NODES" --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
+	local status
+	status=$(ctl s1 durable status --json) && echo "$status" &&
+		jq -er --argjson nodes "$NODES" --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
 			def count(role): map(select(.role == role)) | length;
-			.nodes | map(.replica) | length == $nodes and ($durability != "quorum" or (
+			select(.nodes | map(.replica) | length == $nodes and ($durability != "quorum" or (
 				all(.has_quorum and .lag < 100) and (map(.generation) | unique | length) == 1 and
 				count("waiting") == 0 and count("leader") == 1 and count("voter") + 1 == ([$nodes, $replicas] | min)
-			))' "$DIR/status.json" || { sleep 0.2; return 1; }
+			))) | first(.nodes[] | select(.replica.role == "leader") | .node | split("@")[1] | split(".")[0]) // ""
+		' <<<"$status" >"$DIR/leader" || { sleep 0.3; return 1; }
 }
-
-# last_leader : prints the host of the leader at the last check of health.
-last_leader() { jq -r '.nodes[] | select(.replica.role == "leader") | .node | sub(".*@"; "") | sub("[.].*"; "")' "$DIR/status.json"; }

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::workload::{Message, PUBLISHERS, SUBSCRIBERS};
+use super::workload::{Message, PUBLISHERS, SUBSCRIBERS, WILLS};
 
 /// An observation of a client.
 #[derive(Clone, Copy, Debug)]
@@ -16,6 +16,7 @@ pub(super) enum Event {
     Subscribed,
     /// The message is about to be sent for the first time.
     Published(Message),
+    /// By a PUBACK or PUBREC, and a will by its CONNACK.
     Acknowledged(Message),
     Refused,
     /// The message was passed to the application of a subscriber.
@@ -48,12 +49,19 @@ pub(super) struct Violation {
 }
 
 /// The number of messages that each publisher had sent at some moment.
-pub(super) struct Mark([usize; PUBLISHERS.len()]);
+pub(super) struct Mark([usize; WILLS + 1]);
+
+impl Mark {
+    pub fn without_wills(mut self) -> Mark {
+        self.0[WILLS] = 0;
+        self
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Checker {
     /// For each publisher and message number: the message is acknowledged.
-    acknowledged: [Vec<bool>; PUBLISHERS.len()],
+    acknowledged: [Vec<bool>; WILLS + 1],
     /// Published messages that a matching consumer has not received yet.
     undelivered: BTreeSet<(Message, &'static str)>,
     /// The newest delivered message, by subscriber and topic.
@@ -114,7 +122,7 @@ impl Checker {
         if !spec.matches(&topic) {
             return self.report(Rule::NoMatchingFilter, evidence);
         }
-        if qos != spec.qos.min(PUBLISHERS[message.publisher].qos) {
+        if qos != spec.qos.min(message.qos()) {
             self.report(Rule::WrongQos, evidence.clone());
         }
         if !self.undelivered.remove(&(message, spec.consumer())) {
@@ -126,7 +134,7 @@ impl Checker {
         }
         // A shared group has no order, because a member may inherit the messages of another. [MQTT-4.6.0-6]
         let newest = self.newest.entry((subscriber, topic)).or_insert(message);
-        if message < *newest && spec.group.is_none() {
+        if message < *newest && spec.group.is_none() && message.publisher != WILLS {
             let evidence = format!("{evidence} after {newest:?}");
             self.late.push((message, Violation { rule: Rule::Reordered, evidence }));
         }
@@ -185,8 +193,9 @@ impl Checker {
     pub fn summary(&self) -> String {
         let Counts { acknowledged, refused, delivered, repeated, resumed } = self.counts;
         let (published, late) = (self.mark().0.iter().sum::<usize>(), self.late.len());
+        let wills = self.acknowledged[WILLS].iter().filter(|is_acknowledged| **is_acknowledged).count();
         format!(
-            "{acknowledged} acknowledged, {refused} refused, {published} published; \
+            "{acknowledged} acknowledged, {wills} of them wills, {refused} refused, {published} published; \
              {delivered} deliveries ({repeated} repeated with QoS 1, {late} late); {resumed} sessions resumed"
         )
     }

@@ -1,13 +1,12 @@
 //! The connections of one client. It picks a random node, stays for a random time, and leaves with or without DISCONNECT.
 
-use std::hash::{DefaultHasher, Hash, Hasher};
-use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use super::Run;
 use super::checker::Event;
+use super::dice::Dice;
 use super::workload::Login;
 use crate::blocking::BlockingConnection;
 use crate::wire::{self, Connect, Packet};
@@ -27,8 +26,7 @@ pub(super) trait Session {
 
 /// Connects again and again until the run is over.
 pub(super) fn run(run: &Run, login: &Login, session: &mut impl Session) {
-    let mut dice = Dice(DefaultHasher::new());
-    (run.seed, login.client_id).hash(&mut dice.0);
+    let mut dice = Dice::new(run.seed, login.client_id);
     while !run.is_over.load(Ordering::Relaxed) {
         let absence = match connection(run, login, session, &mut dice) {
             Ok(()) => {
@@ -58,6 +56,7 @@ fn connection(run: &Run, login: &Login, session: &mut impl Session, dice: &mut D
         username: None,
         password: None,
         session_expiry: if login.is_persistent { SESSION_EXPIRY } else { 0 },
+        will: None,
     };
     run.history.note(login.client_id, &format!("connects to {node}"));
     let mut connection = BlockingConnection::open(node, &options, TURN)?;
@@ -95,18 +94,4 @@ fn connection(run: &Run, login: &Login, session: &mut impl Session, dice: &mut D
         connection.flush()?;
     }
     Ok(())
-}
-
-/// Random numbers that depend only on the seed and the client id.
-struct Dice(DefaultHasher);
-
-impl Dice {
-    fn roll(&mut self, range: Range<u64>) -> u64 {
-        self.0.write_u8(0);
-        range.start + self.0.finish() % (range.end - range.start)
-    }
-
-    fn millis(&mut self, range: Range<u64>) -> Duration {
-        Duration::from_millis(self.roll(range))
-    }
 }

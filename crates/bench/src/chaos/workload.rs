@@ -40,6 +40,9 @@ pub(super) const PUBLISHERS: &[PublisherSpec] = &[
     PublisherSpec { login: Login { client_id: "p5-clean-q2", version: V5, is_persistent: false }, qos: 2 },
 ];
 
+/// Stands for the publisher of all wills, each of which comes from a client of its own.
+pub(super) const WILLS: usize = PUBLISHERS.len();
+
 pub(super) const SUBSCRIBERS: &[SubscriberSpec] = &[
     SubscriberSpec { login: persistent("all-v5-q2", V5), qos: 2, group: None, filter: "chaos/+/+" },
     SubscriberSpec { login: persistent("odd-v4-q2", V4), qos: 2, group: None, filter: "chaos/+/odd" },
@@ -70,6 +73,10 @@ pub(super) struct Message {
 impl Message {
     pub fn topic(self) -> String {
         format!("chaos/{}/{}", self.publisher, LEVELS[self.number % LEVELS.len()])
+    }
+
+    pub fn qos(self) -> u8 {
+        PUBLISHERS.get(self.publisher).map_or(2, |spec| spec.qos)
     }
 
     /// Returns the payload. Some payloads span several pages of a disk.

@@ -69,6 +69,7 @@ fn open(address: SocketAddr, spec: &ClientSpec) -> io::Result<BlockingConnection
         username: None,
         password: None,
         session_expiry: 0,
+        will: None,
     };
     BlockingConnection::open(address, &options, TURN)
 }

@@ -85,8 +85,10 @@ impl World {
         let (attempt, host) = (self.history.counts.connects, self.rng.random_range(0..self.hosts.len()));
         self.trace(format_args!("c{n} connects to n{host}, attempt {attempt}"));
         let Device { client, kind, .. } = &mut self.devices[n];
-        if *kind == Kind::Mortal {
-            client.id = attempt.to_string();
+        match kind {
+            Kind::Mortal => client.id = attempt.to_string(),
+            Kind::Regular(Audience::Wills) => self.history.wills_of_connection.clear(),
+            Kind::Regular(_) => {}
         }
         let input = Input::Connect(attempt, client.version, client.connect(attempt, host, false));
         self.at(self.now + CLIENT_MS, Event::Input(host, input));

@@ -66,9 +66,8 @@ pub(super) struct History {
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
     wills_delivered: BTreeSet<String>,
-    /// The wills that came after the faults. An earlier one may come again, as its PUBACK may be lost.
-    wills_settled: BTreeSet<String>,
-    pub are_faults_over: bool,
+    /// Those of the present connection. One may come again on the next, as its PUBACK may be lost.
+    pub wills_of_connection: BTreeSet<String>,
 }
 
 impl History {
@@ -101,8 +100,7 @@ impl History {
         if audience == Audience::Wills {
             self.counts.wills += 1;
             self.wills_delivered.insert(topic.into());
-            let is_first = !self.are_faults_over || self.wills_settled.insert(topic.into());
-            return assert!(is_first, "the will {topic} comes once");
+            return assert!(self.wills_of_connection.insert(topic.into()), "the will {topic} comes once");
         }
         let number = u64::from_be_bytes(payload.try_into().expect("a number"));
         let message = &mut self.messages[number as usize];

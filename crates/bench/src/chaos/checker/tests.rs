@@ -17,8 +17,8 @@ fn history(publisher: usize, deliveries: &[(usize, usize)], acknowledged: &[usiz
         checker.record("p", Event::Published(Message { publisher, number }));
     }
     for &(subscriber, number) in deliveries {
-        let (message, qos) = (Message { publisher, number }, PUBLISHERS[publisher].qos);
-        checker.record("s", Event::Delivered { subscriber, message, qos });
+        let message = Message { publisher, number };
+        checker.record("s", Event::Delivered { subscriber, message, qos: message.qos() });
     }
     for &number in acknowledged {
         checker.record("p", Event::Acknowledged(Message { publisher, number }));
@@ -53,6 +53,15 @@ fn acknowledged_messages_of_one_topic_keep_their_order() {
     assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 1)], &[1, 3])), [Rule::Reordered]);
     assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 1)], &[3])), []);
     assert_eq!(broken(&history(QOS_1, &[(ALL, 3), (ALL, 2)], &[2, 3])), []);
+}
+
+#[test]
+fn wills_come_once_in_any_order() {
+    assert_eq!(broken(&history(WILLS, &[(ALL, 3), (ALL, 1)], &[1, 3])), []);
+    assert_eq!(broken(&history(WILLS, &[(ALL, 1), (ALL, 1)], &[1])), [Rule::Qos2Duplicate]);
+    let checker = history(WILLS, &[(ALL, 1), (ODD, 1)], &[1]);
+    assert_eq!(checker.missing(&checker.mark()).len(), 1);
+    assert!(checker.missing(&checker.mark().without_wills()).is_empty());
 }
 
 #[test]
