@@ -60,7 +60,7 @@ fn a_seed_gives_the_same_run_each_time() {
 }
 
 /// Seeds of sessions on a quorum of disks that have found faults.
-const QUORUM_FINDS: [u64; 10] = [
+const QUORUM_FINDS: [u64; 11] = [
     0,      // A node that had lost its journal and heard nobody began sessions in memory.
     12,     // A will came twice after a snapshot.
     46,     // A new leader sent no snapshot to the voter that it needed for its first entry.
@@ -70,6 +70,7 @@ const QUORUM_FINDS: [u64; 10] = [
     // Only a damaged node knew that a change of the voters was committed, and the former voters could elect nobody.
     1_078_644, 1_090_412, 1_104_608,
     1_126_548, // The check took a will that a new connection got again for a second one.
+    1_153_347, // The simulation destroyed the only disk that had a message.
 ];
 
 #[test]

@@ -54,7 +54,10 @@ impl World {
         let (fault, count) = (FAULTS[self.rng.random_range(0..FAULTS.len())], self.hosts.len());
         let (n, until) = (self.rng.random_range(0..count), self.now + self.rng.random_range(10..4_000));
         let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
-        if is_loss && (count == 1 || !self.is_healthy()) {
+        // One of two nodes gives up its vote when it stops. It has forgotten that at its start, and lacks what the other did alone.
+        let has_one_disk =
+            count == 1 || (count == 2 && !self.hosts.iter().all(|host| host.is_ready(self.now)));
+        if is_loss && (has_one_disk || !self.is_healthy()) {
             return;
         }
         self.trace(format_args!("n{n} {fault:?} until {until}"));

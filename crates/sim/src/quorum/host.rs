@@ -79,6 +79,10 @@ impl Host {
         consensus::Now { at: now, unix: self.epoch + now }
     }
 
+    pub fn is_ready(&self, now: u64) -> bool {
+        self.process.as_ref().is_some_and(|process| process.replica.is_ready(self.clock(now)))
+    }
+
     pub fn figures(&self, now: u64) -> Option<Figures> {
         self.process.as_ref()?.replica.figures(self.clock(now))
     }
