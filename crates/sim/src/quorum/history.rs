@@ -66,7 +66,7 @@ pub(super) struct History {
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
     wills_delivered: BTreeSet<String>,
-    /// Those of the present connection. One may come again on the next, as its PUBACK may be lost.
+    /// The wills of the present connection. One may come again on the next, as its PUBACK may be lost.
     pub wills_of_connection: BTreeSet<String>,
 }
 
