@@ -2,7 +2,7 @@
 
 declare -A pids=() # of the nodes that should be running, by host
 
-# The control socket is a file, so the command need not enter the host. That would take most of the processor time of a run.
+# The control socket is a file, so the command need not enter the host. That would start several more processes.
 ctl() { timeout -k 5 "${LAB_TIMEOUT:-60}" "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
 
 make_cluster() {
