@@ -28,12 +28,8 @@ impl Audience {
     }
 
     fn wants(self, topic: &str) -> bool {
-        match self {
-            Audience::Everything => topic.starts_with("t/"),
-            Audience::OnePublisher => topic.starts_with("t/0/"),
-            Audience::Group => topic.starts_with("t/1/"),
-            Audience::Wills => topic.starts_with("w/"),
-        }
+        let filter = self.filter();
+        mqtt::topic::matches(filter.strip_prefix("$share/g/").unwrap_or(filter), topic)
     }
 }
 
