@@ -49,7 +49,7 @@ pub enum Request {
 pub enum ClientEvent {
     Connected { session_present: bool },
     Refused(Reason),
-    Message { topic: String, payload: Vec<u8>, qos: QoS, retain: bool },
+    Message { topic: String, payload: Vec<u8>, qos: QoS, retain: bool, packet_id: u16 },
     Acknowledged { message: u64 },
     Subscribed(Vec<(String, QoS)>),
     Unsubscribed(String),
@@ -255,6 +255,7 @@ impl Client {
                         payload: publish.payload.to_vec(),
                         qos: publish.qos,
                         retain: publish.retain,
+                        packet_id: publish.packet_id,
                     });
                 }
             }

@@ -234,7 +234,7 @@ pub fn client_receives(world: &mut World, client: usize, attempt: u64, bytes: &[
     };
     for event in events {
         world.log(|| match &event {
-            ClientEvent::Message { topic, payload, qos, retain } => {
+            ClientEvent::Message { topic, payload, qos, retain, .. } => {
                 let number = number_of(payload).unwrap_or(0);
                 let retained = if *retain { " retained" } else { "" };
                 format!("c{client} gets m{number} of {topic} {qos:?}{retained}")
@@ -268,7 +268,7 @@ fn report(world: &mut World, client: usize, host: usize, clean: bool, event: Cli
             };
             world.oracle.connected(client, &acceptance, now);
         }
-        ClientEvent::Message { topic, payload, qos, retain } => {
+        ClientEvent::Message { topic, payload, qos, retain, .. } => {
             delivered(world, client, &topic, &payload, qos, retain);
         }
         ClientEvent::Acknowledged { message } => world.oracle.acknowledged(message),

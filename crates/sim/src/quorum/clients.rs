@@ -43,7 +43,7 @@ impl World {
         let (device, is_chaos) = (&self.devices[n], self.phase == Phase::Chaos);
         let is_wanted = match device.kind {
             Kind::Mortal => is_chaos,
-            // It reads when the faults are over, so that a will which comes twice was published twice.
+            // It reads when the faults are over, so its wills outlast them in its queue.
             Kind::Regular(Audience::Wills) => !device.has_subscribed || self.phase == Phase::Recovery,
             Kind::Regular(_) => true,
         };
@@ -85,10 +85,8 @@ impl World {
         let (attempt, host) = (self.history.counts.connects, self.rng.random_range(0..self.hosts.len()));
         self.trace(format_args!("c{n} connects to n{host}, attempt {attempt}"));
         let Device { client, kind, .. } = &mut self.devices[n];
-        match kind {
-            Kind::Mortal => client.id = attempt.to_string(),
-            Kind::Regular(Audience::Wills) => self.history.wills_of_connection.clear(),
-            Kind::Regular(_) => {}
+        if *kind == Kind::Mortal {
+            client.id = attempt.to_string();
         }
         let input = Input::Connect(attempt, client.version, client.connect(attempt, host, false));
         self.at(self.now + CLIENT_MS, Event::Input(host, input));
@@ -118,6 +116,9 @@ impl World {
                 }
                 (ClientEvent::Subscribed(_), _) => device.has_subscribed = true,
                 (ClientEvent::Acknowledged { message }, _) => self.history.acknowledge(message),
+                (ClientEvent::Message { topic, packet_id, .. }, Kind::Regular(Audience::Wills)) => {
+                    self.history.deliver_will(&topic, packet_id)
+                }
                 (ClientEvent::Message { topic, payload, .. }, Kind::Regular(audience)) => {
                     self.history.deliver(audience, &topic, &payload)
                 }

@@ -61,9 +61,8 @@ pub(super) struct History {
     messages: Vec<Published>,
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
-    wills_delivered: BTreeSet<String>,
-    /// The wills of the present connection. One may come again on the next, as its PUBACK may be lost.
-    pub wills_of_connection: BTreeSet<String>,
+    /// With their packet identifiers.
+    wills_delivered: BTreeMap<String, u16>,
 }
 
 impl History {
@@ -91,13 +90,16 @@ impl History {
         self.wills_expected.insert(format!("w/{client}"));
     }
 
+    /// A will comes again if its PUBACK is lost, with the same packet identifier. With another one it was published twice.
+    pub fn deliver_will(&mut self, topic: &str, packet_id: u16) {
+        assert!(Audience::Wills.wants(topic), "the subscriber of wills has a filter for {topic}");
+        self.counts.wills += 1;
+        let first = *self.wills_delivered.entry(topic.into()).or_insert(packet_id);
+        assert_eq!(packet_id, first, "the will {topic} is published once");
+    }
+
     pub fn deliver(&mut self, audience: Audience, topic: &str, payload: &[u8]) {
         assert!(audience.wants(topic), "{audience:?} has a filter for {topic}");
-        if audience == Audience::Wills {
-            self.counts.wills += 1;
-            self.wills_delivered.insert(topic.into());
-            return assert!(self.wills_of_connection.insert(topic.into()), "the will {topic} comes once");
-        }
         let number = u64::from_be_bytes(payload.try_into().expect("a number"));
         let message = &mut self.messages[number as usize];
         assert_eq!(message.topic, topic);
@@ -127,7 +129,8 @@ impl History {
                 .find(|a| !message.receivers.contains(a) && a.wants(&message.topic))?;
             Some(format!("message {number} for {audience:?}"))
         });
-        message.or_else(|| self.wills_expected.difference(&self.wills_delivered).next().cloned())
+        let will = || self.wills_expected.iter().find(|topic| !self.wills_delivered.contains_key(*topic));
+        message.or_else(|| will().cloned())
     }
 
     pub fn count(&mut self, event: &Event) {
