@@ -22,7 +22,7 @@ struct Listed<'a> {
 
 impl<'a> Listed<'a> {
     fn entry(self) -> (Arc<str>, usize) {
-        (Arc::clone(&self.session.id), self.session.subscriptions.len())
+        (Arc::from(&*self.session.id), self.session.subscriptions.len())
     }
 
     fn facts(&self) -> ClientFacts<'a> {

@@ -193,7 +193,7 @@ impl<'de> Deserialize<'de> for Body {
 }
 
 /// The encoding of a shared text.
-pub(super) mod text {
+mod text {
     use super::*;
 
     pub fn serialize<S: Serializer>(text: &Arc<str>, serializer: S) -> Result<S::Ok, S::Error> {

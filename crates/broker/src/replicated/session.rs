@@ -1,13 +1,11 @@
 //! One replicated session.
 
-use std::sync::Arc;
-
 use consensus::{NodeKey, Position};
 use serde::{Deserialize, Serialize};
 
 use super::lazy::Lazy;
 use super::queue::Queue;
-use super::request::{Address, Rules, Subscription, Terms, Will, text};
+use super::request::{Address, Rules, Subscription, Terms, Will};
 use crate::client::NEVER;
 
 /// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
@@ -16,8 +14,7 @@ const SETTLE_MS: u64 = 2_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Session {
-    #[serde(with = "text")]
-    pub id: Arc<str>,
+    pub id: Box<str>,
     pub rules: Rules,
     pub facts: Box<[u8]>,
     /// Milliseconds since 1970.

@@ -23,13 +23,20 @@ use crate::subscription::Target;
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
 
+/// A session with its [`Session::due_at`]. Most offline sessions have one, so it has no padding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[repr(C, packed(4))]
+struct Timer {
+    at: u64,
+    slot: u32,
+}
+
 /// All replicated sessions of a cluster.
 pub struct Sessions {
     seed: u64,
     pub(super) table: SessionTable,
     pub(super) filters: Filters,
-    /// Sessions by [`Session::due_at`].
-    timers: BTreeSet<(u64, u32)>,
+    timers: BTreeSet<Timer>,
     /// Sessions with a connection, by its node.
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
     /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
@@ -205,7 +212,7 @@ impl Sessions {
             self.attached.insert((session.node, slot));
             return;
         }
-        self.timers.extend(session.due_at().map(|at| (at, slot)));
+        self.timers.extend(session.due_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
     }
@@ -217,7 +224,7 @@ impl Sessions {
             return;
         }
         if let Some(at) = session.due_at() {
-            self.timers.remove(&(at, slot));
+            self.timers.remove(&Timer { at, slot });
         }
         if let Some((sessions @ 2.., subscriptions)) = self.detached.remove(&session.node) {
             self.detached.insert(session.node, (sessions - 1, subscriptions - session.subscriptions.len()));
@@ -246,13 +253,13 @@ impl Machine for Sessions {
     fn expire(&mut self, position: Position) {
         self.at = position;
         for _ in 0..DUE_MAX {
-            let Some(&(_, slot)) = self.timers.first().filter(|(at, _)| *at <= position.time) else { return };
-            self.expire_session(slot);
+            let Some(timer) = self.timers.first().filter(|timer| timer.at <= position.time) else { return };
+            self.expire_session(timer.slot);
         }
     }
 
     fn due_at(&self) -> Option<u64> {
-        self.timers.first().map(|(at, _)| *at)
+        self.timers.first().map(|timer| timer.at)
     }
 
     fn take_work(&mut self) -> usize {
