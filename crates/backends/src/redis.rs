@@ -101,11 +101,12 @@ fn includes(access: &str, operation: Operation) -> Result<bool, String> {
     if let Ok(number) = access.parse::<i64>() {
         return Ok(number == 3 || number == if operation.is_publish() { 2 } else { 1 });
     }
-    let right = if access.starts_with('{') {
-        serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?
-    } else {
-        serde_json::json!({ "action": access })
-    };
+    if !access.starts_with('{') {
+        let operations = rule::operations(&access.into());
+        let wrong = |_| format!("it is {access:?}, not 1, 2, 3, subscribe, publish, all or JSON");
+        return Ok(operations.map_err(wrong)?.include(operation));
+    }
+    let right = serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?;
     let conditions = Restriction::of_fields(&right)?.conditions();
     Ok(rule::operations(&right["action"])?.include(operation) && conditions.hold(operation))
 }
