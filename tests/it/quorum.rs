@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 
 use serde_json::Value;
 
-use crate::client::Client;
+use crate::client::{Client, Packet};
 use crate::node::{Node, cluster_with, until};
 
 fn replicating(node: &Node) {
@@ -88,4 +88,27 @@ fn publish(node: &Node, numbers: RangeInclusive<u32>) {
 fn gets(node: &Node, client: &mut Client, numbers: RangeInclusive<u32>) {
     node.client("last").publish("t", "end", 1);
     assert_eq!(client.lines_until("end"), numbers.map(|number| format!("t {number}")).collect::<Vec<_>>());
+}
+
+#[test]
+fn a_fleet_that_comes_back_at_once_to_a_busy_node_gets_its_queues() {
+    let node = &quorum(1)[0];
+    let ids: Vec<String> = (0..100).map(|n| format!("device-{n}")).collect();
+    for id in &ids {
+        let mut client = device(node, id);
+        client.subscribe("t", 1);
+        client.close();
+    }
+    publish(node, 1..=3);
+    node.signal("STOP");
+    let connect = |id: &String| node.connect(id).expiry(600).send();
+    // Each tenth leaves before its answer.
+    let mut fleet: Vec<Client> =
+        (0..).zip(ids.iter().map(connect)).filter_map(|(n, client)| (n % 10 > 0).then_some(client)).collect();
+    node.signal("CONT");
+    for client in &mut fleet {
+        assert!(matches!(client.packet(), Packet::Connack { present: true, code: 0, .. }));
+        assert_eq!(client.lines_until("3"), ["t 1", "t 2"]);
+    }
+    gets(node, &mut resumed(node, &ids[0]), 1..=3);
 }

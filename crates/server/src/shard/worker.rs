@@ -288,9 +288,11 @@ impl Worker {
         let mut messages = std::mem::take(&mut self.messages);
         self.inbox.take(&mut messages);
         self.inbox.suppress_wakes();
+        let earlier = self.effects.dirty.len();
         for message in messages.drain(..) {
             self.receive(message, now);
         }
+        self.defer_connacks(earlier, now);
         self.messages = messages;
     }
 

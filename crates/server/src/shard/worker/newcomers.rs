@@ -11,6 +11,8 @@ const IN_USE_MS: u64 = 1_000;
 /// Time for newcomers in one turn of a shard without messages, and at most in any turn.
 const UNUSED_SHARE: Duration = Duration::from_millis(1);
 const SHARE_MAX: Duration = Duration::from_millis(20);
+/// Outputs of a turn from which on CONNACKs wait for a step. So few delay nobody.
+const OUTPUTS_FEW: usize = 2;
 
 /// The work that waits, each kind in the order of arrival.
 #[derive(Default)]
@@ -21,6 +23,8 @@ pub(super) struct Newcomers {
     pub readable: VecDeque<u32>,
     /// Connections whose CONNECT is complete.
     pub connects: VecDeque<u32>,
+    /// Connections whose CONNACK has not left. Their outputs stay marked as dirty.
+    answered: VecDeque<u32>,
     /// The beginning of the last turn, if that has left them out.
     waiting_since: Option<Instant>,
     /// The number of the shard's messages when it was last seen to grow, and the end of [`IN_USE_MS`] from then.
@@ -54,8 +58,24 @@ impl Newcomers {
 
 impl Worker {
     pub(super) fn has_newcomers(&self) -> bool {
-        let Newcomers { listeners, readable, connects, .. } = &self.newcomers;
-        !listeners.is_empty() || !connects.is_empty() || (!readable.is_empty() && self.effects.may_read())
+        let Newcomers { listeners, readable, connects, answered, .. } = &self.newcomers;
+        !listeners.is_empty()
+            || !connects.is_empty()
+            || !answered.is_empty()
+            || (!readable.is_empty() && self.effects.may_read())
+    }
+
+    /// The log and other nodes confirm many CONNECTs at once. So the CONNACKs among the outputs behind the first `earlier` ones of
+    /// this turn are written as steps.
+    pub(super) fn defer_connacks(&mut self, earlier: usize, now: Now) {
+        let (ShardEffects { dirty, outs, .. }, first) = (&mut self.effects, earlier.max(OUTPUTS_FEW));
+        if first < dirty.len() && now < self.newcomers.in_use_until {
+            let is_connack = |at: &mut u32| {
+                let bytes = outs[*at as usize].out.single_piece();
+                bytes.is_some_and(|bytes| bytes.first() == Some(&(kind::CONNACK << 4)))
+            };
+            self.newcomers.answered.extend(dirty.extract_if(first.., is_connack));
+        }
     }
 
     pub(super) fn serve_newcomers(&mut self, now: Now) {
@@ -76,8 +96,12 @@ impl Worker {
         }
     }
 
-    /// Accepts one connection and reads two, as most need a second read.
+    /// Writes one CONNACK. If none waits, accepts one connection and reads two, as most need a second read.
     fn step_newcomers(&mut self, now: Now) {
+        if let Some(at) = self.newcomers.answered.pop_front() {
+            self.effects.output(ConnId(at)).dirty = false;
+            return self.flush_conn(at, now);
+        }
         if let Some(listener) = self.newcomers.listeners.pop_front()
             && self.accept(listener, now)
         {

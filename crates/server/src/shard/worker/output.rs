@@ -40,7 +40,7 @@ impl Worker {
         self.report_lost_lanes(lost);
     }
 
-    fn flush_conn(&mut self, at: u32, now: Now) {
+    pub(super) fn flush_conn(&mut self, at: u32, now: Now) {
         if self.effects.tracer.is_some() {
             self.trace_sent(at);
         }
