@@ -268,6 +268,30 @@ fn configured_users_exist_when_the_node_serves_and_keep_a_changed_password() {
 }
 
 #[test]
+fn a_setting_chooses_the_hash_of_new_passwords_and_older_ones_stay_valid() {
+    let mut node = Node::new();
+    node.set("allow_anonymous", "false");
+    node.start();
+    node.ctl(&["users", "add", "old", "secret"]).ok();
+    node.stop();
+    node.env("EMQX_AUTH__MNESIA__NEW_PASSWORDS", "sha256");
+    node.start();
+    node.ctl(&["users", "add", "new", "random"]).ok();
+    node.connect("a").login("old", "secret").open().ping();
+    node.connect("a").login("new", "random").open().ping();
+    assert_eq!(node.connect("a").login("new", "secret").refused(), BAD_LOGIN);
+    let export = node.ctl(&["data", "export"]);
+    let path = export.ok().rsplit(' ').next().and_then(|word| word.strip_suffix('.')).expect("a path");
+    let export: serde_json::Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+    // That is `$argon2id` in Base64.
+    let has_argon2id = |name: &str| {
+        let user = export["auth_mnesia"].as_array()?.iter().find(|user| user["login"] == name)?;
+        Some(user["password"].as_str()?.starts_with("JGFyZ29uMmlk"))
+    };
+    assert_eq!(["old", "new"].map(has_argon2id), [Some(true), Some(false)], "{export}");
+}
+
+#[test]
 fn configured_users_are_created_again_after_a_node_has_left_its_cluster() {
     let nodes = cluster_with(2, with_users);
     nodes[1].ctl(&["cluster", "leave"]).ok();

@@ -117,9 +117,9 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
     );
     let settings = installation.settings(&[]);
     let mut used = read::used_keys(installation.dir.path(), &settings.values);
-    // Settings that other code reads: the loader, the import of users, and each discovery strategy. The rows of the zones always
+    // Settings that other code reads: the loader, the hashing of passwords, and each discovery strategy. The rows of the zones always
     // fill a field.
-    used.extend(["plugins.etc_dir", "auth.mnesia.password_hash"]);
+    used.extend(["plugins.etc_dir", "auth.mnesia.password_hash", "auth.mnesia.new_passwords"]);
     used.extend([zone::ACCESS, zone::MQTT, zone::ROWS].concat().iter().map(|row| row.key));
     for strategy in [
         "mcast\n",

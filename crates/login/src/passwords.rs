@@ -1,4 +1,4 @@
-//! Password hashes: argon2id for new ones, and the formats of EMQ X 4.4 for imported ones.
+//! Password hashes: argon2id for new ones by default, and the formats of EMQ X 4.4 for imported ones.
 //!
 //! Hashing and verifying take milliseconds on purpose: never call them on a shard thread or the control thread.
 
@@ -132,8 +132,32 @@ pub fn is_legacy(hash: &str) -> bool {
     hash.starts_with(LEGACY)
 }
 
-/// Hashes a password that the configuration has as text too, so that a slow hash would protect nothing.
-pub fn hash_configured(password: &str) -> String {
+/// The hash that new passwords of users and client ids get: `auth.mnesia.new_passwords`.
+#[derive(Clone, Copy)]
+pub enum UserHash {
+    Argon2id,
+    Sha256,
+}
+
+impl UserHash {
+    pub fn of(settings: &Settings) -> UserHash {
+        match settings.values.entry("auth.mnesia.new_passwords") {
+            Some(("sha256", _)) => UserHash::Sha256,
+            _ => UserHash::Argon2id,
+        }
+    }
+
+    /// Returns `None` if the password is too long.
+    pub fn hash(self, password: &str) -> Option<String> {
+        match self {
+            UserHash::Argon2id => hash(password.as_bytes()),
+            UserHash::Sha256 => (password.len() <= PASSWORD_BYTES_MAX).then(|| quick_hash(password)),
+        }
+    }
+}
+
+/// Hashes a password as 4.4 does. That is enough if it is random, or if the configuration has it as text too.
+pub fn quick_hash(password: &str) -> String {
     let salt = platform::random::bytes::<LEGACY_SALT_BYTES>();
     let digest = LegacyHash::Sha256.digest(&[&salt, password.as_bytes()].concat());
     format!("{LEGACY}:{}:{}", LegacyHash::Sha256.word(), hex(&[&salt[..], &digest].concat()))

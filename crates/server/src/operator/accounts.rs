@@ -5,7 +5,7 @@ use std::path::Path;
 use admin::api::accounts::{Accounts, valid_name};
 use admin::api::{Code, Refusal, Result};
 use config::{FirstAccount, Management, Secret, text_file};
-use login::passwords::{self, hash_configured};
+use login::passwords::{self, quick_hash};
 use login::{Account, AccountKind, Role};
 use serde_json::json;
 
@@ -23,7 +23,7 @@ impl FirstAccounts {
     pub fn new(settings: &Management) -> FirstAccounts {
         let account = |FirstAccount { name, password }: &FirstAccount, title: &str, description: &str| {
             let account = Account {
-                hash: hash_configured(password.reveal()),
+                hash: quick_hash(password.reveal()),
                 role: Role::Administrator,
                 name: title.to_owned(),
                 description: description.to_owned(),

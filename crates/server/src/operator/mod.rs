@@ -51,7 +51,7 @@ use admin::api::certificates::Certificate;
 use config::{LogTo, Settings, SharedStrategy, Values};
 use discovery::DiscoveryHandle;
 use login::AccessControl;
-use login::passwords::LegacyHash;
+use login::passwords::{LegacyHash, UserHash};
 use parking_lot::RwLock;
 use platform::Clock;
 use platform::disk::Disk;
@@ -103,6 +103,7 @@ pub struct Operator {
     access_control: Arc<AccessControl>,
     /// Algorithm of the password hashes that are imported from 4.4.
     legacy_hash: LegacyHash,
+    user_hash: UserHash,
     first_accounts: FirstAccounts,
     /// `management.max_row_limit`.
     row_limit: usize,
@@ -160,6 +161,7 @@ impl Operator {
             changing_modules: tokio::sync::Mutex::default(),
             access_control: shared.access_control.clone(),
             legacy_hash: LegacyHash::of(settings),
+            user_hash: UserHash::of(settings),
             first_accounts: FirstAccounts::new(&settings.management),
             row_limit: settings.management.row_limit,
             quorum_wait: settings.broker.session_quorum_wait,

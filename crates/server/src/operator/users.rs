@@ -62,14 +62,12 @@ impl Operator {
 
     /// Creates the record of a user. `None` if the secret is too long or has an invalid format.
     async fn hash_secret(&self, secret: Secret) -> Option<User> {
-        let legacy = self.legacy_hash;
+        let (legacy, new) = (self.legacy_hash, self.user_hash);
         // Hashing is slow by design, so another thread does it.
         let hashed = tokio::task::spawn_blocking(move || {
             Some(match secret {
-                Secret::Password(password) => (passwords::hash(password.as_bytes())?, None),
-                Secret::Scram(password) => {
-                    (passwords::hash(password.as_bytes())?, Some(ScramKeys::of(&password)?))
-                }
+                Secret::Password(password) => (new.hash(&password)?, None),
+                Secret::Scram(password) => (new.hash(&password)?, Some(ScramKeys::of(&password)?)),
                 Secret::Exported(hash) => (passwords::legacy_hash(legacy, &hash)?, None),
             })
         });
