@@ -7,7 +7,7 @@ pub const ROWS: &[Row] = rows! {
     /// before the import.
     "auth.mnesia.password_hash": OneOf["plain", "md5", "sha", "sha256", "sha512"] = "sha256" ships "sha256";
     /// Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id` in a
-    /// second, and thousands of `sha256`. Choose that only for long, random passwords: a stolen hash protects no others.
+    /// second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen hash.
     "auth.mnesia.new_passwords": OneOf["argon2id", "sha256"] = "argon2id";
     /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has
     /// a password already.

@@ -11,7 +11,7 @@ const IN_USE_MS: u64 = 1_000;
 /// Time for newcomers in one turn of a shard without messages, and at most in any turn.
 const UNUSED_SHARE: Duration = Duration::from_millis(1);
 const SHARE_MAX: Duration = Duration::from_millis(20);
-/// Outputs of a turn from which on CONNACKs wait for a step. So few delay nobody.
+/// CONNACKs among so many first outputs of a turn leave at once, as they delay nobody.
 const OUTPUTS_FEW: usize = 2;
 
 /// The work that waits, each kind in the order of arrival.
