@@ -92,7 +92,9 @@ fn traces_of_a_topic_and_of_an_address_include_all_clients() {
         "giver [MQTT] RECV PUBLISH(Q0, R0, D0, Topic=a/b, PacketId=undefined, Payload=\"here\")",
         "taker [MQTT] SEND PUBLISH(Q0, R0, D0, Topic=a/b, PacketId=undefined, Payload=\"here\")",
     ];
-    assert_eq!(written(&file, "Payload=\"here\")")[..3], expected);
+    // A copy for the second filter follows.
+    let sent = expected[2].strip_prefix("taker").unwrap();
+    assert_eq!(written(&file, sent)[..3], expected);
     giver.close();
     assert_eq!(
         written(&other, "closed: normal"),
