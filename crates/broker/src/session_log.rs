@@ -26,12 +26,11 @@ use record::Writer;
 pub(crate) use stored::Header;
 pub use stored::{StoredSession, StoredSessions};
 
-/// Bytes that the log may have beyond twice those of its sessions.
-const SPARE_BYTES: usize = 64 << 20;
+/// Bytes that the log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that
+/// took two thirds of the time of a busy node.
+const SPARE_BYTES: usize = 1 << 20;
 /// Sessions that are written whole in one turn, so that old entries can be removed.
 const RENEWED_A_TURN: usize = 64;
-/// Bytes of a session without subscriptions and messages in the log, roughly.
-const SESSION_BYTES: usize = 200;
 /// Bytes of a message in the log beyond the message itself, roughly.
 const MESSAGE_BYTES: usize = 32;
 
@@ -68,8 +67,9 @@ pub(crate) struct SessionLog {
 /// A session as the log describes it.
 struct Known {
     id: Arc<str>,
-    /// The entry in which the session is whole.
+    /// The entry in which the session is whole, and its bytes there without those of messages.
     whole_in: u64,
+    bytes: usize,
     /// A hash of its header.
     header: u64,
     subscriptions: Box<[Subscription]>,
@@ -219,7 +219,7 @@ impl SessionLog {
     /// Returns false if the log does not know the session.
     fn forget(&mut self, slot: u32) -> bool {
         let Some(known) = self.known.remove(&slot) else { return false };
-        self.live -= SESSION_BYTES + known.messages.iter().map(KnownMessage::bytes).sum::<usize>();
+        self.live -= known.bytes + known.messages.iter().map(KnownMessage::bytes).sum::<usize>();
         true
     }
 
@@ -245,13 +245,14 @@ impl SessionLog {
         if self.known.get(&slot).is_some_and(|known| !Arc::ptr_eq(&known.id, &client.id)) {
             self.forget(slot);
         }
+        let before = writer.len();
         let known = self.known.entry(slot).or_insert_with(|| {
             writer.begin(slot, &client.id);
             self.whole.push_back((self.next, slot));
-            self.live += SESSION_BYTES;
             Known {
                 id: Arc::clone(&client.id),
                 whole_in: self.next,
+                bytes: 0,
                 header: 0,
                 subscriptions: Box::default(),
                 messages: VecDeque::new(),
@@ -265,6 +266,10 @@ impl SessionLog {
         if *known.subscriptions != *client.subscriptions() {
             write_subscriptions(slot, &known.subscriptions, client.subscriptions(), subscriptions, writer);
             known.subscriptions = client.subscriptions().into();
+        }
+        if known.bytes == 0 {
+            known.bytes = writer.len() - before;
+            self.live += known.bytes;
         }
         let mut messages = Messages { slot, known: &mut known.messages, grown: 0, writer };
         messages.write(client);

@@ -51,6 +51,10 @@ impl Writer {
         (!self.bytes.is_empty()).then_some(self.bytes)
     }
 
+    pub fn len(&self) -> usize {
+        self.bytes.len()
+    }
+
     fn tag(&mut self, tag: u8) {
         if self.bytes.is_empty() {
             self.bytes.push(VERSION);

@@ -104,14 +104,14 @@ fn old_entries_are_needed_no_more_once_their_sessions_are_written_again() {
     harness.publish(p, "kept", "kept", 1);
     let c = subscriber(&mut harness, "c", PERSISTENT, "t", 1);
     let text = "x".repeat(1 << 20);
-    for id in 1..=140 {
+    for id in 1..=20 {
         harness.publish(p, "t", &text, 1);
         harness.got(c);
         harness.ack(c, id);
     }
     let first = harness.machines[0].log.last().unwrap().first_needed;
     let needed = &harness.machines[0].log[first as usize..];
-    assert!(first > 0 && needed.iter().map(|entry| entry.bytes.len()).sum::<usize>() < 70 << 20);
+    assert!(first > 0 && needed.iter().map(|entry| entry.bytes.len()).sum::<usize>() < 6 << 20);
     harness.machines[0].log.drain(..first as usize);
     let mut harness = restart(&mut harness, 1);
     let away = harness.connect(0, "away", PERSISTENT);
@@ -125,15 +125,30 @@ fn a_session_that_ends_while_old_ones_are_written_again_does_not_come_back() {
     let gone = subscriber(&mut harness, "gone", PERSISTENT, "u", 1);
     harness.lose(gone);
     let c = subscriber(&mut harness, "c", PERSISTENT, "t", 1);
-    let text = "x".repeat(1 << 20);
-    for id in 1..=64 {
-        harness.publish(p, "t", &text, 1);
-        harness.got(c);
-        harness.ack(c, id);
-    }
+    harness.publish(p, "t", &"x".repeat(2 << 20), 1);
+    harness.got(c);
+    harness.ack(c, 1);
     assert_eq!(harness.machines[0].log.last().unwrap().first_needed, 0);
     harness.connect(0, "gone", V5);
     assert!(harness.machines[0].log.last().unwrap().first_needed > 0);
     let harness = restart(&mut harness, 1);
     assert!(harness.machines[0].shard.client("gone").is_none());
+}
+
+#[test]
+fn sessions_with_long_filters_are_not_written_again_and_again() {
+    let mut harness = Harness::new(1, 1);
+    for n in 0..50 {
+        let c = subscriber(&mut harness, &format!("c{n}"), PERSISTENT, &"f".repeat(60_000), 1);
+        harness.lose(c);
+    }
+    let (p, c) = (harness.connect(0, "p", V5), subscriber(&mut harness, "c", PERSISTENT, "t", 1));
+    let before = harness.machines[0].log.len();
+    for id in 1..=20 {
+        harness.publish(p, "t", "m", 1);
+        harness.got(c);
+        harness.ack(c, id);
+    }
+    let written: usize = harness.machines[0].log[before..].iter().map(|entry| entry.bytes.len()).sum();
+    assert!(written < 60_000, "{written} bytes");
 }
