@@ -42,6 +42,7 @@ fn a_trace_of_a_client_has_all_its_packets_and_the_end_of_its_connection() {
     assert_eq!(std::fs::metadata(&file).unwrap().mode() & 0o777, 0o600);
     early.ping();
     early.close();
+    written(&file, "closed: normal");
     let mut me = node.connect("me").level(Level::V311).login("u", "hidden").open();
     me.subscribe("a/+", 1);
     node.client("other").publish("a/b", "x\ny", 1);
