@@ -33,8 +33,20 @@ new=$(realpath "$INSTALLATION")
 to s1 "$new"
 has_all "one node is new"
 retain s1 kept/second two
+
+# The old node must not take a restricted right for a whole one. It has the record when it has a later one.
+publish() { on "$1" mosquitto_pub -h "$(mqtt_host)" -V 5 -q "$2" -t plant/a -m on 2>&1; }
+has_right() { ctl "$1" acl list | grep -qF "$2"; }
+prints ok ctl s1 acl add _all 'plant/#' pub deny qos2
+prints ok ctl s1 acl add _all later pub deny
+until_ok 5 has_right s2 later || fail "the old node lacks a right of the new one"
+says "Not authorized" publish s1 2
+prints "" publish s2 1
+
 to s2 "$new"
 has_all "both nodes are new"
 until_ok 5 has_retained s2 kept/second two || fail "s2 lacks what the new node wrote"
+says "Not authorized" publish s2 2
+prints "" publish s2 1
 to s2 "$(realpath "$old")"
 has_all "one node is old again"
