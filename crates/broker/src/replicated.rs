@@ -3,7 +3,7 @@
 //!
 //! | file | task |
 //! |---|---|
-//! | `request`, `notice` | what shards and replica say to each other |
+//! | `request`, `run`, `notice` | what shards and replica say to each other |
 //! | `session`, `queue` | one session, and its messages |
 //! | `table`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does |
@@ -21,6 +21,7 @@ pub(crate) mod queue;
 mod replica;
 pub(crate) mod request;
 mod route_feed;
+mod run;
 mod session;
 mod sessions;
 mod table;

@@ -1,13 +1,15 @@
 //! Effects that a group asks its driver to carry out, in their order.
 
+use bytes::Bytes;
+
 use crate::NodeKey;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Effect {
     /// Sends a frame to [`crate::Group::receive`] on another node. Frames may be lost, but keep their order.
     Send(NodeKey, Vec<u8>),
-    /// Writes a record of the journal. The numbers have no gaps.
-    Append(u64, Vec<u8>),
+    /// Writes a record of the journal, which comes in pieces. The numbers have no gaps.
+    Append(u64, Vec<Bytes>),
     /// Calls [`crate::Group::synced`] with this number when the records before it survive a power cut.
     Sync(u64),
     /// Removes the records before this one. Some may stay, unless it is behind the last one.

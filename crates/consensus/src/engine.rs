@@ -272,7 +272,8 @@ impl Engine {
         if ready.must_sync() {
             let (state, written) = (self.raw.raft.hard_state(), &self.log().state);
             let is_vote = (state.term, state.vote) != (written.term, written.vote);
-            journal.append(&Record::Turn(Turn::new(self.id(), &state, ready.entries().iter())), out);
+            let turn = Turn::new(self.id(), &state, ready.entries().iter());
+            journal.append_sharing(&Record::Turn(turn), ready.entries(), out);
             self.last_sync = journal.sync(now, out);
             if is_vote {
                 self.vote_sync = self.last_sync;

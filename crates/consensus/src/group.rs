@@ -6,6 +6,8 @@ mod lead;
 mod report;
 mod snapshots;
 
+use bytes::Bytes;
+
 use crate::codec::{self, Raw};
 use crate::engine::{Engine, TICK_MS};
 use crate::frame::{Frame, Marks, RaftMessage, Status};
@@ -142,11 +144,15 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Has all replicas apply these bytes once, after all earlier proposals of this node.
     pub fn propose(&mut self, tag: T, bytes: Vec<u8>) {
-        self.proposals.waiting.push_back(Waiting { tag: Some(tag), seen: self.applied(), bytes });
+        self.proposals.waiting.push_back(Waiting {
+            tag: Some(tag),
+            seen: self.applied(),
+            bytes: bytes.into(),
+        });
     }
 
     /// The proposals that are not applied yet. If one is changed, all replicas apply the old one or all the new one.
-    pub fn unconfirmed(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Vec<u8>)> {
+    pub fn unconfirmed(&mut self) -> impl DoubleEndedIterator<Item = (&T, &mut Bytes)> {
         let waiting = self.proposals.waiting.iter_mut();
         waiting.filter_map(|waiting| Some((waiting.tag.as_ref()?, &mut waiting.bytes)))
     }
@@ -203,7 +209,7 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Raft(group, message) if self.is_part_of(group, now) => self.step(from, &message, now),
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
                 if let Some(leadership) = &mut self.leadership {
-                    leadership.queue(&proposal);
+                    leadership.queue(&proposal, Bytes::copy_from_slice(proposal.bytes.0));
                 }
             }
             Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
@@ -245,6 +251,7 @@ impl<M: Machine, T> Group<M, T> {
         self.change_replicas(is_tick, now);
         self.send_snapshots(now);
         self.write_checkpoint(now);
+        self.trim_log();
         self.tell_status(now);
     }
 
@@ -256,13 +263,12 @@ impl<M: Machine, T> Group<M, T> {
 
     fn tick(&mut self, now: Now) {
         self.incoming.take_if(|incoming| incoming.is_overdue(now));
-        let (is_superseded, kept) = (self.is_superseded(now), self.kept_bytes());
+        let is_superseded = self.is_superseded(now);
         let Some(engine) = &mut self.engine else { return };
         if !is_superseded {
             engine.tick(&mut self.dice);
         }
         engine.write_commit(&mut self.journal, &mut self.out);
-        engine.trim(kept);
     }
 
     fn send_proposals(&mut self, now: Now) {
@@ -271,7 +277,7 @@ impl<M: Machine, T> Group<M, T> {
         while let Some((number, waiting)) = self.proposals.next(engine.term(), now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
-                Some(leadership) => leadership.queue(&proposal),
+                Some(leadership) => leadership.queue(&proposal, waiting.bytes.clone()),
                 None => self
                     .out
                     .push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),

@@ -16,6 +16,8 @@ use crate::{Effect, Machine};
 
 /// A disk counts as stuck when a sync has taken so long.
 const STUCK_MS: u64 = 2_000;
+/// Entries with fewer bytes are quicker to copy than to share.
+const SHARED_BYTES_MIN: usize = 512;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Record<'a> {
@@ -75,10 +77,16 @@ pub(crate) struct Journal {
 
 impl Journal {
     pub fn append(&mut self, record: &Record<'_>, out: &mut Vec<Effect>) {
-        let (number, bytes) = (self.records.end, codec::encode(record));
-        self.count(number, record, bytes.len());
+        self.append_sharing(record, &[], out);
+    }
+
+    /// The same for a record that has these entries. Their data is not copied.
+    pub fn append_sharing(&mut self, record: &Record<'_>, entries: &[Entry], out: &mut Vec<Effect>) {
+        let shared = entries.iter().map(|entry| &entry.data).filter(|data| data.len() >= SHARED_BYTES_MIN);
+        let (number, pieces) = (self.records.end, codec::encode_sharing(record, shared));
+        self.count(number, record, pieces.iter().map(|piece| piece.len()).sum());
         self.records.end += 1;
-        out.push(Effect::Append(number, bytes));
+        out.push(Effect::Append(number, pieces));
     }
 
     fn count(&mut self, number: u64, record: &Record<'_>, bytes: usize) {

@@ -19,6 +19,7 @@ mod peers;
 mod plan;
 mod proposals;
 
+pub use bytes::Bytes;
 pub use effect::{Effect, Event};
 pub use frame::Marks;
 pub use group::{Group, Report, Role, Setup};

@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
+
 /// Bytes that are on their way at a time.
 const WINDOW_BYTES: usize = 4 << 20;
 const RESEND_MS: u64 = 500;
@@ -11,7 +13,7 @@ pub(crate) struct Waiting<T> {
     /// `None` for the empty proposal with which a run begins.
     pub tag: Option<T>,
     pub seen: u64,
-    pub bytes: Vec<u8>,
+    pub bytes: Bytes,
 }
 
 pub(crate) struct Proposals<T> {
@@ -29,7 +31,7 @@ pub(crate) struct Proposals<T> {
 
 impl<T> Proposals<T> {
     pub fn new() -> Proposals<T> {
-        let waiting = [Waiting { tag: None, seen: 0, bytes: Vec::new() }].into();
+        let waiting = [Waiting { tag: None, seen: 0, bytes: Bytes::new() }].into();
         Proposals {
             waiting,
             confirmed: Vec::new(),
@@ -56,7 +58,7 @@ impl<T> Proposals<T> {
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {
             self.sent = 0;
-            self.waiting.push_back(Waiting { tag: None, seen: 0, bytes: Vec::new() });
+            self.waiting.push_back(Waiting { tag: None, seen: 0, bytes: Bytes::new() });
         }
         let count = applied.saturating_sub(self.applied).min(self.waiting.len() as u64);
         for done in self.waiting.drain(..count as usize) {

@@ -197,6 +197,12 @@ impl<'a> EncodedMessage<'a> {
     pub fn to_message(&self) -> Message {
         Message(self.bytes.into())
     }
+
+    /// Copies an encoded message if it differs from this one at most in its payload. It needs no other check then.
+    pub fn with_other_payload(&self, bytes: &[u8]) -> Option<Message> {
+        let head = &self.bytes[..self.bytes.len() - self.message.payload.len()];
+        bytes.starts_with(head).then(|| Message(bytes.into()))
+    }
 }
 
 /// Validates a message in its canonical encoding and returns its parts.

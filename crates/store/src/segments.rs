@@ -79,10 +79,11 @@ impl Segments {
         })
     }
 
-    /// Adds a record, which is not empty, to the next write.
-    pub fn append(&mut self, number: u64, record: &[u8]) {
-        let at = self.unsynced.len();
-        for part in [&[0; 8][..], &number.to_be_bytes(), &(record.len() as u32).to_be_bytes(), record] {
+    /// Adds a record to the next write. It comes in pieces, and is not empty.
+    pub fn append(&mut self, number: u64, record: &[impl AsRef<[u8]>]) {
+        let (at, pieces) = (self.unsynced.len(), record.iter().map(AsRef::as_ref));
+        let length = pieces.clone().map(<[u8]>::len).sum::<usize>() as u32;
+        for part in [&[0; 8][..], &number.to_be_bytes(), &length.to_be_bytes()].into_iter().chain(pieces) {
             self.unsynced.extend_from_slice(part);
         }
         let (sum, rest) = self.unsynced[at..].split_at_mut(8);
@@ -212,7 +213,7 @@ mod tests {
     fn damage_everywhere(damage: impl Fn(&mut Vec<u8>, usize)) {
         let dir = tempfile::tempdir().unwrap();
         let (mut segments, _) = read(dir.path());
-        (0..RECORDS).for_each(|number| segments.append(number, &body(number)));
+        (0..RECORDS).for_each(|number| segments.append(number, &[body(number)]));
         segments.sync().unwrap();
         let path = &segments.files[0].0;
         let whole = &fs::read(path).unwrap()[..RECORDS as usize * RECORD_BYTES];
@@ -249,13 +250,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut segments, _) = read(dir.path());
         for number in 0..5 {
-            segments.append(number, &body(number).repeat(SEGMENT_BYTES as usize / 50));
+            segments.append(number, &[body(number).repeat(SEGMENT_BYTES as usize / 50)]);
             segments.sync().unwrap();
         }
         segments.trim(3).unwrap();
         let (mut segments, numbers) = read(dir.path());
         assert_eq!(numbers, [2, 3, 4]);
-        segments.append(5, &body(5));
+        segments.append(5, &[body(5)]);
         segments.write().unwrap();
         assert_eq!(read(dir.path()).1, [2, 3, 4, 5]);
         segments.trim(6).unwrap();
@@ -268,7 +269,7 @@ mod tests {
         let dir = parent.path().join("journal");
         let (mut segments, _) = read(&dir);
         fs::write(&dir, "in the way").unwrap();
-        segments.append(0, &body(0));
+        segments.append(0, &[body(0)]);
         assert!(segments.sync().is_err());
         fs::remove_file(&dir).unwrap();
         segments.sync().unwrap();

@@ -103,7 +103,8 @@ impl Filters {
     }
 
     /// The plain subscriptions to a topic. If a session has several, their order does not depend on the history of the index.
-    pub fn matches(&self, topic: &str, into: &mut Vec<Target>) {
+    /// Returns the number of their filters.
+    pub fn matches(&self, topic: &str, into: &mut Vec<Target>) -> usize {
         let mut filters = 0;
         self.plain.matches(topic, |_, targets| {
             into.extend_from_slice(targets);
@@ -112,6 +113,7 @@ impl Filters {
         if filters > 1 {
             into.sort_unstable_by_key(|target| target.options().pack());
         }
+        filters
     }
 
     /// The copy of a filter's text that the index has, so that many sessions share it.

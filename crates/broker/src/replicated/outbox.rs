@@ -8,8 +8,10 @@ use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
 use mqtt::{Message, Now, Reason};
 
-use super::notice::Mode;
+use super::notice::{Attached, Mode};
+use super::queue::Item;
 use super::request::{Address, Batch, Body, Change, Handle, Publisher, Request, withdraw};
+use super::run;
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
 
@@ -35,6 +37,14 @@ pub(crate) struct Attachment {
     pub awaits_retained: bool,
     /// The access rules have ended a subscription, for which the log may have messages.
     pub has_lost_right: bool,
+}
+
+/// A session that the log has attached, and that the shard has not opened yet.
+pub(crate) struct Unopened {
+    pub slot: u32,
+    pub attached: Box<Attached>,
+    /// Its deliveries so far.
+    pub items: Vec<Item>,
 }
 
 /// Something that a connection waits for.
@@ -84,6 +94,8 @@ pub(crate) struct Outbox {
     pub is_disk_full: bool,
     /// By the slot of the client.
     attachments: Vec<Option<Attachment>>,
+    /// By the serial number of the [`Address`].
+    pub unopened: BTreeMap<u64, Unopened>,
     batch: Batch,
     /// The number of the last batch with requests.
     last: u64,
@@ -164,7 +176,13 @@ impl Outbox {
 
     /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if there is no room.
     pub fn publish(&mut self, by: Publisher) -> bool {
-        self.publish_staged(by, std::iter::once(&[][..]))
+        let has_room = self.admits_messages();
+        if has_room {
+            codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
+        }
+        self.staged.clear();
+        self.staged.shrink_to(64 << 10);
+        has_room
     }
 
     /// Requests messages whose frames differ in their ends. Returns false if there is no room; none is requested then.
@@ -174,20 +192,19 @@ impl Outbox {
         head: &[u8],
         ends: impl Iterator<Item = &'a [u8]>,
     ) -> bool {
-        self.stage([head, &[]]);
-        self.publish_staged(by, ends)
+        self.flush_staged();
+        self.staged_count += 1;
+        let has_room = self.admits_messages();
+        if has_room {
+            run::put_messages(&mut self.batch.requests, by, head, ends);
+        }
+        has_room
     }
 
-    fn publish_staged<'a>(&mut self, by: Publisher, ends: impl Iterator<Item = &'a [u8]>) -> bool {
-        let (has_room, head) = (!self.is_full() && !self.is_disk_full, self.staged.len());
-        for end in ends.take_while(|_| has_room) {
-            self.staged.truncate(head);
-            self.staged.extend_from_slice(end);
-            codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
-        }
+    /// True if messages may be requested now. The batch does not wait for others then.
+    fn admits_messages(&mut self) -> bool {
+        let has_room = !self.is_full() && !self.is_disk_full;
         self.is_urgent |= has_room;
-        self.staged.clear();
-        self.staged.shrink_to(64 << 10);
         has_room
     }
 
@@ -237,8 +254,10 @@ impl Outbox {
             self.sizes.push_back(requests.len() + OVERHEAD_BYTES);
             self.bytes += requests.len() + OVERHEAD_BYTES;
             // The next batch is likely to be as large, and should not be copied while it grows.
-            let next =
-                Batch { requests: Vec::with_capacity(requests.len().min(64 << 10)), ..Batch::default() };
+            let next = Batch {
+                requests: Vec::with_capacity((2 * requests.len()).min(512 << 10)),
+                ..Batch::default()
+            };
             return Some(Batch { shard, number: self.last, ..std::mem::replace(&mut self.batch, next) });
         }
         let has_any = !probes.is_empty() || !refused.is_empty();
@@ -270,7 +289,7 @@ impl Outbox {
         let (overdue, others) =
             self.waits.drain(..).partition(|wait| refused.binary_search(&wait.serial).is_ok());
         self.waits = others;
-        withdraw(&mut self.batch.requests, &refused);
+        self.batch.requests = withdraw(&self.batch.requests, &refused);
         self.batch.refused.append(&mut refused);
         self.batch.refused.sort_unstable();
         overdue

@@ -133,7 +133,7 @@ impl Replica {
                 .group
                 .unconfirmed()
                 .filter(|(tag, _)| matches!(tag, Tag::Shard { shard: of, .. } if *of == shard));
-            own.for_each(|(_, requests)| withdraw(requests, &refused));
+            own.for_each(|(_, requests)| *requests = withdraw(requests, &refused).into());
         }
         for (address, id) in probes {
             let may_exist = self.is_starting(now) || self.group.machine().table.find(&id).is_some();
@@ -191,8 +191,12 @@ impl Replica {
         );
         self.confirm(now);
         effects.append(&mut self.group.take_effects());
-        let notices = self.group.machine_mut().notices.iter_mut().map(std::mem::take).enumerate();
-        let notices = notices.filter(|(_, all)| !all.is_empty()).map(|(shard, all)| (shard, Notices(all)));
+        let notices =
+            self.group.machine_mut().notices.iter_mut().enumerate().filter(|(_, all)| !all.is_empty());
+        // The next list is likely to be as long, and should not be copied while it grows.
+        let take =
+            |all: &mut Vec<Notice>| std::mem::replace(all, Vec::with_capacity((2 * all.len()).min(4_096)));
+        let notices = notices.map(|(shard, all)| (shard, Notices(take(all))));
         Output { effects, notices: notices.collect(), routes }
     }
 

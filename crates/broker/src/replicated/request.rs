@@ -207,8 +207,9 @@ mod text {
 
 /// Removes the messages and CONNECTs of refused connections, so that they do not take effect long after the refusal. All that one
 /// connection has under way go at once: a later message must not get through without an earlier one.
-pub(crate) fn withdraw(requests: &mut Vec<u8>, refused: &[u64]) {
-    let (mut rest, mut kept) = (&requests[..], Vec::new());
+/// Returns the other requests.
+pub(crate) fn withdraw(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
+    let mut kept = Vec::new();
     while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
         let serial = match &request {
             Request::Publish { by: Publisher::Connection(serial) | Publisher::Once(serial, ..), .. } => {
@@ -221,5 +222,5 @@ pub(crate) fn withdraw(requests: &mut Vec<u8>, refused: &[u64]) {
             codec::put(&mut kept, &request);
         }
     }
-    *requests = kept;
+    kept
 }

@@ -7,14 +7,17 @@ mod presence;
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::{from_fn, once};
 
-use consensus::{Machine, NodeKey, Position, codec};
+use consensus::{Machine, NodeKey, Position};
+use mqtt::Message;
 
 use super::filters::{Filters, Subscriber};
 use super::image::{Image, Loader};
 use super::notice::Notice;
 use super::queue::Item;
 use super::request::{Change, Handle, Request, Subscription};
+use super::run::Requests;
 use super::session::{Parting, Presence, Session};
 use super::table::SessionTable;
 use crate::Cause;
@@ -54,7 +57,9 @@ pub struct Sessions {
     /// For each shard of this node.
     pub(super) notices: Vec<Vec<Notice>>,
     work: usize,
+    /// Empty between requests.
     targets: Vec<Target>,
+    messages: Vec<Message>,
 }
 
 impl Sessions {
@@ -75,6 +80,7 @@ impl Sessions {
             notices: (0..shards).map(|_| Vec::new()).collect(),
             work: 0,
             targets: Vec::new(),
+            messages: Vec::new(),
         }
     }
 
@@ -96,9 +102,13 @@ impl Sessions {
         }
     }
 
-    fn request(&mut self, from: NodeKey, seen: u64, request: Request<'_>) {
+    /// Applies a request, and takes its run from `others`.
+    fn request<'a>(&mut self, from: NodeKey, seen: u64, request: Request<'a>, others: &mut Requests<'a>) {
         match request {
-            Request::Publish { by, frame } => self.publish(from, seen, by, frame.0),
+            Request::Publish { by, frame } => self.publish(from, seen, by, frame.0, others),
+            Request::Session(handle, Change::Taken(id)) if self.holds(from, handle) => {
+                self.remove_taken(handle.slot, once(id).chain(from_fn(|| others.take_id_like(id))));
+            }
             Request::Session(handle, change) => {
                 if self.holds(from, handle) {
                     self.change(handle.slot, change);
@@ -136,10 +146,7 @@ impl Sessions {
 
     fn change(&mut self, slot: u32, change: Change<'_>) {
         match change {
-            Change::Taken(id) => {
-                let taken = self.change_queue(slot, |queue| queue.remove(id));
-                self.work += taken.map_or(0, |item| item.bytes());
-            }
+            Change::Taken(id) => self.remove_taken(slot, once(id)),
             Change::Received(id) => self.table[slot].queue.release(id),
             Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
@@ -236,10 +243,11 @@ impl Machine for Sessions {
     type Image = Image;
     type Loader = Loader;
 
-    fn apply(&mut self, from: NodeKey, seen: u64, mut proposal: &[u8], position: Position) {
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: &[u8], position: Position) {
         self.at = position;
-        while let Some(request) = codec::take(&mut proposal) {
-            self.request(from, seen, request);
+        let mut requests = Requests::new(proposal);
+        while let Some(request) = requests.take() {
+            self.request(from, seen, request, &mut requests);
         }
     }
 

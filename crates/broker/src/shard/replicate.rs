@@ -12,7 +12,7 @@ use crate::groups::shared_key;
 use crate::mailbox::QueuedMessage;
 use crate::pending::Pending;
 use crate::replicated::notice::{Answer, Notice};
-use crate::replicated::outbox::{Then, Wait};
+use crate::replicated::outbox::{Then, Unopened, Wait};
 use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
@@ -35,6 +35,7 @@ impl Shard {
                 Notice::Mode(mode) => self.outbox.mode = mode,
                 Notice::DiskFull(is_full) => self.outbox.is_disk_full = is_full,
                 Notice::Reset => {
+                    while self.open_next(now, fx) {}
                     for slot in self.clients.slots() {
                         if self.outbox.attachment(slot).is_some() {
                             self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
@@ -52,9 +53,13 @@ impl Shard {
                         self.routed(wait, now, fx);
                     }
                 }
+                Notice::Answer(Address { slot, serial, .. }, Answer::Attached(attached)) => {
+                    self.outbox.unopened.insert(serial, Unopened { slot, attached, items: Vec::new() });
+                }
                 Notice::Answer(to, answer) => self.log_answered(to.slot, to.serial, answer, now, fx),
-                Notice::Deliver(to, item) => self.deliver_logged(to, item, fx),
+                Notice::Deliver(to, item) => self.deliver_logged(to.slot, to.serial, item, fx),
                 Notice::Displaced(to, cause) => {
+                    self.open_now(to.serial, now, fx);
                     if self
                         .outbox
                         .attachment(to.slot)
@@ -71,6 +76,26 @@ impl Shard {
                 Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
                 Notice::Orphan { key, message, hops } => self.give_to_another(&key, &message, hops, fx),
             }
+        }
+    }
+
+    /// True if connections wait for [`Shard::open_next`].
+    pub fn has_unopened(&self) -> bool {
+        !self.outbox.unopened.is_empty()
+    }
+
+    /// Gives one connection the session that the log has attached for it. Returns false if none waits. One sync may confirm thousands
+    /// of CONNECTs, so the driver decides how many of them a turn takes.
+    pub fn open_next(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(&serial) = self.outbox.unopened.keys().next() else { return false };
+        self.open_now(serial, now, fx);
+        true
+    }
+
+    fn open_now(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(Unopened { slot, attached, items }) = self.outbox.unopened.remove(&serial) {
+            self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
+            items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
         }
     }
 
@@ -291,6 +316,7 @@ impl Shard {
                 return self.outbox.unrouted.push_back(Wait { then, ..wait });
             }
             (Then::Release(id), _) => self.release(&id, serial, fx),
+            (Then::Attach, _) if self.outbox.unopened.contains_key(&serial) => {}
             (Then::Attach, _) if !self.has_log() => {
                 self.log_answered(slot, serial, Answer::NoSession, now, fx)
             }
@@ -403,8 +429,13 @@ fn publisher(client: &Client) -> Publisher {
 /// Messages out of the log.
 impl Shard {
     /// In the mailbox of a replicated session, the publication of a message is its position.
-    fn deliver_logged(&mut self, Address { slot, serial, .. }: Address, item: Item, fx: &mut impl Effects) {
-        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else { return };
+    fn deliver_logged(&mut self, slot: u32, serial: u64, item: Item, fx: &mut impl Effects) {
+        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+            if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
+                unopened.items.push(item);
+            }
+            return;
+        };
         let Item { position, options, group, message: Some(message) } = item else { return };
         attachment.received = position + 1;
         let queued = QueuedMessage { publication: Publication(position), message, options, group };

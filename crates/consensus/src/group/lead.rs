@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use bytes::Bytes;
+
 use super::Group;
 use super::snapshots::Outgoing;
+use crate::codec::Raw;
 use crate::engine::Engine;
 use crate::id::ReplicaId;
 use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
@@ -16,6 +19,8 @@ const UNDER_WAY_MAX: u64 = 2;
 const ENTRY_BYTES: usize = 256 << 10;
 /// Bytes of proposals that wait for an entry. Further ones are dropped, and their nodes repeat them.
 const QUEUE_BYTES_MAX: usize = 32 << 20;
+/// Bytes of an encoded proposal without contents, roughly.
+const PROPOSAL_BYTES: usize = 32;
 /// Milliseconds of silence after which a node is lost: if the cluster counts it as down, and in any case.
 const DOWN_MS: u64 = 1_000;
 const SILENT_MS: u64 = 5_000;
@@ -26,8 +31,8 @@ const CAUGHT_UP: u64 = 16;
 
 /// The state of a leader, for one term.
 pub(super) struct Leadership<I> {
-    /// Encoded proposals.
-    queue: VecDeque<Vec<u8>>,
+    /// Proposals, with their bytes beside them.
+    queue: VecDeque<(Proposal<'static>, Bytes)>,
     queue_bytes: usize,
     /// The ledger as it will be when all entries are applied.
     ahead: Option<Ledger>,
@@ -37,12 +42,11 @@ pub(super) struct Leadership<I> {
 }
 
 impl<I> Leadership<I> {
-    pub fn queue(&mut self, proposal: &Proposal<'_>) {
+    /// `bytes` are those of the proposal.
+    pub fn queue(&mut self, &Proposal { node, run, number, seen, .. }: &Proposal<'_>, bytes: Bytes) {
         if self.queue_bytes < QUEUE_BYTES_MAX {
-            let mut bytes = Vec::with_capacity(proposal.bytes.0.len() + 40);
-            codec::put(&mut bytes, proposal);
-            self.queue_bytes += bytes.len();
-            self.queue.push_back(bytes);
+            self.queue_bytes += PROPOSAL_BYTES + bytes.len();
+            self.queue.push_back((Proposal { node, run, number, seen, bytes: Raw(&[]) }, bytes));
         }
     }
 }
@@ -88,12 +92,15 @@ impl<M: Machine, T> Group<M, T> {
         if !is_needed && leadership.queue.is_empty() {
             return;
         }
-        let mut entry = Vec::with_capacity(leadership.queue_bytes.min(ENTRY_BYTES) + 24);
+        let add = |sum, (_, bytes): &(_, Bytes)| {
+            if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + bytes.len() } else { sum }
+        };
+        let mut entry = Vec::with_capacity(leadership.queue.iter().fold(PROPOSAL_BYTES, add));
         codec::put(&mut entry, &head);
-        while let Some(bytes) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
-            leadership.queue_bytes -= bytes.len();
-            if codec::take(&mut &bytes[..]).is_some_and(|proposal| ahead.admit(&proposal)) {
-                entry.extend_from_slice(&bytes);
+        while let Some((proposal, bytes)) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
+            leadership.queue_bytes -= PROPOSAL_BYTES + bytes.len();
+            if ahead.admit(&proposal) {
+                codec::put(&mut entry, &Proposal { bytes: Raw(&bytes), ..proposal });
                 is_needed = true;
             }
         }

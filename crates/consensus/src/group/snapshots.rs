@@ -100,12 +100,15 @@ impl<M: Machine, T> Group<M, T> {
         engine.wait_for(self.checkpoint.sync);
     }
 
-    /// Bytes of applied entries that stay in memory.
-    pub(super) fn kept_bytes(&self) -> usize {
-        match &self.leadership {
+    /// Drops applied entries that no replica is likely to need. New entries can then use their memory while it is in the cache.
+    pub(super) fn trim_log(&mut self) {
+        let kept = match &self.leadership {
             Some(leadership) if !leadership.snapshots.is_empty() => self.setup.log_bytes * SNAPSHOT_FACTOR,
             _ if self.peers.members().next().is_none() => 0,
             _ => self.setup.log_bytes,
+        };
+        if let Some(engine) = &mut self.engine {
+            engine.trim(kept);
         }
     }
 

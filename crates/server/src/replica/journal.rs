@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use broker::replicated::Sessions;
-use consensus::Recovery;
+use consensus::{Bytes, Recovery};
 use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::Segments;
@@ -20,7 +20,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const RESERVE_BYTES: u64 = 128 << 20;
 
 pub enum Job {
-    Append(u64, Vec<u8>),
+    Append(u64, Vec<Bytes>),
     Sync(Callback),
     /// Removes records before this one.
     Trim(u64),

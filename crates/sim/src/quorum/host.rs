@@ -200,6 +200,9 @@ impl World {
         for (_, notices) in notices {
             process.shard.receive_notices(notices, now, &mut process.io);
         }
+        while process.shard.has_unopened() && self.rng.random_bool(0.5) {
+            process.shard.open_next(now, &mut process.io);
+        }
         while process.read(self.has_bursts, now) {}
         let written = process.io.sockets.iter_mut().filter(|socket| socket.ended || !socket.out.is_empty());
         let outputs: Vec<Event> = written
@@ -207,8 +210,8 @@ impl World {
             .collect();
         process.io.sockets.retain(|socket| !socket.ended);
         let has_stopped = process.is_stopping && process.replica.set_stopping(true, clock);
-        let due =
-            process.shard.wake_at().map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();
+        let shard = if process.shard.has_unopened() { Some(now) } else { process.shard.wake_at() };
+        let due = shard.map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();
         if let Some(due) =
             due.map(|due| due.max(now.0 + 1)).filter(|due| host.wake_at <= now.0 || *due < host.wake_at)
         {
@@ -244,7 +247,9 @@ impl World {
                 host.sent_until[to] = done;
                 self.at(done, Event::Input(to, Input::Frame(key, frame)));
             }
-            Effect::Append(number, record) => assert!(host.disk.records.insert(number, record).is_none()),
+            Effect::Append(number, record) => {
+                assert!(host.disk.records.insert(number, record.concat()).is_none())
+            }
             Effect::Sync(number) => {
                 let done = done.max(host.disk.busy_until);
                 host.disk.busy_until = done;

@@ -1,5 +1,8 @@
 //! Messages on their way into the queues, and from there to the connections of this node.
 
+use std::iter::from_fn;
+use std::slice;
+
 use consensus::NodeKey;
 use mqtt::message::EncodedMessage;
 use mqtt::{Epoch, Message, MessageRef};
@@ -10,21 +13,32 @@ use crate::groups::{Pick, shared_key, tag_of};
 use crate::replicated::notice::Notice;
 use crate::replicated::queue::{Item, Queue};
 use crate::replicated::request::Publisher;
+use crate::replicated::run::Requests;
 use crate::replicated::session::{Parting, Presence, Session};
 use crate::routes::shared;
 use crate::subscription::Target;
 
-/// A message with its parts.
+/// Messages of a run that are queued together, at most.
+const RUN_MAX: usize = 64;
+
+/// Messages that differ only in their payloads, with the parts of one. A shared group gets one message at a time.
 #[derive(Clone, Copy)]
 struct Publication<'a> {
-    message: &'a Message,
+    messages: &'a [Message],
     view: &'a MessageRef<'a>,
     /// The last entry that the publisher's node had seen.
     seen: u64,
 }
 
 impl Sessions {
-    pub(super) fn publish(&mut self, from: NodeKey, seen: u64, by: Publisher, frame: &[u8]) {
+    pub(super) fn publish<'a>(
+        &mut self,
+        from: NodeKey,
+        seen: u64,
+        by: Publisher,
+        bytes: &'a [u8],
+        others: &mut Requests<'a>,
+    ) {
         if let Publisher::Once(_, handle, id) = by {
             // The newer connection knows nothing of this message, and takes it when the client repeats it.
             if !self.holds(from, handle) {
@@ -35,9 +49,16 @@ impl Sessions {
                 awaiting_rel.push(id);
             }
         }
-        let Some(frame) = frame::parse(frame) else { return };
+        let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
-        let publication = Publication { message: &encoded.to_message(), view: encoded.message(), seen };
+        let mut messages = std::mem::take(&mut self.messages);
+        messages.push(encoded.to_message());
+        if !frame.has_picks() {
+            let head = &bytes[..bytes.len() - frame.message.len()];
+            let read = |next: &[u8]| encoded.with_other_payload(next.strip_prefix(head)?);
+            messages.extend(from_fn(|| others.take_frame_like(bytes, read)).take(RUN_MAX - 1));
+        }
+        let publication = Publication { messages: &messages, view: encoded.message(), seen };
         let hops = match frame.head.reach {
             Reach::Picks(hops) => hops,
             Reach::Everyone => {
@@ -48,12 +69,20 @@ impl Sessions {
         for (name, filter, pick) in frame.picks() {
             self.queue_shared(&shared_key(name, filter), pick, hops, publication);
         }
+        messages.clear();
+        self.messages = messages;
+    }
+
+    /// Removes messages that have reached their client, by their packet identifiers.
+    pub(super) fn remove_taken(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
+        let bytes = |queue: &mut Queue| ids.filter_map(|id| queue.remove(id)).map(|item| item.bytes()).sum();
+        self.work += self.change_queue::<usize>(slot, bytes);
     }
 
     /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
     pub(super) fn publish_will(&mut self, will: &Message) {
         let view = MessageRef { created: Epoch(self.at.unix), ..will.view() };
-        let publication = Publication { message: &view.to_message(), view: &view, seen: u64::MAX };
+        let publication = Publication { messages: &[view.to_message()], view: &view, seen: u64::MAX };
         self.queue_plain(publication);
         let matches =
             |key: &&_| shared(key).is_some_and(|(_, filter)| mqtt::topic::matches(filter, view.topic));
@@ -64,7 +93,7 @@ impl Sessions {
         }
         for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
             let is_in_charge = self.at.is_author && shard == 0;
-            notices.push(Notice::Will { message: publication.message.clone(), is_in_charge });
+            notices.push(Notice::Will { message: publication.messages[0].clone(), is_in_charge });
         }
     }
 
@@ -76,7 +105,8 @@ impl Sessions {
         for item in session.queue.items.iter().filter(|item| item.group != 0).filter(is_owed) {
             let key = session.subscriptions.iter().map(|s| &s.filter).find(|key| tag_of(key) == item.group);
             if let (Some(key), Some(message)) = (key, &item.message) {
-                let publication = Publication { message, view: &message.view(), seen: u64::MAX };
+                let publication =
+                    Publication { messages: slice::from_ref(message), view: &message.view(), seen: u64::MAX };
                 self.queue_shared(key, Pick::Sticky(item.position), HOPS_MAX, publication);
             }
         }
@@ -96,11 +126,13 @@ impl Sessions {
 
     fn queue_plain(&mut self, publication: Publication<'_>) {
         let mut targets = std::mem::take(&mut self.targets);
-        self.filters.matches(publication.view.topic, &mut targets);
-        self.work += 4 * targets.len();
-        for target in targets.drain(..) {
-            self.queue(target, 0, publication);
+        let filters = self.filters.matches(publication.view.topic, &mut targets);
+        self.work += 4 * targets.len() * publication.messages.len();
+        // A session with several filters gets all copies of a message before the next one.
+        for messages in publication.messages.chunks(if filters > 1 { 1 } else { RUN_MAX }) {
+            targets.iter().for_each(|target| self.queue(*target, 0, Publication { messages, ..publication }));
         }
+        targets.clear();
         self.targets = targets;
     }
 
@@ -112,13 +144,16 @@ impl Sessions {
         match (member, hops.checked_sub(1)) {
             (Some(member), _) => self.queue(member, tag_of(key), publication),
             (None, Some(hops)) if self.at.is_author => {
-                self.tell(0, Notice::Orphan { key: key.into(), message: publication.message.clone(), hops });
+                self.tell(
+                    0,
+                    Notice::Orphan { key: key.into(), message: publication.messages[0].clone(), hops },
+                );
             }
             (None, _) => {}
         }
     }
 
-    fn queue(&mut self, target: Target, group: u32, Publication { message, view, seen }: Publication<'_>) {
+    fn queue(&mut self, target: Target, group: u32, Publication { messages, view, seen }: Publication<'_>) {
         let (slot, mut options) = (target.session(), target.options());
         let session = &self.table[slot];
         if options.no_local && group == 0 && *view.publisher == *session.id.as_bytes() {
@@ -136,8 +171,15 @@ impl Sessions {
                 group != 0 || index <= seen || (options.qos > 0 && how != Parting::Prepared)
             }
         };
-        if is_wanted {
-            self.change_queue(slot, |queue| queue.push(message.clone(), options.pack(), group));
+        if !is_wanted {
+            return;
+        }
+        // The queue of an absent client is cut after each message, as it would keep the room for more.
+        for some in messages.chunks(if session.is_attached() { RUN_MAX } else { 1 }) {
+            let options = options.pack();
+            self.change_queue(slot, |queue| {
+                some.iter().for_each(|one| queue.push(one.clone(), options, group))
+            });
         }
     }
 

@@ -1,11 +1,12 @@
 //! Random requests, some of them damaged: the machine never fails, and an image can stand in for the entries before it.
 
-use consensus::codec::Raw;
+use consensus::codec::{self, Raw};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
 use crate::frame::{self, Head, Publication, Reach};
 use crate::groups::{Pick, Rng};
+use crate::replicated::queue::packet_id;
 use crate::replicated::request::{Address, Adopted, Attach, Body, Publisher, Rules, Terms, Will};
 
 fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
@@ -60,7 +61,7 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     frame.extend_from_slice(body(rng).0.as_bytes());
     let request = match rng.below(16) {
         0 | 1 => Request::Attach(Attach {
-            address: Address { shard: 0, slot, serial: 1 },
+            address: Address { shard: 0, slot: u32::from(id.as_bytes()[0]), serial: 1 },
             terms,
             clean_start,
             creates: true,
@@ -118,6 +119,69 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
             if rng.below(30) == 0 {
                 late = copy_of(&late, rng.next());
             }
+        }
+    }
+}
+
+/// Requests that mostly make a run: messages with one head, or acknowledgements of one session.
+fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
+    let (slot, are_messages, mut head) = (rng.below(4) as u32, rng.below(2) == 0, Vec::new());
+    let session = sessions.table.pages.get(slot);
+    let handle = match session.map(|session| session.presence) {
+        Some(Presence::Attached { attachment, .. }) => Handle { slot, attachment },
+        _ => Handle { slot, attachment: 0 },
+    };
+    let first = session.and_then(|session| session.queue.items.front()).map_or(0, |item| item.position);
+    frame::begin(
+        &mut head,
+        Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },
+    );
+    if rng.below(8) == 0 {
+        frame::pick(&mut head, "g", "#", Pick::Index(slot));
+    }
+    head.extend_from_slice(body(rng).0.as_bytes());
+    let by = one_of(rng, &[Publisher::Any, Publisher::Connection(200), Publisher::Once(1, handle, 5)]);
+    let next = |n| {
+        let (frame, mut bytes) =
+            ([&head[..], &vec![n as u8; one_of(rng, &[0, 1, 200])]].concat(), Vec::new());
+        let request = match are_messages {
+            true => Request::Publish { by, frame: Raw(&frame) },
+            false => Request::Session(handle, Change::Taken(packet_id(first + n + rng.below(2)))),
+        };
+        codec::put(&mut bytes, &request);
+        if are_messages && rng.below(20) == 0 {
+            let at = bytes.len() - frame.len() + rng.below(head.len() as u64) as usize;
+            bytes[at] ^= 1;
+        }
+        bytes
+    };
+    let count = 1 + first % 7 + u64::from(slot) * 25;
+    (0..count).map(next).collect()
+}
+
+#[test]
+fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
+    let node = NodeKey::of([1; 16]);
+    // Only the order of the deliveries to different connections may differ.
+    let notices = |sessions: &mut Sessions| {
+        let mut all = std::mem::take(&mut sessions.notices[0]);
+        all.sort_by_key(|notice| if let Notice::Deliver(to, _) = notice { Some(to.slot) } else { None });
+        all.iter().map(|notice| format!("{notice:?}")).collect::<Vec<_>>()
+    };
+    for seed in 0..100 {
+        let (mut rng, mut whole, mut single) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 0));
+        for index in 1..200 {
+            let is_run = rng.below(4) == 0;
+            let requests = if is_run { run(&mut rng, &whole) } else { vec![request(&mut rng, &whole)] };
+            let position = Position { index, time: index * 200, unix: 0, own: Some(node), is_author: true };
+            whole.apply(node, index, &requests.concat(), position);
+            requests.iter().for_each(|request| single.apply(node, index, request, position));
+            assert!(whole.image().eq(single.image()), "seed {seed}, entry {index}");
+            assert_eq!(
+                (whole.queued, whole.dropped, whole.work),
+                (single.queued, single.dropped, single.work)
+            );
+            assert_eq!(notices(&mut whole), notices(&mut single), "seed {seed}, entry {index}");
         }
     }
 }

@@ -62,10 +62,11 @@ impl Worker {
         !listeners.is_empty()
             || !connects.is_empty()
             || !answered.is_empty()
+            || self.shard.has_unopened()
             || (!readable.is_empty() && self.effects.may_read())
     }
 
-    /// The log and other nodes confirm many CONNECTs at once. So the CONNACKs among the outputs behind the first `earlier` ones of
+    /// Other threads confirm many CONNECTs at once. So the CONNACKs among the outputs behind the first `earlier` ones of
     /// this turn are written as steps.
     pub(super) fn defer_connacks(&mut self, earlier: usize, now: Now) {
         let (ShardEffects { dirty, outs, .. }, first) = (&mut self.effects, earlier.max(OUTPUTS_FEW));
@@ -96,11 +97,16 @@ impl Worker {
         }
     }
 
-    /// Writes one CONNACK. If none waits, accepts one connection and reads two, as most need a second read.
+    /// Writes one CONNACK, or opens one replicated session. If none waits, accepts one connection and reads two, as most need a
+    /// second read.
     fn step_newcomers(&mut self, now: Now) {
         if let Some(at) = self.newcomers.answered.pop_front() {
             self.effects.output(ConnId(at)).dirty = false;
             return self.flush_conn(at, now);
+        }
+        let earlier = self.effects.dirty.len();
+        if self.shard.open_next(now, &mut self.effects) {
+            return self.defer_connacks(earlier, now);
         }
         if let Some(listener) = self.newcomers.listeners.pop_front()
             && self.accept(listener, now)

@@ -71,9 +71,7 @@ impl Worker {
         host.wake_at = replica.wake_at(at);
         self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
         host.update_alarms(&self.shared.control, at);
-        let earlier = self.effects.dirty.len();
         self.carry_out(output, now);
-        self.defer_connacks(earlier, now);
     }
 
     fn carry_out(&mut self, Output { effects, notices, routes }: Output, now: Now) {
