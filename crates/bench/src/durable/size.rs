@@ -1,7 +1,7 @@
 //! Memory and disk space of offline sessions and their messages, on three nodes.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::clients::{client_id, create_offline, own_topic, publish, resume};
 use super::cluster::{Cluster, Node};
@@ -57,9 +57,16 @@ fn print_growth(cluster: &Cluster, count: usize, step: impl FnOnce() -> Fallible
     Ok(())
 }
 
-/// Returns resident, stored and written bytes of each node, once all nodes have the whole log.
+/// Returns resident, stored and written bytes of each node, once all nodes have the whole log and none writes a checkpoint.
 fn usage(cluster: &Cluster) -> Fallible<Vec<[u64; 3]>> {
-    thread::sleep(Duration::from_secs(1));
+    let stored = || cluster.nodes.iter().map(|node| disk::stored(&node.data_dir())).collect::<Vec<_>>();
+    let (begun, mut last) = (Instant::now(), Vec::new());
+    while std::mem::replace(&mut last, stored()) != last {
+        if begun.elapsed() > 3 * LIMIT {
+            return Err("the nodes do not stop writing".into());
+        }
+        thread::sleep(Duration::from_secs(1));
+    }
     cluster.await_leader()?;
     let of = |node: &Node| {
         Ok([process::resident(node.pid())?, disk::stored(&node.data_dir()), disk::written(node.pid())?])
