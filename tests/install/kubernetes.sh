@@ -235,7 +235,8 @@ end emqx-0 emqx-1 emqx-2
 run emqx-0=s4 emqx-1=s1 emqx-2=s2
 members emqx-0 emqx-1 emqx-2
 keep two emqx-0 emqx-1 emqx-2
-! grep -v '" 20[01] -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"
+# A pod that starts before any address is in the slices looks for Endpoints too, and does without them.
+! grep -v -e '" 20[01] -$' -e '/endpoints/emqx-headless HTTP/1.1" 403 -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"
 
 echo "-- discovery by DNS, without volumes; a pod returns empty"
 crash emqx-0 emqx-1 emqx-2

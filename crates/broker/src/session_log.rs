@@ -27,7 +27,7 @@ pub(crate) use stored::Header;
 pub use stored::{StoredSession, StoredSessions};
 
 /// Bytes that the log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that
-/// took two thirds of the time of a busy node.
+/// took more than half of the time of a busy node.
 const SPARE_BYTES: usize = 1 << 20;
 /// Sessions that are written whole in one turn, so that old entries can be removed.
 const RENEWED_A_TURN: usize = 64;

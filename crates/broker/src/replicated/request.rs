@@ -206,8 +206,7 @@ mod text {
 }
 
 /// Removes the messages and CONNECTs of refused connections, so that they do not take effect long after the refusal. All that one
-/// connection has under way go at once: a later message must not get through without an earlier one.
-/// Returns the other requests.
+/// connection has under way go at once: a later message must not get through without an earlier one. Returns the others.
 pub(crate) fn withdraw(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
     let mut kept = Vec::new();
     while let Some(request) = codec::take::<Request<'_>>(&mut rest) {
