@@ -64,6 +64,7 @@ await step("each page fits, and has no fault that axe finds", async () => {
         await page.setViewportSize({ width, height: 900 });
         const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);
         assert.ok(excess <= 0, `${title} is ${excess} px too wide at ${width} px`);
+        await page.waitForFunction(() => [...document.querySelectorAll(".uplot")].every((plot) => plot.clientWidth === plot.parentElement.clientWidth));
       }
     }
   }
