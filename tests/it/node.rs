@@ -3,7 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -213,7 +213,7 @@ impl Node {
         serde_json::from_str(said.ok()).unwrap_or_else(|e| panic!("{args:?}: {e} in {said:?}"))
     }
 
-    /// Starts the node as a child process, and waits until it serves.
+    /// Starts the node as a child process, and waits until it serves. No connection tries that out, as the node would count it.
     pub fn start(&mut self) -> &mut Self {
         assert!(self.child.is_none(), "it runs already");
         let log = File::create(self.root.join("log/test-stdout")).expect("log/ can be written");
@@ -226,7 +226,7 @@ impl Node {
             .expect("the program can be run");
         self.child = Some(child);
         let end = Instant::now() + 2 * LIMIT;
-        while !self.console().contains(" is running now!") || TcpStream::connect(self.mqtt()).is_err() {
+        while !self.console().contains(" is running now!") {
             let child = self.child.as_mut().expect("it was just started");
             if let Some(status) = child.try_wait().expect("a child can be waited for") {
                 self.child = None;
