@@ -30,6 +30,7 @@ fn a_message_comes_when_it_is_due_and_not_before() {
     // After its start a node waits a moment, so that subscribers can reconnect.
     publisher.publish("$delayed/0/first", "x", 1);
     assert_eq!(subscriber.message().line(), "first x");
+    until("the first message is removed", || waiting(&node) == 0);
 
     let sent = Instant::now();
     assert_eq!(publisher.publish_with("$delayed/2/foo/bar", "later", 2, false, vec![]), 0);

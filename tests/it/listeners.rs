@@ -153,7 +153,7 @@ fn a_full_listener_refuses_clients_until_one_disconnects() {
     let mut third = Wire::bare(node.mqtt());
     third.ends();
     first.close();
-    until("there is room", || node.ctl(&["listeners"]).out.contains("current_conn    : 1"));
+    until("there is room", || node.ctl(&["listeners"]).out.contains("current_conn    : 1\n"));
     node.client("third").ping();
 }
 
@@ -180,5 +180,8 @@ fn many_clients_do_not_use_up_the_file_descriptors_of_the_node() {
     }
     assert!(node.ctl(&["status"]).ok().contains("is started"));
     drop(crowd);
+    until("the node has seen the crowd leave", || {
+        node.ctl(&["listeners"]).out.contains("current_conn    : 1\n")
+    });
     node.client("later").ping();
 }

@@ -530,9 +530,9 @@ fn an_incomplete_connect_takes_little_memory_over_quic() {
     let before = resident(&node);
     let all = sends(200);
     assert!(all.1.iter().all(|(.., sent)| *sent), "a CONNECT of that length is read");
-    let each = resident(&node).saturating_sub(before) / 200;
+    // The node returns the buffers of the handshakes to the system a moment later.
+    until("a connection takes at most 64 KiB", || resident(&node).saturating_sub(before) / 200 <= 64);
     assert!(all.1.iter().all(|(connection, ..)| connection.close_reason().is_none()), "all are still there");
-    assert!(each <= 64, "{each} KiB a connection");
 }
 
 #[test]
