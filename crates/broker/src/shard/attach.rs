@@ -17,7 +17,7 @@ use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::Effects;
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::replicated::notice::{Answer, Attached, Mode};
-use crate::replicated::outbox::{Attachment, Then};
+use crate::replicated::outbox::{Attachment, Then, Unopened};
 use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{Address, Attach, Body, Change, Facts, Request, Rules, Terms, Will};
 use crate::routes::shared;
@@ -119,6 +119,26 @@ impl Shard {
         match &mut self.clients.get_mut(slot)?.state {
             State::Attaching(attaching) if attaching.serial == serial => Some(attaching),
             _ => None,
+        }
+    }
+
+    /// True if connections wait for [`Shard::open_next`].
+    pub fn has_unopened(&self) -> bool {
+        !self.outbox.unopened.is_empty()
+    }
+
+    /// Gives one connection the session that the log has attached for it. Returns false if none waits. One sync may confirm thousands
+    /// of CONNECTs, so the driver decides how many of them a turn takes.
+    pub fn open_next(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(&serial) = self.outbox.unopened.keys().next() else { return false };
+        self.open_now(serial, now, fx);
+        true
+    }
+
+    pub(super) fn open_now(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
+        if let Some(Unopened { slot, attached, items }) = self.outbox.unopened.remove(&serial) {
+            self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
+            items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
         }
     }
 

@@ -79,26 +79,6 @@ impl Shard {
         }
     }
 
-    /// True if connections wait for [`Shard::open_next`].
-    pub fn has_unopened(&self) -> bool {
-        !self.outbox.unopened.is_empty()
-    }
-
-    /// Gives one connection the session that the log has attached for it. Returns false if none waits. One sync may confirm thousands
-    /// of CONNECTs, so the driver decides how many of them a turn takes.
-    pub fn open_next(&mut self, now: Now, fx: &mut impl Effects) -> bool {
-        let Some(&serial) = self.outbox.unopened.keys().next() else { return false };
-        self.open_now(serial, now, fx);
-        true
-    }
-
-    fn open_now(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
-        if let Some(Unopened { slot, attached, items }) = self.outbox.unopened.remove(&serial) {
-            self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
-            items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
-        }
-    }
-
     /// Publishes messages of the node itself. Returns the batch that brings some of them to the log, if any.
     pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
         let staged = self.outbox.staged_count;
@@ -429,7 +409,7 @@ fn publisher(client: &Client) -> Publisher {
 /// Messages out of the log.
 impl Shard {
     /// In the mailbox of a replicated session, the publication of a message is its position.
-    fn deliver_logged(&mut self, slot: u32, serial: u64, item: Item, fx: &mut impl Effects) {
+    pub(super) fn deliver_logged(&mut self, slot: u32, serial: u64, item: Item, fx: &mut impl Effects) {
         let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
             if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
                 unopened.items.push(item);
