@@ -254,6 +254,7 @@ impl Shard {
     }
 
     /// Ends a connection if the protocol state has closed its output.
+    #[inline(always)]
     fn end_if_closing(
         &mut self,
         slot: u32,

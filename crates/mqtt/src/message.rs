@@ -87,7 +87,11 @@ impl MessageRef<'_> {
     pub fn encode_head(&self, out: &mut Vec<u8>) {
         let ((head, length), [topic, publisher, properties, payload]) = (self.head(), self.parts());
         out.reserve(length + topic.len() + publisher.len() + properties.len() + payload.len());
-        out.extend_from_slice(&head[..length]);
+        // A copy of a fixed length needs no call.
+        out.extend_from_slice(&head[..HEADER_BYTES]);
+        if length > HEADER_BYTES {
+            out.extend_from_slice(&head[HEADER_BYTES..length]);
+        }
         out.extend_from_slice(topic);
         out.extend_from_slice(publisher);
         if !properties.is_empty() {

@@ -18,12 +18,17 @@ impl Shard {
     }
 
     /// Whether a client may publish to a topic. For a delayed message it also needs the right for the topic behind the delay.
+    #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
-        let verdict = self.may(slot, operation, topic, now);
-        if !self.settings.delayed || verdict == Verdict::Deny {
-            return verdict;
+        match self.may(slot, operation, topic, now) {
+            Verdict::Allow if self.is_delayed(topic) => self.may_publish_later(slot, operation, topic, now),
+            verdict => verdict,
         }
-        delayed::target(topic).map_or(verdict, |target| self.may(slot, operation, target, now))
+    }
+
+    #[cold]
+    fn may_publish_later(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+        delayed::target(topic).map_or(Verdict::Allow, |target| self.may(slot, operation, target, now))
     }
 
     /// Whether a client may keep or get a subscription that was allowed before; the filter is named without the mountpoint. Back

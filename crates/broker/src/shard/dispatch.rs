@@ -225,6 +225,7 @@ impl Shard {
         self.buffers.frame = bytes;
     }
 
+    #[inline(always)]
     pub(super) fn send_frame(&mut self, place: Place, frame: [&[u8]; 2], fx: &mut impl Effects) {
         if place == Place::LOG {
             return self.outbox.stage(frame);
@@ -240,6 +241,7 @@ impl Shard {
     }
 
     /// The encode cache of the next message, to be put back after its deliveries.
+    #[inline(always)]
     pub(super) fn take_cache(&mut self) -> Box<EncodeCache> {
         let mut cache = self.buffers.encode_cache.take().unwrap_or_default();
         cache.begin_message();

@@ -379,8 +379,10 @@ impl Session {
         };
         match outcome {
             AckOutcome::Completed => {
-                let epoch = Epoch(self.epoch_at_zero.0.saturating_add(now.0));
-                self.outgoing.resend_messages(self.capabilities(), epoch, out);
+                if self.outgoing.has_unsent() {
+                    let epoch = Epoch(self.epoch_at_zero.0.saturating_add(now.0));
+                    self.outgoing.resend_messages(self.capabilities(), epoch, out);
+                }
                 Some(Request::Acked)
             }
             AckOutcome::UnknownId => Some(Request::Missed),

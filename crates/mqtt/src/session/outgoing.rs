@@ -231,6 +231,11 @@ impl Outgoing {
         Some(id)
     }
 
+    /// Returns whether messages of an earlier connection wait to be sent again.
+    pub(super) fn has_unsent(&self) -> bool {
+        self.window.as_ref().is_some_and(|window| window.unsent > 0)
+    }
+
     /// Sends messages of an earlier connection again while there is room in the window: a PUBLISH with DUP or, after a
     /// PUBREC, a PUBREL. Identifiers and order stay the same [MQTT-4.4.0-1] [MQTT-4.6.0-1].
     pub(super) fn resend_messages(
@@ -424,6 +429,7 @@ impl Window {
 
     /// Returns the index of a message. Clients usually acknowledge the oldest message first. All other searches are
     /// fast too, even in the largest window.
+    #[inline(always)]
     fn find(&self, id: u16) -> Option<usize> {
         let first = self.entries.front()?.id;
         if first == id {

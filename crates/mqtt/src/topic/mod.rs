@@ -112,23 +112,21 @@ pub fn has_wildcard(text: &str) -> bool {
 /// Returns whether `bytes` contains one of the ASCII characters in `sought`.
 ///
 /// Every topic of a message is checked here. Most topics are too short for the standard library's search to be fast, so
-/// this compares eight bytes at a time.
+/// this skips eight bytes at a time while all are above the sought ones, as letters, digits and `/` are.
+#[inline(always)]
 pub(crate) fn contains_any<const N: usize>(bytes: &[u8], sought: [u8; N]) -> bool {
     const ONES: u64 = 0x0101_0101_0101_0101;
-    // Not 0 if and only if one of the eight bytes is sought. The value does not tell which byte it is.
-    let found = |word: u64| {
-        let is_zero = |x: u64| x.wrapping_sub(ONES) & !x & (ONES << 7);
-        sought.iter().fold(0, |found, byte| found | is_zero(word ^ (ONES * u64::from(*byte))))
+    let limit = ONES * u64::from(sought.into_iter().fold(0, u8::max) + 1);
+    let is_in = |part: &[u8]| part.iter().any(|byte| sought.iter().any(|one| one == byte));
+    let is_in_word = |word: &[u8; 8]| {
+        let number = u64::from_le_bytes(*word);
+        let has_byte_below_limit = number.wrapping_sub(limit) & !number & (ONES << 7) != 0;
+        has_byte_below_limit && is_in(word)
     };
-    let (words, rest) = bytes.as_chunks::<8>();
-    let all = words.iter().fold(0, |all, word| all | found(u64::from_le_bytes(*word)));
-    // Check the remaining bytes together with some that were checked before. In a text shorter than eight bytes, fill
-    // up with 0x80, which is never sought.
-    let last = match bytes.last_chunk::<8>() {
-        Some(last) => u64::from_le_bytes(*last),
-        None => rest.iter().fold(ONES << 7, |word, byte| word << 8 | u64::from(*byte)),
-    };
-    (all | found(last)) != 0
+    match bytes.last_chunk() {
+        Some(last) => bytes.as_chunks().0.iter().any(is_in_word) || is_in_word(last),
+        None => is_in(bytes),
+    }
 }
 
 /// Returns whether the text contains characters that §1.5.4 advises against: control characters and Unicode
