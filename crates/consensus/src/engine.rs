@@ -308,9 +308,13 @@ impl Engine {
         }
     }
 
-    /// Drops applied entries from memory while there are more bytes than `kept`.
-    pub fn trim(&mut self, kept: usize) {
-        let applied = self.raw.raft.raft_log.applied;
+    /// Drops applied entries from memory: up to `common`, which all others have, and more while there are more bytes than `kept`.
+    pub fn trim(&mut self, common: u64, kept: usize) {
+        let (raft, applied) = (&self.raw.raft, self.raw.raft.raft_log.applied);
+        // If a confirmation was lost, the leader goes on behind the one before it.
+        let matched = raft.prs().iter().filter(|_| self.is_leader()).map(|(_, progress)| progress.matched);
+        let common = matched.fold(common.min(applied), u64::min);
+        self.raw.mut_store().trim(common, 0);
         self.raw.mut_store().trim(applied, kept);
     }
 

@@ -13,7 +13,7 @@ pub(crate) enum Frame<'a> {
     Status(Status),
     Raft(GroupId, #[serde(borrow)] RaftMessage<'a>),
     /// To the leader.
-    Propose(GroupId, Proposal<'a>),
+    Propose(GroupId, Proposal<Raw<'a>>),
     /// A part of the snapshot with the entry `index`. Parts are numbered from 0.
     Snapshot {
         index: u64,

@@ -38,7 +38,7 @@ pub struct Setup {
     pub is_wanted: bool,
     /// The number of voters, while this node leads.
     pub voters: usize,
-    /// Bytes of entries after which a checkpoint is written, unless it would be larger. As many are kept in memory for replicas
+    /// Bytes of entries after which a checkpoint is written, unless it would be larger. At most as many are kept in memory for replicas
     /// that are behind.
     pub log_bytes: usize,
 }
@@ -209,7 +209,7 @@ impl<M: Machine, T> Group<M, T> {
             Frame::Raft(group, message) if self.is_part_of(group, now) => self.step(from, &message, now),
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
                 if let Some(leadership) = &mut self.leadership {
-                    leadership.queue(&proposal, Bytes::copy_from_slice(proposal.bytes.0));
+                    leadership.queue(proposal.with(Bytes::copy_from_slice(proposal.bytes.0)));
                 }
             }
             Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
@@ -277,7 +277,7 @@ impl<M: Machine, T> Group<M, T> {
         while let Some((number, waiting)) = self.proposals.next(engine.term(), now.at) {
             let proposal = Proposal { node, run, number, seen: waiting.seen, bytes: Raw(&waiting.bytes) };
             match &mut self.leadership {
-                Some(leadership) => leadership.queue(&proposal, waiting.bytes.clone()),
+                Some(leadership) => leadership.queue(proposal.with(waiting.bytes.clone())),
                 None => self
                     .out
                     .push(Effect::Send(leader, codec::encode(&Frame::Propose(engine.group, proposal)))),

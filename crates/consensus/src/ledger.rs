@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeKey;
-use crate::codec::Raw;
 
 /// The beginning of an entry. [`Proposal`]s follow.
 #[derive(Serialize, Deserialize)]
@@ -25,16 +24,24 @@ pub(crate) struct LogTime {
     pub unix: u64,
 }
 
+/// Its bytes are a [`crate::codec::Raw`] in frames and entries.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct Proposal<'a> {
+pub(crate) struct Proposal<B> {
     pub node: NodeKey,
     /// Grows with each start of the node.
     pub run: u64,
     /// Counts from 1 in each run.
     pub number: u64,
     pub seen: u64,
-    #[serde(borrow)]
-    pub bytes: Raw<'a>,
+    pub bytes: B,
+}
+
+impl<B> Proposal<B> {
+    /// The same proposal, with its bytes in another form.
+    pub fn with<C>(&self, bytes: C) -> Proposal<C> {
+        let &Proposal { node, run, number, seen, .. } = self;
+        Proposal { node, run, number, seen, bytes }
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -55,7 +62,7 @@ pub(crate) struct Origin {
 
 impl Ledger {
     /// Counts a proposal if it is the next one of its node.
-    pub fn admit(&mut self, &Proposal { node, run, number, .. }: &Proposal<'_>) -> bool {
+    pub fn admit<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) -> bool {
         let is_outdated = self.origins.get(&node).is_some_and(|origin| origin.run > run);
         let is_next = !is_outdated && number == self.count(node, run) + 1;
         if is_next {
@@ -80,7 +87,7 @@ mod tests {
         let offered = [(5, 2), (5, 1), (5, 1), (5, 3), (5, 2), (6, 2), (6, 1), (5, 3), (5, 1), (6, 2)];
         let admitted = offered
             .into_iter()
-            .filter(|&(run, number)| ledger.admit(&Proposal { node, run, number, seen: 0, bytes: Raw(&[]) }));
+            .filter(|&(run, number)| ledger.admit(&Proposal { node, run, number, seen: 0, bytes: () }));
         assert_eq!(admitted.collect::<Vec<_>>(), [(5, 1), (5, 2), (6, 1), (6, 2)]);
     }
 }

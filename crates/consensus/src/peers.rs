@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::NodeKey;
 use crate::frame::Status;
-use crate::id::ReplicaId;
+use crate::id::{GroupId, ReplicaId};
 
 /// Age up to which a status counts, in milliseconds.
 const FRESH_MS: u64 = 1_000;
@@ -89,6 +89,12 @@ impl Peers {
     pub fn of_running(&self) -> impl Iterator<Item = &Status> {
         let running = self.0.iter().filter(|peer| peer.standing == Standing::Running);
         running.filter_map(|peer| peer.status.as_ref())
+    }
+
+    /// The last entry of a group that all members are known to have applied.
+    pub fn applied_by_all(&self, group: GroupId) -> u64 {
+        let applied = |peer: &Peer| peer.status.filter(|s| s.group == Some(group)).map_or(0, |s| s.applied.1);
+        self.0.iter().filter(|peer| peer.is_member()).map(applied).min().unwrap_or(u64::MAX)
     }
 
     /// Milliseconds since the last status of a node.

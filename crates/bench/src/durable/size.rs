@@ -10,9 +10,8 @@ use super::{Options, disk};
 use crate::{Fallible, process};
 
 const FAN_OUT_MESSAGES: usize = 100;
-/// Sessions that are created before the measurement, so that it leaves out buffers of a fixed size: those of connections, and the
-/// latest 16 MiB of the log.
-const WARM_UP_SESSIONS: usize = 80_000;
+/// Sessions that are created before the measurement, so that it leaves out the buffers of connections.
+const WARM_UP_SESSIONS: usize = 5_000;
 const QUEUED: usize = 2;
 const LIMIT: Duration = Duration::from_secs(10);
 

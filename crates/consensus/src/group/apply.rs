@@ -3,6 +3,7 @@
 use raft::eraftpb::{Entry, EntryType};
 
 use super::Group;
+use crate::codec::Raw;
 use crate::ledger::{EntryHead, LogTime, Proposal};
 use crate::{Machine, Now, Position, codec};
 
@@ -57,7 +58,7 @@ impl<M: Machine, T> Group<M, T> {
         }
         let is_own = self.proposals.has_begun();
         let mut position = Position { index: entry.index, time, unix, own: is_own.then_some(own), is_author };
-        while let Some(proposal) = codec::take::<Proposal<'_>>(&mut bytes) {
+        while let Some(proposal) = codec::take::<Proposal<Raw<'_>>>(&mut bytes) {
             if !self.ledger.admit(&proposal) {
                 continue;
             }

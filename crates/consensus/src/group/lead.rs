@@ -31,8 +31,7 @@ const CAUGHT_UP: u64 = 16;
 
 /// The state of a leader, for one term.
 pub(super) struct Leadership<I> {
-    /// Proposals, with their bytes beside them.
-    queue: VecDeque<(Proposal<'static>, Bytes)>,
+    queue: VecDeque<Proposal<Bytes>>,
     queue_bytes: usize,
     /// The ledger as it will be when all entries are applied.
     ahead: Option<Ledger>,
@@ -42,11 +41,10 @@ pub(super) struct Leadership<I> {
 }
 
 impl<I> Leadership<I> {
-    /// `bytes` are those of the proposal.
-    pub fn queue(&mut self, &Proposal { node, run, number, seen, .. }: &Proposal<'_>, bytes: Bytes) {
+    pub fn queue(&mut self, proposal: Proposal<Bytes>) {
         if self.queue_bytes < QUEUE_BYTES_MAX {
-            self.queue_bytes += PROPOSAL_BYTES + bytes.len();
-            self.queue.push_back((Proposal { node, run, number, seen, bytes: Raw(&[]) }, bytes));
+            self.queue_bytes += PROPOSAL_BYTES + proposal.bytes.len();
+            self.queue.push_back(proposal);
         }
     }
 }
@@ -92,15 +90,15 @@ impl<M: Machine, T> Group<M, T> {
         if !is_needed && leadership.queue.is_empty() {
             return;
         }
-        let add = |sum, (_, bytes): &(_, Bytes)| {
-            if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + bytes.len() } else { sum }
+        let add = |sum, proposal: &Proposal<Bytes>| {
+            if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + proposal.bytes.len() } else { sum }
         };
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(PROPOSAL_BYTES, add));
         codec::put(&mut entry, &head);
-        while let Some((proposal, bytes)) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
-            leadership.queue_bytes -= PROPOSAL_BYTES + bytes.len();
+        while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
+            leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {
-                codec::put(&mut entry, &Proposal { bytes: Raw(&bytes), ..proposal });
+                codec::put(&mut entry, &proposal.with(Raw(&proposal.bytes)));
                 is_needed = true;
             }
         }

@@ -100,16 +100,14 @@ impl<M: Machine, T> Group<M, T> {
         engine.wait_for(self.checkpoint.sync);
     }
 
-    /// Drops applied entries that no replica is likely to need. New entries can then use their memory while it is in the cache.
+    /// Drops the entries that all members have applied, and the oldest of too many others. New entries can then use their memory
+    /// while it is in the cache.
     pub(super) fn trim_log(&mut self) {
-        let kept = match &self.leadership {
-            Some(leadership) if !leadership.snapshots.is_empty() => self.setup.log_bytes * SNAPSHOT_FACTOR,
-            _ if self.peers.members().next().is_none() => 0,
-            _ => self.setup.log_bytes,
-        };
-        if let Some(engine) = &mut self.engine {
-            engine.trim(kept);
-        }
+        let Some(engine) = &mut self.engine else { return };
+        let sends_snapshot =
+            self.leadership.as_ref().is_some_and(|leadership| !leadership.snapshots.is_empty());
+        let kept = self.setup.log_bytes * if sends_snapshot { SNAPSHOT_FACTOR } else { 1 };
+        engine.trim(self.peers.applied_by_all(engine.group), kept);
     }
 
     pub(super) fn send_snapshots(&mut self, now: Now) {
