@@ -80,7 +80,7 @@ impl Journal {
     }
 }
 
-/// Keeps the files of the journal below `backup`. It fails if one is removed meanwhile.
+/// Keeps the files of the journal below `backup`. It fails if one is removed or renamed meanwhile.
 pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
     let (from, to) = (data_dir.join(DIR), backup.join(DIR));
     if !from.exists() {
@@ -90,7 +90,9 @@ pub fn back_up(data_dir: &Path, backup: &Path) -> io::Result<()> {
     fs::read_dir(&from)?.try_for_each(|entry| {
         let name = entry?.file_name();
         let (from, to) = (from.join(&name), to.join(&name));
-        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop))
+        // A file is renamed before it is written over.
+        fs::hard_link(&from, &to)
+            .or_else(|_| fs::copy(&from, &to).and_then(|_| fs::metadata(&from)).map(drop))
     })
 }
 
@@ -111,7 +113,7 @@ impl Writer {
                     jobs.extend(self.inbox.try_iter().flatten());
                     self.work(jobs);
                 }
-                Err(mpsc::RecvTimeoutError::Timeout) => {}
+                Err(mpsc::RecvTimeoutError::Timeout) => self.persist(Segments::remove_spare_files),
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
             if Instant::now() >= look_at {
