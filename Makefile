@@ -98,7 +98,7 @@ chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5,
 	@tools/setup.sh lab
 	@tools/release.sh quick
 	@. tools/lib.sh && build_bench
-	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) tests/lab/chaos.sh
+	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
 soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; writes the results to docs/figures.md

@@ -8,7 +8,7 @@ set -euo pipefail
 for part in dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
-: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
+: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
 for kind in "${kinds[@]}"; do declare -F "fault_$kind" >/dev/null || die "no fault $kind; there are: $(all_faults)"; done
 [[ -x $BENCH ]] || die "$BENCH is missing: run make chaos"
 mapfile -t hosts < <(seq -f 's%g' "$NODES")
@@ -19,7 +19,7 @@ start_clients() {
 	local h addresses
 	addresses=$(for h in "${hosts[@]}"; do $NET addr "$h"; done | paste -sd,)
 	mkfifo "$DIR"/{commands,answers}
-	$NET exec cli "$BENCH" chaos --host "$addresses" --seed "$SEED" --rate "$RATE" --history "$DIR/history" \
+	$NET exec cli "$BENCH" chaos --host "$addresses" --seed "$SEED" --rate "$RATE" --ballast "$BALLAST" --history "$DIR/history" \
 		<"$DIR/commands" >"$DIR/answers" &
 	# The pipe is open for reading too, so that a write after the end of the clients raises no SIGPIPE.
 	exec {commands}<>"$DIR/commands" {answers}<"$DIR/answers"
@@ -60,7 +60,7 @@ end_run() {
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
 	echo "$totals"
-	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS${FAULTS:+ FAULTS=$FAULTS}"
+	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST${FAULTS:+ FAULTS=$FAULTS}"
 	exit $rc
 }
 

@@ -6,6 +6,8 @@
 //!
 //! The answer to `settle` and `finish` is one line that begins with `ok` or `failed`. Violations go to standard error.
 
+mod ballast;
+mod changing;
 mod checker;
 mod client;
 mod dice;
@@ -22,11 +24,13 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use crate::Fallible;
+use ballast::Ballast;
+use changing::ChangingSubscriber;
 use checker::{Checker, Violation};
 use history::History;
 use publisher::Publisher;
 use subscriber::Subscriber;
-use workload::{PUBLISHERS, SUBSCRIBERS};
+use workload::{BALLAST, CHANGING, PUBLISHERS, SUBSCRIBERS};
 
 /// A healthy cluster must make progress within this time.
 const PROGRESS_LIMIT: Duration = Duration::from_secs(30);
@@ -46,7 +50,13 @@ struct Run {
 }
 
 /// Runs the clients until `finish` or the first violation. `rate` is the number of messages a second of all publishers.
-pub(crate) fn run(nodes: Vec<SocketAddr>, seed: u64, rate: u64, history: &Path) -> Fallible<()> {
+pub(crate) fn run(
+    nodes: Vec<SocketAddr>,
+    seed: u64,
+    rate: u64,
+    has_ballast: bool,
+    history: &Path,
+) -> Fallible<()> {
     let run = &Run {
         nodes,
         seed,
@@ -57,11 +67,15 @@ pub(crate) fn run(nodes: Vec<SocketAddr>, seed: u64, rate: u64, history: &Path) 
     };
     let interval = Duration::from_secs_f64(PUBLISHERS.len() as f64 / rate.max(1) as f64);
     thread::scope(|scope| {
-        for (index, spec) in SUBSCRIBERS.iter().enumerate() {
+        for (index, spec) in SUBSCRIBERS[..CHANGING].iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Subscriber::new(index)));
         }
+        scope.spawn(|| client::run(run, &SUBSCRIBERS[CHANGING].login, &mut ChangingSubscriber::new(seed)));
         for (index, spec) in PUBLISHERS.iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
+        }
+        if has_ballast {
+            scope.spawn(|| client::run(run, &BALLAST, &mut Ballast::default()));
         }
         scope.spawn(|| wills::run(run));
         let outcome = run.serve_commands();

@@ -175,6 +175,7 @@ fn chaos_command() -> Command {
         .arg(option("history", None, "", "the file for all events").required(true))
         .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))
         .arg(number_option(option("rate", None, "150", "messages a second of all publishers")))
+        .arg(switch("ballast", None, "false", "one more client sends about 1 MB a second"))
 }
 
 fn pub_command() -> Command {
@@ -455,7 +456,13 @@ fn print(scenario: &Scenario, figures: &Figures, as_json: bool) {
 fn run_chaos(m: &ArgMatches) -> Fallible<()> {
     let hosts = text(m, "host").unwrap_or_default().split(',');
     let nodes = hosts.map(|host| resolve(host, 1883)).collect::<Fallible<_>>()?;
-    chaos::run(nodes, number(m, "seed"), number(m, "rate"), Path::new(text(m, "history").unwrap_or_default()))
+    chaos::run(
+        nodes,
+        number(m, "seed"),
+        number(m, "rate"),
+        flag(m, "ballast"),
+        Path::new(text(m, "history").unwrap_or_default()),
+    )
 }
 
 fn run_durable(m: &ArgMatches) -> Fallible<()> {

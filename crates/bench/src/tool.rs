@@ -462,7 +462,7 @@ impl Callbacks for Clients {
                     }
                 }
             }
-            Packet::PingResp | Packet::Disconnect { .. } | Packet::Other => {}
+            Packet::UnsubAck { .. } | Packet::PingResp | Packet::Disconnect { .. } | Packet::Other => {}
         }
     }
 

@@ -87,6 +87,11 @@ pub enum Packet<'a> {
         /// A reason code for each filter.
         reasons: &'a [u8],
     },
+    /// The answer to UNSUBSCRIBE.
+    UnsubAck {
+        /// A reason code for each filter; none before version 5.
+        reasons: &'a [u8],
+    },
     /// The answer to PINGREQ.
     PingResp,
     /// The broker closes the connection (version 5).
@@ -94,7 +99,7 @@ pub enum Packet<'a> {
         /// The reason code.
         reason: u8,
     },
-    /// UNSUBACK or AUTH, which this client does not use.
+    /// AUTH, which this client does not use.
     Other,
 }
 
@@ -184,6 +189,16 @@ pub fn subscribe(out: &mut Vec<u8>, version: Version, id: u16, filters: &[&str],
         text(out, filter.as_bytes());
         out.push(qos);
     }
+}
+
+/// Appends an UNSUBSCRIBE.
+pub fn unsubscribe(out: &mut Vec<u8>, version: Version, id: u16, filter: &str) {
+    let properties: &[u8] = if version == Version::V5 { &[0] } else { &[] };
+    out.push(0xa2);
+    remaining_length(out, 4 + properties.len() + filter.len());
+    out.extend_from_slice(&id.to_be_bytes());
+    out.extend_from_slice(properties);
+    text(out, filter.as_bytes());
 }
 
 /// Appends an acknowledgement in the short template, which is the same in all versions.
@@ -303,9 +318,10 @@ fn parse(first: u8, body: &[u8], version: Version) -> Option<Packet<'_>> {
             id: number(body, 0)?,
             reasons: body.get(skip_properties(body, 2, version)?..)?,
         }),
+        11 => Some(Packet::UnsubAck { reasons: body.get(skip_properties(body, 2, version)?..)? }),
         13 => Some(Packet::PingResp),
         14 => Some(Packet::Disconnect { reason: body.first().copied().unwrap_or(0) }),
-        11 | 15 => Some(Packet::Other),
+        15 => Some(Packet::Other),
         _ => None,
     }
 }

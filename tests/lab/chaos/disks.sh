@@ -31,14 +31,16 @@ fill_disk() {
 # Without the sync, a power cut in the next round would bring the files back.
 free_disk() { rm -f "$DIR/$1"/data/fill{,.rest} && sync "$DIR/$1/data"; }
 
-# flip_bit HOST PATTERN : flips a random bit in a random file of the store whose name matches.
+# flip_bit HOST PATTERN : flips a random bit in a random file below data/ whose path matches.
 flip_bit() {
 	local files size blocks file at byte bit=$((1 << RANDOM % 8))
-	mapfile -t files < <(find "$DIR/$1/data/store" -type f -name "$2" -size +0 -printf '%s %b %p\n' | awk '$2 > 0' | sort -k 3)
+	mapfile -t files < <(find "$DIR/$1/data" -type f -path "$DIR/$1/data/$2" -size +0 -printf '%s %b %p\n' | awk '$2 > 0' | sort -k 3)
 	((${#files[@]})) || return 0
 	read -r size blocks file <<<"${files[RANDOM % ${#files[@]}]}"
-	# The end of a journal is a hole.
-	at=$(((RANDOM << 15 | RANDOM) % (size < blocks * 512 ? size : blocks * 512)))
+	# The journal of the store ends with a hole, and that of the replica with up to 256 KiB of zeros.
+	((size < blocks * 512)) || size=$((blocks * 512))
+	[[ $2 != replica/* ]] || size=$((size > 266240 ? size - 262144 : 4096))
+	at=$(((RANDOM << 15 | RANDOM) % size))
 	byte=$(od -An -tu1 -j "$at" -N 1 "$file")
 	note "flip bit $bit of byte $at in ${file#"$DIR/"}"
 	printf "\\$(printf %o $((byte ^ bit)))" | dd of="$file" bs=1 seek="$at" conv=notrunc,fsync status=none

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::workload::{Message, PUBLISHERS, SUBSCRIBERS, WILLS};
+use super::workload::{CHANGING, Message, PUBLISHERS, SUBSCRIBERS, WILLS};
 
 /// An observation of a client.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +14,9 @@ pub(super) enum Event {
         session_present: bool,
     },
     Subscribed,
+    /// The changing subscriber is about to send a SUBSCRIBE or an UNSUBSCRIBE.
+    Changing,
+    Unsubscribed,
     /// The message is about to be sent for the first time.
     Published(Message),
     /// By a PUBACK or PUBREC, and a will by its CONNACK.
@@ -58,6 +61,15 @@ impl Mark {
     }
 }
 
+/// The state of the changing subscription, as far as its client knows.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Subscription {
+    InForce,
+    Ended,
+    #[default]
+    Uncertain,
+}
+
 #[derive(Default)]
 pub(super) struct Checker {
     /// For each publisher and message number: the message is acknowledged.
@@ -70,6 +82,9 @@ pub(super) struct Checker {
     late: Vec<(Message, Violation)>,
     sessions: BTreeSet<String>,
     subscribed: BTreeSet<String>,
+    changing: Subscription,
+    /// Its state from the PUBLISH of each matching message until the acknowledgement.
+    changing_for: BTreeMap<Message, Subscription>,
     violations: Vec<Violation>,
     counts: Counts,
 }
@@ -81,6 +96,7 @@ struct Counts {
     delivered: u64,
     repeated: u64,
     resumed: u64,
+    changes: u64,
 }
 
 impl Checker {
@@ -95,12 +111,23 @@ impl Checker {
             }
             Event::Subscribed => {
                 self.subscribed.insert(client_id.to_owned());
+                if client_id == SUBSCRIBERS[CHANGING].login.client_id {
+                    self.changed(Subscription::InForce);
+                }
             }
+            Event::Changing => {
+                self.changing = Subscription::Uncertain;
+                self.changing_for.retain(|message, _| self.acknowledged[message.publisher][message.number]);
+            }
+            Event::Unsubscribed => self.changed(Subscription::Ended),
             Event::Published(message) => {
                 self.acknowledged[message.publisher].push(false);
                 let topic = message.topic();
                 let matching = SUBSCRIBERS.iter().filter(|spec| spec.matches(&topic));
                 self.undelivered.extend(matching.map(|spec| (message, spec.consumer())));
+                if SUBSCRIBERS[CHANGING].matches(&topic) {
+                    self.changing_for.insert(message, self.changing);
+                }
             }
             Event::Acknowledged(message) => {
                 self.acknowledged[message.publisher][message.number] = true;
@@ -112,6 +139,19 @@ impl Checker {
         }
     }
 
+    fn changed(&mut self, to: Subscription) {
+        self.changing = to;
+        self.counts.changes += 1;
+    }
+
+    /// The state of a consumer's subscription while a message was published.
+    fn subscription(&self, consumer: &str, message: Message) -> Subscription {
+        if consumer != SUBSCRIBERS[CHANGING].consumer() {
+            return Subscription::InForce;
+        }
+        self.changing_for.get(&message).copied().unwrap_or_default()
+    }
+
     fn deliver(&mut self, subscriber: usize, message: Message, qos: u8) {
         let (spec, topic) = (&SUBSCRIBERS[subscriber], message.topic());
         let evidence = format!("{} got {message:?} with QoS {qos}", spec.login.client_id);
@@ -119,7 +159,7 @@ impl Checker {
         if self.acknowledged.get(message.publisher).is_none_or(|sent| message.number >= sent.len()) {
             return self.report(Rule::Corrupt, format!("{evidence}, which was never published"));
         }
-        if !spec.matches(&topic) {
+        if !spec.matches(&topic) || self.subscription(spec.consumer(), message) == Subscription::Ended {
             return self.report(Rule::NoMatchingFilter, evidence);
         }
         if qos != spec.qos.min(message.qos()) {
@@ -166,6 +206,7 @@ impl Checker {
             .filter(|(message, _)| {
                 message.number < mark.0[message.publisher] && self.is_acknowledged(*message)
             })
+            .filter(|(message, consumer)| self.subscription(consumer, *message) == Subscription::InForce)
             .map(|(message, consumer)| format!("{consumer} did not get {message:?}"))
             .map(|evidence| Violation { rule: Rule::MessageLost, evidence })
             .collect()
@@ -191,12 +232,13 @@ impl Checker {
     }
 
     pub fn summary(&self) -> String {
-        let Counts { acknowledged, refused, delivered, repeated, resumed } = self.counts;
+        let Counts { acknowledged, refused, delivered, repeated, resumed, changes } = self.counts;
         let (published, late) = (self.mark().0.iter().sum::<usize>(), self.late.len());
         let wills = self.acknowledged[WILLS].iter().filter(|is_acknowledged| **is_acknowledged).count();
         format!(
             "{acknowledged} acknowledged, {wills} of them wills, {refused} refused, {published} published; \
-             {delivered} deliveries ({repeated} repeated with QoS 1, {late} late); {resumed} sessions resumed"
+             {delivered} deliveries ({repeated} repeated with QoS 1, {late} late); {resumed} sessions resumed; \
+             {changes} changes of a subscription"
         )
     }
 }

@@ -50,7 +50,14 @@ pub(super) const SUBSCRIBERS: &[SubscriberSpec] = &[
     SubscriberSpec { login: persistent("one-v4-q1", V4), qos: 1, group: None, filter: "chaos/2/odd" },
     SubscriberSpec { login: persistent("member-v5-q2", V5), qos: 2, group: Some("g"), filter: "chaos/+/odd" },
     SubscriberSpec { login: persistent("member-v4-q2", V4), qos: 2, group: Some("g"), filter: "chaos/+/odd" },
+    SubscriberSpec { login: persistent("changing-v5-q2", V5), qos: 2, group: None, filter: "chaos/1/+" },
 ];
+
+/// The subscriber that ends and renews its subscription. Its publisher has QoS 2, so no copy of a message is under way after its
+/// acknowledgement.
+pub(super) const CHANGING: usize = SUBSCRIBERS.len() - 1;
+
+pub(super) const BALLAST: Login = persistent("ballast", V5);
 
 impl SubscriberSpec {
     pub fn matches(&self, topic: &str) -> bool {

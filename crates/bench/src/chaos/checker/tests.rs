@@ -73,6 +73,41 @@ fn a_delivery_needs_a_filter_a_publisher_and_the_right_qos() {
     assert_eq!(broken(&checker), [Rule::WrongQos]);
 }
 
+/// The events of the changing subscriber before a message is published, before it is acknowledged, and afterwards.
+fn around_a_message([before, during, after]: [&[Event]; 3]) -> Checker {
+    let (mut checker, message) = (Checker::default(), Message { publisher: QOS_2, number: 0 });
+    for event in
+        [before, &[Event::Published(message)], during, &[Event::Acknowledged(message)], after].concat()
+    {
+        checker.record(SUBSCRIBERS[CHANGING].login.client_id, event);
+    }
+    checker
+}
+
+#[test]
+fn a_message_is_owed_if_the_subscription_is_in_force_until_its_acknowledgement() {
+    use Event::{Changing, Subscribed, Unsubscribed};
+    let missing = |events| {
+        let checker = around_a_message(events);
+        checker.missing(&checker.mark()).iter().filter(|lost| lost.evidence.starts_with("changing")).count()
+    };
+    assert_eq!(missing([&[Subscribed], &[], &[Changing, Unsubscribed]]), 1);
+    assert_eq!(missing([&[Subscribed], &[Changing, Subscribed], &[]]), 0);
+    assert_eq!(missing([&[Changing], &[Subscribed], &[]]), 0);
+    assert_eq!(missing([&[Unsubscribed], &[], &[]]), 0);
+}
+
+#[test]
+fn a_message_must_not_come_if_the_subscription_has_ended_until_its_acknowledgement() {
+    use Event::{Changing, Subscribed, Unsubscribed};
+    let got =
+        Event::Delivered { subscriber: CHANGING, message: Message { publisher: QOS_2, number: 0 }, qos: 2 };
+    let rules = |events: [&[Event]; 3]| broken(&around_a_message(events));
+    assert_eq!(rules([&[Unsubscribed], &[], &[Changing, Subscribed, got]]), [Rule::NoMatchingFilter]);
+    assert_eq!(rules([&[Unsubscribed], &[Changing], &[got]]), []);
+    assert_eq!(rules([&[Changing], &[Unsubscribed], &[got]]), []);
+}
+
 #[test]
 fn a_changed_topic_or_payload_is_no_message() {
     assert_eq!(Message::parse(b"chaos/0/odd", b"p0#1 p0#1 "), Some(Message { publisher: 0, number: 1 }));
