@@ -84,9 +84,10 @@ impl Fixture {
         if v5 { Wire::v5(self.node.mqtt(), &id) } else { Wire::v3(self.node.mqtt(), &id) }
     }
 
+    /// Without the pages of the program.
     fn rss_kib(&self) -> u64 {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.node.pid())).unwrap();
-        let line = status.lines().find(|l| l.starts_with("VmRSS:")).unwrap();
+        let line = status.lines().find(|l| l.starts_with("RssAnon:")).unwrap();
         line.split_whitespace().nth(1).unwrap().parse().unwrap()
     }
 }

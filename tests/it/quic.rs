@@ -128,10 +128,10 @@ fn node(set: &[(&str, &str)]) -> (Node, Authority, SocketAddr) {
     (node, authority, at)
 }
 
-/// Returns the resident memory of the node in KiB.
+/// Returns the resident memory of the node in KiB, without the pages of its program: more of them are read in at any time.
 fn resident(node: &Node) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmRSS:")).unwrap();
+    let line = status.lines().find(|line| line.starts_with("RssAnon:")).unwrap();
     line.split_whitespace().nth(1).unwrap().parse().unwrap()
 }
 
