@@ -175,7 +175,7 @@ fn chaos_command() -> Command {
         .arg(option("history", None, "", "the file for all events").required(true))
         .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))
         .arg(number_option(option("rate", None, "150", "messages a second of all publishers")))
-        .arg(switch("ballast", None, "false", "one more client sends about 1 MB a second"))
+        .arg(switch("ballast", None, "false", "one more client sends large messages"))
 }
 
 fn pub_command() -> Command {
