@@ -170,12 +170,15 @@ fn durable_command() -> Command {
 
 fn chaos_command() -> Command {
     Command::new("chaos")
-        .about("The clients and the checker of `make chaos`; reads commands from standard input")
+        .about("The clients and the checker of `make chaos` and `make stories`; reads commands from standard input")
         .arg(option("host", None, "", "the nodes, HOST or HOST:PORT, with commas between").required(true))
         .arg(option("history", None, "", "the file for all events").required(true))
         .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))
         .arg(number_option(option("rate", None, "150", "messages a second of all publishers")))
         .arg(switch("ballast", None, "false", "one more client sends large messages"))
+        .arg(switch("archive", None, "false", "one more subscriber gets all messages, and can be sent away"))
+        .arg(switch("ready", None, "false", "clients connect only to nodes whose GET /ready answers 200"))
+        .arg(switch("stay", None, "false", "clients keep their connections, and none has a will"))
 }
 
 fn pub_command() -> Command {
@@ -456,13 +459,16 @@ fn print(scenario: &Scenario, figures: &Figures, as_json: bool) {
 fn run_chaos(m: &ArgMatches) -> Fallible<()> {
     let hosts = text(m, "host").unwrap_or_default().split(',');
     let nodes = hosts.map(|host| resolve(host, 1883)).collect::<Fallible<_>>()?;
-    chaos::run(
+    chaos::run(&chaos::Options {
         nodes,
-        number(m, "seed"),
-        number(m, "rate"),
-        flag(m, "ballast"),
-        Path::new(text(m, "history").unwrap_or_default()),
-    )
+        seed: number(m, "seed"),
+        rate: number(m, "rate"),
+        has_ballast: flag(m, "ballast"),
+        has_archive: flag(m, "archive"),
+        follows_ready: flag(m, "ready"),
+        stays: flag(m, "stay"),
+        history: Path::new(text(m, "history").unwrap_or_default()),
+    })
 }
 
 fn run_durable(m: &ArgMatches) -> Fallible<()> {

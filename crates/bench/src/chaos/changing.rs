@@ -34,6 +34,12 @@ impl Session for ChangingSubscriber {
             self.due_at = Some(Instant::now() + self.dice.millis(0..1500));
         }
         match packet {
+            // A new session begins with a SUBSCRIBE.
+            Packet::ConnAck { session_present: false, .. } => {
+                self.due_at = None;
+                run.history.record(SUBSCRIBERS[CHANGING].login.client_id, Event::Changing);
+                self.subscriber.receive(run, packet, out);
+            }
             Packet::UnsubAck { reasons } if reasons.iter().all(|reason| *reason < 0x80) => {
                 run.history.record(SUBSCRIBERS[CHANGING].login.client_id, Event::Unsubscribed);
             }

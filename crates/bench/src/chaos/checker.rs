@@ -4,9 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::workload::{CHANGING, Message, PUBLISHERS, SUBSCRIBERS, WILLS};
+use super::workload::{
+    self, ARCHIVE, BULK, CHANGING, Message, PUBLISHERS, SUBSCRIBERS, SubscriberSpec, WILLS,
+};
 
-/// An observation of a client.
+/// An observation of a client, or of the script.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     /// A persistent client got a positive CONNACK.
@@ -30,6 +32,12 @@ pub(super) enum Event {
     },
     /// The broker sent bytes that are not MQTT, or a changed topic or payload.
     Corrupt,
+    /// The nodes have counted so many messages as dropped from the full queue of the archive.
+    Dropped(usize),
+    /// The node of the client has died with its sessions. Messages from and to the client may be lost until `Recovered`.
+    Stranded,
+    /// All stranded clients work again.
+    Recovered,
 }
 
 /// The kinds of violations.
@@ -52,12 +60,20 @@ pub(super) struct Violation {
 }
 
 /// The number of messages that each publisher had sent at some moment.
-pub(super) struct Mark([usize; WILLS + 1]);
+pub(super) struct Mark {
+    published: [usize; BULK + 1],
+    /// The consumer that cannot have its messages yet.
+    absent: Option<&'static str>,
+}
 
 impl Mark {
     pub fn without_wills(mut self) -> Mark {
-        self.0[WILLS] = 0;
+        self.published[WILLS] = 0;
         self
+    }
+
+    pub fn without_archive(self) -> Mark {
+        Mark { absent: Some(SUBSCRIBERS[ARCHIVE].consumer()), ..self }
     }
 }
 
@@ -72,10 +88,16 @@ enum Subscription {
 
 #[derive(Default)]
 pub(super) struct Checker {
+    has_archive: bool,
     /// For each publisher and message number: the message is acknowledged.
-    acknowledged: [Vec<bool>; WILLS + 1],
+    acknowledged: [Vec<bool>; BULK + 1],
     /// Published messages that a matching consumer has not received yet.
     undelivered: BTreeSet<(Message, &'static str)>,
+    /// The part of `undelivered` that a dead node may have taken with it.
+    excused: BTreeSet<(Message, &'static str)>,
+    stranded: BTreeSet<String>,
+    /// The archive may lack so many messages.
+    dropped: usize,
     /// The newest delivered message, by subscriber and topic.
     newest: BTreeMap<(usize, String), Message>,
     /// First deliveries after a newer message. Each counts as a violation once its message is acknowledged.
@@ -100,6 +122,14 @@ struct Counts {
 }
 
 impl Checker {
+    pub fn with_archive() -> Checker {
+        Checker { has_archive: true, ..Checker::default() }
+    }
+
+    fn subscribers(&self) -> &'static [SubscriberSpec] {
+        if self.has_archive { SUBSCRIBERS } else { &SUBSCRIBERS[..ARCHIVE] }
+    }
+
     pub fn record(&mut self, client_id: &str, event: Event) {
         match event {
             Event::Connected { session_present } => {
@@ -123,7 +153,7 @@ impl Checker {
             Event::Published(message) => {
                 self.acknowledged[message.publisher].push(false);
                 let topic = message.topic();
-                let matching = SUBSCRIBERS.iter().filter(|spec| spec.matches(&topic));
+                let matching = self.subscribers().iter().filter(|spec| spec.matches(&topic));
                 self.undelivered.extend(matching.map(|spec| (message, spec.consumer())));
                 if SUBSCRIBERS[CHANGING].matches(&topic) {
                     self.changing_for.insert(message, self.changing);
@@ -136,7 +166,28 @@ impl Checker {
             Event::Refused => self.counts.refused += 1,
             Event::Delivered { subscriber, message, qos } => self.deliver(subscriber, message, qos),
             Event::Corrupt => self.report(Rule::Corrupt, format!("{client_id} got damaged bytes")),
+            Event::Dropped(count) => self.dropped = count,
+            Event::Stranded => {
+                self.sessions.remove(client_id);
+                self.subscribed.remove(client_id);
+                self.stranded.insert(client_id.to_owned());
+            }
+            Event::Recovered => self.excuse_stranded(),
         }
+    }
+
+    fn excuse_stranded(&mut self) {
+        let stranded = std::mem::take(&mut self.stranded);
+        let is_excused = |(message, consumer): &&(Message, &str)| {
+            let publisher = workload::publisher(message.publisher).map(|spec| &spec.login);
+            let members = SUBSCRIBERS.iter().filter(|spec| spec.consumer() == *consumer);
+            members.map(|spec| &spec.login).chain(publisher).any(|login| stranded.contains(login.client_id))
+        };
+        self.excused.extend(self.undelivered.iter().filter(is_excused));
+    }
+
+    pub fn has_session(&self, client_id: &str) -> bool {
+        self.sessions.contains(client_id)
     }
 
     fn changed(&mut self, to: Subscription) {
@@ -190,7 +241,7 @@ impl Checker {
     }
 
     pub fn mark(&self) -> Mark {
-        Mark(self.acknowledged.each_ref().map(Vec::len))
+        Mark { published: self.acknowledged.each_ref().map(Vec::len), absent: None }
     }
 
     /// Returns the violations that no later event can undo.
@@ -201,12 +252,15 @@ impl Checker {
 
     /// Reports the acknowledged messages from before the mark that a consumer has not received.
     pub fn missing(&self, mark: &Mark) -> Vec<Violation> {
+        let mut dropped = 0..self.dropped;
         self.undelivered
-            .iter()
+            .difference(&self.excused)
+            .filter(|(_, consumer)| mark.absent != Some(*consumer))
             .filter(|(message, _)| {
-                message.number < mark.0[message.publisher] && self.is_acknowledged(*message)
+                message.number < mark.published[message.publisher] && self.is_acknowledged(*message)
             })
             .filter(|(message, consumer)| self.subscription(consumer, *message) == Subscription::InForce)
+            .filter(|(_, consumer)| *consumer != SUBSCRIBERS[ARCHIVE].consumer() || dropped.next().is_none())
             .map(|(message, consumer)| format!("{consumer} did not get {message:?}"))
             .map(|evidence| Violation { rule: Rule::MessageLost, evidence })
             .collect()
@@ -215,7 +269,7 @@ impl Checker {
     /// Reports the publishers that have no acknowledgement for a message from after the mark.
     pub fn stalled(&self, mark: &Mark) -> Vec<Violation> {
         (0..PUBLISHERS.len())
-            .filter(|&index| !self.acknowledged[index][mark.0[index]..].contains(&true))
+            .filter(|&index| !self.acknowledged[index][mark.published[index]..].contains(&true))
             .map(|index| format!("{} gets no acknowledgement", PUBLISHERS[index].login.client_id))
             .map(|evidence| Violation { rule: Rule::NoProgress, evidence })
             .collect()
@@ -223,7 +277,7 @@ impl Checker {
 
     /// Reports the subscribers that have no positive SUBACK.
     pub fn unsubscribed(&self) -> Vec<Violation> {
-        SUBSCRIBERS
+        self.subscribers()
             .iter()
             .filter(|spec| !self.subscribed.contains(spec.login.client_id))
             .map(|spec| format!("{} gets no SUBACK", spec.login.client_id))
@@ -233,7 +287,7 @@ impl Checker {
 
     pub fn summary(&self) -> String {
         let Counts { acknowledged, refused, delivered, repeated, resumed, changes } = self.counts;
-        let (published, late) = (self.mark().0.iter().sum::<usize>(), self.late.len());
+        let (published, late) = (self.mark().published.iter().sum::<usize>(), self.late.len());
         let wills = self.acknowledged[WILLS].iter().filter(|is_acknowledged| **is_acknowledged).count();
         format!(
             "{acknowledged} acknowledged, {wills} of them wills, {refused} refused, {published} published; \

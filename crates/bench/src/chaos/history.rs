@@ -16,11 +16,8 @@ struct State {
 }
 
 impl History {
-    pub fn create(path: &Path) -> io::Result<History> {
-        Ok(History(Mutex::new(State {
-            file: BufWriter::new(File::create(path)?),
-            checker: Checker::default(),
-        })))
+    pub fn create(path: &Path, checker: Checker) -> io::Result<History> {
+        Ok(History(Mutex::new(State { file: BufWriter::new(File::create(path)?), checker })))
     }
 
     pub fn record(&self, client_id: &str, event: Event) {

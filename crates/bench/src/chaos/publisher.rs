@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::Run;
 use super::checker::Event;
 use super::client::Session;
-use super::workload::{Message, PUBLISHERS, PublisherSpec};
+use super::workload::{self, BULK, Message, PublisherSpec};
 use crate::wire::{Ack, Packet, PublishTemplate, ack};
 
 const WINDOW: usize = 12;
@@ -33,7 +33,8 @@ struct Exchange {
 
 impl Publisher {
     pub fn new(index: usize, interval: Duration) -> Publisher {
-        let (spec, next) = (&PUBLISHERS[index], Message { publisher: index, number: 0 });
+        let spec = workload::publisher(index).expect("the index is that of a client");
+        let next = Message { publisher: index, number: 0 };
         Publisher { spec, next, packet_id: 0, window: Vec::new(), interval, due_at: Instant::now() }
     }
 
@@ -54,6 +55,15 @@ impl Publisher {
                 out[start] |= DUP;
             }
         }
+    }
+
+    /// Returns whether one more message may be published, and counts it if it is a large one.
+    fn take_turn(&self, run: &Run) -> bool {
+        self.next.publisher != BULK
+            || run
+                .bulk_left
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+                .is_ok()
     }
 
     fn free_packet_id(&mut self) -> u16 {
@@ -93,6 +103,10 @@ impl Session for Publisher {
         }
     }
 
+    fn is_prompt(&self) -> bool {
+        self.next.publisher == BULK
+    }
+
     fn poll(&mut self, run: &Run, out: &mut Vec<u8>) {
         let now = Instant::now();
         if !run.is_publishing.load(Ordering::Relaxed) {
@@ -102,6 +116,9 @@ impl Session for Publisher {
         while self.due_at <= now {
             self.due_at += self.interval * BURST;
             for _ in 0..(WINDOW - self.window.len()).min(BURST as usize) {
+                if !self.take_turn(run) {
+                    break;
+                }
                 let awaits = if self.spec.qos == 2 { Ack::PubRec } else { Ack::PubAck };
                 let exchange = Exchange { id: self.free_packet_id(), message: self.next, awaits };
                 run.history.record(self.spec.login.client_id, Event::Published(self.next));

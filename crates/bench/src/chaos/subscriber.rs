@@ -1,11 +1,12 @@
 //! The session of a subscriber. It subscribes once, and keeps its QoS 2 state between connections.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 
 use super::Run;
 use super::checker::Event;
 use super::client::Session;
-use super::workload::{Message, SUBSCRIBERS};
+use super::workload::{ARCHIVE, Message, SUBSCRIBERS};
 use crate::wire::{Ack, Packet, ack, subscribe};
 
 pub(super) struct Subscriber {
@@ -22,6 +23,14 @@ impl Subscriber {
 }
 
 impl Session for Subscriber {
+    fn is_prompt(&self) -> bool {
+        self.index == ARCHIVE
+    }
+
+    fn is_away(&self, run: &Run) -> bool {
+        self.index == ARCHIVE && run.is_archive_away.load(Ordering::Relaxed)
+    }
+
     fn receive(&mut self, run: &Run, packet: Packet<'_>, out: &mut Vec<u8>) {
         let spec = &SUBSCRIBERS[self.index];
         let client_id = spec.login.client_id;

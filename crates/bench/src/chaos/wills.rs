@@ -17,7 +17,7 @@ const TIMES: [(u32, u32); 3] = [(0, 5), (2, 5), (3600, 2)];
 pub(super) fn run(run: &Run) {
     let (mut dice, mut message) = (Dice::new(run.seed, "wills"), Message { publisher: WILLS, number: 0 });
     while !run.is_over.load(Ordering::Relaxed) {
-        if run.is_publishing.load(Ordering::Relaxed) {
+        if run.is_publishing.load(Ordering::Relaxed) && !run.stays.load(Ordering::Relaxed) {
             let client_id = format!("will-{}", message.number);
             match connection(run, &client_id, message, &mut dice) {
                 Ok(()) => run.history.note(&client_id, "leaves"),
@@ -30,7 +30,8 @@ pub(super) fn run(run: &Run) {
 }
 
 fn connection(run: &Run, client_id: &str, message: Message, dice: &mut Dice) -> io::Result<()> {
-    let node = run.nodes[dice.roll(0..run.nodes.len() as u64) as usize];
+    run.history.record(client_id, Event::Published(message));
+    let node = run.balancer.pick(dice)?;
     let (topic, payload) = (message.topic(), message.payload());
     let (delay, session_expiry) = TIMES[message.number % TIMES.len()];
     let options = Connect {
@@ -43,13 +44,16 @@ fn connection(run: &Run, client_id: &str, message: Message, dice: &mut Dice) -> 
         session_expiry,
         will: Some(Will { topic: &topic, payload: payload.as_bytes(), qos: message.qos(), delay }),
     };
-    run.history.note(client_id, &format!("connects to {node}"));
-    run.history.record(client_id, Event::Published(message));
-    let mut connection = BlockingConnection::open(node, &options, Duration::from_millis(100))?;
+    run.history.note(client_id, &format!("connects to {}", node.address));
+    let mut connection = BlockingConnection::open(node.address, &options, Duration::from_millis(100))?;
     let until = Instant::now() + dice.millis(0..2000);
     while Instant::now() < until && run.is_publishing.load(Ordering::Relaxed) {
         // The only packet for this client is a positive CONNACK.
-        connection.turn(|_, _| run.history.record(client_id, Event::Acknowledged(message)))?;
+        connection.turn(|_, _| {
+            if !node.is_drained.load(Ordering::Relaxed) {
+                run.history.record(client_id, Event::Acknowledged(message));
+            }
+        })?;
     }
     Ok(())
 }

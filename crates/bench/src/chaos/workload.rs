@@ -6,6 +6,8 @@ use crate::wire::Version::{self, V4, V5};
 
 /// Each publisher uses these last topic levels in turn.
 const LEVELS: [&str; 2] = ["even", "odd"];
+/// Repetitions of its name in a large message: 32 kB.
+const BULK_REPEATS: usize = 4000;
 
 /// The CONNECT options of a client.
 pub(super) struct Login {
@@ -43,6 +45,11 @@ pub(super) const PUBLISHERS: &[PublisherSpec] = &[
 /// Stands for the publisher of all wills, each of which comes from a client of its own.
 pub(super) const WILLS: usize = PUBLISHERS.len();
 
+/// The publisher of the large messages, which only the archive gets.
+pub(super) const BULK: usize = WILLS + 1;
+pub(super) const BULK_PUBLISHER: PublisherSpec =
+    PublisherSpec { login: Login { client_id: "bulk", version: V5, is_persistent: false }, qos: 1 };
+
 pub(super) const SUBSCRIBERS: &[SubscriberSpec] = &[
     SubscriberSpec { login: persistent("all-v5-q2", V5), qos: 2, group: None, filter: "chaos/+/+" },
     SubscriberSpec { login: persistent("odd-v4-q2", V4), qos: 2, group: None, filter: "chaos/+/odd" },
@@ -51,13 +58,22 @@ pub(super) const SUBSCRIBERS: &[SubscriberSpec] = &[
     SubscriberSpec { login: persistent("member-v5-q2", V5), qos: 2, group: Some("g"), filter: "chaos/+/odd" },
     SubscriberSpec { login: persistent("member-v4-q2", V4), qos: 2, group: Some("g"), filter: "chaos/+/odd" },
     SubscriberSpec { login: persistent("changing-v5-q2", V5), qos: 2, group: None, filter: "chaos/1/+" },
+    SubscriberSpec { login: persistent("archive", V5), qos: 1, group: None, filter: "+/+/+" },
 ];
 
 /// The subscriber that ends and renews its subscription. Its publisher has QoS 2, so no copy of a message is under way after its
 /// acknowledgement.
-pub(super) const CHANGING: usize = SUBSCRIBERS.len() - 1;
+pub(super) const CHANGING: usize = ARCHIVE - 1;
+
+/// The subscriber that an operator story sends away, so that its queue has to survive the story.
+pub(super) const ARCHIVE: usize = SUBSCRIBERS.len() - 1;
 
 pub(super) const BALLAST: Login = persistent("ballast", V5);
+
+/// Returns the client that publishes under this index. The wills have none.
+pub(super) fn publisher(index: usize) -> Option<&'static PublisherSpec> {
+    if index == BULK { Some(&BULK_PUBLISHER) } else { PUBLISHERS.get(index) }
+}
 
 impl SubscriberSpec {
     pub fn matches(&self, topic: &str) -> bool {
@@ -79,16 +95,21 @@ pub(super) struct Message {
 
 impl Message {
     pub fn topic(self) -> String {
-        format!("chaos/{}/{}", self.publisher, LEVELS[self.number % LEVELS.len()])
+        let root = if self.publisher == BULK { "bulk" } else { "chaos" };
+        format!("{root}/{}/{}", self.publisher, LEVELS[self.number % LEVELS.len()])
     }
 
     pub fn qos(self) -> u8 {
-        PUBLISHERS.get(self.publisher).map_or(2, |spec| spec.qos)
+        publisher(self.publisher).map_or(2, |spec| spec.qos)
     }
 
     /// Returns the payload. Some payloads span several pages of a disk.
     pub fn payload(self) -> String {
-        format!("{self:?} ").repeat(if self.number % 101 == 100 { 1500 } else { 1 + self.number % 16 })
+        format!("{self:?} ").repeat(match self {
+            Message { publisher: BULK, .. } => BULK_REPEATS,
+            Message { number, .. } if number % 101 == 100 => 1500,
+            Message { number, .. } => 1 + number % 16,
+        })
     }
 
     /// Returns the message that has exactly this topic and payload.

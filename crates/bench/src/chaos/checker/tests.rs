@@ -131,3 +131,45 @@ fn progress_needs_an_acknowledgement_from_after_the_mark() {
     assert_eq!(checker.stalled(&Checker::default().mark()).len(), PUBLISHERS.len() - 1);
     assert_eq!(checker.stalled(&checker.mark()).len(), PUBLISHERS.len());
 }
+
+/// Publishes and acknowledges one message.
+fn publish(checker: &mut Checker, publisher: usize, number: usize) {
+    checker.record("p", Event::Published(Message { publisher, number }));
+    checker.record("p", Event::Acknowledged(Message { publisher, number }));
+}
+
+fn lost(checker: &Checker) -> Vec<String> {
+    checker.missing(&checker.mark()).into_iter().map(|violation| violation.evidence).collect()
+}
+
+#[test]
+fn the_archive_may_lack_only_as_many_messages_as_were_counted() {
+    let mut checker = Checker::with_archive();
+    (0..3).for_each(|number| publish(&mut checker, BULK, number));
+    assert!(checker.missing(&checker.mark().without_archive()).is_empty());
+    checker.record("archive", Event::Dropped(2));
+    assert_eq!(lost(&checker), ["archive did not get p7#2"]);
+    checker.record("archive", Event::Dropped(9));
+    publish(&mut checker, QOS_1, 0);
+    assert_eq!(lost(&checker), ["all-v5-q2 did not get p0#0", "even-v5-q1 did not get p0#0"]);
+}
+
+#[test]
+fn a_dead_node_excuses_only_its_own_clients_until_they_have_recovered() {
+    let lost_with = |client_id| {
+        let mut checker = Checker::default();
+        checker.record(client_id, Event::Connected { session_present: false });
+        checker.record(client_id, Event::Stranded);
+        publish(&mut checker, QOS_1, 0);
+        checker.record(client_id, Event::Connected { session_present: false });
+        checker.record("run", Event::Recovered);
+        publish(&mut checker, QOS_1, 1);
+        checker.record("run", Event::Recovered);
+        assert_eq!(broken(&checker), []);
+        let (later, earlier): (Vec<_>, _) = lost(&checker).into_iter().partition(|text| text.ends_with("#1"));
+        assert_eq!(later.len(), 3);
+        earlier
+    };
+    assert_eq!(lost_with("all-v5-q2"), ["even-v5-q1 did not get p0#0"]);
+    assert!(lost_with("p0-v5-q1").is_empty());
+}
