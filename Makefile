@@ -13,7 +13,7 @@ FUZZ = SECONDS=$(or $(SECONDS),60) $(if $(SEED),SEED=$(SEED)) $(if $(KEEP),KEEP=
 	-Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares) \
 	-Clink-arg=-Wl,--unresolved-symbols=ignore-all" $(CARGO) test --target host-tuple --profile fuzz --locked
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-install test-clients test-lab check fix bench bench-guard sim chaos docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-install test-clients test-lab check fix bench bench-guard sim chaos stories docs
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-14s %s\n", a[1], $$2}' Makefile
@@ -46,7 +46,7 @@ cluster: ## three nodes on this host, joined; sends a message across them
 cluster-stop: ## ends what `make cluster` started
 	@tools/cluster.sh stop
 
-test: ## every test: units, sockets, the release, real clients, several hosts
+test: ## every test: units, sockets, the release, real clients, several hosts, operator stories
 	@tools/setup.sh test
 	@tools/test.sh all
 
@@ -65,6 +65,10 @@ test-clients: ## real clients against the release
 test-lab: ## several hosts, made of network namespaces
 	@tools/setup.sh lab
 	@tools/test.sh lab
+
+stories: ## the procedures of docs/operate on real nodes under traffic; ONLY="a b" picks some
+	@tools/setup.sh lab
+	@tools/test.sh stories $(ONLY)
 
 check: ## format, lints, licences, layout; writes nothing
 	@tools/setup.sh check

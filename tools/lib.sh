@@ -64,7 +64,9 @@ set_key() {
 make_node() {
 	local to=$1 kv
 	mkdir -p "$to/data" "$to/log"
-	cp -R "$INSTALLATION/bin" "$INSTALLATION/etc" "$to/"
+	# A hard link spares the disk a copy of the program, which would delay the syncs of other nodes.
+	[[ -n ${LINK_PROGRAM:-} ]] && cp -RPl "$INSTALLATION/bin" "$to/" 2>/dev/null || cp -R "$INSTALLATION/bin" "$to/"
+	cp -R "$INSTALLATION/etc" "$to/"
 	set_key "$to/etc/emqx.conf" node.name "$2"
 	shift 2
 	for kv in "$@"; do set_key "$to/etc/emqx.conf" "${kv%%=*}" "${kv#*=}"; done

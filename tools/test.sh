@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|rust|install|clients|lab [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
+# Usage: tools/test.sh all|rust|install|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -98,9 +98,10 @@ scripts() { # FOLDER NAME...
 		# The second line of a test describes it. Scripts that are only sourced or called have no such line.
 		[[ $(sed -n 2p "$f") == "# Test: "* ]] && all+=("$f")
 	done
-	# The earlier release for the test of an upgrade is built here, because a test has a time limit.
+	# The earlier releases for the tests of an upgrade are built here, because a test has a time limit.
 	[[ $folder != install ]] || tools/released.sh 66cae53 >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"
-	[[ ${all[*]} != *lab/chaos* ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
+	[[ ${all[*]} != *stories/upgrade.sh* ]] || tools/released.sh 9598d99 >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"
+	[[ ${all[*]} != *lab/chaos* && $folder != stories ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
 	# Hosts of the lab have separate networks, and their tests mostly wait, so two can run at once.
 	[[ $folder != clients ]] && n=2
 	run_parallel $n "${all[@]}"
@@ -118,10 +119,11 @@ all)
 	say "ways to install"; scripts install
 	say "real clients"; scripts clients
 	say "several hosts"; scripts lab
+	say "operator stories"; scripts stories
 	;;
 rust) rust ;;
-install | clients | lab) scripts "$what" "$@" ;;
-*) die "usage: tools/test.sh all|rust|install|clients|lab [NAME...]" ;;
+install | clients | lab | stories) scripts "$what" "$@" ;;
+*) die "usage: tools/test.sh all|rust|install|clients|lab|stories [NAME...]" ;;
 esac
 if [[ $(untracked) != "$before" ]]; then
 	echo "FAIL the tests left untracked files:"

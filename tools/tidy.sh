@@ -68,6 +68,19 @@ while IFS= read -r f; do fault "a name that says nothing: $f"; done < <(
 # Cargo.lock is the only lock file: others name the hosts of registries.
 while IFS= read -r f; do fault "a lock file: $f"; done < <(git ls-files | grep -E '(package-lock\.json|yarn\.lock|poetry\.lock)$' || true)
 
+# The table of operator stories names each story and each page of the manual, and nothing that is gone.
+table=$(sed -n '/^## Operator stories/,$p' tests/README.md)
+named=$(sed -n 's/^|.*| \(`.*`\) |$/\1/p' <<<"$table" | tr -d '`,' | xargs -n 1 | sort -u)
+stories=$(grep -l '^# Test: ' tests/stories/*.sh | xargs basename -s .sh | sort)
+for story in $(comm -3 <(echo "$named") <(echo "$stories")); do fault "the story $story is not both in tests/README.md and in tests/stories"; done
+for page in docs/operate/*.md; do
+	[[ $page == *.zh.md || $table == *"$page"* ]] || fault "tests/README.md names no story for $page"
+done
+for link in $(grep -oE 'docs/operate/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u); do
+	anchors=$(sed -n 's/^##* //p' "${link%#*}" | tr 'A-Z ' 'a-z-' | tr -cd 'a-z0-9\n-')
+	grep -qxF "${link#*#}" <<<"$anchors" || fault "tests/README.md names the heading $link, which does not exist"
+done
+
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

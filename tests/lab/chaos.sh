@@ -5,57 +5,34 @@
 # tests/README.md lists the variables.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-for part in dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
+for part in clients dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
-: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BENCH:=$TARGET_DIR/debug/emqx_bench}"
+: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}"
 for kind in "${kinds[@]}"; do declare -F "fault_$kind" >/dev/null || die "no fault $kind; there are: $(all_faults)"; done
-[[ -x $BENCH ]] || die "$BENCH is missing: run make chaos"
 mapfile -t hosts < <(seq -f 's%g' "$NODES")
 declare -A injected=()
-round=0 totals=
+round=0
 
-start_clients() {
-	local h addresses
-	addresses=$(for h in "${hosts[@]}"; do $NET addr "$h"; done | paste -sd,)
-	mkfifo "$DIR"/{commands,answers}
-	$NET exec cli "$BENCH" chaos --host "$addresses" --seed "$SEED" --rate "$RATE" --ballast "$BALLAST" --history "$DIR/history" \
-		<"$DIR/commands" >"$DIR/answers" &
-	# The pipe is open for reading too, so that a write after the end of the clients raises no SIGPIPE.
-	exec {commands}<>"$DIR/commands" {answers}<"$DIR/answers"
-}
-
-# note TEXT : writes a step of a fault to the history.
-note() { [[ -z ${commands:-} ]] || echo "note $*" >&"$commands"; }
-
-# check settle|finish : asks the checker for its verdict.
-check() {
-	local verdict
-	echo "$1" >&"$commands"
-	read -r -t 120 verdict totals <&"$answers" || fail "the clients do not answer"
-	expect_no_crash
-	[[ $verdict == ok ]] || fail "the checker has found violations in round $round"
-}
-
-keep_evidence() {
-	local to=$TARGET_DIR/chaos/seed-$SEED-$$ h
+make_cluster() {
+	local h settings=(mqtt.session_durability="$DURABILITY" "${LOSSLESS[@]}")
+	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS")
+	cc -shared -fPIC -o "$DIR/faults.so" tests/it/{failing_sync,wrong_clock}.c -ldl
+	preload=$DIR/faults.so
 	for h in "${hosts[@]}"; do
-		mkdir -p "$to/$h"
-		LAB_TIMEOUT=5 ctl "$h" durable status --json >"$to/$h/status.json" 2>&1
-		cp -a "$DIR/$h"/{log,etc,data} "$to/$h/" 2>/dev/null
+		node "$h" "emqx@$h.emqx.io" "${settings[@]}"
+		new_disk "$h" || skip "no ext4 image can be mounted here"
 	done
-	cp "$DIR/history" "$to/"
-	echo "history, logs and data: $to"
+	start_nodes "${hosts[@]}"
+	for h in "${hosts[@]:1}"; do join_node "$h" s1; done
+	await_health
 }
 
 end_run() {
-	local rc=$? kind h verdicts=([0]="no violation" [130]=interrupted)
+	local rc=$? kind verdicts=([0]="no violation" [130]=interrupted)
 	set +e
-	((rc == 0 || rc == 77)) || keep_evidence
-	kill -KILL "${pids[@]}" 2>/dev/null
-	for h in "${hosts[@]}"; do umount -l "$DIR/$h/data" 2>/dev/null; done
-	true # After a failure end_lab would print the logs, which are kept instead.
-	end_lab
+	((rc == 0 || rc == 77)) || keep_evidence "$TARGET_DIR/chaos/seed-$SEED-$$"
+	remove_lab
 	((rc != 77)) || exit $rc
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
@@ -68,8 +45,8 @@ lab "$NODES"
 trap end_run EXIT
 trap 'exit 130' INT TERM
 make_cluster
-start_clients
-check settle
+start_clients --seed "$SEED" --rate "$RATE" --ballast "$BALLAST"
+clients settle
 
 deck=()
 while ((round < ROUNDS)); do
@@ -85,6 +62,6 @@ while ((round < ROUNDS)); do
 	wait_ms 100 600
 	"fault_$kind"
 	await_health
-	check settle
+	clients settle
 done
-check finish
+clients finish

@@ -1,32 +1,25 @@
-# The nodes of a run with faults. They are children of the script, so that it notices when one ends by itself.
+# The nodes of a run with faults or of an operator story. They are children of the script, so that it notices when one ends by itself.
 
 declare -A pids=() # of the nodes that should be running, by host
+preload=           # the library that makes syncs fail and clocks jump
+
+# A full queue, or an expiry after a jump of the clock, would be a loss that the guarantees allow.
+LOSSLESS=(
+	mqtt.session_quorum_wait=2s node.shards=2
+	zone.external.max_mqueue_len=0 zone.external.session_expiry_interval=365d zone.external.await_rel_timeout=365d
+)
 
 # The control socket is a file, so the command need not enter the host. That would start several more processes.
 ctl() { timeout -k 5 "${LAB_TIMEOUT:-60}" "$DIR/$1/bin/emqx_ctl" "${@:2}"; }
 
-make_cluster() {
-	local h settings=(
-		mqtt.session_durability="$DURABILITY" mqtt.session_quorum_wait=2s node.shards=2
-		# A full queue, or an expiry after a jump of the clock, would be a loss that the guarantees allow.
-		zone.external.max_mqueue_len=0 zone.external.session_expiry_interval=365d zone.external.await_rel_timeout=365d
-	)
-	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS")
-	cc -shared -fPIC -o "$DIR/faults.so" tests/it/{failing_sync,wrong_clock}.c -ldl
-	for h in "${hosts[@]}"; do
-		node "$h" "emqx@$h.emqx.io" "${settings[@]}"
-		new_disk "$h" || skip "no ext4 image can be mounted here"
-	done
-	start_nodes "${hosts[@]}"
-	for h in "${hosts[@]:1}"; do join_node "$h" s1; done
-	await_health
-}
+# running : prints the hosts whose nodes should be running.
+running() { printf '%s\n' "${!pids[@]}" | sort | paste -sd' '; }
 
 start_nodes() {
 	local h
 	note "start $*"
 	for h; do
-		$NET exec "$h" env -C "$DIR/$h" LD_PRELOAD="$DIR/faults.so" FAILING_SYNC="$DIR/$h/syncs-fail" WRONG_CLOCK="$DIR/$h/clock" \
+		$NET exec "$h" env -C "$DIR/$h" LD_PRELOAD="$preload" FAILING_SYNC="$DIR/$h/syncs-fail" WRONG_CLOCK="$DIR/$h/clock" \
 			RUST_BACKTRACE=1 ./bin/emqx foreground >>"$DIR/$h/log/console.log" 2>&1 </dev/null &
 		pids[$h]=$!
 		disown
@@ -44,14 +37,27 @@ signal_nodes() {
 
 # end_nodes SIGNAL HOST... : sends the signal and waits for the end of the processes.
 end_nodes() {
-	local h
 	signal_nodes "$@"
-	for h in "${@:2}"; do
-		until_ok 30 test ! -e "/proc/${pids[$h]}" || fail "$h does not end after SIG$1"
+	await_end "${@:2}"
+}
+kill_nodes() { end_nodes KILL "$@"; }
+
+await_end() {
+	local h
+	for h; do
+		until_ok 30 test ! -e "/proc/${pids[$h]}" || fail "$h does not end"
 		unset "pids[$h]"
 	done
 }
-kill_nodes() { end_nodes KILL "$@"; }
+
+# remove_lab : ends the nodes and removes their disks and hosts. It runs without `set -e`.
+remove_lab() {
+	local h
+	kill -KILL "${pids[@]}" 2>/dev/null
+	for h in "${hosts[@]}"; do umount -l "$DIR/$h/data" 2>/dev/null; done
+	true # After a failure end_lab would print the logs, which are kept instead.
+	end_lab
+}
 
 expect_no_crash() {
 	local h
@@ -76,14 +82,14 @@ admit_clients() { on "$1" nft delete table inet chaos; }
 
 await_health() {
 	note "repaired"
-	until_ok 60 is_healthy || { expect_no_crash; fail "the cluster does not become healthy in round $round"; }
+	until_ok 60 is_healthy || { expect_no_crash; fail "the cluster does not become healthy${round:+ in round $round}"; }
 }
 
 # is_healthy : succeeds if all nodes run and follow one leader, and the voters are complete. Writes the leader's host to a file.
 is_healthy() {
-	local status
-	status=$(ctl s1 durable status --json) && echo "$status" &&
-		jq -er --argjson nodes "$NODES" --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
+	local status up=($(running))
+	status=$(ctl "${up[0]}" durable status --json) && echo "$status" &&
+		jq -er --argjson nodes ${#up[@]} --argjson replicas "$REPLICAS" --arg durability "$DURABILITY" '
 			def count(role): map(select(.role == role)) | length;
 			select(.nodes | map(.replica) | length == $nodes and ($durability != "quorum" or (
 				all(.has_quorum and .lag < 100) and (map(.generation) | unique | length) == 1 and

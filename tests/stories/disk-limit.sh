@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Test: a consumer stays away until all disks are full. Publishers are refused, a node restarts, and the consumer gets in.
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+story 3
+install_nodes s1 s2 s3
+for h in s1 s2 s3; do mount -t tmpfs -o size=100m none "$DIR/$h/data" || skip "no file system can be mounted here"; done
+form_cluster s1 s2 s3
+begin_traffic
+
+step "the consumer stays away"
+clients archive away
+clients bulk 5000
+eventually has_alarm s1 sessions_disk_full
+clients bulk 0
+expect_trouble sessions_disk_full s1
+
+step "a node starts on its full disk"
+restart_in_turn s2
+
+step "the consumer returns through the load balancer, and nobody deletes a file"
+clients archive back
+clients settle
+end_traffic

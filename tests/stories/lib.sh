@@ -1,0 +1,120 @@
+# The steps that operator stories share. Sourced; call `story N` first. tests/README.md describes a story.
+. "$(dirname "${BASH_SOURCE[0]}")/../lab/lib.sh"
+for part in lab/chaos/{clients,disks,nodes} stories/signals; do . "tests/$part.sh"; done
+: "${SEED:=1}" "${DURABILITY:=quorum}" "${RATE:=60}" "${REPLICAS:=3}"
+LINK_PROGRAM=1
+
+# story N KEY=VALUE... : creates N hosts. Each node that the story installs gets these settings.
+story() {
+	mapfile -t hosts < <(seq -f 's%g' "$1")
+	settings=(mqtt.session_durability="$DURABILITY" "${LOSSLESS[@]}" "${@:2}")
+	lab "$1"
+	trap end_story EXIT
+	trap 'exit 130' INT TERM
+}
+
+end_story() {
+	local rc=$?
+	set +e
+	((rc == 0 || rc == 77)) || keep_evidence "$TARGET_DIR/stories/$(basename "$0" .sh)-$$"
+	remove_lab
+	exit $rc
+}
+
+step() { echo "-- $* (at $SECONDS s)"; note "$*"; }
+
+# name_for HOST : prints the name for a new node. With NAMES=addresses it contains the address, as in a container.
+name_for() { if [[ ${NAMES:-} == addresses ]]; then echo "emqx@$($NET addr "$1")"; else echo "emqx@$1.emqx.io"; fi; }
+
+# install_nodes HOST... : gives each host a new node with an empty disk.
+install_nodes() {
+	local h
+	for h; do rm -rf "${DIR:?}/$h"/{bin,data,etc}; node "$h" "$(name_for "$h")" "${settings[@]}"; done
+}
+
+# configure KEY VALUE HOST...
+configure() {
+	local h
+	for h in "${@:3}"; do set_key "$DIR/$h/etc/emqx.conf" "$1" "$2"; done
+}
+
+# use_seeds HOST... : nodes that are installed from now on find each other by this static list.
+use_seeds() {
+	local h
+	settings+=(cluster.discovery=static cluster.static.seeds="$(for h; do name_for "$h"; done | paste -sd,)")
+}
+
+# form_cluster HOST... : starts the nodes, and joins them by hand unless they have seeds.
+form_cluster() {
+	local h
+	start_nodes "$@"
+	[[ ${settings[*]} == *cluster.static.seeds* ]] || for h in "${@:2}"; do join_node "$h" "$1"; done
+	await_health
+}
+cluster() { install_nodes "$@"; form_cluster "$@"; }
+
+# stop_nodes HOST... : runs `emqx stop` on all of them at once.
+stop_nodes() {
+	local h stops=()
+	note "stop $*"
+	for h; do timeout 60 "$DIR/$h/bin/emqx" stop >/dev/null & stops+=($!); done
+	for h in "${stops[@]}"; do wait "$h" || fail "emqx stop has failed on one of: $*"; done
+	await_end "$@"
+}
+
+# restart_in_turn HOST... : goes on with the next node as soon as `cluster status` lists all again, as the manual says.
+restart_in_turn() {
+	local h
+	for h; do stop_nodes "$h"; start_nodes "$h"; await_members "$h"; done
+}
+
+# unplug HOST... : the host no longer answers, as a machine that is switched off or a pod that is deleted.
+unplug() { local h; for h; do $NET port "$h" down; done; }
+plug() { local h; for h; do $NET port "$h" up; done; }
+
+# lose HOST... : the hosts die without a word to anybody.
+lose() { unplug "$@"; kill_nodes "$@"; }
+
+# drain HOST... : takes the hosts out of the load balancer. `admit` puts them back.
+drain() { local h; for h; do clients drain "$($NET addr "$h")"; done; }
+admit() { local h; for h; do clients admit "$($NET addr "$h")"; done; }
+
+leader() { await_health; cat "$DIR/leader"; }
+
+# others HOST... : prints the running hosts except these.
+others() { running | tr ' ' '\n' | grep -vxF "$(printf '%s\n' "$@")" | xargs; }
+
+# begin_traffic OPTION... : starts clients behind a load balancer that follows /ready.
+begin_traffic() {
+	start_clients --seed "$SEED" --rate "$RATE" --archive --ready "$@"
+	clients settle
+}
+
+# end_traffic : the archive returns, the checker gives its last verdict, and all health signals must be good.
+end_traffic() {
+	step "the end"
+	clients archive back
+	clients finish
+	echo "ok: $totals"
+	expect_healthy
+}
+
+# mqtt pub|sub HOST OPTION... : runs a client of mosquitto on the host of the clients.
+mqtt() { LAB_TIMEOUT=30 $NET exec cli "mosquitto_$1" -h "$2.emqx.io" -V 5 -q 1 "${@:3}" 2>&1; }
+
+# expect_refusal HOST TOPIC : a message gets no positive acknowledgement.
+expect_refusal() {
+	local said
+	said=$(LAB_TIMEOUT=10 $NET exec cli mosquitto_pub -h "$1.emqx.io" -V 5 -q 1 -d -t "$2" -m refused 2>&1) || true
+	[[ ! $said =~ PUBACK.*RC:(0|16)\) ]] || fail "$1 has acknowledged a message"
+}
+
+# eventually CMD... : waits until the command succeeds.
+eventually() { until_ok 30 "$@" || { expect_no_crash; fail "still not so after 30 s: $*"; }; }
+
+# shows WORDS CMD... : succeeds if the output has these words, whatever the exit status.
+shows() {
+	local said
+	said=$("${@:2}" 2>&1) || true
+	[[ $said == *"$1"* ]] || { echo "$said"; return 1; }
+}

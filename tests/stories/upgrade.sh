@@ -1,0 +1,24 @@
+#!/usr/bin/env bash
+# Test: a cluster of release 9598d99 with `quorum` is upgraded node by node; the first node goes back once.
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+git cat-file -e '9598d99^{commit}' 2>/dev/null || skip "this clone does not have the commit 9598d99"
+old=$(tools/released.sh 9598d99) new=$INSTALLATION
+story 3
+INSTALLATION=$old cluster s1 s2 s3
+begin_traffic
+clients archive away
+
+# replace_program HOST INSTALLATION
+replace_program() {
+	step "$1 gets $2"
+	stop_nodes "$1"
+	cp --remove-destination "$2/bin/emqx" "$DIR/$1/bin/"
+	start_nodes "$1"
+	await_members "$1"
+	clients settle
+}
+replace_program s1 "$new"
+replace_program s1 "$old"
+for h in s1 s2 s3; do replace_program $h "$new"; done
+end_traffic
