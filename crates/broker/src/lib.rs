@@ -9,6 +9,7 @@ mod client_info;
 mod counts;
 mod delayed;
 mod directory;
+mod drops;
 mod effects;
 pub mod exclusive;
 mod frame;
@@ -41,6 +42,7 @@ pub use cluster::Stamp;
 pub use config::{SessionDurability, Zone};
 pub use counts::{DroppedOut, Messages};
 pub use delayed::target as delayed_target;
+pub use drops::{DropReason, Drops, Tally};
 pub use effects::{
     Cause, Effects, Event, Extent, InterestChange, Passing, Pressure, Profile, Step, Ticket, Wait,
 };

@@ -50,6 +50,7 @@ use mqtt::{Message, Now, QoS, Reason};
 use crate::access::Access;
 use crate::client::{ConnId, State, earlier};
 use crate::directory::Directory;
+use crate::drops::{DropReason, Drops};
 use crate::effects::{Cause, Effects, Extent, Ticket, Wait};
 use crate::groups::Rng;
 use crate::lookup::SharedTargets;
@@ -99,6 +100,7 @@ pub struct Shard {
     session_log: SessionLog,
     outbox: Outbox,
     stats: Stats,
+    drops: Drops,
     window_stalls: u64,
     buffers: Buffers,
 }
@@ -140,6 +142,7 @@ impl Shard {
             session_log: SessionLog::default(),
             outbox: Outbox::default(),
             stats: Stats::default(),
+            drops: Drops::default(),
             window_stalls: 0,
             buffers: Buffers::default(),
             settings,
@@ -384,6 +387,18 @@ impl Shard {
     /// Counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
+    }
+
+    /// Takes the messages that were dropped or refused since the last call.
+    pub fn take_drops(&mut self) -> Drops {
+        std::mem::take(&mut self.drops)
+    }
+
+    /// Reports messages of a client, or for it, that are dropped or refused. The caller counts them in [`Stats`].
+    #[cold]
+    #[inline(never)]
+    fn dropped(&mut self, slot: u32, reason: DropReason, count: u64) {
+        self.drops.add(self.clients.get(slot).map_or("", |client| &client.id), reason, count);
     }
 
     /// Counts the times that a client has made room in its window, and not for all messages that wait.

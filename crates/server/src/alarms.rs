@@ -99,6 +99,14 @@ impl Alarms {
         self.report(alarm);
     }
 
+    /// Activates an alarm, or replaces the facts of the active one. Those reach the disk and `$SYS` when it ends.
+    pub fn update(&mut self, name: &str, details: Value, message: String) {
+        match self.active.get_mut(name) {
+            Some(alarm) => (alarm.details, alarm.message) = (details, message),
+            None => self.activate(name, details, message),
+        }
+    }
+
     /// Deactivates an alarm. Returns `false` if none of that name is active.
     pub fn deactivate(&mut self, name: &str) -> bool {
         let Some(mut alarm) = self.active.remove(name) else { return false };

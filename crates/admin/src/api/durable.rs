@@ -56,6 +56,15 @@ pub struct ReplicaStatus {
     pub has_quorum: bool,
     pub leader: Option<String>,
     pub voters: Vec<String>,
+    /// Voters that answer, whose disks work, and that are at most a second behind.
+    #[serde(default)]
+    pub copies: Vec<String>,
+    /// `mqtt.session_replicas`, or the number of members if that is less.
+    #[serde(default)]
+    pub copies_wanted: u64,
+    /// Persistent sessions of this node wait for a leader or for a copy.
+    #[serde(default)]
+    pub is_waiting: bool,
     /// Nodes that do not answer.
     pub unheard: Vec<String>,
     /// Grows when nodes go on after the loss of a quorum. 0: the node has no copy yet.

@@ -40,6 +40,8 @@ pub struct Output {
 #[derive(Clone, Debug, Default)]
 pub struct Figures {
     pub group: Report,
+    /// Persistent sessions wait for the log. Otherwise they use it, or are in memory.
+    pub is_waiting: bool,
     pub sessions: u64,
     /// Messages in all queues.
     pub queued: u64,
@@ -210,6 +212,7 @@ impl Replica {
         let &Sessions { queued, dropped, .. } = self.sessions();
         let figures = || Figures {
             group: self.group.report(now),
+            is_waiting: self.mode == Mode::Waiting,
             sessions: self.sessions().len() as u64,
             queued,
             dropped,

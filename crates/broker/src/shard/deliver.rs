@@ -7,6 +7,7 @@ use mqtt::{MessageRef, QoS};
 
 use super::Shard;
 use crate::client::State;
+use crate::drops::DropReason;
 use crate::effects::{Effects, Step};
 use crate::frame::Publication;
 use crate::groups::Pick;
@@ -138,7 +139,7 @@ impl Shard {
                     let why = "it reads too slowly for messages of QoS 0";
                     fx.step(Step::Dropped { client: Some(&client.id), why });
                 }
-                return;
+                return self.dropped(slot, DropReason::SlowReader, 1);
             }
             if is_next && !is_slow && (options.qos == 0 || session.has_room()) {
                 let is_plain = options.qos == 0 && options.identifier == 0;
@@ -155,6 +156,9 @@ impl Shard {
                 match session.deliver(message, cache, &delivery, epoch, out) {
                     DeliveryOutcome::NoRoom => {}
                     delivered => {
+                        if delivered == DeliveryOutcome::TooLarge {
+                            self.drops.add(&client.id, DropReason::TooLarge, 1);
+                        }
                         count_delivered(&mut self.stats, delivered, options.qos);
                         client.info.counts.delivered(delivered, options.qos);
                         if FOLLOWED {
@@ -198,6 +202,7 @@ impl Shard {
             client.info.counts.displaced();
             self.stats.delivery_dropped += 1;
             self.stats.delivery_dropped_queue_full += 1;
+            self.dropped(slot, DropReason::QueueFull, 1);
         }
     }
 
@@ -223,6 +228,7 @@ impl Shard {
             Pushed::Displaced => {
                 self.stats.delivery_dropped_queue_full += 1;
                 self.clients[slot].info.counts.displaced();
+                self.dropped(slot, DropReason::QueueFull, 1);
             }
             Pushed::Refused => {
                 self.stats.delivery_dropped_qos0 += 1;
@@ -327,6 +333,7 @@ impl Shard {
             fx.step(step_of(delivered, &client.id, options.qos));
         }
         if delivered != DeliveryOutcome::Sent {
+            self.dropped(slot, DropReason::TooLarge, u64::from(delivered == DeliveryOutcome::TooLarge));
             self.log_dropped(slot, queued);
         } else if client.is_stored && options.qos == 2 {
             self.store_before_output(slot, fx);

@@ -1,6 +1,7 @@
 //! The state of the group as this node sees it, for its user and for operators.
 
 use super::Group;
+use crate::id::ReplicaId;
 use crate::{Machine, Marks, NodeKey, Now};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,6 +19,8 @@ pub struct Report {
     pub role: Role,
     pub leader: Option<NodeKey>,
     pub voters: Vec<NodeKey>,
+    /// The voters that answer and whose disks work, with the index of the last entry of each.
+    pub copies: Vec<(NodeKey, u64)>,
     /// See [`Group::unheard`].
     pub unheard: Vec<NodeKey>,
     /// 0: the node has no state.
@@ -124,7 +127,16 @@ impl<M: Machine, T> Group<M, T> {
             (replicas.learners.contains(&self.replica), Role::Learner),
         ];
         let led = self.peers.statuses(now.at).filter(|s| s.has_leader && s.group == Some(engine.group));
+        let copy = |id: &ReplicaId| {
+            if *id == self.replica {
+                return (!bare.is_stuck).then(|| (id.node(), engine.last().1));
+            }
+            let status = self.peers.status(id.node(), now.at)?;
+            let works = status.replica == *id && status.group == Some(engine.group) && !status.is_stuck;
+            works.then(|| (id.node(), status.last.1))
+        };
         Report {
+            copies: replicas.voters.iter().filter_map(copy).collect(),
             role: roles.into_iter().find(|(is, _)| *is).map_or(Role::Waiting, |(_, role)| role),
             leader,
             voters: replicas.voters.iter().map(|id| id.node()).collect(),

@@ -109,6 +109,7 @@ fn execute_on_alarms(alarms: &mut Alarms, command: AlarmCommand) {
         AlarmCommand::Past(reply) => answer(reply, alarms.past().cloned().collect()),
         AlarmCommand::ClearPast => alarms.clear_past(),
         AlarmCommand::Activate { name, details, message } => alarms.activate(&name, details, message),
+        AlarmCommand::Update { name, details, message } => alarms.update(&name, details, message),
         AlarmCommand::Deactivate { name, reply } => answer(reply, alarms.deactivate(&name)),
         AlarmCommand::ListenerFaults(faults) => alarms.set_listener_faults(&faults),
         AlarmCommand::MemoryShortage(figures) => alarms.set_memory_shortage(figures),

@@ -160,6 +160,8 @@ pub enum AlarmCommand {
     ClearPast,
     /// Activates an alarm unless it is active.
     Activate { name: String, details: Value, message: String },
+    /// Activates an alarm, or replaces the facts of the active one.
+    Update { name: String, details: Value, message: String },
     /// Clears an alarm; `false` if it is not active.
     Deactivate { name: String, reply: Reply<bool> },
     /// Sets the alarm about closed listeners: each with its fault.
@@ -203,6 +205,11 @@ impl ControlHandle {
     /// Activates an alarm unless it is active.
     pub fn activate(&self, name: &str, details: Value, message: String) {
         self.tell(AlarmCommand::Activate { name: name.to_owned(), details, message });
+    }
+
+    /// Activates an alarm, or replaces the facts of the active one.
+    pub fn update_alarm(&self, name: &str, details: Value, message: String) {
+        self.tell(AlarmCommand::Update { name: name.to_owned(), details, message });
     }
 
     /// Deactivates an alarm if it is active.

@@ -1,26 +1,34 @@
 //! The replica for operators: its status, its alarms and its lines in the log.
 
+use std::collections::BTreeMap;
+
 use admin::api::durable::{ReplicaStatus, Role};
 use broker::replicated::Figures;
-use consensus::{Event, NodeKey, Now};
+use consensus::{Event, NodeKey, Now, Standing};
 use serde_json::json;
 
 use super::{Host, View};
 use crate::control::message::ControlHandle;
 
 const NO_QUORUM: &str = "sessions_no_quorum";
+const NO_COPY: &str = "sessions_no_copy";
+const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
 const DISK_FULL: &str = "sessions_disk_full";
 const RECOVERED: &str = "sessions_recovered";
-/// Milliseconds between two looks at the replica, and looks in a row that have to find a fault.
-const LOOK_MS: u64 = 500;
-const LOOKS: u32 = 6;
+/// Milliseconds between two looks at the replica.
+const LOOK_MS: u64 = 250;
+/// Milliseconds for which a fault has to last. The election of a leader is shorter.
+const LASTING_MS: u64 = 1_000;
+const REFUSED: &str = "This node refuses persistent sessions and messages for them";
 
 #[derive(Default)]
 pub struct Alarms {
     look_at: u64,
-    /// The name of the present fault, and how many looks have found it.
-    fault: Option<(&'static str, u32)>,
+    /// The present faults by the names of their alarms, each with the time of the first look that found it.
+    faults: BTreeMap<&'static str, u64>,
+    /// The end of the log at the last looks, the oldest first. A copy that lacks the oldest is behind.
+    ends: [u64; (LASTING_MS / LOOK_MS) as usize],
 }
 
 impl View {
@@ -40,7 +48,13 @@ impl Host {
     /// `None` if the cluster has no replicated sessions and asks for none.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
         let (replica, view) = self.running.as_ref()?;
-        let Figures { group, sessions, queued, dropped } = replica.figures(now)?;
+        let Figures { group, is_waiting, sessions, queued, dropped } = replica.figures(now)?;
+        // A new generation may have a shorter log.
+        let due = self.alarms.ends[0].min(group.applied + group.lag);
+        let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
+        let others = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+        // A voter that autoclean has removed counts as long as it has its vote.
+        let members = group.voters.len().max(1 + others.count());
         Some(ReplicaStatus {
             role: match group.role {
                 consensus::Role::Leader => Role::Leader,
@@ -51,6 +65,9 @@ impl Host {
             has_quorum: group.leader.is_some() && !group.is_stuck,
             leader: group.leader.map(|leader| view.name(leader)),
             voters: view.names(&group.voters),
+            copies: view.names(&current.collect::<Vec<_>>()),
+            copies_wanted: members.min(self.voters) as u64,
+            is_waiting,
             unheard: view.names(&group.unheard),
             generation: group.generation,
             term: group.term,
@@ -70,65 +87,74 @@ impl Host {
             return;
         }
         self.alarms.look_at = now.at + LOOK_MS;
-        let fault = self.status(now).and_then(|status| Some((self.fault(&status)?, status.unheard)));
-        let name = fault.as_ref().map(|((name, _), _)| *name);
-        if let Some((ended, LOOKS..)) = self.alarms.fault.take_if(|(known, _)| Some(*known) != name) {
-            control.deactivate(ended);
-        }
-        let Some(((name, message), unheard)) = fault else { return };
-        let (_, looks) = self.alarms.fault.get_or_insert((name, 0));
-        *looks = looks.saturating_add(1);
-        if *looks == LOOKS {
-            control.activate(name, json!({ "unheard": unheard }), message);
+        let status = self.status(now);
+        let faults = status.as_ref().map(|status| self.faults(status)).unwrap_or_default();
+        self.alarms.faults.retain(|name, _| {
+            let lasts = faults.iter().any(|(fault, _)| fault == name);
+            if !lasts {
+                control.deactivate(name);
+            }
+            lasts
+        });
+        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, .. }) = status else { return };
+        self.alarms.ends[0] = applied + lag;
+        self.alarms.ends.rotate_left(1);
+        for (name, message) in faults {
+            if now.at >= *self.alarms.faults.entry(name).or_insert(now.at) + LASTING_MS {
+                let details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
+                control.update_alarm(name, details, message);
+            }
         }
     }
 
-    fn fault(&self, status: &ReplicaStatus) -> Option<(&'static str, String)> {
-        let refused = "This node refuses persistent sessions and messages for them";
-        let unheard = status.unheard.join(", ");
-        let old = self.running.as_ref()?.1.others.iter().find(|other| other.is_old);
-        Some(match status {
-            ReplicaStatus { snapshot_bytes: Some(_), .. } => return None,
-            ReplicaStatus { is_disk_stuck: true, .. } => {
-                let error = self.journal.state().error.unwrap_or_else(|| "it takes too long".into());
-                (
-                    NO_QUORUM,
-                    format!(
-                        "{refused}: its disk does not take them ({error}). Make room there, or look for its errors (dmesg)"
-                    ),
-                )
-            }
-            _ if self.journal.state().is_nearly_full => (
-                DISK_FULL,
-                "This node refuses messages for persistent sessions, as its disk is nearly full. Clients can still take theirs. Make room there".to_owned(),
+    /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
+    fn faults(&self, status: &ReplicaStatus) -> Vec<(&'static str, String)> {
+        let disk_full = "This node refuses messages for persistent sessions, as its disk is nearly full. Clients can still take theirs. \
+                         Make room there";
+        let faults = [
+            (NO_QUORUM, self.no_quorum(status)),
+            (NO_COPY, no_copy(status)),
+            (COPY_MISSING, copy_missing(status)),
+            (DISK_FULL, self.journal.state().is_nearly_full.then(|| disk_full.to_owned())),
+            (NOT_REPLICATED, self.not_replicated(status)),
+        ];
+        faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
+    }
+
+    fn no_quorum(&self, status: &ReplicaStatus) -> Option<String> {
+        if status.is_disk_stuck {
+            let error = self.journal.state().error.unwrap_or_else(|| "it takes too long".into());
+            return Some(format!(
+                "{REFUSED}: its disk does not take them ({error}). Make room there, or look for its errors (dmesg)"
+            ));
+        }
+        if status.has_quorum || status.generation == 0 || status.snapshot_bytes.is_some() {
+            return None;
+        }
+        Some(match &*status.unheard {
+            [] => format!(
+                "{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"
             ),
-            ReplicaStatus { generation: 0, .. } if !unheard.is_empty() => (
-                NOT_REPLICATED,
-                format!(
-                    "This node has no replica of the sessions yet. It waits for {unheard}: start or upgrade these nodes, or remove them"
-                ),
-            ),
-            ReplicaStatus { has_quorum: false, .. } if unheard.is_empty() => (
-                NO_QUORUM,
-                format!(
-                    "{refused}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"
-                ),
-            ),
-            ReplicaStatus { has_quorum: false, .. } => (
-                NO_QUORUM,
-                format!(
-                    "{refused}: it has no quorum without {unheard}. Start these nodes or mend the network. If they are lost for good, \
-                     `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had"
-                ),
-            ),
-            _ => (
-                NOT_REPLICATED,
-                format!(
-                    "{} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it",
-                    old?.name
-                ),
+            unheard => format!(
+                "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
+                 `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had",
+                unheard.join(", ")
             ),
         })
+    }
+
+    fn not_replicated(&self, status: &ReplicaStatus) -> Option<String> {
+        if status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty() {
+            return Some(format!(
+                "This node has no replica of the sessions yet. It waits for {}: start or upgrade these nodes, or remove them",
+                status.unheard.join(", ")
+            ));
+        }
+        let old = self.running.as_ref()?.1.others.iter().find(|other| other.is_old)?;
+        Some(format!(
+            "{} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it",
+            old.name
+        ))
     }
 
     pub fn report(&self, event: Event, control: &ControlHandle) {
@@ -153,4 +179,30 @@ impl Host {
             }
         }
     }
+}
+
+fn no_copy(status: &ReplicaStatus) -> Option<String> {
+    let why = match status {
+        ReplicaStatus { snapshot_bytes: Some(_), .. } => "it is getting a copy of them from the leader",
+        ReplicaStatus { is_waiting: true, generation: 0, .. } => "it has no copy of them yet",
+        ReplicaStatus { is_waiting: true, has_quorum: true, .. } => "its copy is catching up",
+        _ => return None,
+    };
+    Some(format!("{REFUSED}: {why}. `emqx_ctl durable status` shows the progress"))
+}
+
+fn copy_missing(status: &ReplicaStatus) -> Option<String> {
+    let ReplicaStatus { voters, copies, copies_wanted, unheard, generation, .. } = status;
+    if *generation == 0 || copies.len() as u64 >= *copies_wanted {
+        return None;
+    }
+    let silent = unheard.iter().map(|node| format!("{node} does not answer"));
+    let late = voters.iter().filter(|node| !copies.contains(node) && !unheard.contains(node));
+    let causes: Vec<String> =
+        silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect();
+    let causes = if causes.is_empty() { "a member has no vote yet".into() } else { causes.join(", ") };
+    Some(format!(
+        "The replicated sessions have {} of {copies_wanted} copies: {causes}. A further failure may stop them or lose messages",
+        copies.len()
+    ))
 }

@@ -1,0 +1,162 @@
+//! Dropped and refused messages by reason, with the clients that have most of them. The driver takes them regularly, and turns them into
+//! alarms and log lines. Messages that nobody wants are not counted here: no subscribers, no local, denied by the ACL, or expired.
+
+use std::collections::BTreeMap;
+
+/// Clients that are remembered for each reason.
+const CLIENTS_MAX: usize = 8;
+/// Bytes of a client id that are remembered.
+const ID_BYTES_MAX: usize = 128;
+
+/// Declares the reasons. Each row has the name of the alarm, and the words that follow "12 messages".
+macro_rules! reasons {
+    ($($reason:ident = $alarm:literal, $text:literal;)*) => {
+        /// The reason why a message was dropped or refused.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+        pub enum DropReason {
+            $(#[doc = $text] $reason,)*
+        }
+
+        impl DropReason {
+            /// The name of its alarm.
+            pub fn alarm(self) -> &'static str {
+                match self { $(Self::$reason => $alarm,)* }
+            }
+
+            /// The fate of the messages and its cause, for operators.
+            pub fn text(self) -> &'static str {
+                match self { $(Self::$reason => $text,)* }
+            }
+        }
+    };
+}
+
+reasons! {
+    // The client is the subscriber.
+    QueueFull = "messages_dropped/queue_full", "dropped, as the queue of a subscriber is full (max_mqueue_len)";
+    SlowReader = "messages_dropped/slow_reader", "of QoS 0 dropped, as a subscriber reads too slowly";
+    TooLarge = "messages_dropped/too_large", "dropped, as a subscriber does not accept packets of that size";
+    ForceShutdown = "messages_dropped/force_shutdown", "dropped with a session that force_shutdown_policy has ended";
+    Evicted = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
+    NodeLost = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
+    // The client is the publisher.
+    LaneFull = "messages_dropped/lane_full", "of a publisher dropped, as too many wait for another node or thread";
+    MemoryShort = "messages_refused/memory", "of a publisher refused, as the node is short of memory (node.max_memory)";
+    Quota = "messages_refused/quota", "refused, as a publisher has used up its quota";
+    NoQuorum = "messages_refused/no_quorum", "of a publisher refused, as no quorum of disks has confirmed them in time";
+    NoRoom = "messages_refused/no_room", "of a publisher refused, as the disk or the memory for replicated sessions is full";
+    PacketTooLarge = "messages_refused/too_large", "refused, as a publisher exceeds max_packet_size";
+    InvalidTopic = "messages_refused/invalid_topic", "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
+    Delayed = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
+    Retained = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
+}
+
+/// Dropped and refused messages by reason. Its size does not depend on the number of clients.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Drops(BTreeMap<DropReason, Tally>);
+
+impl Drops {
+    /// Counts messages of a client or for it. An empty id stands for the node itself, or for an unknown client.
+    #[cold]
+    #[inline(never)]
+    pub fn add(&mut self, client: &str, reason: DropReason, count: u64) {
+        if count > 0 {
+            let tally = self.0.entry(reason).or_default();
+            tally.total += count;
+            tally.note(&client[..client.floor_char_boundary(ID_BYTES_MAX)], count);
+        }
+    }
+
+    /// Adds the counts of another part of the node.
+    pub fn merge(&mut self, other: &Drops) {
+        other.iter().for_each(|(reason, tally)| self.0.entry(reason).or_default().merge(tally));
+    }
+
+    /// The reasons that have occurred.
+    pub fn iter(&self) -> impl Iterator<Item = (DropReason, &Tally)> {
+        self.0.iter().map(|(reason, tally)| (*reason, tally))
+    }
+}
+
+/// The messages of one reason. The clients are chosen by the space-saving algorithm, so a client that has more than an eighth of the
+/// messages is among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    total: u64,
+    clients: Vec<Entry>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Entry {
+    client: String,
+    /// Messages since the client has this entry.
+    count: u64,
+    /// The same with those of the clients that had the entry before.
+    weight: u64,
+}
+
+impl Tally {
+    /// The messages of all clients.
+    pub fn total(&self) -> u64 {
+        self.total
+    }
+
+    /// The clients with most messages, in descending order. A count may be too low if more than eight clients take part.
+    pub fn worst(&self) -> Vec<(&str, u64)> {
+        let mut all: Vec<_> = self.clients.iter().map(|entry| (&*entry.client, entry.count)).collect();
+        all.sort_by_key(|(client, count)| (std::cmp::Reverse(*count), *client));
+        all
+    }
+
+    /// Adds the counts of another part of the node, or of a later time.
+    pub fn merge(&mut self, other: &Tally) {
+        self.total += other.total;
+        other.clients.iter().for_each(|entry| self.note(&entry.client, entry.count));
+    }
+
+    fn note(&mut self, client: &str, count: u64) {
+        if client.is_empty() {
+            return;
+        }
+        if let Some(entry) = self.clients.iter_mut().find(|entry| entry.client == client) {
+            entry.count += count;
+            entry.weight += count;
+            return;
+        }
+        if self.clients.len() < CLIENTS_MAX {
+            self.clients.push(Entry::default());
+        }
+        if let Some(least) = self.clients.iter_mut().min_by_key(|entry| entry.weight) {
+            client.clone_into(&mut least.client);
+            (least.count, least.weight) = (count, least.weight + count);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_worst_client_is_found_among_many_in_bounded_memory() {
+        let (mut shard, mut node) = (Drops::default(), Drops::default());
+        for n in 0..100_000 {
+            shard.add(&format!("device-{n}"), DropReason::QueueFull, 1);
+            shard.add("slow", DropReason::QueueFull, u64::from(n % 4 == 0));
+        }
+        node.merge(&shard);
+        node.merge(&shard);
+        let (reason, tally) = node.iter().next().unwrap();
+        assert_eq!((reason, tally.total()), (DropReason::QueueFull, 250_000));
+        assert_eq!((tally.worst()[0], tally.worst().len()), (("slow", 50_000), CLIENTS_MAX));
+    }
+
+    #[test]
+    fn a_long_client_id_is_cut_between_characters_and_an_empty_one_is_left_out() {
+        let mut drops = Drops::default();
+        drops.add(&"€".repeat(20_000), DropReason::Quota, 2);
+        drops.add("", DropReason::Quota, 3);
+        let (_, tally) = drops.iter().next().unwrap();
+        assert_eq!((tally.total(), tally.worst()), (5, vec![(&*"€".repeat(42), 2)]));
+    }
+}
