@@ -243,7 +243,7 @@ spec:
             timeoutSeconds: 20
             failureThreshold: 600
           readinessProbe:
-            # Keeps new clients away while the node is short of memory or fetches users from its cluster.
+            # Keeps new clients away from a node that would refuse them.
             httpGet:
               path: /ready
               port: mgmt

@@ -27,6 +27,37 @@ groups:
           summary: "{{ $labels.instance }} refuses persistent sessions and their messages"
           action: "Run `emqx_ctl durable status`."
 
+      - alert: EmqxSessionsCopyMissing
+        # A restart of a node takes less.
+        expr: max by (job) (emqx_sessions_replicated_copies_missing) > 0
+        for: 2m
+        labels: {severity: page}
+        annotations:
+          summary: "The persistent sessions of {{ $labels.job }} lack {{ $value }} of their copies"
+          action: "Run `emqx_ctl cluster doctor`."
+
+      - alert: EmqxNodeRefuses
+        expr: emqx_problems{alarm=~"node_not_joined|sessions_(no_copy|not_founded|memory_full|disk_full)|listener_closed"} > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} refuses clients or messages: {{ $labels.alarm }}"
+          action: "Run `emqx_ctl alarms list` there."
+
+      - alert: EmqxMessagesMayBeLost
+        expr: emqx_problems{alarm=~"sessions_(diverged|recovered)"} > 0
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} may have lost acknowledged messages: {{ $labels.alarm }}"
+          action: "Run `emqx_ctl alarms list` there."
+
+      - alert: EmqxMessagesUndelivered
+        expr: increase(emqx_messages_undelivered[5m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} drops or refuses messages: {{ $labels.reason }}"
+          action: "`emqx_ctl alarms list` and `alarms history` name the clients."
+
       - alert: EmqxMemberStopped
         # As shipped, cluster.autoclean removes a stopped member after 5 minutes. Then only EmqxNodeSilent is left.
         expr: max by (job) (emqx_cluster_nodes_stopped) > 0

@@ -13,6 +13,10 @@ tests:
       # Without a limit the limit is 0.
       - {series: 'emqx_memory_used{job="emqx",instance="b"}', values: '90x60'}
       - {series: 'emqx_memory_limit{job="emqx",instance="b"}', values: '0x60'}
+      - {series: 'emqx_sessions_replicated_copies_missing{job="emqx",instance="a"}', values: '1x60'}
+      - {series: 'emqx_problems{job="emqx",instance="a",alarm="sessions_disk_full"}', values: '1x60'}
+      - {series: 'emqx_problems{job="emqx",instance="a",alarm="node_not_joined"}', values: '0x60'}
+      - {series: 'emqx_messages_undelivered{job="emqx",instance="a",reason="no_quorum"}', values: '0x5 7x55'}
       # These differ for good. Retained messages change all the time, so that the nodes are rarely seen alike.
       - {series: 'emqx_table_digest{job="emqx",instance="a",table="access"}', values: '11x60'}
       - {series: 'emqx_table_digest{job="emqx",instance="b",table="access"}', values: '12x60'}
@@ -49,3 +53,24 @@ tests:
             exp_annotations:
               summary: The nodes of emqx have different access records
               action: "Run `emqx_ctl cluster heal`."
+      - eval_time: 5m
+        alertname: EmqxSessionsCopyMissing
+        exp_alerts:
+          - exp_labels: {severity: page, job: emqx}
+            exp_annotations:
+              summary: The persistent sessions of emqx lack 1 of their copies
+              action: "Run `emqx_ctl cluster doctor`."
+      - eval_time: 5m
+        alertname: EmqxNodeRefuses
+        exp_alerts:
+          - exp_labels: {severity: page, job: emqx, instance: a, alarm: sessions_disk_full}
+            exp_annotations:
+              summary: "a refuses clients or messages: sessions_disk_full"
+              action: "Run `emqx_ctl alarms list` there."
+      - eval_time: 5m
+        alertname: EmqxMessagesUndelivered
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, instance: a, reason: no_quorum}
+            exp_annotations:
+              summary: "a drops or refuses messages: no_quorum"
+              action: "`emqx_ctl alarms list` and `alarms history` name the clients."

@@ -1,5 +1,5 @@
-// Uses the dashboard of a node as an operator does. Called by dashboard.sh with the address of the dashboard, that of MQTT, and the port
-// of MQTT at the other node. PICTURES=DIR and CLIENT=ID write the pictures of the documentation.
+// Uses the dashboard of a node as an operator does. Called by dashboard.sh with the address of the dashboard, that of MQTT, and the MQTT port
+// and the process id of the other node. PICTURES=DIR and CLIENT=ID write the pictures of the documentation.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -7,7 +7,7 @@ import { createRequire } from "node:module";
 const require = createRequire(`${process.env.TOOLS}/`);
 const { chromium } = require("playwright-core");
 const mqtt = require("mqtt");
-const [address, broker, otherPort] = process.argv.slice(2);
+const [address, broker, otherPort, otherPid] = process.argv.slice(2);
 const WIDTHS = [360, 1280, 2560];
 /** A client id that would be a script if a page took it for HTML. */
 const ODD = `<img src=x onerror="document.title='run'">/ä%2F`;
@@ -115,6 +115,31 @@ if (process.env.PICTURES) {
     await page.screenshot({ path: `${process.env.PICTURES}/${name}.png` });
   }
 }
+
+await step("a silent node, the missing quorum and refused messages are shown, and nothing is stated about its clients", async () => {
+  const far = await connect(otherPort, "far", { clean: false });
+  await far.subscribeAsync("far/#", { qos: 1 });
+  const near = await connect(broker.split(":")[1], ODD, { protocolVersion: 5 });
+  process.kill(Number(otherPid), "SIGSTOP");
+  try {
+    await assert.rejects(near.publishAsync("far/1", "refused", { qos: 1 }));
+    const shows = async (at, ...texts) => {
+      await page.goto(`/#/${at}`);
+      for (const text of texts) await page.getByText(text).first().waitFor();
+      assert.equal(await page.locator(".health.good").count(), 0, at);
+    };
+    await shows("cluster", "Persistent sessions have no quorum.", "A copy of the sessions is missing", "messages_refused/no_quorum", "<img src=x");
+    await shows("", "Not running, or out of reach", "Persistent sessions have no quorum.");
+    await shows("alarms", "No answer from", "<img src=x");
+    await shows("clients/far", "The state of this client is unknown");
+    await shows("clients", "No answer from", "found on the nodes that have answered");
+    await shows("listeners", "No answer from");
+    assert.ok(!(await page.title()).startsWith("run"));
+  } finally {
+    process.kill(Number(otherPid), "SIGCONT");
+    for (const client of [far, near]) client.end(true);
+  }
+});
 
 assert.deepEqual(faults, []);
 await browser.close();

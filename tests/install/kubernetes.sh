@@ -94,6 +94,7 @@ done
 for value in emqxLoadedPlugins="emqx_retainer." emqxConfig.EMQX_MANAGEMENT__LISTENER__HTTP=127.0.0.1:8081; do
 	! helm template x $chart --set "$value" | grep /ready || fail "with $value no pod would be ready"
 done
+helm template x $chart --set podManagementPolicy=OrderedReady | grep -F "/ready?ignore=cluster" >/dev/null || fail "the first pod would wait for the others"
 refused "'persistance' not allowed" persistance.enabled=true
 refused "/service/type" service.type=Loadbalancer
 refused "/replicaCount" replicaCount=three

@@ -12,7 +12,7 @@ use crate::node::{Node, cluster, until};
 use crate::wire::Wire;
 
 /// Returns status and body of a request to the node's own socket.
-fn request(node: &Node, method: &str, path: &str, body: &str) -> (u16, String) {
+pub fn request(node: &Node, method: &str, path: &str, body: &str) -> (u16, String) {
     exchange(UnixStream::connect(node.root.join("data/ctl.sock")).unwrap(), method, path, body)
 }
 
@@ -185,7 +185,7 @@ fn a_node_is_ready_only_while_it_should_get_new_clients() {
     node.set("node.max_memory", "4MB");
     node.start();
     let (status, said) = ready(&node);
-    assert!(status == 503 && said.contains("memory is short"), "{said}");
+    assert!(status == 200 && said.contains("memory is short"), "no other node would do better: {said}");
 }
 
 #[test]

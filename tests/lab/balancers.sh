@@ -20,6 +20,7 @@ node s1 emqx@s1.emqx.io
 node s2 emqx@s2.emqx.io node.max_memory=4MB
 start s1
 start s2
+ctl s2 cluster join emqx@s1.emqx.io
 mkdir -p "$DIR/s3" "$DIR/s4" "$DIR/cli"
 example haproxy >"$DIR/s3/haproxy.cfg"
 { echo "include /usr/share/nginx/modules-available/*.conf; events {}"; example nginx; } >"$DIR/s4/nginx.conf"

@@ -18,6 +18,14 @@ macro_rules! reasons {
         }
 
         impl DropReason {
+            /// All reasons.
+            pub const ALL: &[DropReason] = &[$(Self::$reason,)*];
+
+            /// The last part of the name of its alarm.
+            pub fn word(self) -> &'static str {
+                self.alarm().rsplit('/').next().unwrap_or_default()
+            }
+
             /// The name of its alarm.
             pub fn alarm(self) -> &'static str {
                 match self { $(Self::$reason => $alarm,)* }
@@ -45,7 +53,8 @@ reasons! {
     Quota = "messages_refused/quota", "refused, as a publisher has used up its quota";
     NoQuorum = "messages_refused/no_quorum", "of a publisher refused, as no quorum of disks has confirmed them in time";
     NoRoom = "messages_refused/no_room", "of a publisher refused, as the disk or the memory for replicated sessions is full";
-    PacketTooLarge = "messages_refused/too_large", "refused, as a publisher exceeds max_packet_size";
+    Busy = "messages_refused/busy", "of the HTTP API refused, as the node is busy";
+    PacketTooLarge = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
     InvalidTopic = "messages_refused/invalid_topic", "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
     Delayed = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
     Retained = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
@@ -65,6 +74,15 @@ impl Drops {
             tally.total += count;
             tally.note(&client[..client.floor_char_boundary(ID_BYTES_MAX)], count);
         }
+    }
+
+    /// Counts so many messages of the publisher of a frame. The payload of the frame may be missing.
+    #[cold]
+    #[inline(never)]
+    pub fn add_frame(&mut self, frame: &[u8], reason: DropReason, count: u64) {
+        let message = crate::frame::parse(frame).and_then(|frame| mqtt::message::decode(frame.message).ok());
+        let publisher = message.and_then(|message| str::from_utf8(message.publisher).ok());
+        self.add(publisher.unwrap_or_default(), reason, count);
     }
 
     /// Adds the counts of another part of the node.

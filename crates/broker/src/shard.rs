@@ -285,6 +285,7 @@ impl Shard {
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
+        self.dropped(slot, DropReason::PacketTooLarge, u64::from(reason == Reason::PacketTooLarge));
         self.end_connection(slot, Cause::Refused(reason), now, fx);
     }
 
@@ -391,6 +392,7 @@ impl Shard {
 
     /// Takes the messages that were dropped or refused since the last call.
     pub fn take_drops(&mut self) -> Drops {
+        self.drops.merge(&std::mem::take(&mut self.outbox.drops));
         std::mem::take(&mut self.drops)
     }
 

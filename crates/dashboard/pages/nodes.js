@@ -23,7 +23,8 @@ export function useNodes(path) {
       const data = answers.flatMap((one, at) => (one.status === "fulfilled" ? [{ node: names[at], data: one.value.data }] : []));
       const failed = answers.find((one) => one.status === "rejected");
       if (failed && data.length === 0) throw failed.reason;
-      setState({ data, silent: names.filter((_, at) => answers[at].status === "rejected"), error: undefined });
+      const silent = nodes.map((one) => one.node).filter((node) => !data.some((one) => one.node === node));
+      setState({ data, silent, error: undefined });
     } catch (error) {
       setState((last) => ({ ...last, error: /** @type {Error} */ (error).message }));
     }

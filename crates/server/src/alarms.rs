@@ -1,6 +1,7 @@
 //! Alarms: conditions that need an operator. Each is activated when it begins and deactivated when it is over, and reported in
 //! the log and under `$SYS/brokers/NODE/alarms/`. Past alarms are kept for a while, also over a restart of the node.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 
 use platform::Clock;
@@ -9,7 +10,9 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use store::{Space, Store, StoreError};
 
-/// Maximum number of active alarms. Clients can cause one each.
+use crate::problems::{Problems, row_of};
+
+/// Maximum number of active alarms that are no problems. Clients can cause one each.
 const ACTIVE_MAX: usize = 1000;
 
 /// One alarm, with the fields that 4.4 publishes.
@@ -51,6 +54,7 @@ pub struct Alarms {
     active: BTreeMap<String, Alarm>,
     /// From the earliest to the latest, by their beginning.
     past: VecDeque<Alarm>,
+    problems: Problems,
     settings: config::Alarms,
     records: Records,
     publish: Option<Box<dyn Fn(Alarm)>>,
@@ -73,7 +77,14 @@ impl Alarms {
             }
             past.push_back(alarm);
         }
-        let mut alarms = Alarms { active: BTreeMap::new(), past, settings, records, publish: None };
+        let mut alarms = Alarms {
+            active: BTreeMap::new(),
+            past,
+            problems: Problems::default(),
+            settings,
+            records,
+            publish: None,
+        };
         alarms.forget_old();
         Ok(alarms)
     }
@@ -85,7 +96,7 @@ impl Alarms {
 
     /// Activates an alarm, unless one of that name is active.
     pub fn activate(&mut self, name: &str, details: Value, message: String) {
-        if self.active.contains_key(name) || self.active.len() >= ACTIVE_MAX {
+        if self.active.contains_key(name) || (self.active.len() >= ACTIVE_MAX && row_of(name).is_none()) {
             return;
         }
         if self.settings.log {
@@ -99,7 +110,7 @@ impl Alarms {
         self.report(alarm);
     }
 
-    /// Activates an alarm, or replaces the facts of the active one. Those reach the disk and `$SYS` when it ends.
+    /// Activates an alarm, or replaces the facts of the active one. The new facts reach the disk and `$SYS` when it ends.
     pub fn update(&mut self, name: &str, details: Value, message: String) {
         match self.active.get_mut(name) {
             Some(alarm) => (alarm.details, alarm.message) = (details, message),
@@ -125,6 +136,11 @@ impl Alarms {
     /// Returns the active alarms, by name.
     pub fn active(&self) -> impl Iterator<Item = &Alarm> {
         self.active.values()
+    }
+
+    /// Returns a view of the problems among the active alarms, for other threads.
+    pub fn problems(&self) -> Problems {
+        self.problems.clone()
     }
 
     /// Returns the past alarms, the latest first.
@@ -161,26 +177,42 @@ impl Alarms {
             return;
         };
         let message = format!("{used} of {limit} bytes of memory are used");
-        self.activate("high_memory_usage", json!({ "used": used, "limit": limit }), message);
+        self.update("high_memory_usage", json!({ "used": used, "limit": limit }), message);
     }
 
     /// Deletes the past alarms that are beyond the limits of the settings.
     fn forget_old(&mut self) {
         let config::Alarms { size_limit, validity_period, .. } = self.settings;
         let oldest = now().saturating_sub(u64::try_from(validity_period.as_micros()).unwrap_or(u64::MAX));
-        let mut excess = self.past.len().saturating_sub(size_limit);
         let records = &self.records;
         self.past.retain(|alarm| {
-            let is_kept = excess == 0 && alarm.deactivated_at.is_some_and(|at| at > oldest);
+            let is_kept = alarm.deactivated_at.is_some_and(|at| at > oldest);
             if !is_kept {
-                excess = excess.saturating_sub(1);
                 records.remove(alarm);
             }
             is_kept
         });
+        while self.past.len() > size_limit
+            && let Some(alarm) = self.oldest_of_most_frequent().and_then(|at| self.past.remove(at))
+        {
+            self.records.remove(&alarm);
+        }
+    }
+
+    /// Returns the position of the past alarm to delete first. An alarm that comes and goes must not displace that of a dead member.
+    fn oldest_of_most_frequent(&self) -> Option<usize> {
+        let mut counts = BTreeMap::<&str, (usize, Reverse<usize>)>::new();
+        for (at, alarm) in self.past.iter().enumerate() {
+            let family = alarm.name.split('/').next().unwrap_or_default();
+            counts.entry(family).or_insert((0, Reverse(at))).0 += 1;
+        }
+        counts.into_values().max().map(|(_, Reverse(at))| at)
     }
 
     fn report(&self, alarm: Alarm) {
+        if row_of(&alarm.name).is_some() {
+            self.problems.set(self.active.keys().map(String::as_str));
+        }
         if let Some(publish) = &self.publish {
             publish(alarm);
         }
@@ -261,6 +293,21 @@ mod tests {
             (&json!(true), &json!("infinity"))
         );
         assert!(reports[1].1["deactivate_at"].as_u64() >= reports[0].1["activate_at"].as_u64());
+    }
+
+    #[test]
+    fn alarms_of_clients_displace_neither_a_problem_nor_its_history() {
+        let dir = tempfile::tempdir().expect("a directory");
+        with_alarms(dir.path(), config::Alarms { size_limit: 3, ..config::Alarms::default() }, |alarms| {
+            let of_clients: Vec<String> = (0..ACTIVE_MAX).map(|n| format!("conn_congestion/{n}")).collect();
+            alarms.activate("node_down/a@h", json!({}), String::new());
+            alarms.deactivate("node_down/a@h");
+            of_clients.iter().for_each(|name| alarms.activate(name, json!({}), String::new()));
+            alarms.activate("sessions_no_quorum", json!({}), String::new());
+            assert_eq!(alarms.problems().rows()[0].alarm, "sessions_no_quorum");
+            assert!(of_clients.iter().all(|name| alarms.deactivate(name)));
+            assert_eq!(names(alarms.past()), ["conn_congestion/999", "conn_congestion/998", "node_down/a@h"]);
+        });
     }
 
     #[test]

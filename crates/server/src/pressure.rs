@@ -162,6 +162,7 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
             used,
             "node.max_memory, or the limit of the container, is less than an idle node needs"
         );
+        control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
     }
     let (mut evicted_at, mut released_at) = (tokio::time::Instant::now(), tokio::time::Instant::now());
     let (mut trend, mut is_eviction_useless) = (Trend::default(), false);
@@ -187,6 +188,10 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
             evicted_at = tokio::time::Instant::now();
         }
         let is_short = now > Pressure::None && released_at.elapsed() >= RELEASE_PAUSE;
+        if is_short {
+            // Readiness follows the alarm, so it returns after an operator has cleared it.
+            control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
+        }
         if trend.has_settled(resident) || is_short {
             for shard in &shards {
                 shard.tell(ShardCommand::ReleaseMemory);

@@ -149,6 +149,7 @@ impl RunningNode {
             spawn_local(operator.clone().keep_measured()),
             spawn_local(crate::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
             spawn_local(crate::disk_alarms::watch(store, disk.disk(), handle.clone())),
+            spawn_local(crate::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
             spawn_local(crate::connection_alarms::watch(
                 settings,
                 shared.has_peers.clone(),
@@ -354,9 +355,9 @@ fn start_operator(
     listeners: &Arc<Listeners>,
     discovery: &Arc<DiscoveryHandle>,
 ) -> Arc<Operator> {
-    let (dialer, shards) = (control.dialer(), shards.to_vec());
     let operator =
-        Arc::new(Operator::new(settings, dialer, shared, shards, listeners.clone(), discovery.clone()));
+        Operator::new(settings, control, shared, shards.to_vec(), listeners.clone(), discovery.clone());
+    let operator = Arc::new(operator);
     operator.clone().serve_peers(control);
     sys::publish_alarms(&operator, control);
     if let Some(qos) = settings.modules.presence_qos.and_then(mqtt::QoS::from_bits) {

@@ -91,6 +91,7 @@ serviceAccount:
   name: ""
   annotations: {}
 
+# With OrderedReady a pod without a quorum counts as ready and gets clients, as the others would never start.
 podManagementPolicy: Parallel
 podAnnotations: {}
 nodeSelector: {}

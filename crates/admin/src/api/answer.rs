@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::page::{Listing, Page};
 use super::refusal::{Code, Refusal, Result, json_response};
 use super::request::Scope;
+use super::silent::with_noted;
 
 #[derive(Debug)]
 pub(super) enum Answer {
@@ -33,7 +34,7 @@ pub struct Done {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gathered<T> {
     pub items: Vec<T>,
-    /// Running nodes that have not answered.
+    /// Running nodes that have not answered. The answer also names the members that are down.
     pub silent: Vec<String>,
 }
 
@@ -76,32 +77,37 @@ impl Answer {
         }
     }
 
-    /// `{"code":0,"data":…}`.
+    /// `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if the part of a member is missing.
     pub fn data<T: Serialize>(data: &T) -> Result<Answer> {
-        Answer::enveloped(&Envelope { code: 0, data, meta: None::<()> })
+        let silent = with_noted(&[]);
+        let meta = (!silent.is_empty()).then_some(GatheredMeta { silent: &silent });
+        Answer::enveloped(&Envelope { code: 0, data, meta })
     }
 
     /// `{"code":0,"data":[…],"meta":{"silent":[…]}}`.
     pub fn gathered<T: Serialize>(all: &Gathered<T>) -> Result<Answer> {
-        let meta = Some(GatheredMeta { silent: &all.silent });
+        let silent = with_noted(&all.silent);
+        let meta = Some(GatheredMeta { silent: &silent });
         Answer::enveloped(&Envelope { code: 0, data: &all.items, meta })
     }
 
     /// `{"code":0,"data":[…],"meta":…}`.
     pub fn list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = Some(&*listing.silent).filter(|silent| !silent.is_empty());
+        let silent = with_noted(&listing.silent);
+        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
         Answer::list_with(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
     }
 
     /// The same with the names of silent nodes in any case.
     pub fn gathered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
         let count = i64::try_from(listing.count).unwrap_or(i64::MAX);
-        Answer::list_with(listing, page, count, Some(&listing.silent))
+        Answer::list_with(listing, page, count, Some(&with_noted(&listing.silent)))
     }
 
     /// The same for a filtered list on a port: as in 4.4 its count is -1.
     pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
-        let silent = Some(&*listing.silent).filter(|silent| !silent.is_empty());
+        let silent = with_noted(&listing.silent);
+        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
         Answer::list_with(listing, page, -1, silent)
     }
 

@@ -11,13 +11,14 @@ use serde::{Deserialize, Serialize};
 
 use super::answer::Answer;
 use super::endpoint::{Endpoint, endpoint_table};
+use super::health::{Health, Problem};
 use super::refusal::{Code, Refusal, Result};
 use super::request::Request;
 use crate::doctor::Finding;
 
-pub(super) fn endpoints<N: Cluster>() -> Vec<Endpoint<N>> {
+pub(super) fn endpoints<N: Cluster + Health>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        GET "/api/v4/cluster" status, "Lists the members of the cluster, running and stopped." -> ClusterStatus;
+        GET "/api/v4/cluster" status, "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked." -> ClusterReport where ["problems"];
         POST "/api/v4/cluster/join" join, "Joins the cluster of another node. Fields: node, dry_run." (TargetBody) -> JoinAnswer;
         POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
         POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
@@ -54,7 +55,20 @@ pub trait Cluster: Send + Sync + 'static {
     fn cluster_doctor(&self, target: Option<String>) -> impl Future<Output = Vec<Finding>> + Send;
 }
 
-/// `GET /cluster`. Names are sorted by bytes.
+/// `GET /cluster`.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterReport {
+    #[serde(flatten)]
+    pub status: ClusterStatus,
+    /// No member has a problem.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub healthy: Option<bool>,
+    /// The most urgent first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub problems: Option<Vec<Problem>>,
+}
+
+/// The members of a cluster. Names are sorted by bytes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 pub struct ClusterStatus {
     pub running_nodes: Vec<String>,
@@ -270,8 +284,11 @@ fn full_node_name(word: &str, own_name: &str) -> String {
     format!("{word}@{host}")
 }
 
-async fn status<N: Cluster>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.cluster_status().await)
+async fn status<N: Cluster + Health>(node: Arc<N>, request: Request) -> Result<Answer> {
+    let problems =
+        if request.query("problems") == Some("false") { None } else { Some(node.problems().await) };
+    let healthy = problems.as_ref().map(Vec::is_empty);
+    Answer::data(&ClusterReport { status: node.cluster_status().await, healthy, problems })
 }
 
 async fn join<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {

@@ -30,6 +30,7 @@ pub(crate) mod fake;
 pub mod follow;
 #[cfg(test)]
 mod fuzz;
+pub mod health;
 pub mod history;
 pub mod limits;
 pub mod links;
@@ -48,6 +49,7 @@ mod request;
 pub mod retained;
 pub mod settings;
 pub mod shared;
+mod silent;
 mod socket;
 mod subscription_query;
 pub mod subscriptions;
@@ -77,6 +79,7 @@ pub use page::{Listing, Page};
 pub use refusal::{Code, Refusal, Result};
 pub(crate) use request::Classic;
 pub use request::{SELF, Scope};
+pub use silent::note_silent;
 use socket::HostUser;
 pub(crate) use socket::http1;
 pub use socket::{ControlSocket, SOCKET_NAME, bind, connect, serve};
@@ -98,6 +101,7 @@ pub trait Node:
     + delayed::DelayedMessages
     + durable::DurableSessions
     + explain::Explain
+    + health::Health
     + history::History
     + limits::Limits
     + links::Links
@@ -131,6 +135,7 @@ pub fn endpoints<N: Node>() -> Vec<Endpoint<N>> {
     let topics = [
         openapi::endpoints(),
         nodes::endpoints(),
+        health::endpoints(),
         metrics::endpoints(),
         monitor::endpoints(),
         clients::endpoints(),
@@ -214,7 +219,7 @@ async fn respond<N: Node>(handler: Handler<N>, node: Arc<N>, http: HttpRequest) 
     match Request::read(http, node.name(), node.row_limit()).await {
         Err(_) if is_classic => (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
         Err(response) => response,
-        Ok(request) => match handler(node, request).await {
+        Ok(request) => match silent::noting(handler(node, request)).await {
             Ok(answer) if is_classic => answer.into_classic(),
             Err(refusal) if is_classic => refusal.into_classic(is_delete),
             answer => answer.into_response(),

@@ -18,7 +18,6 @@ use super::request::{Request, Scope};
 pub(super) fn endpoints<N: Nodes>() -> Vec<Endpoint<N>> {
     endpoint_table! {
         GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503." -> Text;
-        GET "/ready" ready, "Tells a load balancer whether the node should get new clients: 200, or 503 and the reason, as text." -> Text;
         GET "/api/v4/brokers" brokers, "Lists version and uptime of all running nodes." -> Vec<Broker>;
         GET "/api/v4/brokers/{node}" brokers, "Returns version and uptime of one node." -> Broker;
         GET "/api/v4/nodes" nodes, "Lists load, memory and connections of all members. Stopped members have only a name." -> Vec<NodeInfo>;
@@ -43,9 +42,6 @@ pub trait Nodes: Send + Sync + 'static {
 
     /// Counters such as `messages.received`.
     fn metrics(&self, scope: Scope) -> impl Future<Output = Result<Vec<NodeMetrics>>> + Send;
-
-    /// The reason why this node should get no new clients; `None`: it should.
-    fn unready(&self) -> impl Future<Output = Option<String>> + Send;
 
     /// Resources that this process uses.
     fn vm(&self) -> impl Future<Output = Result<Vm>> + Send;
@@ -146,13 +142,6 @@ async fn status<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
     })
 }
 
-async fn ready<N: Nodes>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Ok(match node.unready().await {
-        None => Answer::Text(StatusCode::OK, "ready\n".into()),
-        Some(reason) => Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {reason}\n")),
-    })
-}
-
 async fn brokers<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
     let scope = request.scope();
     Answer::by_node(&scope, node.brokers(scope.clone()).await?)
@@ -236,10 +225,6 @@ mod tests {
         async fn metrics(&self, _: Scope) -> Result<Vec<NodeMetrics>> {
             let metrics = [("messages.forward".into(), 7)].into();
             Ok(vec![NodeMetrics { node: "emqx@s1.emqx.io".into(), metrics }])
-        }
-
-        async fn unready(&self) -> Option<String> {
-            None
         }
 
         async fn vm(&self) -> Result<Vm> {

@@ -68,7 +68,11 @@ pub trait Reply {
 
 impl<T: JsonSchema> Reply for T {
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        enveloped(json!({"data": schemas.subschema_for::<T>()}))
+        let mut content = enveloped(json!({"data": schemas.subschema_for::<T>()}));
+        // It is there only if the part of a member is missing.
+        content["application/json"]["schema"]["anyOf"][0]["properties"]["meta"] =
+            json!(schemas.subschema_for::<GatheredMeta<'static>>());
+        content
     }
 }
 

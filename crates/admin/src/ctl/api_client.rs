@@ -1,5 +1,6 @@
 //! The HTTP client of `emqx_ctl`: HTTP/1.1 over the node's Unix socket, one request after another.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -40,6 +41,8 @@ pub(super) struct ApiClient {
     /// Time limit for changes.
     change_timeout: Duration,
     connection: Option<(Runtime, SendRequest<Full<Bytes>>)>,
+    /// Members whose part is missing in an answer so far.
+    pub silent: BTreeSet<String>,
 }
 
 #[derive(Deserialize)]
@@ -59,7 +62,12 @@ struct Meta {
 
 impl ApiClient {
     pub fn new(node: &ControlledNode) -> ApiClient {
-        ApiClient { node: node.clone(), change_timeout: CHANGE_TIMEOUT, connection: None }
+        ApiClient {
+            node: node.clone(),
+            change_timeout: CHANGE_TIMEOUT,
+            connection: None,
+            silent: BTreeSet::new(),
+        }
     }
 
     /// Returns another client of the same node.
@@ -130,7 +138,9 @@ impl ApiClient {
         if let Ok(refused) = serde_json::from_slice::<Refused>(&answer) {
             return Err(Failure::Refused(refused));
         }
-        serde_json::from_slice(&answer).map_err(Failure::invalid_answer)
+        let envelope: Envelope<T> = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
+        self.silent.extend(envelope.meta.silent.iter().cloned());
+        Ok(envelope)
     }
 
     fn exchange(&mut self, method: &Method, path: &str, body: Option<Value>) -> Result<Bytes, Failure> {

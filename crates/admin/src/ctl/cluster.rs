@@ -11,7 +11,7 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
 use super::term::{atom, cluster_status, plain};
-use crate::api::cluster::{ClusterChange, ClusterStatus, Discovery, JoinPlan};
+use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan};
 use crate::doctor::{Finding, Verdict};
 use crate::format;
 
@@ -22,8 +22,8 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster status" => status, "Cluster status";
     "cluster join <Node> --dry-run" => join_plan, "Show what a join would do, and do nothing";
     "cluster join --dry-run <Node>" => join_plan, "";
-    "cluster doctor" => doctor, "Examine the way to every member";
-    "cluster doctor <Node>" => doctor, "Examine the way to a node, member or not";
+    "cluster doctor" => doctor, "Check the connections to all members, and list their problems";
+    "cluster doctor <Node>" => doctor, "Check the connection to a node, member or not";
     "cluster discovery" => discovery, "Show whether automatic discovery acts";
     "cluster discovery on" => discovery_on, "Let automatic discovery act (again)";
     "cluster discovery off" => discovery_off, "Let automatic discovery rest";
@@ -31,8 +31,9 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 };
 
 fn status(call: &mut Call<'_>) -> Outcome {
-    let status: ClusterStatus = call.api.get("/api/v4/cluster")?;
-    call.print(&status, cluster_status(&status))
+    // The text has no problems, so it need not wait for other nodes.
+    let report: ClusterReport = call.api.get(&format!("/api/v4/cluster?problems={}", call.json))?;
+    call.print(&report, cluster_status(&report.status))
 }
 
 fn join(call: &mut Call<'_>) -> Outcome {

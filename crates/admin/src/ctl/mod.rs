@@ -78,7 +78,7 @@ fn commands() -> impl Iterator<Item = &'static Command> {
 pub fn run(words: &[String], node: &ControlledNode, out: &mut dyn Write, err: &mut dyn Write) -> u8 {
     let mut words: Vec<&str> = words.iter().map(String::as_str).collect();
     let json = words.pop_if(|last| *last == "--json").is_some();
-    let outcome = run_command(&words, node, json, out);
+    let outcome = run_command(&words, node, json, out, err);
     match outcome.and_then(|()| Ok(out.flush()?)) {
         Ok(()) => 0,
         Err(failure) => {
@@ -108,7 +108,13 @@ pub fn denied(node: &ControlledNode) -> Option<String> {
     }
 }
 
-fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn Write) -> Outcome {
+fn run_command(
+    words: &[&str],
+    node: &ControlledNode,
+    json: bool,
+    out: &mut dyn Write,
+    err: &mut dyn Write,
+) -> Outcome {
     let Some(first) =
         words.first().filter(|first| !["help", "--help", "-h"].contains(*first) || words.len() > 1)
     else {
@@ -119,7 +125,14 @@ fn run_command(words: &[&str], node: &ControlledNode, json: bool, out: &mut dyn 
     }
     for command in commands() {
         if let Some(args) = command.matches(words) {
-            return (command.run)(&mut Call { args, api: ApiClient::new(node), json, out });
+            let mut call = Call { args, api: ApiClient::new(node), json, out };
+            let outcome = (command.run)(&mut call);
+            // The commands about members and their disks name the missing ones in their own output.
+            if !call.api.silent.is_empty() && !["cluster", "durable"].contains(first) {
+                let nodes: Vec<String> = call.api.silent.into_iter().collect();
+                writeln!(err, "No answer from {}: the result may be incomplete.", nodes.join(", "))?;
+            }
+            return outcome;
         }
     }
     if commands().any(|command| command.first_word() == *first) {

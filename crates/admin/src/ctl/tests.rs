@@ -497,7 +497,7 @@ fn json_documents_have_the_fields_of_the_rest_api() {
         ("broker stats", json!({"a.long.name.of.thirty.letters": 12, "connections.count": 1})),
         (
             "cluster status",
-            json!({"running_nodes": [s1, s2], "stopped_nodes": ["emqx@s3.emqx.io"], "digests": digests}),
+            json!({"running_nodes": [s1, s2], "stopped_nodes": ["emqx@s3.emqx.io"], "digests": digests, "healthy": true, "problems": []}),
         ),
         (
             "cluster join emqx@s2.emqx.io",

@@ -13,6 +13,7 @@ use super::queue::Item;
 use super::request::{Address, Batch, Body, Change, Handle, Publisher, Request, withdraw};
 use super::run;
 use crate::client::SessionRequest;
+use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
 
 /// Unconfirmed bytes above which clients that wait are not read, and messages of QoS 0 are dropped.
@@ -122,6 +123,8 @@ pub(crate) struct Outbox {
     sweep_at: Now,
     /// Messages that nobody waits for and that had no room.
     pub dropped: u64,
+    /// All messages that had no room.
+    pub drops: Drops,
 }
 
 impl Outbox {
@@ -179,6 +182,8 @@ impl Outbox {
         let has_room = self.admits_messages();
         if has_room {
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
+        } else {
+            self.drops.add_frame(&self.staged, DropReason::NoRoom, 1);
         }
         self.staged.clear();
         self.staged.shrink_to(64 << 10);
@@ -197,6 +202,8 @@ impl Outbox {
         let has_room = self.admits_messages();
         if has_room {
             run::put_messages(&mut self.batch.requests, by, head, ends);
+        } else {
+            self.drops.add_frame(head, DropReason::NoRoom, ends.count() as u64);
         }
         has_room
     }
@@ -218,6 +225,8 @@ impl Outbox {
             message.is_some_and(|message| message.qos == mqtt::QoS::AtMostOnce)
         };
         if (self.is_crowded() && is_qos0()) || !self.publish(Publisher::Any) {
+            // A refusal by `publish` is counted there, and leaves nothing staged.
+            self.drops.add_frame(&self.staged, DropReason::NoRoom, u64::from(!self.staged.is_empty()));
             self.staged.clear();
             self.dropped += 1;
         }

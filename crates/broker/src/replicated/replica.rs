@@ -220,6 +220,11 @@ impl Replica {
         self.group.is_active(now).then(figures)
     }
 
+    /// Takes the messages that full queues have dropped since the last call.
+    pub fn take_drops(&mut self) -> crate::Drops {
+        std::mem::take(&mut self.group.machine_mut().drops)
+    }
+
     pub fn sessions(&self) -> &Sessions {
         self.group.machine()
     }

@@ -52,6 +52,8 @@ pub struct Sessions {
     pub(super) queued: u64,
     /// Messages that this process has seen dropped from full queues.
     pub(super) dropped: u64,
+    /// The same by client, until the driver takes them.
+    pub(super) drops: crate::Drops,
     /// The entry that is being applied.
     at: Position,
     /// For each shard of this node.
@@ -76,6 +78,7 @@ impl Sessions {
             subscribed_in: 0,
             queued: 0,
             dropped: 0,
+            drops: crate::Drops::default(),
             at: Position::default(),
             notices: (0..shards).map(|_| Vec::new()).collect(),
             work: 0,

@@ -155,6 +155,9 @@ impl Shard {
     /// Ends a client and its session, as the node is short of memory.
     pub fn evict(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) {
         self.stats.overload_clients += 1;
+        if let Some(slot) = self.clients.find(client_id).filter(|slot| self.clients[*slot].is_here()) {
+            self.dropped_with_session(slot, crate::DropReason::Evicted);
+        }
         self.end_client(client_id, Reason::QuotaExceeded, Cause::Overload, now, fx);
     }
 

@@ -4,6 +4,7 @@ use mqtt::{Message, MessageRef, Now, Reason};
 
 use super::Shard;
 use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
+use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Event, Profile};
 use crate::frame::HOPS_MAX;
 use crate::groups::Group;
@@ -125,6 +126,7 @@ impl Shard {
         let Some(client) = self.clients.get_mut(slot) else { return };
         if client.is_here() && client.is_overfull() {
             self.stats.session_discarded += 1;
+            self.dropped_with_session(slot, DropReason::ForceShutdown);
             self.dismiss(slot, Reason::QuotaExceeded, Cause::Overfull, now, fx);
             if self.clients.contains(slot) {
                 self.end_session(slot, now, fx);
@@ -162,6 +164,17 @@ impl Shard {
             }
             State::Fetching(_) | State::Attaching(_) | State::Adopting(_) => {}
         }
+    }
+
+    /// Reports the messages of a session that the node is about to end. One that only has output counts as one message.
+    pub(super) fn dropped_with_session(&mut self, slot: u32, reason: DropReason) {
+        let client = &self.clients[slot];
+        let inflight = match &client.state {
+            State::Connected { session, .. } => session.inflight(),
+            State::Disconnected(kept) => kept.inflight.len(),
+            _ => 0,
+        };
+        self.dropped(slot, reason, (client.mailbox.len() + inflight).max(1) as u64);
     }
 
     /// Publishes the will of a session without connection, and ends the session, if that is due.

@@ -193,6 +193,7 @@ impl Shard {
             self.dedup.keep_in_doubt(slot, in_doubt);
         } else {
             self.stats.delivery_dropped += in_doubt.len() as u64;
+            self.dropped(slot, crate::DropReason::NodeLost, in_doubt.len() as u64);
         }
     }
 }

@@ -12,6 +12,7 @@ use super::{Input, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
 use crate::delayed;
+use crate::drops::DropReason;
 use crate::effects::{Effects, Event, Passing, Pressure, Profile, Step, Ticket, Wait};
 use crate::pending::Pending;
 use crate::targets::{RouteCache, Targets};
@@ -61,6 +62,7 @@ impl Shard {
             // The mountpoint makes it longer than any packet can hold.
             self.stats.messages_dropped += 1;
             self.clients[slot].info.counts.refused();
+            self.dropped(slot, DropReason::InvalidTopic, 1);
             self.answer_publish(slot, conn, published.ticket, Reason::TopicNameInvalid, None, fx);
             if fx.follow(&message) {
                 fx.step(Step::Dropped { client: None, why: "the mountpoint makes its topic too long" });
@@ -112,11 +114,13 @@ impl Shard {
             return Err(Refused::ByRules);
         }
         if self.is_short_of_memory(slot, conn, published, fx) {
+            self.dropped(slot, DropReason::MemoryShort, 1);
             return Err(Refused::Because("the node is short of memory"));
         }
         if self.clients[slot].zone.has_routing_quota() && !fx.may_pass_on(conn) {
             self.stats.messages_dropped += 1;
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
+            self.dropped(slot, DropReason::Quota, 1);
             return Err(Refused::Because("the client has used up its quota"));
         }
         Ok(())
@@ -246,11 +250,13 @@ impl Shard {
     fn delay(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) -> (Reason, Option<Ticket>) {
         let Some((topic, due)) = delayed::parse(message.topic, message.created) else {
             self.stats.messages_dropped += 1;
+            self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::InvalidTopic, 1);
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.pending.ticket();
         if !fx.delay(&MessageRef { topic, ..*message }, due, ticket) {
             self.stats.messages_dropped += 1;
+            self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::Delayed, 1);
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;

@@ -6,6 +6,7 @@ use mqtt::{Message, MessageRef, Now, Reason};
 
 use super::{Shard, count_ack};
 use crate::client::{Client, ConnId, State};
+use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
@@ -365,6 +366,14 @@ impl Shard {
             Then::Suback { .. } | Then::Unsuback { .. } => self.pending.remove_suback(serial),
             Then::Retained => return self.confirm_retained(slot, serial, fx),
             _ => {}
+        }
+        if let Then::Publish { ack, .. } = then {
+            let client = self.clients.get(slot).filter(|client| client.serial == serial);
+            self.drops.add(
+                client.map_or("", |client| &client.id),
+                DropReason::NoQuorum,
+                ack.messages() as u64,
+            );
         }
         self.stats.durable_refused +=
             if let Then::Publish { ack, .. } = then { ack.messages() as u64 } else { 1 };

@@ -19,7 +19,7 @@ export const ROWS = 50;
 export const Rows = ({ of, onPage = (page) => setQuery({ page }), ...table }) => html`
   <${State} of=${of} />
   <${Silent} silent=${of.meta?.silent} />
-  <div aria-busy=${of.isOld}><${Table} rows=${of.data} ...${table} /></div>
+  <div aria-busy=${of.isOld}><${Table} rows=${of.data} silent=${of.meta?.silent} ...${table} /></div>
   <${Pager} meta=${of.meta} onPage=${onPage} />
 `;
 
@@ -43,7 +43,8 @@ export function List({ path, columns, fields = [], more, queryOf = (query) => qu
 /**
  * Cuts a complete list into pages.
  * @template Row
- * @param {{ rows: Row[], caption: string, columns: import("./table.js").Column<Row>[], empty?: string, id?: (row: Row) => string }} props
+ * @param {{ rows: Row[], caption: string, columns: import("./table.js").Column<Row>[], empty?: string, id?: (row: Row) => string,
+ *   silent?: string[] }} props
  */
 export function Pages({ rows, ...table }) {
   const [wanted, setPage] = useState(1);

@@ -15,12 +15,14 @@ const ROWS = 50;
 
 /**
  * @template Row
- * @param {{ caption: string, columns: Column<Row>[], rows: Row[] | undefined, empty?: string, id?: (row: Row) => string }} props
+ * @param {{ caption: string, columns: Column<Row>[], rows: Row[] | undefined, empty?: string, id?: (row: Row) => string,
+ *   silent?: string[] }} props `silent` are the nodes whose rows are missing. With any, `empty` may not be true.
  */
-export function Table({ caption, columns, rows, empty, id }) {
+export function Table({ caption, columns, rows, empty, id, silent }) {
   const [order, setOrder] = useState({ column: -1, isUp: true });
   const [wanted, setPage] = useState(1);
   if (!rows) return null;
+  if (rows.length === 0 && silent?.length) return html`<p class="message">${t("Nothing on the nodes that have answered.")}</p>`;
   if (rows.length === 0) return html`<p class="message">${empty ?? t("Nothing here.")}</p>`;
   const by = columns[order.column]?.by;
   const sorted = by ? [...rows].sort((a, b) => compare(by(a), by(b)) * (order.isUp ? 1 : -1)) : rows;

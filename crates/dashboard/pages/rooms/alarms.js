@@ -24,6 +24,7 @@ export function Alarms() {
   const active = useAnswer("alarms/activated");
   const past = useAnswer("alarms/deactivated", {}, { every: 30_000 });
   const nodes = /** @type {NodeAlarms[]} */ (active.data ?? []);
+  const silent = active.meta?.silent?.filter((one) => !node || one === node) ?? [];
   const reload = () => {
     active.reload();
     past.reload();
@@ -32,15 +33,17 @@ export function Alarms() {
     <${Page} title=${t("Alarms")}>
       <${NodeFilter} names=${nodes.map((one) => one.node)} />
       <${State} of=${active} />
-      <${Silent} silent=${nodes.filter((one) => one.error).map((one) => one.node)} />
-      ${active.data && html`<${Active} groups=${groupsOf(nodes, node)} reload=${reload} />`}
+      <${Silent} silent=${silent} />
+      ${active.data && html`<${Active} groups=${groupsOf(nodes, node)} silent=${silent} reload=${reload} />`}
       <${Past} of=${past} node=${node} reload=${reload} />
     <//>
   `;
 }
 
-/** One card for each kind of alarm, so that the advice is there once. @param {{ groups: Group[], reload: () => void }} props */
-function Active({ groups, reload }) {
+/** One card for each kind of alarm, so that the advice is there once. @param {{ groups: Group[], silent: string[], reload: () => void }} props */
+function Active({ groups, silent, reload }) {
+  if (groups.length === 0 && silent.length > 0)
+    return html`<p class="health warn" role="status">${t("Nothing on the nodes that have answered.")}</p>`;
   if (groups.length === 0) return html`<p class="health good" role="status">${t("No alarm is active.")}</p>`;
   return groups.map((group) => html`<${OneKind} key=${group.kind.name} group=${group} reload=${reload} />`);
 }
@@ -71,10 +74,13 @@ const idOf = (alarm) => JSON.stringify([alarm.node, alarm.name, alarm.activate_a
 
 /** The name of the thing that the alarm is about, and the figures. @param {Alarm} alarm */
 function detailsOf({ name, details }) {
-  const figures = Object.entries(details ?? {}).map(([key, value]) => {
-    const text = typeof value === "number" ? number(value) : Array.isArray(value) ? value.join(", ") : value;
-    return `${key} ${text}`;
-  });
+  /** @param {unknown} value @returns {string} */
+  const textOf = (value) => {
+    if (typeof value === "number") return number(value);
+    if (Array.isArray(value)) return value.map(textOf).join(", ");
+    return value && typeof value === "object" ? Object.values(value).map(textOf).join(": ") : String(value);
+  };
+  const figures = Object.entries(details ?? {}).map(([key, value]) => `${key} ${textOf(value)}`);
   return [name.split("/").slice(1).join("/"), ...figures].filter(Boolean).join(" · ");
 }
 
@@ -93,7 +99,7 @@ const askEnd = ({ name, node }, then) =>
     },
   });
 
-/** @param {{ of: { data: unknown, error: string | undefined }, node?: string, reload: () => void }} props */
+/** @param {{ of: import("../answer.js").Live<unknown>, node?: string, reload: () => void }} props */
 function Past({ of, node, reload }) {
   const alarms = alarmsOf(/** @type {NodeAlarms[]} */ (of.data ?? []), node).sort((a, b) => b.activate_at - a.activate_at);
   /** @type {Column[]} */
@@ -125,7 +131,7 @@ function Past({ of, node, reload }) {
   return html`
     <${Card} title=${t("Past alarms")} actions=${button} wide>
       <${State} of=${of} />
-      ${of.data && html`<${Table} caption=${t("Past alarms")} rows=${alarms} columns=${columns} id=${idOf} empty=${t("There are no past alarms.")} />`}
+      ${of.data && html`<${Table} caption=${t("Past alarms")} rows=${alarms} columns=${columns} id=${idOf} silent=${of.meta?.silent} empty=${t("There are no past alarms.")} />`}
     <//>
   `;
 }

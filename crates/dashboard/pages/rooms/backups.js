@@ -4,7 +4,7 @@ import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { bytes, number } from "../format.js";
 import { ask, change, note } from "../parts/dialog.js";
-import { Card, Meter, Page, State } from "../parts/page.js";
+import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { html, useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
@@ -106,8 +106,9 @@ function Files() {
       <//>
       <${Card} title=${t("Files")}>
         <${State} of=${found} />
+        <${Silent} silent=${found.meta?.silent} />
         <${Table} caption=${t("Files")} columns=${columns} rows=${files} id=${(/** @type {File} */ one) => `${one.node} ${one.filename}`}
-          empty=${t("There is no backup yet.")} />
+          silent=${found.meta?.silent} empty=${t("There is no backup yet.")} />
       <//>
     <//>
   `;

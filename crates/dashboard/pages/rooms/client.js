@@ -32,25 +32,29 @@ export function ClientPage({ id }) {
   const past = useAnswer(`clients/${segment(id)}/history`);
   const client = found.data?.[0];
   // A node that does not answer may have the client.
-  const silent = past.meta?.silent;
+  const silent = found.meta?.silent;
   return html`
     <${Page} title=${id} actions=${html`<${Actions} id=${id} client=${client} reload=${found.reload} />`}>
       <p><a href=${href(["clients"])}>${t("All clients")}</a></p>
       <${State} of=${found} />
       <${Silent} silent=${silent} />
-      ${found.data && (client || !silent?.length) && html`<${Health} client=${client} last=${past.data?.[0]} />`}
+      ${found.data && html`<${Health} client=${client} last=${past.data?.[0]} silent=${silent} />`}
       ${client && html`<${Session} client=${client} /><${Traffic} client=${client} /><${Subscriptions} id=${id} />`}
       <${Card} title=${t("Connections")} note=${t("the latest first")} wide>
         <${State} of=${past} />
-        <${History} events=${past.data} />
+        <${History} events=${past.data} silent=${past.meta?.silent} />
       <//>
       ${found.data && html`<${Why} id=${id} isKnown=${client !== undefined} />`}
     <//>
   `;
 }
 
-/** @param {{ client?: Client, last?: Event }} props */
-function Health({ client, last }) {
+/** @param {{ client?: Client, last?: Event, silent?: string[] }} props */
+function Health({ client, last, silent = [] }) {
+  if (silent.length > 0 && !client?.connected) {
+    const unknown = t("The state of this client is unknown: it may be connected to {nodes}.", { nodes: silent.join(", ") });
+    return html`<p class="health warn" role="status">${unknown}</p>`;
+  }
   const [kind, text] = client ? healthOf(client) : ["bad", t("No node has a connection or a session of this client.")];
   const why = !client?.connected && last?.reason ? t("Last reason: {reason}", { reason: last.reason }) : "";
   return html`<p class="health ${kind}" role="status">${text} ${why}</p>`;
@@ -251,8 +255,8 @@ function Subscriptions({ id }) {
   `;
 }
 
-/** @param {{ events?: Event[] }} props */
-function History({ events }) {
+/** @param {{ events?: Event[], silent?: string[] }} props */
+function History({ events, silent }) {
   const words = { connected: t("connected"), disconnected: t("disconnected"), refused: t("refused") };
   const kinds = /** @type {const} */ ({ connected: "good", disconnected: "warn", refused: "bad" });
   /** @type {import("../parts/table.js").Column<Event>[]} */
@@ -264,5 +268,5 @@ function History({ events }) {
     { title: t("Address"), cell: (one) => one.ip_address },
   ];
   const empty = t("The nodes have no record of a connection of this client.");
-  return html`<${Table} caption=${t("Connections")} columns=${columns} rows=${events} empty=${empty} />`;
+  return html`<${Table} caption=${t("Connections")} columns=${columns} rows=${events} silent=${silent} empty=${empty} />`;
 }

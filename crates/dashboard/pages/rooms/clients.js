@@ -39,7 +39,9 @@ function List() {
         location.hash = href(["clients", id]);
       },
     });
-  const count = found.meta && found.meta.count >= 0 ? t("{n} found", { n: number(found.meta.count) }) : "";
+  const about = { n: number(found.meta?.count) };
+  const counted = found.meta?.silent?.length ? t("{n} found on the nodes that have answered", about) : t("{n} found", about);
+  const count = found.meta && found.meta.count >= 0 ? counted : "";
   const actions = html`<span class="note">${count}</span><button onClick=${why}>${t("Check access")}</button>`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>

@@ -12,11 +12,12 @@ import { Doctor } from "./cluster/doctor.js";
 import { DurableSessions } from "./cluster/durable.js";
 import { Matrix, problemsOf, stateName } from "./cluster/links.js";
 import { askHeal, askJoin, askLeave, askRemove, askSwitch } from "./cluster/membership.js";
+import { colourOf, ProblemsCard, reportedOf, sentencesOf, silentOf, useMembers } from "./cluster/problems.js";
 
 /**
  * @typedef {import("./cluster/links.js").NodeLinks} NodeLinks
  * @typedef {import("./cluster/links.js").Problem} Problem
- * @typedef {{ running_nodes: string[], stopped_nodes: string[] }} Members
+ * @typedef {import("./cluster/problems.js").Members} Members
  * @typedef {{ at: number, node: string, event: string, text: string }} ClusterEvent
  * @typedef {{ node: string, outcome: string }} Candidate
  * @typedef {{ strategy: string, enabled: boolean,
@@ -24,7 +25,7 @@ import { askHeal, askJoin, askLeave, askRemove, askSwitch } from "./cluster/memb
  */
 
 export function Cluster() {
-  const members = useAnswer(/** @type {string} */ ("cluster"));
+  const members = useMembers();
   const links = useAnswer("cluster/links");
   const self = useAnswer("nodes/self", {}, { every: 0 });
   const own = /** @type {{ node: string } | undefined} */ (self.data)?.node;
@@ -39,7 +40,8 @@ export function Cluster() {
   return html`
     <${Page} title=${t("Cluster")} actions=${changes}>
       <${State} of=${members} />
-      ${members.data && html`<${Health} members=${members.data} problems=${problems} />`}
+      ${members.data && !members.error && html`<${Health} members=${members.data} problems=${problems} />`}
+      ${members.data && reportedOf(members.data).length > 0 && html`<${ProblemsCard} members=${members.data} />`}
       <${Card} title=${t("Connections")} note=${t("round trip in ms, and bytes that wait")} actions=${problems.length > 0 && heal} wide>
         <${State} of=${links} />
         <${Silent} silent=${links.meta?.silent} />
@@ -57,7 +59,8 @@ export function Cluster() {
 }
 
 /** @param {{ members: Members, problems: Problem[] }} props */
-function Health({ members: { running_nodes: running, stopped_nodes: stopped }, problems }) {
+function Health({ members, problems }) {
+  const [running, stopped] = [members.running_nodes, silentOf(members)];
   const names = [...new Set([...stopped, ...problems.map((one) => one.node)])].join(", ");
   const text = stopped.length
     ? t("Not running, or out of reach: {names}.", { names: stopped.join(", ") })
@@ -66,8 +69,8 @@ function Health({ members: { running_nodes: running, stopped_nodes: stopped }, p
       : running.length === 1
         ? t("This node is alone.")
         : t("All {n} nodes see one another.", { n: number(running.length) });
-  const kind = stopped.length ? "bad" : problems.length ? "warn" : "good";
-  return html`<p class="health ${kind}" role="status">${text}</p>`;
+  const kind = colourOf(members) ?? (problems.length ? "warn" : "good");
+  return html`<p class="health ${kind}" role="status">${text} ${sentencesOf(members)}</p>`;
 }
 
 /** @param {{ problems: Problem[] }} props */

@@ -5,7 +5,7 @@ import { may, request, segment } from "../api.js";
 import { number } from "../format.js";
 import { ask, change } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
-import { Badge, Card, Meter, Page, State } from "../parts/page.js";
+import { Badge, Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { useRoute } from "../route.js";
 import { html } from "../vendor/preact.js";
@@ -25,10 +25,12 @@ export function Listeners() {
   const ofClients = (/** @type {ListenerJson} */ one) => !one.protocol.startsWith("http");
   const all = nodes.flatMap((one) => one.listeners.filter(ofClients).map((listener) => ({ ...listener, node: one.node })));
   const closed = all.filter((one) => !one.running);
+  const silent = listeners.meta?.silent;
   return html`
     <${Page} title=${t("Listeners")}>
       <${State} of=${listeners} />
-      ${listeners.data && html`<${Health} count=${all.length} closed=${closed} />`}
+      <${Silent} silent=${silent} />
+      ${listeners.data && (closed.length > 0 || !silent?.length) && html`<${Health} count=${all.length} closed=${closed} />`}
       <${Card} title=${t("Ports for clients")} wide>
         <${NodeFilter} names=${nodes.map((one) => one.node)} />
         ${listeners.data && html`<${List} listeners=${all.filter((one) => !node || one.node === node)} reload=${listeners.reload} />`}

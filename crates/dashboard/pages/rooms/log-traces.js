@@ -5,7 +5,7 @@ import { may, request } from "../api.js";
 import { bytes, time } from "../format.js";
 import { ask, change, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
-import { Badge, Page, State } from "../parts/page.js";
+import { Badge, Page, Silent, State } from "../parts/page.js";
 import { Pager, Table } from "../parts/table.js";
 import { href, setQuery, useRoute } from "../route.js";
 import { html, useEffect, useRef, useState } from "../vendor/preact.js";
@@ -91,6 +91,7 @@ export function LogTraces() {
   return html`
     ${may("operator") && html`<div class="actions"><button class="main" onClick=${() => startTrace()}>${t("Start a log trace")}</button></div>`}
     <${State} of=${found} />
+    <${Silent} silent=${found.meta?.silent} />
     <${Table} caption=${t("Log traces")} rows=${found.data} columns=${columns} id=${(/** @type {Trace} */ one) => one.name}
       empty=${t("There is no log trace.")} />
   `;

@@ -6,7 +6,7 @@ import { duration, number, short, time } from "../format.js";
 import { ask, change } from "../parts/dialog.js";
 import { Pages } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
-import { State } from "../parts/page.js";
+import { Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
@@ -67,6 +67,7 @@ export function TopicMetrics() {
   return html`
     <div class="actions">${found.data && may("operator") && html`<button class="main" onClick=${add}>${t("Measure a topic")}</button>`}</div>
     <${ModuleState} module="emqx_mod_topic_metrics" of=${found} />
+    <${Silent} silent=${found.meta?.silent} />
     <${Table} caption=${t("Topic metrics")} rows=${found.data} columns=${columns} id=${(/** @type {Metrics} */ one) => one.topic}
       empty=${t("No topic is measured.")} />
   `;
@@ -87,6 +88,7 @@ export function SlowSubscriptions() {
   return html`
     <div class="actions">${may("operator") && Boolean(found.data?.length) && html`<button onClick=${clear}>${t("Clear the list")}</button>`}</div>
     <${ModuleState} module="emqx_mod_slow_subs" of=${found} />
-    ${found.data && html`<${Pages} caption=${t("Slow subscriptions")} rows=${found.data} columns=${columns} empty=${t("No subscription is slow.")} />`}
+    <${Silent} silent=${found.meta?.silent} />
+    ${found.data && html`<${Pages} caption=${t("Slow subscriptions")} rows=${found.data} columns=${columns} silent=${found.meta?.silent} empty=${t("No subscription is slow.")} />`}
   `;
 }

@@ -4,12 +4,13 @@ import { useAnswer } from "../answer.js";
 import { bytes, duration, number, short, time } from "../format.js";
 import { Chart } from "../parts/chart.js";
 import { nodeNames } from "../parts/names.js";
-import { Badge, Card, Figure, Meter, Page, State } from "../parts/page.js";
+import { Badge, Card, Figure, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { href } from "../route.js";
 import { html, useMemo } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { groupsOf, messageOf } from "./alarms/kinds.js";
+import { colourOf, sentencesOf, silentOf, useMembers } from "./cluster/problems.js";
 
 /**
  * @typedef {{ node: string, node_status: string, version: string, uptime: string, load1: string, live_connections: number }} Node
@@ -21,6 +22,7 @@ import { groupsOf, messageOf } from "./alarms/kinds.js";
 
 export function Overview() {
   const nodes = useAnswer(/** @type {string} */ ("nodes"));
+  const members = useMembers();
   const stats = useAnswer("stats");
   const alarms = useAnswer("alarms/activated");
   const monitor = useAnswer("monitor", {}, { every: 10_000 });
@@ -28,14 +30,15 @@ export function Overview() {
   const history = useMemo(() => sumOf(/** @type {Monitor[] | undefined} */ (monitor.data)), [monitor.data]);
   return html`
     <${Page} title=${t("Overview")}>
-      <${State} of=${nodes} />
-      ${nodes.data && html`<${Health} nodes=${nodes.data} alarms=${groups} />`}
+      <${State} of=${members} />
+      ${members.data && !members.error && html`<${Health} members=${members.data} alarms=${alarms.data ? groups : undefined} />`}
+      <${Silent} silent=${monitor.meta?.silent} />
       ${history && html`<${Figures} history=${history} />`}
       ${
         groups.length > 0 &&
         html`<${Card} title=${t("Alarms")} actions=${html`<a href=${href(["alarms"])}>${t("All alarms")}</a>`} wide><${Alarms} alarms=${groups} /><//>`
       }
-      ${history && html`<${History} history=${history} />`}
+      ${history && html`<${History} history=${history} isPartial=${Boolean(monitor.meta?.silent?.length)} />`}
       <${Card} title=${t("Nodes")} actions=${html`<a href=${href(["cluster"])}>${t("Show the cluster")}</a>`} wide>
         <${Nodes} nodes=${nodes.data} stats=${stats.data} />
       <//>
@@ -43,25 +46,24 @@ export function Overview() {
   `;
 }
 
-/** @param {{ nodes: Node[], alarms: Group[] }} props */
-function Health({ nodes, alarms }) {
-  const stopped = nodes.filter((one) => !isRunning(one)).map((one) => one.node);
-  const isWell = stopped.length === 0 && alarms.length === 0;
-  const about = { n: number(nodes.length), names: stopped.join(", "), title: alarms[0]?.kind.title };
-  const members = stopped.length
+/** @param {{ members: import("./cluster/problems.js").Members, alarms?: Group[] }} props */
+function Health({ members, alarms }) {
+  const [silent, count] = [silentOf(members), members.running_nodes.length];
+  const about = { n: number(count), names: silent.join(", "), title: alarms?.[0]?.kind.title ?? "" };
+  const nodes = silent.length
     ? t("Not running, or out of reach: {names}.", about)
-    : nodes.length === 1
+    : count === 1
       ? t("The node runs.")
       : t("All {n} nodes run.", about);
-  const rest = isWell
-    ? t("No alarm is active.")
-    : alarms.length > 1
+  const colour = colourOf(members);
+  if (colour || !alarms) return html`<p class="health ${colour ?? "good"}" role="status">${nodes} ${sentencesOf(members)}</p>`;
+  const rest =
+    alarms.length > 1
       ? t("Most urgent alarm: {title}.", about)
       : alarms.length === 1
         ? t("Alarm: {title}.", about)
-        : "";
-  const kind = isWell ? "good" : stopped.length ? "bad" : "warn";
-  return html`<p class="health ${kind}" role="status">${members} ${rest}</p>`;
+        : t("No alarm is active.");
+  return html`<p class="health ${alarms.length ? "warn" : "good"}" role="status">${nodes} ${rest}</p>`;
 }
 
 /** @param {{ alarms: Group[] }} props */
@@ -92,8 +94,8 @@ function Figures({ history }) {
   `;
 }
 
-/** @param {{ history: Past }} props */
-function History({ history: { times, series } }) {
+/** @param {{ history: Past, isPartial: boolean }} props */
+function History({ history: { times, series }, isPartial }) {
   const line = (/** @type {string} */ name, /** @type {string} */ label, color = "--one") => ({
     label,
     color,
@@ -101,7 +103,7 @@ function History({ history: { times, series } }) {
   });
   const latency = (/** @type {number | null} */ value) => (value === null ? "–" : duration(value));
   return html`
-    <${Card} title=${t("Last hour")} note=${t("all nodes")} wide>
+    <${Card} title=${t("Last hour")} note=${isPartial ? t("the nodes that have answered") : t("all nodes")} wide>
       <div class="charts">
         <${Chart} title=${t("Messages per second")} times=${times} lines=${[line("received", t("in")), line("sent", t("out"), "--two")]} />
         <${Chart} title=${t("Connected clients")} times=${times} lines=${[line("connections", t("clients"))]} />
@@ -147,7 +149,7 @@ function Nodes({ nodes, stats = [] }) {
         {
           title: t("State"),
           cell: (/** @type {Node} */ node) =>
-            isRunning(node) ? html`<${Badge} kind="good">${t("running")}<//>` : html`<${Badge} kind="bad">${t("stopped")}<//>`,
+            isRunning(node) ? html`<${Badge} kind="good">${t("running")}<//>` : html`<${Badge} kind="bad">${t("no answer")}<//>`,
         },
         { title: t("Clients"), isNumber: true, cell: ifRunning((node) => number(node.live_connections)) },
         { title: t("Memory"), cell: ifRunning(memory) },

@@ -88,8 +88,8 @@ impl Acl for Operator {
 
     async fn acl_cache(&self, clientid: String) -> Result<Option<Vec<CachedDecision>>> {
         let question = AclQuestion::AclCache(clientid);
-        let all = self.ask_nodes::<Option<Vec<CachedDecision>>>(Scope::Cluster, question).await?;
-        Ok(all.into_iter().find_map(|(_, decisions)| decisions))
+        let found = self.ask_about_client(Scope::Cluster, question, Option::<Vec<CachedDecision>>::is_some);
+        Ok(found.await?.flatten())
     }
 
     async fn clear_acl_cache(&self, scope: Scope, clientid: Option<String>) -> Result<bool> {

@@ -67,6 +67,8 @@ impl Operator {
         let mut all = Vec::new();
         if which != Which::Past {
             all.extend(self.control.ask(AlarmCommand::Active).await.unwrap_or_default());
+            // Alarms about single clients must not push the problems out of the answer.
+            all.sort_by_key(|alarm: &Alarm| crate::problems::row_of(&alarm.name).is_none());
         }
         if which != Which::Active {
             all.extend(self.control.ask(AlarmCommand::Past).await.unwrap_or_default());

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use admin::api::{Gathered, Refusal, Scope};
+use admin::api::{Gathered, Refusal, Scope, note_silent};
 use cluster::{Cause, NodeName};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -23,18 +23,32 @@ pub(super) trait Question: Serialize + Clone + Send + Sync {
 }
 
 impl Operator {
-    /// Names of the running nodes in a scope.
+    /// Names of the running nodes in a scope. The answer to the present request names the other members as silent.
     pub(super) async fn nodes_in(&self, scope: Scope) -> Vec<String> {
         match scope {
             Scope::ThisNode => vec![self.name.clone()],
             Scope::Node(node) => vec![node],
-            Scope::Cluster => self.status().await.running_nodes,
+            Scope::Cluster => {
+                let status = self.status().await;
+                note_silent(status.stopped_nodes);
+                status.running_nodes
+            }
         }
     }
 
     /// Asks the nodes in a scope. Returns the name of each with its answer, or the cause if it did not answer.
     pub(super) async fn try_ask_nodes<T: for<'de> Deserialize<'de>>(
         &self,
+        scope: Scope,
+        question: impl Question,
+    ) -> Result<Vec<(String, Result<T, Cause>)>, Refusal> {
+        self.ask_within(ANSWER_TIMEOUT, scope, question).await
+    }
+
+    /// The same with another time limit.
+    pub(super) async fn ask_within<T: for<'de> Deserialize<'de>>(
+        &self,
+        limit: Duration,
         scope: Scope,
         question: impl Question,
     ) -> Result<Vec<(String, Result<T, Cause>)>, Refusal> {
@@ -47,7 +61,7 @@ impl Operator {
                 continue;
             }
             let Ok(name) = NodeName::parse(&node) else { return Err(Refusal::node_down(&node)) };
-            let (body, limit) = (body.clone(), ANSWER_TIMEOUT);
+            let body = body.clone();
             let answer = self.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
             pending.push((node, Some(answer)));
         }
@@ -64,6 +78,9 @@ impl Operator {
                     Err(_) => return Err(Refusal::node_down(&node)),
                 },
             };
+            if answer.is_err() {
+                note_silent([node.clone()]);
+            }
             answers.push((node, answer));
         }
         Ok(answers)
@@ -100,19 +117,30 @@ impl Operator {
         self.gather(scope, question).await.map(|all| all.items)
     }
 
-    /// Requests a change of one client. Returns true if a node has made it, and false if no node has the client. If a node does not
-    /// answer this is unknown, which is an error.
+    /// Requests a change of one client. Returns true if a node has made it, and false if no node has the client.
     pub(super) async fn change_client(&self, scope: Scope, question: impl Question) -> Result<bool, Refusal> {
-        let mut silent = None;
-        for (node, answer) in self.try_ask_nodes::<bool>(scope, question).await? {
+        Ok(self.ask_about_client(scope, question, |is_done: &bool| *is_done).await?.is_some())
+    }
+
+    /// Returns the answer of the node that has a client; `None` if no node has it. If a member is down or does not answer this is
+    /// unknown, which is an error.
+    pub(super) async fn ask_about_client<T: for<'de> Deserialize<'de>>(
+        &self,
+        scope: Scope,
+        question: impl Question,
+        has_client: impl Fn(&T) -> bool,
+    ) -> Result<Option<T>, Refusal> {
+        let mut silent = if scope == Scope::Cluster { self.status().await.stopped_nodes } else { Vec::new() };
+        for (node, answer) in self.try_ask_nodes::<T>(scope, question).await? {
             match answer {
-                Ok(true) => return Ok(true),
-                Ok(false) => {}
-                Err(_) => silent = Some(node),
+                Ok(answer) if has_client(&answer) => return Ok(Some(answer)),
+                Ok(_) => {}
+                Err(_) => silent.push(node),
             }
         }
-        let Some(node) = silent else { return Ok(false) };
-        let message = format!("{node} does not answer, and the client may be there");
-        Err(Refusal { message, ..Refusal::node_down(&node) })
+        let Some(node) = silent.first() else { return Ok(None) };
+        let verb = if silent.len() == 1 { "does" } else { "do" };
+        let message = format!("{} {verb} not answer, and the client may be there", silent.join(", "));
+        Err(Refusal { message, ..Refusal::node_down(node) })
     }
 }

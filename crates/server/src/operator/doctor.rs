@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
+use admin::api::health::{Health, Problem};
 use admin::doctor::{self, Finding, LocalNode, PortMode, Verdict};
 use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
 
 use super::Operator;
+use super::health::NO_ANSWER;
 use crate::control::message::ControlCommand;
 
 impl Operator {
@@ -33,7 +35,24 @@ impl Operator {
         findings.extend(self.missing_lanes(&targets).await);
         findings.extend(self.duplicate_nodes(targets).await);
         findings.extend(self.discovery_finding().await);
+        findings.extend(self.problem_findings().await);
         findings
+    }
+
+    /// A finding for each problem of a member. The examination of the connections explains the members that are down.
+    async fn problem_findings(&self) -> Vec<Finding> {
+        let stopped = self.status().await.stopped_nodes;
+        let mut problems = self.problems().await;
+        problems.retain(|problem| !(problem.name == NO_ANSWER && stopped.contains(&problem.node)));
+        problems.sort_by(|a, b| a.node.cmp(&b.node));
+        let finding = |Problem { node, name, message, .. }| Finding {
+            node,
+            check: name,
+            result: Verdict::Wrong,
+            found: message,
+            advice: String::new(),
+        };
+        problems.into_iter().map(finding).collect()
     }
 
     /// A finding for each of these members that runs as two processes.

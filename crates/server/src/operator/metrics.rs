@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use admin::api::durable::{ReplicaStatus, Role};
 use admin::api::metrics::{Kind, Metric, Metrics, Values};
+use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
 use login::BackEndFigures;
@@ -13,6 +14,7 @@ use platform::histogram::{self, Histogram};
 use super::Operator;
 use crate::control::message::{ClusterFigures, ControlCommand};
 use crate::host;
+use crate::problems::{ROWS, Row};
 use crate::shard::lanes::LaneFigures;
 use crate::shard::message::ShardCommand;
 use crate::shard::traffic::Traffic;
@@ -27,6 +29,8 @@ pub(super) struct Figures {
     cluster: ClusterFigures,
     lanes: LaneFigures,
     replica: Option<ReplicaStatus>,
+    problems: Vec<&'static Row>,
+    drops: BTreeMap<DropReason, u64>,
     pub(super) latency: Histogram,
     disk_syncs: Histogram,
     /// Bytes of records that wait for the disk.
@@ -87,6 +91,8 @@ impl Operator {
             disk_bytes_waiting: self.disk.bytes_waiting() as u64,
             is_disk_failing: self.disk.is_stuck(),
             back_ends: self.access_control.back_ends(),
+            problems: self.problems.rows(),
+            drops: self.drops.totals(),
             ..Figures::default()
         };
         let cluster = self.control.ask(ControlCommand::Figures);
@@ -111,7 +117,19 @@ impl Figures {
         self.add_counters(&mut all);
         self.add_gauges(&mut all);
         self.add_replica(&mut all);
+        self.add_problems(&mut all);
         all
+    }
+
+    fn add_problems(&self, all: &mut Vec<Metric>) {
+        let active = ROWS.iter().map(|row| (row.alarm, f64::from(u8::from(self.problems.contains(&row)))));
+        let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
+        all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
+        let count =
+            |reason: &DropReason| (reason.word(), self.drops.get(reason).copied().unwrap_or(0) as f64);
+        let help = "Messages that were dropped or refused although a subscriber may want them.";
+        let values = Values::Labelled("reason", DropReason::ALL.iter().map(count).collect());
+        all.push(Metric::new("messages.undelivered", Kind::Counter, help, values));
     }
 
     fn add_stats(&self, peaks: &mut BTreeMap<&'static str, u64>, all: &mut Vec<Metric>) {
@@ -165,6 +183,12 @@ impl Figures {
             ("leader", Kind::Gauge, u64::from(replica.role == Role::Leader), "1 on the leader of their log."),
             ("term", Kind::Gauge, replica.term, "Grows with each election of a leader."),
             ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum."),
+            (
+                "copies_missing",
+                Kind::Gauge,
+                replica.copies_wanted.saturating_sub(replica.copies.len() as u64),
+                "Copies that are lacking, as voters are down, behind or stuck.",
+            ),
             ("lag", Kind::Gauge, replica.lag, "Entries of the log that this node has yet to apply."),
             (
                 "journal_bytes",

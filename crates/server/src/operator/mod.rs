@@ -21,6 +21,7 @@ mod doctor;
 mod durable;
 mod explain;
 mod follow;
+mod health;
 mod history;
 mod limits;
 mod links;
@@ -57,13 +58,15 @@ use platform::Clock;
 use platform::disk::Disk;
 
 use crate::audit::Audit;
-use crate::control::Dialer;
 use crate::control::message::ControlHandle;
+use crate::control::{Control, Dialer};
 use crate::delayed::Delayed;
+use crate::drop_alarms::NodeDrops;
 use crate::host::ProcessorTime;
 use crate::http_ports::HttpPort;
 use crate::listeners::Listeners;
 use crate::pressure::Gauge;
+use crate::problems::Problems;
 use crate::retained::RetainedStore;
 use crate::shard::Shared;
 use crate::shard::message::{Reply, ShardCommand, ShardHandle, home};
@@ -110,6 +113,10 @@ pub struct Operator {
     /// `mqtt.session_quorum_wait`.
     quorum_wait: std::time::Duration,
     pub(crate) transfer: Transfer,
+    pub(crate) drops: Arc<NodeDrops>,
+    problems: Problems,
+    /// Locked while other members are asked.
+    comparison: tokio::sync::Mutex<Option<health::Comparison>>,
     audit: Audit,
     memory: Arc<Gauge>,
     disk: Disk,
@@ -139,7 +146,7 @@ pub struct Operator {
 impl Operator {
     pub fn new(
         settings: &Settings,
-        dialer: Dialer,
+        control: &mut Control,
         shared: &Shared,
         shards: Vec<ShardHandle>,
         listeners: Arc<Listeners>,
@@ -166,12 +173,15 @@ impl Operator {
             row_limit: settings.management.row_limit,
             quorum_wait: settings.broker.session_quorum_wait,
             transfer: Transfer::new(settings, shared.control.clone(), shared.retained.clone()),
+            drops: Arc::default(),
+            problems: control.alarms().problems(),
+            comparison: tokio::sync::Mutex::default(),
             audit: Audit::open(settings.log.audit.as_ref()),
             memory: shared.memory.clone(),
             disk: shared.disk.clone(),
             phase: RwLock::new(Phase::Starting),
             is_closed: shared.is_closed.clone(),
-            dialer,
+            dialer: control.dialer(),
             discovery_strategy: setting("cluster.discovery").unwrap_or("manual").to_owned(),
             discovery,
             log_to: settings.log.to,

@@ -1,18 +1,16 @@
 //! State, load, gauges and counters of the nodes.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use admin::api::nodes::{Broker, NodeInfo, NodeMetrics, NodeStats, Nodes, RunningNode, Vm};
 use admin::api::{Result, Scope};
 use admin::format;
-use broker::Pressure;
 use platform::Clock;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::Operator;
 use super::ask::Question;
-use super::{Operator, Phase};
 use crate::control::message::ControlCommand;
 use crate::host;
 use crate::product::{PRODUCT, VERSION};
@@ -28,7 +26,12 @@ pub(super) enum NodesQuestion {
 impl Question for NodesQuestion {
     async fn answer(self, node: &Operator) -> Value {
         match self {
-            NodesQuestion::Broker => json!(node.local_broker().await),
+            NodesQuestion::Broker => {
+                let mut broker = json!(node.local_broker().await);
+                // For the readiness of other members.
+                broker["is_closed"] = node.why_closed().is_some().into();
+                broker
+            }
             NodesQuestion::Node => json!(node.local_info().await),
             NodesQuestion::Stats => json!(node.local_stats().await),
             NodesQuestion::Metrics => json!(node.local_metrics().await),
@@ -71,25 +74,6 @@ impl Nodes for Operator {
     async fn metrics(&self, scope: Scope) -> Result<Vec<NodeMetrics>> {
         let all = self.ask_nodes(scope, NodesQuestion::Metrics).await?;
         Ok(all.into_iter().map(|(node, metrics)| NodeMetrics { node, metrics }).collect())
-    }
-
-    async fn unready(&self) -> Option<String> {
-        let reason = match *self.phase.read() {
-            Phase::Starting => "the node starts, and its listeners are not open yet".into(),
-            Phase::Stopping => "the node stops".into(),
-            Phase::Running if self.is_closed.load(Ordering::Acquire) => {
-                "the node gets users and rights from its cluster".into()
-            }
-            Phase::Running if self.memory.pressure() >= Pressure::Admission => {
-                let (used, limit) = (self.memory.used(), self.memory.limit().unwrap_or(0));
-                format!("memory is short: {} of {} are used", format::size(used), format::size(limit))
-            }
-            Phase::Running if !self.listeners.each().any(|(_, is_open)| is_open) => {
-                "all listeners are closed".into()
-            }
-            Phase::Running => return None,
-        };
-        Some(reason)
     }
 
     async fn vm(&self) -> Result<Vm> {

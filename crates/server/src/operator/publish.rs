@@ -2,6 +2,7 @@
 
 use admin::api::publish::{NewMessage, Publishing};
 use admin::api::{Code, Refusal, Result};
+use broker::DropReason;
 use mqtt::{Message, MessageRef, Properties, QoS};
 use platform::Clock;
 
@@ -10,17 +11,23 @@ use crate::shard::message::ShardCommand;
 
 impl Publishing for Operator {
     async fn publish(&self, messages: Vec<NewMessage>) -> Result<()> {
+        let (publisher, count) =
+            (messages.first().map(|first| first.publisher.clone()), messages.len() as u64);
+        let refused = |reason, word, text| {
+            self.drops.add(publisher.as_deref().unwrap_or_default(), reason, count);
+            Refusal::new(Code::Unknown, word, text)
+        };
         let messages: Vec<Message> = messages.iter().map(message).collect();
         let published =
             self.shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok().flatten();
         let text = "the node is busy and has published nothing; try again";
-        let logged = published.ok_or_else(|| Refusal::new(Code::Unknown, "busy", text))?;
+        let logged = published.ok_or_else(|| refused(DropReason::Busy, "busy", text))?;
         let text =
             "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
         if tokio::time::timeout(self.quorum_wait, logged).await == Ok(Ok(())) {
             Ok(())
         } else {
-            Err(Refusal::new(Code::Unknown, "no_quorum", text))
+            Err(refused(DropReason::NoQuorum, "no_quorum", text))
         }
     }
 }

@@ -72,6 +72,8 @@ impl Subscriptions for Operator {
     }
 
     async fn routes(&self, topic: Option<String>, page: Page) -> Result<Listing<Route>> {
+        // The routes of members that are down are masked.
+        admin::api::note_silent(self.status().await.stopped_nodes);
         let all = self.control.ask(ControlCommand::Routes).await.unwrap_or_default();
         let own_name = self.name.clone();
         // There may be millions of routes, so another thread sorts them.

@@ -8,8 +8,8 @@ use broker::access::Subject;
 use broker::retained::Search;
 use broker::routes::{Interest, Place};
 use broker::{
-    Cause, ClientIdentity, ConnId, Effects, Event, Extent, InterestChange, Passing, Pressure, Stamp, Step,
-    Ticket, Wait,
+    Cause, ClientIdentity, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing,
+    Pressure, Stamp, Step, Ticket, Wait,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
@@ -80,6 +80,8 @@ pub struct ShardEffects {
     /// The malformed packet for which the next connection ends, for the log.
     pub(super) bad_packet: Option<BadPacket>,
     pub(super) traffic: Traffic,
+    /// Messages that the driver has dropped or refused.
+    pub(super) drops: Drops,
     pub(super) latency: LatencyMeter,
     pub(super) history: History,
 }
@@ -113,6 +115,7 @@ impl ShardEffects {
             holds: 0,
             bad_packet: None,
             traffic: Traffic::default(),
+            drops: Drops::default(),
             latency: LatencyMeter::new(),
             history,
         }
@@ -362,6 +365,7 @@ impl Effects for ShardEffects {
             self.traffic.forwarded += 1;
             if !self.lanes.push(place, frame) {
                 self.traffic.dropped += 1;
+                self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
                 self.report_lost(place);
             }
             return;
@@ -370,6 +374,7 @@ impl Effects for ShardEffects {
         let waiting = self.siblings[shard].sender.bytes_waiting();
         if waiting > SIBLING_BYTES_MAX {
             self.traffic.dropped += 1;
+            self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
             self.report_lost(place);
             return;
         }
@@ -440,6 +445,7 @@ impl Effects for ShardEffects {
             }
             Err(refused) => {
                 tracing::warn!(topic, ?refused, "a message was not retained");
+                self.drops.add(&String::from_utf8_lossy(message.view().publisher), DropReason::Retained, 1);
                 (Wait::Over, None)
             }
         }

@@ -143,6 +143,8 @@ pub enum ShardCommand {
     /// Some of the client ids that a condition selects, with the numbers of their subscriptions. `from` is 0, then the number that
     /// the last answer names.
     Index { from: u32, matches: ClientCondition, reply: Reply<IndexPart> },
+    /// The messages that were dropped or refused since the last such command.
+    TakeDrops(Reply<broker::Drops>),
     /// Numbers of connections, sessions and subscriptions.
     Gauges(Reply<Gauges>),
     /// Facts about those clients that are here, and what went over their sockets.

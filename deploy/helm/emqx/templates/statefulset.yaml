@@ -71,9 +71,14 @@ spec:
             failureThreshold: 600
           readinessProbe:
             {{- if include "emqx.hasHttpApi" . }}
-            # Keeps new clients away while the node is short of memory or fetches users from its cluster.
+            # Keeps new clients away from a node that would refuse them.
             httpGet:
+              {{- if eq .Values.podManagementPolicy "OrderedReady" }}
+              # The next pod starts only when this one is ready, so this one must not wait for a quorum.
+              path: /ready?ignore=cluster
+              {{- else }}
               path: /ready
+              {{- end }}
               port: mgmt
             {{- else }}
             exec:

@@ -199,8 +199,14 @@ impl Sessions {
             });
         }
         let dropped = session.queue.limit(session.rules.queue_max);
-        session.dropped = session.dropped.saturating_add(dropped as u32);
-        self.dropped += if self.at.is_author { dropped as u64 } else { 0 };
+        if dropped > 0 {
+            session.dropped = session.dropped.saturating_add(dropped as u32);
+            // Every node drops them, and one reports it.
+            if self.at.is_author {
+                self.dropped += dropped as u64;
+                self.drops.add(&session.id, crate::DropReason::QueueFull, dropped as u64);
+            }
+        }
         self.queued = self.queued + session.queue.items.len() as u64 - before as u64;
         result
     }

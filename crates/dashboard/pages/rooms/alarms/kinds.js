@@ -13,6 +13,88 @@ function kinds() {
   const listeners = { room: "listeners", title: t("Show the listeners") };
   const clients = { room: "clients", title: t("Show the clients") };
   return {
+    node_not_joined: {
+      title: t("A node has not joined its cluster"),
+      text: t("It refuses clients until it has joined."),
+      todo: t("Start the other members, or check the connections to them."),
+      more: cluster,
+    },
+    sessions_no_quorum: {
+      title: t("Persistent sessions have no quorum"),
+      text: t("The node refuses persistent sessions and messages for them."),
+      todo: t("Start the missing nodes, or repair the network or the disk."),
+      more: cluster,
+    },
+    sessions_no_copy: {
+      title: t("A node has no copy of the sessions yet"),
+      text: t("The node refuses persistent sessions and messages for them."),
+      todo: t("Wait for the copy. If it does not come, check the connections."),
+      more: cluster,
+    },
+    sessions_not_founded: {
+      title: t("Replication has not begun"),
+      text: t("The node refuses persistent sessions and messages for them."),
+      todo: t("Start or upgrade the nodes that the alarm names, or remove them."),
+      more: cluster,
+    },
+    sessions_memory_full: {
+      title: t("The memory for sessions is full"),
+      text: t("The node refuses messages for persistent sessions."),
+      todo: t("Let the clients take their messages, or end their sessions."),
+      more: clients,
+    },
+    sessions_disk_full: {
+      title: t("The disk for sessions is full"),
+      text: t("The node refuses messages for persistent sessions."),
+      todo: t("Free some space. The node goes on by itself."),
+      more: clients,
+    },
+    messages_refused: {
+      title: t("Messages are refused"),
+      text: t("The alarm has the reason and the clients. It ends 15 seconds after the last message."),
+      todo: t("Remove the cause, or raise the limit that it names."),
+      more: clients,
+    },
+    messages_dropped: {
+      title: t("Messages are dropped"),
+      text: t("The alarm has the reason and the clients. It ends 15 seconds after the last message."),
+      todo: t("Remove the cause, or raise the limit that it names."),
+      more: clients,
+    },
+    sessions_diverged: {
+      title: t("Copies of the sessions have diverged"),
+      text: t("Acknowledged messages may be lost."),
+      todo: t("Check the data of the consumers. Then end this alarm."),
+    },
+    sessions_recovered: {
+      title: t("Sessions go on after the loss of their quorum"),
+      text: t("Acknowledged messages may be lost."),
+      todo: t("Check the data of the consumers. Then end this alarm."),
+    },
+    sessions_copy_missing: {
+      title: t("A copy of the sessions is missing"),
+      text: t("A further failure may stop persistent sessions or lose messages."),
+      todo: t("Start the missing nodes, or repair the network or the disk."),
+      more: cluster,
+    },
+    sessions_not_replicated: {
+      title: t("Sessions are not replicated"),
+      text: t("A member is down or runs an older version."),
+      todo: t("Start or upgrade the nodes that the alarm names, or remove them."),
+      more: cluster,
+    },
+    node_down: {
+      title: t("A member is down"),
+      text: t("It has ended without a stop, or cannot be reached."),
+      todo: t("Start it again, or remove it from the cluster."),
+      more: cluster,
+    },
+    messages_wait_for_node: {
+      title: t("Messages wait for an absent member"),
+      text: t("They are for its persistent sessions, and are dropped when too many wait."),
+      todo: t("Start it again, or remove it from the cluster."),
+      more: cluster,
+    },
     partition: {
       title: t("A node is silent"),
       text: t("The network between the nodes is split, or a host is down or hangs."),

@@ -8,7 +8,7 @@ import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {{ role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
+ * @typedef {{ role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
  * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number, replica?: Replica | null }} NodeDurable
  */
 
@@ -25,6 +25,10 @@ function health(replica) {
   if (replica.snapshot_bytes !== null) return `${t("Getting a copy")}: ${bytes(replica.snapshot_bytes)}`;
   if (replica.is_disk_stuck) return html`<${Badge} kind="bad">${t("Disk is stuck")}<//>`;
   const missing = replica.unheard.length > 0 ? ` ${t("Missing")}: ${replica.unheard.join(", ")}` : "";
+  if (replica.has_quorum && replica.copies.length < replica.copies_wanted) {
+    const about = { n: replica.copies.length, all: replica.copies_wanted };
+    return html`<${Badge} kind="warn">${t("{n} of {all} copies", about)}<//>${missing}`;
+  }
   return replica.has_quorum
     ? html`<${Badge} kind="good">${t("Quorum")}<//>${missing}`
     : html`<${Badge} kind="bad">${t("No quorum")}<//>${missing}`;

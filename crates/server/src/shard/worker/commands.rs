@@ -38,6 +38,12 @@ impl Worker {
                 found.extend(absent);
                 answer(reply, (found, next.or(further)));
             }
+            ShardCommand::TakeDrops(reply) => {
+                let mut drops = shard.take_drops();
+                drops.merge(&std::mem::take(&mut fx.drops));
+                drops.merge(&replica.map(Replica::take_drops).unwrap_or_default());
+                answer(reply, drops);
+            }
             ShardCommand::Gauges(reply) => answer(reply, gauges(shard, replica)),
             ShardCommand::Clients { ids, reply } => {
                 let clients =
