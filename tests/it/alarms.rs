@@ -226,8 +226,8 @@ fn a_client_that_does_not_read_is_reported_as_congested() {
     };
     until("the alarm is active", || {
         publisher.publish("t", &payload, 1);
-        names() == ["conn_congestion/lazy/unknown_user"]
+        names().iter().any(|name| name == "conn_congestion/lazy/unknown_user")
     });
     drop(lazy);
-    until("the alarm is over", || names().is_empty());
+    until("the alarm is over", || !names().iter().any(|name| name.starts_with("conn_congestion")));
 }

@@ -8,7 +8,9 @@ use crate::node::{Node, cluster_with, until};
 
 fn node_with(settings: &[(&str, &str)]) -> Node {
     let mut node = Node::new();
-    settings.iter().for_each(|(key, value)| node.set(key, value));
+    for (key, value) in settings {
+        node.env(&format!("EMQX_{}", key.replace('.', "__").to_uppercase()), value);
+    }
     node.start();
     node
 }
