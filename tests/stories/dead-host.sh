@@ -23,5 +23,5 @@ expect_serving
 
 step "the operator removes it"
 says "Remove the node from cluster successfully." ctl "$one" cluster force-leave "$(name_of "$dead")"
-end_traffic
+end_traffic messages_dropped
 says partition ctl "$one" alarms history

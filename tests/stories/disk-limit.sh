@@ -4,15 +4,12 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3
 install_nodes s1 s2 s3
-for h in s1 s2 s3; do mount -t tmpfs -o size=100m none "$DIR/$h/data" || skip "no file system can be mounted here"; done
+for h in s1 s2 s3; do mount -t tmpfs -o size=64m none "$DIR/$h/data" || skip "no file system can be mounted here"; done
 form_cluster s1 s2 s3
 begin_traffic
 
 step "the consumer stays away"
-clients archive away
-clients bulk 5000
-eventually has_alarm s1 sessions_disk_full
-clients bulk 0
+fill_until sessions_disk_full s1
 expect_trouble sessions_disk_full s1
 
 step "a node starts on its full disk"
@@ -21,4 +18,4 @@ restart_in_turn s2
 step "the consumer returns through the load balancer, and nobody deletes a file"
 clients archive back
 clients settle
-end_traffic
+end_traffic messages_refused

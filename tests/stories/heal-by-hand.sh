@@ -24,4 +24,4 @@ is_troubled "$alone" partition >/dev/null
 
 step "the operator merges them"
 says "Heal the cluster successfully." ctl "$one" cluster heal
-end_traffic
+end_traffic messages_refused

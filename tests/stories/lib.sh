@@ -90,13 +90,26 @@ begin_traffic() {
 	clients settle
 }
 
-# end_traffic : the archive returns, the checker gives its last verdict, and all health signals must be good.
+# end_traffic [ALARM] : the archive returns, the checker gives its last verdict, and all health signals must be good. The operator
+# ends the alarms about past messages that begin with ALARM; by themselves they end after 15 s.
 end_traffic() {
+	local h alarm
 	step "the end"
 	clients archive back
 	clients finish
 	echo "ok: $totals"
+	for h in ${1:+$(running)}; do
+		for alarm in $(ctl "$h" alarms list | grep -o "^$1[^ ]*"); do ctl "$h" alarms deactivate "$alarm" || true; done
+	done
 	expect_healthy
+}
+
+# fill_until ALARM HOST : sends large messages to the absent archive until the node has the alarm; at most 160 MB.
+fill_until() {
+	clients archive away
+	clients bulk 5000
+	until_ok 120 slowly has_alarm "$2" "$1" || fail "$2 does not raise the alarm $1"
+	clients bulk 0
 }
 
 # mqtt pub|sub HOST OPTION... : runs a client of mosquitto on the host of the clients.
@@ -110,7 +123,9 @@ expect_refusal() {
 }
 
 # eventually CMD... : waits until the command succeeds.
-eventually() { until_ok 30 "$@" || { expect_no_crash; fail "still not so after 30 s: $*"; }; }
+eventually() { until_ok 30 slowly "$@" || { expect_no_crash; fail "still not so after 30 s: $*"; }; }
+# Each attempt starts several programs, which would take the processors from the nodes.
+slowly() { "$@" || { sleep 0.2; return 1; }; }
 
 # shows WORDS CMD... : succeeds if the output has these words, whatever the exit status.
 shows() {

@@ -27,4 +27,4 @@ install_nodes s4 s5
 start_nodes s4 s5
 for h in s4 s5; do join_node $h "$last"; done
 admit s4 s5
-end_traffic
+end_traffic messages_refused

@@ -39,4 +39,4 @@ signal_nodes STOP s1
 cp -a "$DIR/s1/data" "$DIR/copy"
 signal_nodes CONT s1
 restore_s1
-end_traffic
+end_traffic messages_refused

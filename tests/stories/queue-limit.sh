@@ -16,7 +16,7 @@ step "the consumer stays away"
 clients archive away
 clients bulk 1100
 clients settle
-eventually shows messages_dropped all_alarms
+eventually eval 'all_alarms | grep -A 1 messages_dropped/queue_full | grep archive'
 
 step "it returns, and lacks no more messages than the nodes have counted"
 clients archive back
@@ -24,5 +24,4 @@ is_caught_up() { shows "enqueued_msgs=0" eval 'for h in s1 s2 s3; do ctl $h clie
 eventually is_caught_up
 clients dropped "$(dropped)"
 clients settle
-for h in s1 s2 s3; do ! has_alarm $h messages_dropped >/dev/null || ctl $h alarms deactivate messages_dropped; done
-end_traffic
+end_traffic messages_dropped/queue_full

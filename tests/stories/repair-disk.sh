@@ -28,4 +28,4 @@ new_disk s3
 start_nodes s3
 says "Join the cluster successfully." ctl s3 cluster join "$(name_of s1)"
 admit s3
-end_traffic
+end_traffic messages_refused

@@ -27,4 +27,4 @@ clients ready on
 
 step "it joins"
 says "Join the cluster successfully." ctl s3 cluster join "$(name_of s1)"
-end_traffic
+end_traffic messages_refused

@@ -39,4 +39,4 @@ clients settle
 
 step "the network is mended"
 $NET heal
-end_traffic
+end_traffic messages_refused

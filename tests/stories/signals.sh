@@ -16,7 +16,7 @@ ask() {
 			sed -nE 's|^http.*/(ready )|\1|p; s/^emqx_(sessions_replicated_|cluster_)?(no_quorum|nodes_running|alarms_active)[^ ]*/\2/p'
 		{ ctl "$1" cluster status --json; ctl "$1" alarms list --json; } | jq -rs '
 			"running \(.[0].running_nodes | sort | join(" "))", "stopped \(.[0].stopped_nodes | join(" "))",
-			"problems \(.[0].problems // [] | map(tojson) | join(" "))",
+			"problems \(.[0].problems // [] | map(.name) | join(" "))",
 			"alarms \([.[1] | .. | .name? // empty] - ["high_cpu_usage", "high_system_memory_usage", "low_disk_space"] | join(" "))"'
 	)
 }
@@ -51,7 +51,7 @@ is_well() { serves "$1" && signal_is stopped "" && signal_is alarms "" && signal
 
 # is_troubled HOST ALARM : succeeds if the node has the alarm, and no other signal says that all is well.
 is_troubled() {
-	has_alarm "$1" "$2" && ask "$1" && signal_has problems '?' && signal_has alarms_active '[1-9]' && ! ctl "$1" cluster doctor
+	has_alarm "$1" "$2" && ask "$1" && signal_has problems "$2" && signal_has alarms_active '[1-9]' && ! ctl "$1" cluster doctor
 }
 
 # expect_all "HOST..." CHECK ARGUMENT... : waits until the check succeeds for each host.

@@ -175,10 +175,10 @@ impl Run {
 
     fn settle(&self) -> Vec<Violation> {
         self.is_settling.store(true, Ordering::Relaxed);
+        let mut violations = self.wait_for_bulk();
         let before = self.history.check(Checker::mark);
-        let mut violations = self.wait_for(|checker| {
-            [checker.stalled(&before), checker.unsubscribed(), self.bulk_stalled()].concat()
-        });
+        violations
+            .extend(self.wait_for(|checker| [checker.stalled(&before), checker.unsubscribed()].concat()));
         self.history.record("run", Event::Recovered);
         let mut after = self.history.check(Checker::mark).without_wills();
         if self.is_archive_away.load(Ordering::Relaxed) {
@@ -188,14 +188,18 @@ impl Run {
         violations
     }
 
-    fn bulk_stalled(&self) -> Vec<Violation> {
-        match self.bulk_left.load(Ordering::Relaxed) {
-            0 => Vec::new(),
-            left => vec![Violation {
-                rule: Rule::NoProgress,
-                evidence: format!("{left} large messages are left"),
-            }],
+    /// Waits until all large messages are published, as long as their number falls.
+    fn wait_for_bulk(&self) -> Vec<Violation> {
+        let left = || self.bulk_left.load(Ordering::Relaxed);
+        while let before @ 1.. = left() {
+            let evidence = format!("{before} large messages are not published");
+            let stall = Violation { rule: Rule::NoProgress, evidence };
+            let violations = self.wait_for(|_| Vec::from_iter((left() == before).then(|| stall.clone())));
+            if !violations.is_empty() {
+                return violations;
+            }
         }
+        Vec::new()
     }
 
     fn finish(&self) -> Vec<Violation> {
@@ -208,12 +212,15 @@ impl Run {
         self.wait_for(|checker| checker.missing(&checker.mark()))
     }
 
-    /// Waits until a check finds nothing. Returns its findings after [`PROGRESS_LIMIT`].
+    /// Waits until a check finds nothing. Returns its findings if they have not become fewer for [`PROGRESS_LIMIT`].
     fn wait_for(&self, check: impl Fn(&Checker) -> Vec<Violation>) -> Vec<Violation> {
-        let begun = Instant::now();
+        let (mut fewest, mut since) = (usize::MAX, Instant::now());
         loop {
             let violations = self.history.check(&check);
-            if violations.is_empty() || begun.elapsed() > PROGRESS_LIMIT {
+            if violations.len() < fewest {
+                (fewest, since) = (violations.len(), Instant::now());
+            }
+            if violations.is_empty() || since.elapsed() > PROGRESS_LIMIT {
                 return violations;
             }
             thread::sleep(Duration::from_millis(100));
