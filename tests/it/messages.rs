@@ -537,3 +537,20 @@ fn packets_sent_together_with_the_connect_are_handled_even_if_the_client_has_gon
         assert_eq!(watcher.message().topic, format!("gone/c{round}"));
     }
 }
+
+#[test]
+fn a_busy_member_that_unsubscribes_and_ends_leaves_its_messages_to_the_group() {
+    let nodes = cluster(2);
+    let (mut publisher, mut busy) = (nodes[0].client("publisher"), nodes[0].client("busy"));
+    busy.subscribe("$share/g/jobs", 1).acknowledge_by_hand();
+    for n in 0..200 {
+        publisher.publish("jobs", &n.to_string(), 1);
+    }
+    let mut heir = nodes[1].client("heir");
+    heir.subscribe("$share/g/jobs", 1);
+    busy.unsubscribe("$share/g/jobs");
+    drop(busy);
+    let mut got: Vec<u32> = (0..200).map(|_| heir.message().text().parse().unwrap()).collect();
+    got.sort_unstable();
+    assert_eq!(got, Vec::from_iter(0..200));
+}

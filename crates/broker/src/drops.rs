@@ -47,6 +47,9 @@ reasons! {
     ForceShutdown = "messages_dropped/force_shutdown", "dropped with a session that force_shutdown_policy has ended";
     Evicted = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
     NodeLost = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
+    // A node stands in place of the client, see `DropReason::names_nodes`.
+    NodeQueueFull = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
+    NodeGone = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";
     // The client is the publisher.
     LaneFull = "messages_dropped/lane_full", "of a publisher dropped, as too many wait for another node or thread";
     MemoryShort = "messages_refused/memory", "of a publisher refused, as the node is short of memory (node.max_memory)";
@@ -58,6 +61,13 @@ reasons! {
     InvalidTopic = "messages_refused/invalid_topic", "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
     Delayed = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
     Retained = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
+}
+
+impl DropReason {
+    /// True if the messages are counted by the name of the node for which they waited, and not by client.
+    pub fn names_nodes(self) -> bool {
+        matches!(self, DropReason::NodeQueueFull | DropReason::NodeGone)
+    }
 }
 
 /// Dropped and refused messages by reason. Its size does not depend on the number of clients.

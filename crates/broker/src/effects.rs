@@ -11,6 +11,8 @@ use mqtt::{Epoch, Message, MessageRef, Now, Reason};
 use crate::access::{Operation, Subject};
 use crate::client::{Client, ConnId};
 use crate::client_info::{ClientIdentity, ClientInfo};
+use crate::drops::DropReason;
+use crate::holders::HolderChange;
 use crate::newcomer::ConnInfo;
 use crate::retained::Search;
 use crate::routes::{GroupCount, Interest, Place};
@@ -259,7 +261,7 @@ pub trait Effects {
         Pressure::None
     }
 
-    /// Whether messages of clients are accepted: no peer and no sibling shard is too far behind.
+    /// Whether messages of clients are accepted: no sibling shard is too far behind.
     fn may_read(&self) -> bool {
         true
     }
@@ -268,10 +270,11 @@ pub trait Effects {
     /// payload need not be copied.
     fn forward(&mut self, place: Place, frame: [&[u8]; 2]);
 
-    /// Whether there is room for a frame of that length to wait for a place out of reach.
-    fn can_wait(&self, _place: Place, _length: usize) -> bool {
-        true
-    }
+    /// Reports messages that waited for a peer and are dropped.
+    fn dropped_for(&mut self, _peer: Place, _reason: DropReason, _count: u64) {}
+
+    /// Passes a change to the [`crate::holders::Holders`] of this node, in order with [`Effects::interest_changed`].
+    fn holders_changed(&mut self, _change: HolderChange) {}
 
     /// Passes a change of this shard's subscriptions to the other places.
     fn interest_changed(&mut self, change: InterestChange<'_>);

@@ -23,6 +23,9 @@ const HOPS_SHIFT: u32 = 2;
 /// the others: when members of several places end at the same time, the message must not go round for ever.
 pub(crate) const HOPS_MAX: u8 = 8;
 
+/// Bytes of a frame before its picks, without a stamp.
+pub(crate) const HEAD_BYTES: usize = 12;
+
 const INDEX: u8 = 0;
 const STICKY: u8 = 1;
 
@@ -53,7 +56,7 @@ pub(crate) struct Head {
 /// Clears `into` and begins a frame there. Picks follow, then the encoded message.
 pub(crate) fn begin(into: &mut Vec<u8>, head: Head) {
     let Head { publication, reach, retained, is_burst } = head;
-    let mut head = [0; 12];
+    let mut head = [0; HEAD_BYTES];
     head[0] = if is_burst { BURST } else { MESSAGE };
     head[1] = match reach {
         Reach::Everyone => 0,
@@ -117,6 +120,11 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Frame<'_>> {
     }
     let picks = &start[..start.len() - reader.0.len()];
     Some(Frame { head: Head { publication, reach, retained, is_burst }, picks, message: reader.0 })
+}
+
+/// True if the bytes of a frame name members of shared groups.
+pub fn has_picks(bytes: &[u8]) -> bool {
+    parse(bytes).is_some_and(|frame| frame.has_picks())
 }
 
 impl<'a> Frame<'a> {

@@ -13,7 +13,9 @@ mod drops;
 mod effects;
 pub mod exclusive;
 mod frame;
+mod group_backlog;
 mod groups;
+pub mod holders;
 mod lookup;
 mod mailbox;
 mod migration;
@@ -46,6 +48,7 @@ pub use drops::{DropReason, Drops, Tally};
 pub use effects::{
     Cause, Effects, Event, Extent, InterestChange, Passing, Pressure, Profile, Step, Ticket, Wait,
 };
+pub use frame::has_picks as frame_has_picks;
 pub use migration::handoff_client_id;
 pub use newcomer::{ConnInfo, acceptable, fill_mountpoint};
 pub use session_log::{LogEntry, StoredSession, StoredSessions};

@@ -182,12 +182,16 @@ impl Mailbox {
 
     /// Takes all QoS 2 messages.
     pub(crate) fn take_qos2(&mut self) -> Vec<QueuedMessage> {
+        self.extract(|queued| queued.options().qos == 2)
+    }
+
+    /// Takes the messages that match.
+    pub(crate) fn extract(&mut self, matches: impl Fn(&QueuedMessage) -> bool) -> Vec<QueuedMessage> {
         let Some(contents) = &mut self.0 else { return Vec::new() };
         let ranked =
             contents.ranked.iter_mut().flat_map(|ranked| ranked.queues.iter_mut().map(|(_, queue)| queue));
         let queues = std::iter::once(&mut contents.plain).chain(ranked);
-        let taken: Vec<QueuedMessage> =
-            queues.flat_map(|queue| queue.extract(|l| l.options().qos == 2)).collect();
+        let taken: Vec<QueuedMessage> = queues.flat_map(|queue| queue.extract(&matches)).collect();
         taken.iter().for_each(|queued| contents.count_out(queued));
         taken
     }

@@ -128,10 +128,13 @@ impl Registry {
     }
 
     /// The last session of a client has ended here: an older session on a node out of reach shall end when that node is back.
-    pub(crate) fn end_older_later(&mut self, client: &Arc<str>, stamp: Stamp) {
-        if self.is_left_behind(client) && self.ended.len() < ENDED_MAX {
+    /// Returns false if there is none, or no room to remember it.
+    pub(crate) fn end_older_later(&mut self, client: &Arc<str>, stamp: Stamp) -> bool {
+        let is_noted = self.is_left_behind(client) && self.ended.len() < ENDED_MAX;
+        if is_noted {
             self.ended.insert(Arc::clone(client), stamp);
         }
+        is_noted
     }
 
     /// The claim of the client's last session if that has ended here since `stamp`.
@@ -142,6 +145,14 @@ impl Registry {
     /// Every node can be reached again, and has been told of sessions that have ended.
     pub(crate) fn forget_ended(&mut self) {
         self.ended.clear();
+    }
+
+    /// The peers out of reach whose claims of the client id are older than `stamp`.
+    pub(crate) fn left_behind(&self, client: &str, stamp: Stamp) -> Vec<Place> {
+        let hash = self.hasher.hash_one(client);
+        let claims = || self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
+        let has_older = |place: &Place| claims().any(|e| e.place == *place && e.stamp < stamp);
+        self.out_of_reach.iter().copied().filter(has_older).collect()
     }
 
     /// True if a peer that is out of reach has claimed the client id.

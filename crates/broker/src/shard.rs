@@ -8,6 +8,7 @@
 //! | [`Directory`] | clients by slot, client id and connection, and their timers | all |
 //! | [`Subscriptions`] | the index of filters, shared groups, exclusive subscriptions | `subscribe`, `exclusive` |
 //! | [`SharedTargets`] | targets that several publishers share | `dispatch`, `forward`, `burst` |
+//! | [`GroupBacklog`] | messages of shared groups that wait for a member | `regroup` |
 //! | [`Permissions`] | access rules | `access` |
 //! | [`PendingAnswers`] | open questions to the driver, and SUBACKs that wait | `subscribe`, `publish` |
 //! | [`Registry`] | client ids that other nodes claim | `peers` |
@@ -16,6 +17,7 @@
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
 
+mod absent;
 mod access;
 mod admin;
 mod adopt;
@@ -32,6 +34,7 @@ mod handoff;
 mod merge;
 mod peers;
 mod publish;
+mod regroup;
 mod replay;
 mod replicate;
 mod snapshot;
@@ -40,6 +43,7 @@ mod subscribe;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster::Stamp;
@@ -52,6 +56,7 @@ use crate::client::{ConnId, State, earlier};
 use crate::directory::Directory;
 use crate::drops::{DropReason, Drops};
 use crate::effects::{Cause, Effects, Extent, Ticket, Wait};
+use crate::group_backlog::GroupBacklog;
 use crate::groups::Rng;
 use crate::lookup::SharedTargets;
 use crate::pending::{Pending, PendingAnswers};
@@ -91,6 +96,11 @@ pub struct Shard {
     clients: Directory,
     subscriptions: Subscriptions,
     targets: SharedTargets,
+    group_backlog: GroupBacklog,
+    /// Bytes that wait for each silent peer and that [`crate::holders`] does not know yet.
+    unreported_bytes: BTreeMap<Place, usize>,
+    /// The node stops, so messages of groups prefer members on other nodes.
+    is_stopping: bool,
     registry: Registry,
     publications: PublicationMarks,
     dedup: MigrationDedup,
@@ -134,6 +144,9 @@ impl Shard {
             clients: Directory::new(rng.next()),
             subscriptions: Subscriptions::new(place, node_key, rng.next(), seed, (&settings).into()),
             targets: SharedTargets::new(),
+            group_backlog: GroupBacklog::default(),
+            unreported_bytes: BTreeMap::new(),
+            is_stopping: false,
             registry: Registry::new(rng.next()),
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),
@@ -364,6 +377,9 @@ impl Shard {
     pub fn expire(&mut self, now: Now, fx: &mut impl Effects) {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
+        if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
+            self.serve_group_backlog(now, fx);
+        }
         let some = self.searching.len().min(SEARCHES_A_TURN);
         for slot in self.searching.drain(..some).collect::<Vec<_>>() {
             if self.clients.contains(slot) {
@@ -379,7 +395,7 @@ impl Shard {
     /// The time at which [`Shard::expire`] has to be called.
     pub fn wake_at(&self) -> Option<Now> {
         if self.searching.is_empty() {
-            earlier(self.clients.wake_at(), self.outbox.wake_at())
+            earlier(earlier(self.clients.wake_at(), self.outbox.wake_at()), self.group_backlog.wake_at())
         } else {
             Some(Now(0))
         }

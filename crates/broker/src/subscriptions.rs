@@ -9,6 +9,7 @@ use hashbrown::HashMap;
 use crate::client::Client;
 use crate::effects::{Effects, InterestChange, Ticket};
 use crate::groups::{Group, GroupRules, Groups, shared_key};
+use crate::holders::{Holder, HolderChange, Lifetime};
 use crate::routes::{FilterId, GroupCount, Member, Place, Set, Table};
 use crate::subscription::{Options, Subscription, Target};
 
@@ -102,6 +103,7 @@ impl Subscriptions {
             Some(subscriptions) => subscriptions.insert(subscription),
             none => {
                 *none = Some(Set::One(subscription));
+                client.announce_lifetime(fx);
                 None
             }
         };
@@ -122,7 +124,7 @@ impl Subscriptions {
         let inserted = self.index.insert(filter, Target::new(slot, options.pack()));
         let before = inserted.replaced.map(|t| Subscription::new(inserted.id, None, t.options()));
         let subscription = Subscription::new(inserted.id, None, options);
-        self.note_persistent(client.is_kept_here(), before, Some(subscription), filter, fx);
+        self.note_persistent(client, before, Some(subscription), filter, fx);
         let is_new = inserted.replaced.is_none();
         let plain = self.index.members(inserted.id).iter().filter(|t| t.group().is_none());
         let is_first = is_new && plain.take(2).count() == 1;
@@ -154,7 +156,7 @@ impl Subscriptions {
             self.shared_count += 1;
         }
         let key = shared_key(name, filter);
-        self.note_persistent(client.is_kept_here(), before, Some(subscription), &key, fx);
+        self.note_persistent(client, before, Some(subscription), &key, fx);
         (subscription, Added { is_new, is_announced: is_new })
     }
 
@@ -166,6 +168,7 @@ impl Subscriptions {
             Ok(Some(ended)) => ended,
             Err(last) => {
                 client.subscriptions = None;
+                client.announce_lifetime(fx);
                 last
             }
         };
@@ -175,18 +178,12 @@ impl Subscriptions {
         if let Some(arriving) = &mut client.arriving {
             arriving.resubscribed = true;
         }
-        self.forget(slot, client.is_kept_here(), ended, fx);
+        self.forget(slot, client, ended, fx);
         true
     }
 
     /// Removes a subscription from the index that its session does not have any more.
-    pub(crate) fn forget(
-        &mut self,
-        slot: u32,
-        is_persistent: bool,
-        ended: Subscription,
-        fx: &mut impl Effects,
-    ) {
+    pub(crate) fn forget(&mut self, slot: u32, client: &Client, ended: Subscription, fx: &mut impl Effects) {
         self.count -= 1;
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.shared_filter(ended.filter).cloned() else { return };
@@ -195,12 +192,12 @@ impl Subscriptions {
             if !self.index.members(ended.filter).iter().any(|t| t.group().is_none()) {
                 fx.interest_changed(InterestChange::Remove(&filter));
             }
-            self.note_persistent(is_persistent, Some(ended), None, &filter, fx);
+            self.note_persistent(client, Some(ended), None, &filter, fx);
             return;
         };
         self.shared_count -= 1;
         let key = self.groups.group(number).map(Group::key).unwrap_or_default();
-        self.note_persistent(is_persistent, Some(ended), None, &key, fx);
+        self.note_persistent(client, Some(ended), None, &key, fx);
         if let Some(group) = self.groups.group_mut(number) {
             group.remove(slot);
             let is_empty = group.is_empty();
@@ -273,8 +270,11 @@ impl Subscriptions {
         for subscription in client.subscriptions() {
             if subscription.options().qos > 0 {
                 let text = self.text(*subscription);
-                self.count_persistent(subscription.key(), &text, is_persistent, fx);
+                self.count_persistent(client, subscription.key(), &text, is_persistent, fx);
             }
+        }
+        if !is_persistent && client.subscriptions.is_some() {
+            fx.holders_changed(HolderChange::Entry(Holder::of(&client.id).session(), None));
         }
     }
 
@@ -286,22 +286,31 @@ impl Subscriptions {
     /// A subscription has changed from `before` to `after`; `text` is its filter, see [`Subscriptions::text`].
     fn note_persistent(
         &mut self,
-        is_persistent: bool,
+        client: &Client,
         before: Option<Subscription>,
         after: Option<Subscription>,
         text: &str,
         fx: &mut impl Effects,
     ) {
-        let counts = |s: &Subscription| is_persistent && s.options().qos > 0;
+        let counts = |s: &Subscription| client.is_kept_here() && s.options().qos > 0;
         let (before, after) = (before.filter(counts), after.filter(counts));
         if before.is_some() != after.is_some()
             && let Some(changed) = before.or(after)
         {
-            self.count_persistent(changed.key(), text, after.is_some(), fx);
+            self.count_persistent(client, changed.key(), text, after.is_some(), fx);
         }
     }
 
-    fn count_persistent(&mut self, key: u64, text: &str, is_added: bool, fx: &mut impl Effects) {
+    fn count_persistent(
+        &mut self,
+        client: &Client,
+        key: u64,
+        text: &str,
+        is_added: bool,
+        fx: &mut impl Effects,
+    ) {
+        let held = Holder::of(&client.id).subscription(text);
+        fx.holders_changed(HolderChange::Entry(held, is_added.then(Lifetime::default)));
         let count = self.persistent.entry(key).or_default();
         let before = *count;
         *count = if is_added { before + 1 } else { before.saturating_sub(1) };
@@ -311,6 +320,18 @@ impl Subscriptions {
         }
         if (before == 0) != (after == 0) {
             fx.interest_changed(InterestChange::Persistent(text, is_added));
+        }
+    }
+}
+
+impl Client {
+    /// Tells the other nodes how long a persistent session lives, or that it has no subscriptions any more.
+    #[inline]
+    pub(crate) fn announce_lifetime(&self, fx: &mut impl Effects) {
+        if self.is_kept_here() {
+            let lifetime = Lifetime { expiry_secs: self.expiry, is_connected: self.is_connected() };
+            let lifetime = self.subscriptions.is_some().then_some(lifetime);
+            fx.holders_changed(HolderChange::Entry(Holder::of(&self.id).session(), lifetime));
         }
     }
 }

@@ -62,9 +62,10 @@ pub async fn watch(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: Cont
         for (reason, tally) in drops.iter() {
             *node.totals.lock().entry(reason).or_default() += tally.total();
             let all = episodes.add(reason, tally, now);
-            let clients: Vec<_> =
-                all.worst().iter().map(|(id, count)| json!({ "clientid": id, "count": count })).collect();
-            let details = json!({ "reason": reason.word(), "count": all.total(), "clients": clients });
+            let (list, name) = if reason.names_nodes() { ("nodes", "node") } else { ("clients", "clientid") };
+            let worst: Vec<_> =
+                all.worst().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
+            let details = json!({ "reason": reason.word(), "count": all.total(), list: worst });
             control.update_alarm(reason.alarm(), details, sentence(reason, all));
         }
         episodes.expire(now).into_iter().for_each(|reason| control.deactivate(reason.alarm()));
@@ -128,7 +129,8 @@ fn sentence(reason: DropReason, tally: &Tally) -> String {
     let named = &worst[..worst.len().min(NAMED_MAX)];
     let clients: Vec<String> = named.iter().map(|(id, count)| format!("{id:?} ({count})")).collect();
     let others = if named.iter().map(|(_, count)| count).sum::<u64>() < total { " and others" } else { "" };
-    format!("{text}. Clients: {}{others}", clients.join(", "))
+    let label = if reason.names_nodes() { "Nodes" } else { "Clients" };
+    format!("{text}. {label}: {}{others}", clients.join(", "))
 }
 
 #[cfg(test)]

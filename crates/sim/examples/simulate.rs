@@ -1,6 +1,7 @@
 //! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
-//! sessions are on disk. Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts.
+//! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
+//! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -43,6 +44,7 @@ fn main() -> ExitCode {
     for seed in (first..first.saturating_add(count))
         .chain(sim::EXCLUSIVE..sim::EXCLUSIVE + more)
         .chain(sim::STORED..sim::STORED + more)
+        .chain(sim::OPERATIONS..sim::OPERATIONS + more)
     {
         match sim::run(seed, chaos) {
             Ok(counts) if count == 1 => println!("seed {seed}: holds; {counts:?}"),
@@ -53,7 +55,10 @@ fn main() -> ExitCode {
             }
         }
     }
-    println!("{count} seeds from {first} on hold, {more} from {} and {} on", sim::EXCLUSIVE, sim::STORED);
+    println!(
+        "{count} seeds from {first} on hold, {more} from each of {:?} on",
+        [sim::EXCLUSIVE, sim::STORED, sim::OPERATIONS]
+    );
     ExitCode::SUCCESS
 }
 

@@ -51,6 +51,7 @@ pub enum ClientEvent {
     Refused(Reason),
     Message { topic: String, payload: Vec<u8>, qos: QoS, retain: bool, packet_id: u16 },
     Acknowledged { message: u64 },
+    Rejected { message: u64 },
     Subscribed(Vec<(String, QoS)>),
     Unsubscribed(String),
     Exclusive { granted: bool },
@@ -65,6 +66,8 @@ pub struct Client {
     /// The session outlives the current connection. Before 5.0 a clean session does not.
     pub keeps_session: bool,
     pub will: bool,
+    /// The client acknowledges no message.
+    pub is_busy: bool,
     pub conn: Option<Connection>,
     pub pending: VecDeque<Pending>,
     /// Packet identifiers of received QoS 2 messages, until PUBREL.
@@ -83,6 +86,7 @@ impl Client {
             persistent,
             keeps_session: false,
             will,
+            is_busy: false,
             conn: None,
             pending: VecDeque::new(),
             received: BTreeSet::new(),
@@ -325,6 +329,10 @@ impl Client {
             AckKind::Puback if !failed => {
                 self.pending.remove(at);
                 events.push(ClientEvent::Acknowledged { message });
+            }
+            AckKind::Puback | AckKind::Pubrec => {
+                self.pending.remove(at);
+                events.push(ClientEvent::Rejected { message });
             }
             _ => drop(self.pending.remove(at)),
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use broker::Ticket;
 use broker::exclusive::{Effect, Exclusive, RoundId};
+use broker::holders::Holders;
 use broker::registry::Absence;
 use broker::retained::Retained;
 use broker::routes::{Change, GroupCount, Interest, Place};
@@ -26,12 +27,16 @@ pub const CLIENTS: TableId = TableId(3);
 pub const EXCLUSIVE: TableId = TableId(4);
 /// Shared filters with members whose sessions outlive their connections.
 pub const LASTING_GROUPS: TableId = TableId(5);
+/// See [`broker::holders`].
+pub const HOLDERS: TableId = TableId(6);
 /// All tables.
-pub const TABLES: [TableId; 5] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, LASTING_GROUPS];
+pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, LASTING_GROUPS, HOLDERS];
 /// Topic → retained message.
 pub const RETAINED: MapId = MapId(1);
 /// Kind of a cast: a handoff message between the home shards of a client id.
 pub const HANDOFF: u16 = 1;
+/// Kind of a cast: a client of a silent node has connected to the sender.
+pub const MOVES: u16 = 6;
 /// Kind of a request: the answer comes when all earlier changes are in force.
 pub const SYNC: u16 = 2;
 
@@ -139,6 +144,7 @@ pub struct Control {
     /// Peers that serve, and the current run of each.
     pub serving: BTreeMap<NodeId, Incarnation>,
     pub interest: Interest,
+    pub holders: Holders,
     pub store: RetainedStore,
     pub clock: Clock,
     /// Shards that subscribe to each filter.
@@ -180,6 +186,7 @@ impl Control {
             next_slot: 0,
             serving: BTreeMap::new(),
             interest: Interest::new(3),
+            holders: Holders::default(),
             store: RetainedStore { retained: Retained::default(), unsynced: Vec::new() },
             clock: Clock::default(),
             filter_shards: BTreeMap::new(),
@@ -240,6 +247,7 @@ impl Control {
         self.serving.remove(&node);
         self.interest.apply(&Change::Forget { place: Place::peer(slot) });
         self.exclusive.forget(Place::peer(slot));
+        self.holders.forget(Place::peer(slot));
         self.tell_shards(|| ShardMessage::PeerForgotten(Place::peer(slot)));
         self.peer_tables.retain(|(of, _), _| *of != node);
         self.unconfirmed.retain(|(of, _), _| *of != node);
@@ -273,6 +281,7 @@ impl Control {
                 key: text.into(),
                 count: value.map(GroupCount::from_bytes).unwrap_or_default(),
             }),
+            HOLDERS => self.holders.peer_entry(place, key, value, mqtt::Now(self.now.at)),
             EXCLUSIVE => {
                 self.exclusive.peer_entry(place, &text.into(), value, &mut self.exclusive_effects);
             }
@@ -341,12 +350,20 @@ impl Effects for Control {
     fn table_reset(&mut self, node: NodeId, table: TableId) {
         let keys = self.peer_tables.entry((node, table)).or_default().keys().cloned().collect();
         self.unconfirmed.insert((node, table), keys);
+        if table == HOLDERS {
+            let place = Place::peer(self.slot(node));
+            self.holders.peer_reset(place);
+        }
     }
 
     fn table_complete(&mut self, node: NodeId, table: TableId) {
         for key in self.unconfirmed.remove(&(node, table)).unwrap_or_default() {
             self.peer_tables.entry((node, table)).or_default().remove(&key);
             self.entry_changed(node, table, &key, None);
+        }
+        if table == HOLDERS {
+            let place = Place::peer(self.slot(node));
+            self.holders.peer_complete(place);
         }
     }
 
@@ -358,6 +375,13 @@ impl Effects for Control {
             Absence::OutOfReach => Change::OutOfReach { place },
             Absence::Ended => Change::Mask { place },
         });
+        if absence == Absence::OutOfReach {
+            let tables =
+                [ROUTES, LASTING_GROUPS].into_iter().filter_map(|table| self.peer_tables.get(&(node, table)));
+            let filters: Vec<_> =
+                tables.flatten().map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
+            self.holders.peer_silent(place, filters.iter(), mqtt::Now(self.now.at));
+        }
         self.exclusive.mask(place);
         self.tell_shards(|| ShardMessage::PeerMasked(place, absence));
     }
@@ -365,6 +389,7 @@ impl Effects for Control {
     fn node_ended(&mut self, node: NodeId) {
         let place = Place::peer(self.slot(node));
         self.interest.apply(&Change::Mask { place });
+        self.holders.end_absence(place);
         self.tell_shards(|| ShardMessage::PeerMasked(place, Absence::Ended));
     }
 
@@ -380,6 +405,7 @@ impl Effects for Control {
         );
         let place = Place::peer(self.slot(node));
         self.interest.apply(&Change::Unmask { place });
+        self.holders.end_absence(place);
         self.exclusive.unmask(place, &mut self.exclusive_effects);
         self.tell_shards(|| ShardMessage::PeerUnmasked(place, incarnation));
     }
@@ -390,7 +416,9 @@ impl Effects for Control {
 
     fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
         let from = Place::peer(self.slot(from));
-        if kind == HANDOFF
+        if kind == MOVES {
+            self.holders.peer_moves(body);
+        } else if kind == HANDOFF
             && let Some(client) = broker::handoff_client_id(body)
         {
             let message = ShardMessage::Handoff { from, bytes: TracedBytes(body.to_vec()) };
@@ -417,6 +445,7 @@ impl Effects for Control {
             Event::Up { id, name, .. } => {
                 let place = Place::peer(self.slot(*id));
                 self.interest.apply(&Change::NodeKey { place, key: node_key(name) });
+                self.holders.set_node_key(place, node_key(name));
             }
             Event::Left { id, .. } => self.forget(*id),
             Event::Repair { .. } => self.repairs += 1,

@@ -26,17 +26,20 @@ pub struct FaultKinds {
 }
 
 impl FaultKinds {
+    /// Nodes and network have no faults.
+    pub const NONE: FaultKinds = FaultKinds {
+        network: false,
+        cuts: false,
+        crashes: false,
+        pauses: false,
+        clocks: false,
+        clients: true,
+        churn: false,
+    };
+
     /// Draws the kinds for a run.
     pub fn choose(rng: &mut StdRng) -> FaultKinds {
-        let none = FaultKinds {
-            network: false,
-            cuts: false,
-            crashes: false,
-            pauses: false,
-            clocks: false,
-            clients: true,
-            churn: false,
-        };
+        let none = FaultKinds::NONE;
         match rng.random_range(0..10) {
             0 | 1 => none,
             2 => FaultKinds { network: true, ..none },

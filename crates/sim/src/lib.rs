@@ -11,6 +11,7 @@ pub mod client;
 pub mod control;
 pub mod faults;
 pub mod network;
+pub mod operations;
 pub mod oracle;
 pub mod process;
 pub mod quorum;
@@ -32,6 +33,8 @@ pub const CHAOS: u64 = 25_000;
 pub const EXCLUSIVE: u64 = 1 << 32;
 /// First seed of the runs in which sessions are on the disk of their node.
 pub const STORED: u64 = 1 << 33;
+/// First seed of the runs of [`operations`].
+pub const OPERATIONS: u64 = 3 << 32;
 /// First seed of the runs of [`quorum`].
 pub const QUORUM: u64 = 1 << 34;
 /// First seed of those runs of [`quorum`] in which a client's messages arrive together, so that they make bursts.
@@ -104,8 +107,12 @@ fn play(world: &mut World, chaos: u64) {
         let at = world.now + world.rng.random_range(1..500);
         world.push(at, Event::Act { client });
     }
-    world.push(world.now + 3_000, Event::Fault);
-    world.run_until(world.now + chaos);
+    if world.seed >= OPERATIONS {
+        operations::play(world, chaos);
+    } else {
+        world.push(world.now + 3_000, Event::Fault);
+        world.run_until(world.now + chaos);
+    }
     if world.oracle.violation.is_some() {
         return;
     }

@@ -44,6 +44,8 @@ pub struct Host {
     pub skew: u64,
     /// The host itself is down, so dials time out. Otherwise dials to a stopped node are refused at once.
     pub has_no_power: bool,
+    /// The host never starts again, and is no longer a member.
+    pub is_scrapped: bool,
 }
 
 /// A shard and its surroundings.
@@ -142,6 +144,7 @@ impl Process {
         let ins = self.workers.iter().flat_map(|w| w.io.lanes_in.values());
         let ins = ins.filter(|l| l.stream.is_some()).filter_map(|l| l.lane.wake_at());
         let rounds = self.control.rounds.values().map(|round| round.deadline);
+        let shards = shards.chain(self.control.holders.wake_at().map(|at| at.0));
         shards.chain(acks).chain(dials).chain(ins).chain(rounds).chain(self.node.wake_at()).min()
     }
 

@@ -5,6 +5,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use broker::holders::HolderChange;
 use broker::retained::Search;
 use broker::routes::{GroupCount, Interest, Place};
 use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait};
@@ -38,6 +39,7 @@ pub enum ControlMessage {
     Route { filter: String, on: bool },
     Members { key: String, count: GroupCount },
     Lasting { key: String, on: bool },
+    Holders(HolderChange),
     Claim { client: String, stamp: Option<Stamp> },
     Handoff { peer: Place, bytes: TracedBytes },
     SyncRoutes { extent: Extent, ticket: Ticket },
@@ -187,14 +189,18 @@ impl Effects for ShardEffects<'_> {
             assert!(place != self.io.place, "a shard does not forward to itself");
             return self.io.to_siblings.push((place.number(), frame.concat()));
         }
-        let lane = self.io.lanes_out.get_mut(&place.number());
-        if lane.is_none_or(|lane| lane.lane.push_pieces(FORWARD, frame).is_err()) {
-            self.io.refused += 1;
+        let Some(out) = self.io.lanes_out.get_mut(&place.number()) else { return self.io.refused += 1 };
+        let length = frame[0].len() + frame[1].len();
+        if !out.lane.has_room_for(length) && !self.control.serving.contains_key(&out.peer) {
+            out.stream = None;
+            out.lane.disconnected();
         }
+        while !out.lane.has_room_for(length) && out.lane.drop_oldest().is_some() {}
+        self.io.refused += u64::from(out.lane.push_pieces(FORWARD, frame).is_err());
     }
 
-    fn can_wait(&self, place: Place, length: usize) -> bool {
-        self.io.lanes_out.get(&place.number()).is_some_and(|lane| lane.lane.has_room_for(length))
+    fn holders_changed(&mut self, change: HolderChange) {
+        self.io.to_control.push(ControlMessage::Holders(change));
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {

@@ -38,6 +38,12 @@ fn sessions_on_disk_and_their_acknowledged_messages_survive_crashes() {
     assert!(sum.delivered > 1_000 && sum.resumed > 100 && sum.faults > 100, "{sum:?}");
 }
 
+#[test]
+fn traffic_between_the_living_goes_on_while_hosts_die_nodes_stop_and_consumers_stay_away() {
+    let sum = seeds(OPERATIONS..OPERATIONS + 12);
+    assert!(sum.delivered > 12_000 && sum.faults > 10, "{sum:?}");
+}
+
 /// Seeds that found faults. In the broker: handoff messages that were lost or reached a node that no longer had the session;
 /// messages for a restarted node whose lane was not connected yet; two nodes that removed one another; an exclusive filter that
 /// two sessions had for a moment. In this simulation: bytes of a stream that a cut or two pauses reordered; an oracle that forgot

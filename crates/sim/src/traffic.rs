@@ -71,18 +71,11 @@ pub fn act(world: &mut World, client: usize) {
             world.log(|| format!("c{client} loses its connection"));
             world.break_client_stream(attempt);
         }
-        3 => {
-            let bytes = world.clients[client].disconnect();
-            world.log(|| format!("c{client} disconnects"));
-            world.client_sends(attempt, bytes, false, 0);
-            world.client_sends(attempt, Vec::new(), true, 0);
-            world.clients[client].conn = None;
-            connection_lost(world, client);
-        }
+        3 => disconnect(world, client),
         4..14 if world.uses_exclusive => change_exclusive(world, client, attempt),
-        4..16 => subscribe(world, client, attempt),
-        16..20 => unsubscribe(world, client, attempt),
-        _ => publish(world, client, attempt),
+        4..16 => subscribe(world, client),
+        16..20 => unsubscribe(world, client),
+        _ => publish(world, client),
     }
 }
 
@@ -101,27 +94,47 @@ fn move_to(world: &mut World, client: usize, host: usize) {
     world.connect(client, host, false);
 }
 
-fn publish(world: &mut World, client: usize, attempt: u64) {
+/// Sends DISCONNECT and closes the connection.
+pub fn disconnect(world: &mut World, client: usize) {
+    let Some(attempt) = attempt_of(world, client) else { return };
+    let bytes = world.clients[client].disconnect();
+    world.log(|| format!("c{client} disconnects"));
+    world.client_sends(attempt, bytes, false, 0);
+    world.client_sends(attempt, Vec::new(), true, 0);
+    world.clients[client].conn = None;
+    connection_lost(world, client);
+}
+
+fn attempt_of(world: &World, client: usize) -> Option<u64> {
+    world.clients[client].conn.as_ref().map(|conn| conn.attempt)
+}
+
+fn publish(world: &mut World, client: usize) {
     if world.clients[client].pending.len() >= PENDING_MAX {
         return;
     }
     let topic = TOPICS[world.rng.random_range(0..TOPICS.len())];
     let burst = if world.rng.random_range(0..10) == 0 { 8 } else { 1 };
     for _ in 0..burst {
-        let retain = topic.starts_with("r/");
-        let qos = qos_of(topic);
-        let now = world.now;
-        let message = world.oracle.published(client, topic, qos, retain, now);
-        let mut payload = format!("m{message} ");
         let length = if world.rng.random_range(0..20) == 0 { 3_000 } else { world.rng.random_range(0..40) };
-        payload.extend(std::iter::repeat_n('x', length));
-        world.log(|| format!("c{client} publishes m{message} to {topic}"));
-        let bytes = world.clients[client].publish(message, topic, qos, retain, payload.as_bytes());
-        world.client_sends(attempt, bytes, false, 0);
+        publish_to(world, client, topic, length);
     }
 }
 
-fn subscribe(world: &mut World, client: usize, attempt: u64) {
+/// Publishes a message with so many bytes behind its number. Returns the number. A client without a connection sends nothing.
+pub fn publish_to(world: &mut World, client: usize, topic: &str, length: usize) -> u64 {
+    let (retain, qos) = (topic.starts_with("r/"), qos_of(topic));
+    let message = world.oracle.published(client, topic, qos, retain, world.now);
+    let payload = format!("m{message} {}", "x".repeat(length));
+    world.log(|| format!("c{client} publishes m{message} to {topic}"));
+    if let Some(attempt) = attempt_of(world, client) {
+        let bytes = world.clients[client].publish(message, topic, qos, retain, payload.as_bytes());
+        world.client_sends(attempt, bytes, false, 0);
+    }
+    message
+}
+
+fn subscribe(world: &mut World, client: usize) {
     let mut filters = Vec::new();
     let has_requests = !world.clients[client].requests.is_empty();
     for _ in 0..world.rng.random_range(1..3) {
@@ -138,9 +151,14 @@ fn subscribe(world: &mut World, client: usize, attempt: u64) {
             filters.push((filter.to_owned(), qos));
         }
     }
-    if filters.is_empty() {
-        return;
+    if !filters.is_empty() {
+        subscribe_to(world, client, filters);
     }
+}
+
+/// Sends a SUBSCRIBE.
+pub fn subscribe_to(world: &mut World, client: usize, filters: Vec<(String, QoS)>) {
+    let Some(attempt) = attempt_of(world, client) else { return };
     for (filter, qos) in &filters {
         world.oracle.subscribing(client, filter, *qos);
     }
@@ -149,7 +167,7 @@ fn subscribe(world: &mut World, client: usize, attempt: u64) {
     world.client_sends(attempt, bytes, false, 0);
 }
 
-fn unsubscribe(world: &mut World, client: usize, attempt: u64) {
+fn unsubscribe(world: &mut World, client: usize) {
     let known: Vec<_> = world.oracle.sessions[client]
         .subscriptions
         .iter()
@@ -160,6 +178,12 @@ fn unsubscribe(world: &mut World, client: usize, attempt: u64) {
         return;
     }
     let filter = known[world.rng.random_range(0..known.len())].clone();
+    unsubscribe_from(world, client, filter);
+}
+
+/// Sends an UNSUBSCRIBE.
+pub fn unsubscribe_from(world: &mut World, client: usize, filter: String) {
+    let Some(attempt) = attempt_of(world, client) else { return };
     world.oracle.unsubscribing(client, &filter);
     world.log(|| format!("c{client} unsubscribes {filter}"));
     let bytes = world.clients[client].unsubscribe(filter);
@@ -246,7 +270,7 @@ pub fn client_receives(world: &mut World, client: usize, attempt: u64, bytes: &[
     if !out.is_empty() {
         world.client_sends(attempt, out, false, 0);
     }
-    if !acks.is_empty() {
+    if !acks.is_empty() && !world.clients[client].is_busy {
         let delay = if world.chaos { world.rng.random_range(0..30) } else { 0 };
         world.client_sends(attempt, acks, false, delay);
     }
@@ -272,6 +296,7 @@ fn report(world: &mut World, client: usize, host: usize, clean: bool, event: Cli
             delivered(world, client, &topic, &payload, qos, retain);
         }
         ClientEvent::Acknowledged { message } => world.oracle.acknowledged(message),
+        ClientEvent::Rejected { message } => check::live::refused(&mut world.oracle, message),
         ClientEvent::Subscribed(filters) => {
             for (filter, _) in filters {
                 world.oracle.subscribed(client, &filter, now);

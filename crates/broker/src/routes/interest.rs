@@ -32,6 +32,9 @@ pub enum Change {
     /// The place is out of reach and may still run. Its entries do not match, except [`Change::Persistent`] ones, which match as
     /// absent.
     OutOfReach { place: Place },
+    /// None of the persistent sessions with this plain or shared filter needs messages at the place out of reach any more. The entry
+    /// does not match until the place is back.
+    Abandon { place: Place, key: Arc<str> },
     /// The place can be reached again.
     Unmask { place: Place },
     /// The place has left the cluster: its entries are removed. This takes a walk through the whole table.
@@ -86,6 +89,8 @@ enum Entry {
         place: Place,
         /// See [`Change::Persistent`].
         is_persistent: bool,
+        /// The number of the absence in which the entry was abandoned; 0: none.
+        abandoned_in: u32,
     },
     Group(NonZeroU32),
 }
@@ -109,8 +114,10 @@ pub struct Interest {
     table: Table<Entry>,
     groups: Groups,
     masked: Vec<Place>,
-    /// The masked places that may still run.
-    out_of_reach: Vec<Place>,
+    /// The masked places that may still run, each with the number of its absence.
+    out_of_reach: Vec<(Place, u32)>,
+    /// The number of the latest absence.
+    absences: u32,
     node_keys: Vec<(Place, u64)>,
     version: u64,
 }
@@ -129,6 +136,7 @@ impl Interest {
             groups,
             masked: Vec::new(),
             out_of_reach: Vec::new(),
+            absences: 0,
             node_keys: Vec::new(),
             version: 0,
         }
@@ -139,26 +147,35 @@ impl Interest {
         self.version += 1;
         match change {
             Change::Add { place, filter } => {
-                self.table.insert(Arc::clone(filter), Entry::Place { place: *place, is_persistent: false });
+                let entry = Entry::Place { place: *place, is_persistent: false, abandoned_in: 0 };
+                self.table.insert(Arc::clone(filter), entry);
             }
             Change::Remove { place, filter } => {
                 if let Some(id) = self.table.find(filter) {
                     self.table.remove(id, key_of(*place));
                 }
             }
-            Change::Persistent { place, key, on } => self.set_persistent(*place, key, *on),
+            Change::Persistent { place, key, on } => {
+                self.update(*place, key, |is_persistent, _| *is_persistent = *on)
+            }
+            Change::Abandon { place, key } => {
+                if let Some(absence) = self.absence_of(*place) {
+                    self.update(*place, key, |_, abandoned_in| *abandoned_in = absence);
+                }
+            }
             Change::Members { place, key, count } => self.set_members(*place, key, *count),
             Change::Mask { place } | Change::OutOfReach { place } => {
                 if let Err(at) = self.masked.binary_search(place) {
                     self.masked.insert(at, *place);
                 }
-                self.out_of_reach.retain(|p| p != place);
+                self.out_of_reach.retain(|(p, _)| p != place);
                 if matches!(change, Change::OutOfReach { .. }) {
-                    self.out_of_reach.push(*place);
+                    self.absences += 1;
+                    self.out_of_reach.push((*place, self.absences));
                 }
             }
             Change::Unmask { place } => {
-                self.out_of_reach.retain(|p| p != place);
+                self.out_of_reach.retain(|(p, _)| p != place);
                 if let Ok(at) = self.masked.binary_search(place) {
                     self.masked.remove(at);
                 }
@@ -189,20 +206,26 @@ impl Interest {
     fn shares(&self, entry: Entry) -> impl Iterator<Item = Share> {
         let share = |place, group, count| Share { place, group, count, is_absent: false };
         let (plain, number) = match entry {
-            Entry::Place { place, is_persistent } => {
-                (Some((share(place, None, GroupCount::default()), is_persistent)), None)
+            Entry::Place { place, is_persistent, abandoned_in } => {
+                (Some((share(place, None, GroupCount::default()), is_persistent, abandoned_in)), None)
             }
             Entry::Group(number) => (None, Some(number)),
         };
         let places = number.and_then(|number| self.groups.get(number)).map_or(&[][..], |group| &group.places);
-        let of_group = places.iter().map(move |at| (share(at.place, number, at.count), at.is_persistent));
-        plain.into_iter().chain(of_group).filter_map(move |(share, is_persistent)| {
+        let of_group = places
+            .iter()
+            .map(move |at| (share(at.place, number, at.count), at.is_persistent, at.abandoned_in));
+        plain.into_iter().chain(of_group).filter_map(move |(share, is_persistent, abandoned_in)| {
             if !self.is_masked(share.place) {
                 return Some(share);
             }
-            let is_absent = is_persistent && self.out_of_reach.contains(&share.place);
+            let is_absent = is_persistent && self.absence_of(share.place).is_some_and(|n| n != abandoned_in);
             is_absent.then_some(Share { is_absent, ..share })
         })
+    }
+
+    fn absence_of(&self, place: Place) -> Option<u32> {
+        self.out_of_reach.iter().find(|(p, _)| *p == place).map(|(_, absence)| *absence)
     }
 
     /// The name of a group.
@@ -273,21 +296,20 @@ impl Interest {
         }
     }
 
-    fn set_persistent(&mut self, place: Place, key: &str, on: bool) {
+    /// Changes whether the entry of a plain or shared filter is persistent, and the absence in which it was abandoned.
+    fn update(&mut self, place: Place, key: &str, change: impl FnOnce(&mut bool, &mut u32)) {
         let (name, filter) = shared(key).map_or((None, key), |(name, filter)| (Some(name), filter));
         let Some(id) = self.table.find(filter) else { return };
-        match name {
-            None if self.table.member(id, key_of(place)).is_some() => {
-                self.table.insert(filter, Entry::Place { place, is_persistent: on });
+        if let Some(name) = name {
+            let group = self.groups.find(name, id).and_then(|number| self.groups.get_mut(number));
+            if let Some(at) = group.and_then(|group| group.places.iter_mut().find(|at| at.place == place)) {
+                change(&mut at.is_persistent, &mut at.abandoned_in);
             }
-            None => {}
-            Some(name) => {
-                let group = self.groups.find(name, id).and_then(|number| self.groups.get_mut(number));
-                if let Some(at) = group.and_then(|group| group.places.iter_mut().find(|at| at.place == place))
-                {
-                    at.is_persistent = on;
-                }
-            }
+        } else if let Some(&Entry::Place { mut is_persistent, mut abandoned_in, .. }) =
+            self.table.member(id, key_of(place))
+        {
+            change(&mut is_persistent, &mut abandoned_in);
+            self.table.insert(filter, Entry::Place { place, is_persistent, abandoned_in });
         }
     }
 
@@ -308,7 +330,7 @@ impl Interest {
             self.leave(number, place);
         }
         self.masked.retain(|p| *p != place);
-        self.out_of_reach.retain(|p| *p != place);
+        self.out_of_reach.retain(|(p, _)| *p != place);
         self.node_keys.retain(|(p, _)| *p != place);
     }
 }
@@ -339,6 +361,8 @@ struct MembersAt {
     count: GroupCount,
     /// See [`Change::Persistent`].
     is_persistent: bool,
+    /// The number of the absence in which the entry was abandoned; 0: none.
+    abandoned_in: u32,
 }
 
 impl Groups {
@@ -382,7 +406,7 @@ impl Groups {
         match places.iter_mut().find(|at| at.place == place) {
             Some(known) => known.count = count,
             None => {
-                places.push(MembersAt { place, count, is_persistent: false });
+                places.push(MembersAt { place, count, is_persistent: false, abandoned_in: 0 });
                 self.places += 1;
             }
         }
@@ -469,6 +493,14 @@ mod tests {
         let absent = vec![(256, String::new(), 0), (256, "g".to_owned(), 3)];
         assert_eq!((places(&interest, "t/1"), interest.is_cut(), interest.iter().count()), (absent, true, 0));
         interest.matches("t/1", |_, share| assert!(share.is_absent));
+        for key in ["t/+", "$share/g/t/1", "t/1"] {
+            interest.apply(&Change::Abandon { place, key: key.into() });
+        }
+        assert!(places(&interest, "t/1").is_empty());
+        interest.apply(&Change::Unmask { place });
+        interest.apply(&Change::OutOfReach { place });
+        assert_eq!(places(&interest, "t/1").len(), 2, "a route is abandoned for one absence");
+        assert_eq!(size_of::<Entry>(), 8);
         interest.apply(&persistent("t/+", false));
         assert_eq!(places(&interest, "t/1").len(), 1);
         interest.apply(&Change::Mask { place });

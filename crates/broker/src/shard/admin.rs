@@ -201,14 +201,22 @@ impl Shard {
     /// Ends all connections, as the node stops. 5.0 clients are told. Sessions that are not on disk end with the process: those with
     /// a will or with messages of shared groups end now, while these can still be sent.
     pub fn drain(&mut self, now: Now, fx: &mut impl Effects) {
+        self.is_stopping = true;
         let slots = self.clients.slots();
         for slot in &slots {
             self.stop_client(*slot, now, fx);
         }
         for slot in slots {
-            let client = self.clients.get(slot).filter(|client| client.is_here() && !client.is_stored);
-            if client.is_some_and(|client| client.will.is_some() || !client.groups().is_empty()) {
-                self.end_session(slot, now, fx);
+            let Some(client) = self.clients.get(slot) else { continue };
+            let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
+            match client.state {
+                State::Disconnected(_) if client.is_stored => self.give_back_to_peers(slot, fx),
+                State::Disconnected(_) if is_member || client.will.is_some() => {
+                    self.end_session(slot, now, fx)
+                }
+                State::Disconnected(_) => self.return_unsent(slot, fx),
+                State::Leaving(_) if !client.is_stored => self.finish_leaving(slot, now, fx),
+                _ => {}
             }
         }
     }

@@ -196,7 +196,10 @@ impl Shard {
         newcomer.connack(session, is_present, client.expiry, fx.out(conn));
         session.resend(epoch, fx.out(conn));
         self.subscriptions.set_connected(slot, &client.groups(), true, fx);
-        self.remember_receipts(slot);
+        if self.registry.is_cut() {
+            self.remember_receipts(slot);
+            self.report_move(slot, fx);
+        }
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             self.pending.carry_over(slot, last_serial, serial, session);
             // The last connection may have ended while its exchanges waited for the disk.

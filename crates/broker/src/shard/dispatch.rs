@@ -2,15 +2,16 @@
 //! frame each.
 
 use cluster::Stamp;
+use mqtt::packet::Publish;
 use mqtt::session::EncodeCache;
-use mqtt::{Message, MessageRef, QoS};
+use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::Shard;
+use crate::client::{ConnId, State};
 use crate::effects::{Effects, Step};
-use crate::frame::{self, HOPS_MAX, Head, Reach};
-use crate::groups::{GroupTargets, Pick, Publisher, choose, shared_key, tag_of};
-use crate::mailbox::QueuedMessage;
+use crate::frame::{self, Head, Reach};
+use crate::groups::{GroupTargets, Pick, Publisher, choose};
 use crate::routes::Place;
 use crate::targets::{RouteCache, Targets};
 
@@ -110,6 +111,14 @@ impl Shard {
                 continue;
             }
             members += 1;
+            if (candidate.is_absent || !self.group_backlog.is_empty())
+                && self.waits_for_group(group, &candidate, message, fx)
+            {
+                if FOLLOWED {
+                    fx.step(Step::Forwarded { to: candidate.place, is_absent: candidate.is_absent });
+                }
+                continue;
+            }
             match candidate.own {
                 Some(own) => self.deliver_to_member::<FOLLOWED>(own, pick, message, cache, fx),
                 None => picks.push((candidate.place, n, pick)),
@@ -130,57 +139,29 @@ impl Shard {
         } else {
             let all: SmallVec<[Place; 8]> = places.iter().chain(&*absent).copied().collect();
             self.send_frames(message, head, &all, groups, &picks, fx);
+            for place in absent.iter().filter(|place| !place.is_log()) {
+                self.count_queued(*place, message, fx);
+            }
         }
         members
     }
 
-    /// Gives a message whose group member has gone to another member, if there is any. `hops_left`: how often the message may
-    /// move on if that member has gone too.
-    pub(super) fn give_to_another(
-        &mut self,
-        key: &str,
-        message: &Message,
-        hops_left: u8,
-        fx: &mut impl Effects,
-    ) {
-        let Some(group) = self.subscriptions.group(key, fx.interest()) else { return };
-        let view = message.view();
-        let publisher =
-            Publisher { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
-        let Some((candidate, pick)) = choose(&group, &publisher, &mut Default::default(), &mut self.rng)
-        else {
-            return;
-        };
-        let publication = self.publications.next();
-        match candidate.own {
-            Some(own) => {
-                fx.follow(&view);
-                let mut cache = EncodeCache::with_message(message.clone());
-                self.deliver_to_member::<true>(own, pick, &view, &mut cache, fx);
-            }
-            None => {
-                let picks = RemotePicks::from_elem((candidate.place, 0, pick), 1);
-                let head =
-                    Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
-                self.send_frames(&view, head, &[], &[group], &picks, fx);
-            }
-        }
+    /// The topic that a PUBLISH of a connection goes to, with its alias resolved and its mountpoint before it.
+    pub fn topic_of(&self, conn: ConnId, publish: &Publish<'_>) -> Option<String> {
+        let client = &self.clients[self.clients.at(conn)?];
+        let State::Connected { session, .. } = &client.state else { return None };
+        Some([client.mount(), session.topic_of(publish)?].concat())
     }
 
-    /// Gives a message that waited for a member of a shared group to another member, as that one's session has gone. Returns
-    /// false if the group has gone too.
-    pub(super) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
-        if queued.group == 0 || queued.options().qos == 0 {
-            return false;
-        }
-        let mut targets = Targets::default();
-        self.subscriptions.look_up(&mut targets, queued.message.view().topic, fx.interest());
-        let mut keys = targets.groups.iter().map(|group| shared_key(&group.name, &group.filter));
-        let key = keys.find(|key| tag_of(key) == queued.group);
-        if let Some(key) = &key {
-            self.give_to_another(key, &queued.message, HOPS_MAX, fx);
-        }
-        key.is_some()
+    /// The other places to which a message of this topic may be sent.
+    pub fn places_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Place; 8]> {
+        let mut routes = self.targets.relayed.take().unwrap_or_default();
+        self.look_up(&mut routes.targets, topic, fx);
+        let Targets { places, groups, .. } = &routes.targets;
+        let of_groups = groups.iter().flat_map(|group| &group.candidates).map(|member| member.place);
+        let all = places.iter().copied().chain(of_groups).collect();
+        self.targets.relayed = Some(routes);
+        all
     }
 
     /// Sends one frame to each place that has plain subscribers or picked members. Without picks all places get the same frame.

@@ -1,15 +1,12 @@
 //! The end of connections and sessions, the will, and timeouts.
 
-use mqtt::{Message, MessageRef, Now, Reason};
+use mqtt::{MessageRef, Now, Reason};
 
 use super::Shard;
 use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
 use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Event, Profile};
-use crate::frame::HOPS_MAX;
-use crate::groups::Group;
 use crate::replicated::request::Change;
-use crate::routes::Set;
 
 impl Shard {
     /// Applies a DISCONNECT: the will is dropped unless the client wants it published, and the session expiry may change.
@@ -36,6 +33,9 @@ impl Shard {
         self.outbox.has_unadopted |= client.belongs_in_log() && !client.is_replicated;
         if (before > 0) != (secs > 0) && !client.is_replicated {
             self.subscriptions.set_persistent(client, secs > 0, fx);
+        }
+        if client.subscriptions.is_some() {
+            client.announce_lifetime(fx);
         }
         self.clients.note_change(slot);
     }
@@ -111,6 +111,12 @@ impl Shard {
             kept.inflight = session.suspend();
         }
         self.subscriptions.set_connected(slot, &client.groups(), false, fx);
+        if client.expiry > 0 {
+            if client.subscriptions.is_some() {
+                client.announce_lifetime(fx);
+            }
+            self.give_back_left_groups(slot, fx);
+        }
         self.clients.note_change(slot);
         self.expire_disconnected(slot, now, fx);
         self.clients.arm(slot);
@@ -212,11 +218,15 @@ impl Shard {
         if self.clients[slot].is_connected() {
             return;
         }
-        let group_messages = self.group_messages(slot);
+        // The messages of a session that is leaving are on its new node.
+        let client = &self.clients[slot];
+        let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now);
         let client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
-        self.registry.end_older_later(&client.id, client.stamp);
+        if self.registry.end_older_later(&client.id, client.stamp) {
+            self.report_ended(&client, fx);
+        }
         self.stats.session_terminated += 1;
         if let Some(arriving) = client.arriving {
             arriving.abandon(&client.id, client.stamp, fx);
@@ -224,8 +234,8 @@ impl Shard {
         if let Some(will) = client.will.filter(|_| may_publish_will) {
             self.publish_will(&will, fx);
         }
-        for (key, message) in group_messages {
-            self.give_to_another(&key, &message, HOPS_MAX, fx);
+        for queued in &group_messages {
+            self.give_back_to_group(queued, fx);
         }
         if let State::Leaving(leaving) = client.state
             && let Some(waiting) = leaving.next
@@ -237,30 +247,13 @@ impl Shard {
     /// Removes a client and its subscriptions. Other places are told only of the subscriptions.
     pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
         let client = &mut self.clients[slot];
-        let is_persistent = client.is_kept_here();
-        let subscriptions = client.subscriptions.take();
-        for ended in subscriptions.as_ref().map_or(&[][..], Set::as_slice) {
-            self.subscriptions.forget(slot, is_persistent, *ended, fx);
+        if let Some(subscriptions) = client.subscriptions.take() {
+            for ended in subscriptions.as_slice() {
+                self.subscriptions.forget(slot, client, *ended, fx);
+            }
+            client.announce_lifetime(fx);
         }
         self.dedup.forget(slot);
         self.clients.remove(slot)
-    }
-
-    /// QoS 1 and 2 messages that a session has got as a member of shared groups and has not acknowledged, with the keys of the
-    /// groups. QoS 2 messages that were sent stay with the client: another one would be the second to get them
-    /// [MQTT-4.8.2-5].
-    fn group_messages(&self, slot: u32) -> Vec<(String, Message)> {
-        let client = &self.clients[slot];
-        let State::Disconnected(kept) = &client.state else { return Vec::new() };
-        let held = client.arriving.iter().flat_map(|arriving| &arriving.held);
-        let queued = client.mailbox.iter().chain(held).filter(|queued| queued.options().qos > 0);
-        let queued = queued.map(|queued| (queued.group, &queued.message));
-        let groups: Vec<&Group> =
-            client.groups().iter().filter_map(|n| self.subscriptions.groups.group(*n)).collect();
-        let of_groups = kept.inflight.messages_qos1().chain(queued).filter_map(|(tag, message)| {
-            let group = groups.iter().find(|group| group.tag == tag)?;
-            Some((group.key(), Message::clone(message)))
-        });
-        of_groups.collect()
     }
 }

@@ -69,6 +69,7 @@ impl Shard {
             }
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
+            self.report_subscribed(slot, None, &wanted.filter, fx);
             self.subscriptions.hold_exclusive(slot, &wanted.filter, ticket);
             self.log_subscription(slot, None, &wanted.filter);
             self.clients.note_change(slot);

@@ -92,8 +92,11 @@ impl Shard {
                 self.stats.shared_missed += 1;
                 // The last member here has just gone.
                 let hops = if let Reach::Picks(left) = frame.head.reach { left } else { HOPS_MAX };
-                if let Some(hops_left) = hops.checked_sub(1) {
-                    self.give_to_another(&shared_key(name, filter), &message.to_message(), hops_left, fx);
+                let (key, message) = (shared_key(name, filter), message.to_message());
+                match hops.checked_sub(1) {
+                    Some(hops_left) => self.give_to_another(&key, &message, hops_left, fx),
+                    // The places count on members that have just gone. In a moment they know better.
+                    None => self.keep_for_group(&key, self.subscriptions.place, message, fx),
                 }
                 continue;
             };

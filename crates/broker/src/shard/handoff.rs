@@ -165,6 +165,9 @@ impl Shard {
                 self.session_given(slot, from, request, session, now, fx);
             }
             (HandoffMessage::Settled, Some(slot)) => self.session_settled(slot, from, request, now, fx),
+            (HandoffMessage::Late(unsent), Some(slot)) if self.is_leaving_for(slot, from, request) => {
+                self.take_unsent_back(slot, unsent);
+            }
             (HandoffMessage::Late(messages), slot) => {
                 let is_expected = |slot: &u32| {
                     let arriving = self.clients[*slot].arriving.as_ref();
@@ -481,7 +484,8 @@ impl Shard {
 
     /// Step 5, settle: all nodes know the new routes.
     pub(super) fn announce_settled(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
-        let Some(client) = self.clients.get_mut(slot) else { return };
+        // The old node keeps the session of a node that stops.
+        let Some(client) = self.clients.get_mut(slot).filter(|_| !self.is_stopping) else { return };
         if let Some(arriving) = client.arriving.as_mut().filter(|a| a.request == request) {
             arriving.step = ArrivingStep::Settled;
             fx.send_handoff(arriving.from, &client.id, &HandoffMessage::Settled.encode(&client.id, request));
@@ -540,6 +544,36 @@ impl Shard {
         fx.resume(newcomer.conn);
         // The time of its arrival counts: the client may have connected to another node since, which is not known here yet.
         self.connect_unknown(waiting.newcomer, waiting.since, now, fx);
+    }
+}
+
+/// The new node stops in order before the handoff is complete. The old node keeps the session then, and may deliver only those QoS 2
+/// messages that the new node has not sent.
+impl Shard {
+    /// The new node returns the QoS 2 messages that it has not sent. Earlier releases ignore them.
+    pub(super) fn return_unsent(&mut self, slot: u32, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        if let Some(arriving) = client.arriving.as_ref().filter(|arriving| !arriving.is_merge) {
+            let message = HandoffMessage::Late(client.mailbox.take_qos2());
+            fx.send_handoff(arriving.from, &client.id, &message.encode(&client.id, arriving.request));
+        }
+    }
+
+    fn is_leaving_for(&self, slot: u32, to: Place, request: u64) -> bool {
+        matches!(&self.clients[slot].state, State::Leaving(leaving) if (leaving.to, leaving.request) == (to, request))
+    }
+
+    /// The old node replaces the QoS 2 messages that it has given away by those that come back.
+    fn take_unsent_back(&mut self, slot: u32, unsent: Vec<QueuedMessage>) {
+        let client = &mut self.clients[slot];
+        let State::Leaving(leaving) = &mut client.state else { return };
+        client.mailbox.take_qos2();
+        leaving.kept.inflight.release_qos2();
+        unsent.into_iter().rev().for_each(|queued| leaving.late.push_front(queued));
+        // The session stays here when the new node has gone, even if that node has settled.
+        if let LeavingStep::Settled { done_at } = leaving.step {
+            leaving.step = LeavingStep::Given { give_up_at: done_at.plus(LEAVING_LIMIT_MS) };
+        }
     }
 }
 

@@ -165,13 +165,10 @@ impl Shard {
         messages
     }
 
-    /// Remembers from now on what a session receives, if a node out of reach may have another session of the client.
+    /// Remembers from now on what a session receives, as a node out of reach may have another session of the client.
     pub(super) fn remember_receipts(&mut self, slot: u32) {
         let client = &self.clients[slot];
-        if self.registry.is_cut()
-            && !client.is_replicated
-            && (client.expiry > 0 || !client.info.discards_older)
-        {
+        if !client.is_replicated && (client.expiry > 0 || !client.info.discards_older) {
             self.dedup.remember_all(slot);
             self.dedup.remember(slot, client.mailbox.iter().map(|queued| queued.publication));
         }

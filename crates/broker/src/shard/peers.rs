@@ -69,6 +69,9 @@ impl Shard {
         self.registry.mask(peer, absence);
         self.note_cut(now);
         for slot in self.clients.slots() {
+            if absence == Absence::OutOfReach && self.clients.contains(slot) {
+                self.report_move(slot, fx);
+            }
             let Some(client) = self.clients.get_mut(slot) else { continue };
             // The peer will ask again if it still wants the session.
             if let Some(arriving) = &mut client.arriving {
@@ -103,12 +106,14 @@ impl Shard {
             self.yield_to(&client, stamp, now, fx);
         }
         self.note_cut(now);
+        self.serve_group_backlog(now, fx);
     }
 
     /// A peer has left the cluster.
     pub fn peer_forgotten(&mut self, peer: Place, now: Now, fx: &mut impl Effects) {
         self.peer_masked(peer, Absence::Ended, now, fx);
         self.registry.forget(peer);
+        self.unreported_bytes.remove(&peer);
     }
 
     /// Another node claims a client id. If its claim is the newer one, the connection here ends, and the session waits to be

@@ -17,9 +17,6 @@ use crate::effects::{Effects, Event, Passing, Pressure, Profile, Step, Ticket, W
 use crate::pending::Pending;
 use crate::targets::{RouteCache, Targets};
 
-/// Bytes of a frame beyond topic, properties and payload.
-const FRAME_HEAD_BYTES: usize = 256;
-
 impl Shard {
     /// Publishes the message of a client. Returns how many bytes behind the packet were handled with it.
     pub(super) fn publish_from(
@@ -76,14 +73,6 @@ impl Shard {
             if reason.is_error() || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx)
             {
                 self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
-            }
-        } else if fx.interest().is_cut() && !self.can_wait(&message, &mut routes.targets, fx) {
-            self.stats.messages_dropped += 1;
-            self.clients[slot].info.counts.refused();
-            self.refuse_publish(slot, conn, published.ticket, fx);
-            if fx.follow(&message) {
-                let why = "too many messages wait for a node out of reach";
-                fx.step(Step::Dropped { client: None, why });
             }
         } else {
             used = self.publish_now(slot, conn, published, &message, input, routes, now, fx);
@@ -354,16 +343,6 @@ impl Shard {
         } else {
             session.acknowledge(ack, Reason::NotAuthorized, fx.out(conn));
         }
-    }
-
-    /// Whether there is room for a message to wait for all persistent sessions out of reach that are to get it.
-    fn can_wait(&mut self, message: &MessageRef<'_>, targets: &mut Targets, fx: &impl Effects) -> bool {
-        if message.qos == QoS::AtMostOnce {
-            return true;
-        }
-        self.look_up(targets, message.topic, fx);
-        let texts = message.topic.len() + message.properties.raw().len() + message.payload.len();
-        targets.out_of_reach().all(|place| fx.can_wait(place, FRAME_HEAD_BYTES + texts))
     }
 
     /// Refuses a message for which there is no room. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client

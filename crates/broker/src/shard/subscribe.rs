@@ -103,6 +103,7 @@ impl Shard {
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
         self.log_subscription(slot, group.as_deref(), &filter);
+        self.report_subscribed(slot, group.as_deref(), &filter, fx);
         if group.is_none() && is_owed_retained(retain_handling, added) {
             self.owe_retained(slot, &filter, options);
         }
@@ -201,7 +202,12 @@ impl Shard {
         {
             self.outbox.change(slot, Change::Unsubscribe(&self.subscriptions.text(ended)));
         }
-        self.subscriptions.end(slot, client, key, fx)
+        let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
+        let is_ended = self.subscriptions.end(slot, client, key, fx);
+        if is_shared {
+            self.give_back_left_groups(slot, fx);
+        }
+        is_ended
     }
 
     /// Checks one filter of a SUBSCRIBE. `asked`: filters of the packet that are to be asked for exclusively; they count as
@@ -283,6 +289,7 @@ impl Shard {
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         self.clients.note_change(slot);
         self.log_subscription(slot, group.as_deref(), &filter);
+        self.report_subscribed(slot, group.as_deref(), &filter, fx);
         if group.is_none() && added.is_new {
             self.owe_retained(slot, &filter, options);
             self.replay(slot, fx);

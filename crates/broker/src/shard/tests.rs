@@ -1,5 +1,6 @@
 //! Tests of several shards that a harness connects in memory, in place of drivers with sockets and threads.
 
+mod absent;
 mod bursts;
 mod delaying;
 mod exclusive;

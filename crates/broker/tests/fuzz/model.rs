@@ -299,6 +299,9 @@ impl Model {
         // [MQTT-3.1.2-8] [MQTT-3.1.3-9]
         session.will_at = session.will.as_ref().map(|(_, delay)| after((*delay).min(session.expiry)));
         session.ends_at = (session.expiry != NEVER).then(|| after(session.expiry));
+        if session.expiry > 0 {
+            self.give_back_left_groups(id, choices);
+        }
         self.due(id, choices);
     }
 
@@ -329,16 +332,38 @@ impl Model {
         let unacknowledged = session.window.iter().filter(|f| f.delivery.qos == 1).map(|f| &f.delivery);
         let waiting = session.queue.all().into_iter().filter(|l| l.qos > 0);
         let owed: Vec<Delivery> = unacknowledged.chain(waiting).cloned().collect();
+        self.give_back(id, owed, choices);
+    }
+
+    /// Gives the messages of groups that a client has left to their other members; its window only if it is not connected.
+    fn give_back_left_groups(&mut self, id: &'static str, choices: &mut Choices) {
+        let is_member =
+            |session: &Session, group: &Filter| session.subscriptions.iter().any(|(f, _)| f == group);
+        let others = self.sessions.values().flat_map(|session| &session.subscriptions);
+        let left: Vec<Filter> =
+            others.map(|(f, _)| f.clone()).filter(|group| !is_member(&self.sessions[id], group)).collect();
+        let is_given = |d: &Delivery| d.qos > 0 && d.group.as_ref().is_some_and(|group| left.contains(group));
+        let session = self.session(id);
+        let mut owed = Vec::new();
+        if session.line.is_none() {
+            let is_given = |d: &Delivery| d.qos == 1 && is_given(d);
+            owed.extend(session.window.iter().map(|f| &f.delivery).filter(|d| is_given(d)).cloned());
+            session.window.retain(|f| !is_given(&f.delivery));
+        }
+        owed.extend(session.queue.all().into_iter().filter(|d| is_given(d)).cloned());
+        session.queue.remove(is_given);
+        self.give_back(id, owed, choices);
+    }
+
+    fn give_back(&mut self, id: &'static str, owed: Vec<Delivery>, choices: &mut Choices) {
         for delivery in owed {
             let Some(group) = delivery.group else { continue };
-            if session.subscriptions.iter().any(|(filter, _)| *filter == group) {
-                match self.member(&group, &delivery.message, choices) {
-                    Some((to, _)) if self.is_far(id, to) => {
-                        self.send_away(id, &delivery.message, Some(HOPS_MAX), vec![group]);
-                    }
-                    Some((to, options)) => self.deliver_shared(to, &group, &options, &delivery.message),
-                    None => {}
+            match self.member(&group, &delivery.message, choices) {
+                Some((to, _)) if self.is_far(id, to) => {
+                    self.send_away(id, &delivery.message, Some(HOPS_MAX), vec![group]);
                 }
+                Some((to, options)) => self.deliver_shared(to, &group, &options, &delivery.message),
+                None => {}
             }
         }
     }

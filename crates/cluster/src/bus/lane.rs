@@ -293,6 +293,25 @@ impl Lane {
         Ok(())
     }
 
+    /// Drops the oldest frame to make room while there is no connection, and returns its kind. The other side counts it in
+    /// [`Stats::missed`] unless it has received it.
+    pub fn drop_oldest(&mut self) -> Option<u8> {
+        let (kind, _) = self.frames().next().filter(|_| self.connection == Connection::Down)?;
+        self.start = self.end_of(self.start);
+        self.first += 1;
+        self.rewind();
+        Some(kind)
+    }
+
+    /// Kind and body of the frames that are not acknowledged yet, the oldest first.
+    pub fn frames(&self) -> impl Iterator<Item = (u8, &[u8])> {
+        let mut reader = Reader(&self.buffer[self.start..]);
+        std::iter::from_fn(move || {
+            let length = reader.u32()?;
+            reader.take(length as usize)?.split_first().map(|(kind, body)| (*kind, body))
+        })
+    }
+
     /// The next bytes for the socket. The caller reports with [`Self::wrote`] how many were written, before any other
     /// call, and then asks again.
     pub fn to_write(&self) -> &[u8] {

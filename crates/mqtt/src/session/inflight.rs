@@ -112,6 +112,11 @@ impl Inflight {
         qos1.filter_map(|e| Some((e.tag, e.message.as_ref()?)))
     }
 
+    /// Removes the QoS 1 messages that have one of the tags, because other clients get them.
+    pub fn remove_qos1(&mut self, tags: &[u32]) {
+        self.entries.retain(|entry| entry.qos != QoS::AtLeastOnce || !tags.contains(&entry.tag));
+    }
+
     /// Marks all QoS 2 messages as released. They are not sent again, because the client may have received them from
     /// another node. Only a PUBREL is sent for each, which completes the exchange even if the client does not know the
     /// message [MQTT-4.3.3-4].

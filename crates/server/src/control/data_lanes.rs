@@ -17,7 +17,7 @@ use super::effects::NodeFx;
 use super::message::ControlMessage;
 use super::peers::LaneState;
 use super::wire_ids::CAST_CONNECT_LANE;
-use crate::shard::message::{LaneIn, LaneOut, ShardMessage, to_all};
+use crate::shard::message::{LaneIn, LaneOut, PeerChange, ShardMessage, to_all};
 use crate::wire::Wire;
 
 /// Pause before a lane that has lost its connection is connected again.
@@ -47,7 +47,10 @@ impl NodeFx {
         peer.lanes = vec![LaneState::missing(now); shards];
         let place = peer.place;
         self.peers.note_up();
-        self.interest.change(Change::NodeKey { place, key: super::node_key(&name.to_string()) });
+        let key = super::node_key(&name.to_string());
+        self.interest.change(Change::NodeKey { place, key });
+        self.holders.set_node_key(place, key);
+        to_all(&self.shards, || ShardMessage::Peer(PeerChange::Named(place, name.to_string())));
         for shard in 0..shards {
             self.dial_lane(node, name.clone(), shard, Duration::ZERO);
         }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use broker::holders::Holders;
 use broker::registry::Absence;
 use broker::routes::{Change, GroupCount, Interest, Place};
 use cluster::bus::handshake::Local;
@@ -27,7 +28,8 @@ use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
-    CAN_REPLICATE, CAST_CONNECT_LANE, EXCLUSIVE, GROUPS, REQUEST_API, REQUEST_SYNC, ROUTES,
+    CAN_REPLICATE, CAST_CONNECT_LANE, CAST_MOVES, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API, REQUEST_SYNC,
+    ROUTES,
 };
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
@@ -56,6 +58,7 @@ pub struct NodeFx {
     pub(super) interest: InterestWriter,
     pub(super) own: OwnEntries,
     pub(super) peers: Peers,
+    pub(super) holders: Holders,
     pub(super) exclusive: ExclusiveFilters,
     pub(super) sys_filters: SysFilters,
     pub(super) handoffs: HandoffQueue,
@@ -76,6 +79,8 @@ pub struct NodeFx {
 pub(super) struct Deferred {
     pub(super) events: Vec<Event>,
     pub(super) wipe: Option<Wipe>,
+    /// Encoded moves for all peers.
+    pub(super) moves: Vec<u8>,
     pub(super) api_requests: Vec<(IncomingRequest, Vec<u8>)>,
 }
 
@@ -99,6 +104,7 @@ impl NodeFx {
             interest: InterestWriter::new(interest),
             own: OwnEntries::default(),
             peers: Peers::new(shared.has_peers.clone()),
+            holders: Holders::default(),
             exclusive: ExclusiveFilters::default(),
             sys_filters: SysFilters::new(shared.is_sys_wanted.clone()),
             handoffs: HandoffQueue::default(),
@@ -199,10 +205,17 @@ impl Effects for NodeFx {
             let after = after.map(|key| String::from_utf8_lossy(key).into_owned());
             return self.exclusive.claims.visit(after.as_deref(), visit);
         }
+        if table == HOLDERS {
+            return self.holders.visit(after, visit);
+        }
         self.own.visit(table, after, visit);
     }
 
     fn table_changed(&mut self, node: NodeId, table: TableId, key: &[u8], value: Option<&[u8]>) {
+        if table == HOLDERS {
+            let place = self.peer(node).place;
+            return self.holders.peer_entry(place, key, value, self.clock.now());
+        }
         let Ok(key) = std::str::from_utf8(key) else { return };
         let peer = self.peer(node);
         let place = peer.place;
@@ -214,12 +227,20 @@ impl Effects for NodeFx {
     }
 
     fn table_reset(&mut self, node: NodeId, table: TableId) {
-        self.peer(node).tables.begin_snapshot(table);
+        let peer = self.peer(node);
+        let place = peer.place;
+        if table == HOLDERS {
+            return self.holders.peer_reset(place);
+        }
+        peer.tables.begin_snapshot(table);
     }
 
     fn table_complete(&mut self, node: NodeId, table: TableId) {
         let peer = self.peer(node);
         let place = peer.place;
+        if table == HOLDERS {
+            return self.holders.peer_complete(place);
+        }
         for key in peer.tables.end_snapshot(table) {
             if has_filters(table) {
                 self.sys_filters.add(&key, -1);
@@ -235,6 +256,9 @@ impl Effects for NodeFx {
             Absence::OutOfReach => Change::OutOfReach { place },
             Absence::Ended => Change::Mask { place },
         });
+        if absence == Absence::OutOfReach {
+            self.count_holders(node);
+        }
         self.exclusive.claims.mask(place);
         self.handoffs.forget(node);
         to_all(&self.shards, || ShardMessage::Peer(PeerChange::Masked(place, absence)));
@@ -243,6 +267,7 @@ impl Effects for NodeFx {
     fn node_ended(&mut self, node: NodeId) {
         let place = self.peer(node).place;
         self.interest.change(Change::Mask { place });
+        self.holders.end_absence(place);
         to_all(&self.shards, || ShardMessage::Peer(PeerChange::Masked(place, Absence::Ended)));
     }
 
@@ -255,6 +280,7 @@ impl Effects for NodeFx {
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation) {
         let place = self.peer(node).place;
         self.interest.change(Change::Unmask { place });
+        self.holders.end_absence(place);
         let ExclusiveFilters { claims, effects, .. } = &mut self.exclusive;
         claims.unmask(place, effects);
         to_all(&self.shards, || ShardMessage::Peer(PeerChange::Unmasked(place, incarnation)));
@@ -267,6 +293,9 @@ impl Effects for NodeFx {
     fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
         if kind == CAST_CONNECT_LANE {
             return self.connect_peer_lane(from, body);
+        }
+        if kind == CAST_MOVES {
+            return self.holders.peer_moves(body);
         }
         if let Some(bytes) = self.handoffs.receive(from, kind, body)
             && let Some(client) = broker::handoff_client_id(&bytes)

@@ -14,6 +14,7 @@ mod effects;
 mod events;
 mod exclusive;
 mod handoff_queue;
+mod holders;
 mod interest;
 mod links;
 mod member_links;
@@ -181,6 +182,7 @@ impl Control {
         }
         let now = self.fx.clock.now().0;
         let at = self.node.wake_at().unwrap_or(u64::MAX);
+        let at = self.fx.holders.wake_at().map_or(at, |expiry| at.min(expiry.0));
         Duration::from_millis(at.saturating_sub(now).min(SLEEP_MAX_MS))
     }
 
@@ -251,6 +253,7 @@ impl Control {
         if self.node.wake_at().is_some_and(|at| at <= now.at) {
             self.node.expire(now, &mut self.fx);
         }
+        self.finish_holders(now);
         let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
         for event in std::mem::take(&mut self.fx.deferred.events) {
             self.handle_event(event);

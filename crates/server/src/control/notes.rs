@@ -28,6 +28,7 @@ impl Control {
                 let (was, is) = self.fx.own.set_persistent(shard, &key, on);
                 self.node.changed(table, key.as_bytes(), was, is);
             }
+            Note::Holders(change) => self.change_holders(change),
             Note::Claim { client, stamp } => {
                 let (was, is) = self.fx.own.set_claim(Arc::clone(&client), stamp);
                 if was != is {

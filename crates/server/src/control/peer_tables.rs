@@ -60,6 +60,7 @@ impl NodeFx {
             }
         }
         self.exclusive.claims.forget(peer.place);
+        self.holders.forget(peer.place);
         self.peers.note_up();
         self.interest.change(Change::Forget { place: peer.place });
         to_all(&self.shards, || ShardMessage::Peer(PeerChange::Forgotten(peer.place)));

@@ -12,8 +12,10 @@ pub const CLIENTS: TableId = TableId(3);
 pub const EXCLUSIVE: TableId = TableId(4);
 /// `$share/group/filter` → nothing, for groups with persistent sessions.
 pub const PERSISTENT_GROUPS: TableId = TableId(5);
+/// Persistent sessions and their subscriptions: see [`broker::holders`].
+pub const HOLDERS: TableId = TableId(6);
 /// All owned tables.
-pub const TABLES: [TableId; 5] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS];
+pub const TABLES: [TableId; 6] = [ROUTES, GROUPS, CLIENTS, EXCLUSIVE, PERSISTENT_GROUPS, HOLDERS];
 
 /// Value of a route that has persistent sessions. Other routes have an empty value, and the first releases know no other.
 pub const PERSISTENT: &[u8] = &[1];
@@ -33,6 +35,8 @@ pub const CAST_HANDOFF_PIECE: u16 = 2;
 /// Cast: asks the receiver to connect to the sender, for the data lane of the sender's shard in the body. The first releases
 /// ignore it.
 pub const CAST_CONNECT_LANE: u16 = 3;
+/// Cast: clients of silent nodes have connected to the sender; see [`broker::holders::Move`]. Earlier releases ignore it.
+pub const CAST_MOVES: u16 = 6;
 
 /// Request: the answer comes when the receiver holds all changes of the sender's tables.
 pub const REQUEST_SYNC: u16 = 1;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use broker::access::Subject;
+use broker::holders::HolderChange;
 use broker::retained::Search;
 use broker::routes::{Interest, Place};
 use broker::{
@@ -279,7 +280,9 @@ impl ShardEffects {
         // The first note is sent at once. A storm of connects must not wake the control thread once for each.
         let can_wait = self.notes.len() < NOTES_MAX
             && now.since(self.notes_sent_at) < NOTES_WAIT_MS
-            && self.notes.iter().all(|note| matches!(note, Note::Claim { .. } | Note::Client(_)));
+            && self.notes.iter().all(|note| {
+                matches!(note, Note::Claim { .. } | Note::Client(_) | Note::Holders(HolderChange::Entry(..)))
+            });
         if !can_wait {
             self.notes_sent_at = now;
             let room = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
@@ -357,7 +360,7 @@ impl Effects for ShardEffects {
     }
 
     fn may_read(&self) -> bool {
-        !self.siblings_are_behind && self.lanes.have_room()
+        !self.siblings_are_behind
     }
 
     fn forward(&mut self, place: Place, frame: [&[u8]; 2]) {
@@ -391,8 +394,12 @@ impl Effects for ShardEffects {
         frame.iter().for_each(|piece| frames.extend_from_slice(piece));
     }
 
-    fn can_wait(&self, place: Place, length: usize) -> bool {
-        self.lanes.has_room_for(place, length)
+    fn dropped_for(&mut self, peer: Place, reason: DropReason, count: u64) {
+        self.lanes.count_dropped(peer, reason, count);
+    }
+
+    fn holders_changed(&mut self, change: HolderChange) {
+        self.notes.push(Note::Holders(change));
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {

@@ -1,6 +1,7 @@
 //! The data lanes of a shard: one outgoing lane to each peer for forwarded messages, and the peers' lanes that end here. A lane
 //! outlives its connections, which the control thread makes.
 
+mod absence;
 mod data_lane;
 
 use std::io::{self, Read};
@@ -11,6 +12,7 @@ use cluster::{Incarnation, NodeId};
 use mio::{Interest, Registry, Token};
 
 use crate::wire::Wire;
+use absence::Dropped;
 use data_lane::DataLane;
 
 /// Kind of a frame with a forwarded message.
@@ -21,7 +23,7 @@ const ALIVE: u8 = KIND_MIN + 1;
 const REPLICA: u8 = KIND_MIN + 2;
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
 const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
-/// Publishers are paused while a connected lane has less room than this. A lane with this much room takes any message.
+/// Publishers to a peer are paused while its connected lane has less room than this. A lane with this much room takes any message.
 const ROOM_MIN: usize = LIMITS.buffer_bytes_max / 4;
 /// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
@@ -49,6 +51,9 @@ pub struct Lanes {
     bytes: LaneBytes,
     /// Frames for the replica that have come in this turn, with their senders.
     replica_frames: Vec<(NodeId, Vec<u8>)>,
+    /// Frames of this turn for members of shared groups on peers that are down.
+    orphans: Vec<(Place, Vec<u8>)>,
+    dropped: Dropped,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -144,6 +149,8 @@ impl Lanes {
             is_full: false,
             bytes: LaneBytes::default(),
             replica_frames: Vec::new(),
+            orphans: Vec::new(),
+            dropped: Dropped::default(),
         }
     }
 
@@ -151,6 +158,9 @@ impl Lanes {
     pub fn push(&mut self, peer: Place, frame: [&[u8]; 2]) -> bool {
         let Some(at) = self.outgoing(peer) else { return false };
         let lane = &mut self.lanes[at];
+        if lane.wire.is_none() {
+            return self.push_unconnected(at, frame);
+        }
         let is_taken = lane.lane.push_pieces(FORWARD, frame).is_ok();
         self.is_full |= lane.is_full();
         is_taken
@@ -166,11 +176,6 @@ impl Lanes {
 
     pub fn take_replica_frames(&mut self) -> Vec<(NodeId, Vec<u8>)> {
         std::mem::take(&mut self.replica_frames)
-    }
-
-    /// Returns whether the lane to a peer has room for a frame of this length.
-    pub fn has_room_for(&self, peer: Place, length: usize) -> bool {
-        self.outgoing(peer).is_some_and(|at| self.lanes[at].lane.has_room_for(length))
     }
 
     /// Makes the peer show that it is alive. If no frame awaits an acknowledgement, one is sent for this purpose.
@@ -207,10 +212,16 @@ impl Lanes {
         !self.is_full
     }
 
+    /// Returns whether messages for a place have to wait until its lane has room.
+    pub fn is_full_to(&self, place: Place) -> bool {
+        place.is_peer() && self.outgoing(place).is_some_and(|at| self.lanes[at].is_full())
+    }
+
     /// The peer serves in this process. Frames wait for a connection from now on.
     pub fn peer_up(&mut self, peer: Place, run: Incarnation) {
         let at = self.outgoing_or_new(peer);
-        self.lanes[at].renew(run);
+        self.renew(at, run);
+        self.lanes[at].absence = None;
     }
 
     fn outgoing(&self, peer: Place) -> Option<usize> {
@@ -240,7 +251,7 @@ impl Lanes {
     ) -> bool {
         let at = self.outgoing_or_new(peer);
         // A peer sends only acknowledgements on this lane.
-        !self.lanes[at].renew(made.incarnation)
+        !self.renew(at, made.incarnation)
             || self.attach(at, made.wire, &made.rest, registry, now, &mut Vec::new())
     }
 
@@ -282,6 +293,8 @@ impl Lanes {
             from,
             // Each lane has a random id, so that a peer cannot mistake a new lane for one that has ended here.
             lane: Lane::new(u64::from_ne_bytes(platform::random::bytes()), LIMITS),
+            name: String::new(),
+            absence: None,
             wire: None,
             readable: false,
             writable: false,
@@ -321,17 +334,12 @@ impl Lanes {
         true
     }
 
-    /// The peer counts as down: publishers do not wait for it. The lane keeps its frames for the next connection.
-    pub fn peer_down(&mut self, peer: Place) {
-        if let Some(at) = self.outgoing(peer) {
-            self.lanes[at].wire = None;
-            self.lanes[at].lane.disconnected();
-        }
-    }
-
     /// Removes all lanes of a peer that has left the cluster.
     pub fn remove_peer(&mut self, peer: Place) {
         let gone = self.outgoing(peer);
+        if let Some(at) = gone {
+            self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].kept_messages());
+        }
         self.flush_questions.iter_mut().for_each(|(_, marks)| marks.retain(|(at, _)| Some(*at) != gone));
         self.lanes.retain(|_, lane| lane.peer != peer);
         if let Some(slot) = self.out.get_mut(usize::from(peer.number())) {

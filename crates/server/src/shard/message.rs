@@ -276,6 +276,8 @@ pub enum PeerChange {
     Interrupted(Place),
     /// The peer serves, in this process.
     Unmasked(Place, Incarnation),
+    /// The peer has this name.
+    Named(Place, String),
     /// The peer has left the cluster.
     Forgotten(Place),
 }
@@ -288,6 +290,8 @@ pub enum Note {
     Members { key: Arc<str>, count: broker::routes::GroupCount },
     /// Persistent sessions of this shard have subscribed a filter, or none has any more.
     Lasting { key: Arc<str>, on: bool },
+    /// A change of the persistent sessions behind the routes.
+    Holders(broker::holders::HolderChange),
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },
     /// A handoff message for the home shard of a client id at a peer.

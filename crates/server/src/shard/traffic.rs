@@ -17,7 +17,7 @@ broker::counters! {
         coalesced = "sockets.coalesced",
         /// Frames sent to other nodes.
         forwarded = "frames.forwarded",
-        /// Frames dropped because a lane was full or absent, or a sibling shard was too far behind.
+        /// Frames dropped because a lane was full or absent, their node was lost, or a sibling shard was too far behind.
         dropped = "frames.dropped",
         /// Connections refused because the node was short of memory, or had too many passwords to compare.
         turned_away = "overload.connects",

@@ -77,7 +77,7 @@ const LANES: usize = 1 << 49;
 const RESERVED_CLIENTS: usize = 1 << 16;
 /// Maximum bytes read from one connection in one turn.
 const READ_BYTES: usize = 64 << 10;
-/// Time after which publishers or peers that wait for another peer or a sibling shard are tried again.
+/// Time after which publishers or peers that wait for a sibling shard are tried again.
 const RETRY: Duration = Duration::from_millis(5);
 /// Maximum time for a login check, including the wait for a free thread.
 const CHECK_LIMIT_MS: u64 = 15_000;
@@ -264,6 +264,9 @@ impl Worker {
             more |= self.read_queued(now);
         }
         self.serve_newcomers(now);
+        if self.effects.lanes.has_orphans() {
+            self.regroup_orphans();
+        }
         if self.shard.wake_at().is_some_and(|at| at <= now) {
             self.shard.expire(now, &mut self.effects);
         }
@@ -362,7 +365,7 @@ impl Worker {
             PeerChange::Claim { peer, client, stamp } => shard.peer_claim(peer, &client, stamp, now, fx),
             PeerChange::Release { peer, client } => shard.peer_release(peer, &client, now),
             PeerChange::Masked(peer, absence) => {
-                fx.lanes.peer_down(peer);
+                fx.lanes.peer_down(peer, absence);
                 shard.peer_masked(peer, absence, now, fx);
             }
             PeerChange::Interrupted(peer) => shard.peer_interrupted(peer, fx),
@@ -370,6 +373,7 @@ impl Worker {
                 fx.lanes.peer_up(peer, incarnation);
                 shard.peer_unmasked(peer, now, fx);
             }
+            PeerChange::Named(peer, name) => fx.lanes.name_peer(peer, name),
             PeerChange::Forgotten(peer) => {
                 shard.peer_forgotten(peer, now, fx);
                 fx.lanes.remove_peer(peer);
@@ -432,6 +436,20 @@ impl Worker {
         self.received_frames = received;
         self.report_lost_lanes(lost);
         more
+    }
+
+    /// Gives messages whose group members were picked on a lost peer to other members.
+    #[cold]
+    fn regroup_orphans(&mut self) {
+        for (peer, frame) in self.effects.lanes.take_orphans() {
+            self.shard.frame_unacknowledged(peer, &frame, &mut self.effects);
+        }
+    }
+
+    /// Returns whether a message of this topic may have to go into a lane that is full.
+    fn meets_full_lane(&mut self, topic: &str) -> bool {
+        let (shard, fx) = (&mut self.shard, &self.effects);
+        !fx.lanes.have_room() && shard.places_of(topic, fx).iter().any(|place| fx.lanes.is_full_to(*place))
     }
 
     fn report_lost_lanes(&mut self, lost: Vec<Place>) {
@@ -523,7 +541,7 @@ impl Worker {
         self.remove(at, cause);
     }
 
-    /// Returns whether messages of the node itself may be published now. They wait while a peer or a sibling is too far behind,
+    /// Returns whether messages of the node itself may be published now. They wait while a sibling is too far behind,
     /// or memory is short.
     fn has_room(&self) -> bool {
         self.effects.may_read()
@@ -537,6 +555,7 @@ impl Worker {
             let output = &self.effects.outs[*at];
             (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
         });
-        ending.count() + self.effects.lanes.unacknowledged()
+        let is_regrouping = self.effects.lanes.has_orphans() || self.shard.is_regrouping(&self.effects);
+        ending.count() + self.effects.lanes.unacknowledged() + usize::from(is_regrouping)
     }
 }

@@ -4,6 +4,7 @@ pub mod acked;
 pub mod converged;
 pub mod exclusive;
 pub mod limits;
+pub mod live;
 pub mod matching;
 pub mod once;
 pub mod order;

@@ -11,7 +11,12 @@ pub fn delivered(oracle: &mut Oracle, client: usize, message: u64, qos: QoS) {
     let Some(Receipt { host, run, .. }) = known.receipt else { return };
     let is_first = session.deliveries.get(&message).is_some_and(|deliveries| deliveries.all == 1);
     // Members of a shared group get their own messages in order, but messages can move from one member to another.
-    if !is_first || known.is_repeated || session.may_be_stale || known.topic.starts_with("s/") {
+    if !is_first
+        || known.is_repeated
+        || session.may_be_stale
+        || known.topic.starts_with("s/")
+        || known.topic == crate::operations::JOBS
+    {
         return;
     }
     let key = (known.publisher, host, run, known.topic.clone(), qos);

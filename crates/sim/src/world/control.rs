@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use broker::exclusive::Asker;
+use broker::holders::{Announcement, HolderChange};
 use broker::routes::{Change, GroupCount, Place};
 use broker::{Extent, Stamp, Ticket};
 use cluster::{NodeId, Now, RequestId};
 
 use super::{Event, World};
 use crate::control::{
-    CLIENTS, Control, GROUPS, HANDOFF, LASTING_GROUPS, NodeEffect, ROUTES, SYNC, ShardMessage, Waiter,
+    CLIENTS, Control, GROUPS, HANDOFF, HOLDERS, LASTING_GROUPS, MOVES, NodeEffect, ROUTES, SYNC,
+    ShardMessage, Waiter,
 };
 use crate::network::{Role, Segment};
 use crate::process::Process;
@@ -27,6 +29,7 @@ impl World {
             ControlMessage::Route { filter, on } => set_route(process, shard, &filter, on),
             ControlMessage::Members { key, count } => set_members(process, shard, &key, count),
             ControlMessage::Lasting { key, on } => set_lasting(process, shard, &key, on),
+            ControlMessage::Holders(change) => change_holders(process, change, now),
             ControlMessage::Claim { client, stamp } => {
                 let value = stamp.map(Stamp::encode);
                 process.set_own(CLIENTS, client.as_bytes(), value.as_ref().map(|bytes| &bytes[..]));
@@ -150,6 +153,24 @@ fn set_lasting(process: &mut Process, shard: usize, key: &str, on: bool) {
     } else if control.own_tables[&ROUTES].contains_key(key.as_bytes()) {
         let value = control.route_value(key);
         process.set_own(ROUTES, key.as_bytes(), Some(value));
+    }
+}
+
+/// Passes a change of the holders on to the peers.
+fn change_holders(process: &mut Process, change: HolderChange, now: Now) {
+    match process.control.holders.change(change) {
+        Some(Announcement::Entry { key, is, .. }) => {
+            process.set_own(HOLDERS, &key, is.as_ref().map(|b| &b[..]))
+        }
+        Some(Announcement::Move(bytes)) => {
+            // The changes of the own tables are sent first, so that the move arrives after them.
+            process.node_input(now, |node, fx| node.expire(now, fx));
+            for peer in process.control.serving.keys() {
+                // A peer that misses a move keeps more messages than it has to.
+                let _ = process.node.cast(*peer, MOVES, &bytes);
+            }
+        }
+        None => {}
     }
 }
 

@@ -117,9 +117,10 @@ impl World {
         let mut rng = StdRng::seed_from_u64(seed);
         let count = [3, 3, 3, 2, 4, 5][rng.random_range(0..6)];
         let shards = rng.random_range(1..=2);
-        let fault_kinds = FaultKinds::choose(&mut rng);
+        let crashes = FaultKinds { crashes: true, ..FaultKinds::NONE };
+        let fault_kinds = if seed >= crate::OPERATIONS { crashes } else { FaultKinds::choose(&mut rng) };
         let clients = traffic::clients(&mut rng);
-        let is_stored = seed >= crate::STORED;
+        let is_stored = (crate::STORED..crate::OPERATIONS).contains(&seed);
         let session_durability = if is_stored { SessionDurability::Local } else { SessionDurability::Memory };
         let mut world = World {
             seed,
@@ -152,7 +153,16 @@ impl World {
             let name = NodeName::parse(&format!("n{n}@h")).expect("it is a name");
             let skew = world.rng.random_range(0..2_000);
             let disk = Disk::default();
-            let host = Host { name, disk, process: None, run: 0, paused_until: 0, skew, has_no_power: false };
+            let host = Host {
+                name,
+                disk,
+                process: None,
+                run: 0,
+                paused_until: 0,
+                skew,
+                has_no_power: false,
+                is_scrapped: false,
+            };
             world.hosts.push(host);
             world.start(n);
         }
@@ -220,7 +230,8 @@ impl World {
 
     /// True if the network or a node has a fault now.
     fn has_fault(&self) -> bool {
-        let is_down = |host: &Host| host.process.is_none() || host.paused_until > self.now;
+        let is_down =
+            |host: &Host| (host.process.is_none() && !host.is_scrapped) || host.paused_until > self.now;
         !self.network.cuts.is_empty()
             || self.network.conditions != Conditions::GOOD
             || self.hosts.iter().any(is_down)
@@ -324,7 +335,7 @@ impl World {
 
     /// Starts a host's node, unless it runs.
     pub fn start(&mut self, host: usize) {
-        if self.hosts[host].process.is_some() {
+        if self.hosts[host].process.is_some() || self.hosts[host].is_scrapped {
             return;
         }
         let now = self.clock(host);
@@ -359,6 +370,27 @@ impl World {
         for attempt in attempts {
             self.break_client_stream(attempt);
         }
+    }
+
+    /// Ends the clients of a node that is about to stop. Its lanes go on.
+    pub fn begin_stop(&mut self, host: usize) {
+        self.disturb(format!("n{host} begins to stop"));
+        let Some((process, now)) = self.process(host) else { return };
+        for shard in 0..process.workers.len() {
+            process.shard_input(shard, now, |shard, now, fx| shard.drain(now, fx));
+        }
+        self.drain(host);
+    }
+
+    /// True if the peers that serve have everything that a node has for them.
+    pub fn is_flushed(&mut self, host: usize) -> bool {
+        let Some((process, now)) = self.process(host) else { return true };
+        (0..process.workers.len()).all(|shard| {
+            process.shard_input(shard, now, |shard, _, fx| {
+                let mut lanes = fx.io.lanes_out.values().filter(|l| fx.control.serving.contains_key(&l.peer));
+                lanes.all(|l| l.lane.backlog() == 0) && !shard.is_regrouping(fx)
+            })
+        })
     }
 
     /// Stops a node in order.

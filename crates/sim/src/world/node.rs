@@ -61,7 +61,14 @@ impl World {
             }
             ShardMessage::PeerRelease { peer, client } => shard.peer_release(peer, &client, now),
             ShardMessage::PeerInterrupted(peer) => shard.peer_interrupted(peer, fx),
-            ShardMessage::PeerMasked(peer, absence) => shard.peer_masked(peer, absence, now, fx),
+            ShardMessage::PeerMasked(peer, absence) => {
+                shard.peer_masked(peer, absence, now, fx);
+                let frames =
+                    fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
+                for frame in frames.map(|(_, body)| body.to_vec()).collect::<Vec<_>>() {
+                    shard.frame_unacknowledged(peer, &frame, fx);
+                }
+            }
             ShardMessage::PeerUnmasked(peer, incarnation) => {
                 if let Some(lane) = fx.io.lanes_out.get_mut(&peer.number()) {
                     lane.renew(incarnation);
@@ -80,8 +87,11 @@ impl World {
         loop {
             let mut any = self.node_effects(host);
             any |= self.exclusive_effects(host);
-            if let Some((process, _)) = self.process(host) {
+            if let Some((process, now)) = self.process(host) {
                 process.answer_syncs();
+                let control = &mut process.control;
+                let abandoned = control.holders.take_abandoned(mqtt::Now(now.at));
+                abandoned.iter().for_each(|change| control.interest.apply(change));
             }
             any |= self.flush_shards(host);
             if !any {

@@ -17,8 +17,10 @@ use mqtt::{Epoch, Message, MessageRef, Now, Properties, Property, QoS, Reason, V
 use crate::ConnInfo;
 use crate::access::AllowAll;
 use crate::client::ConnId;
+use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Event, Extent, InterestChange, Ticket, Wait};
 use crate::exclusive::{Asker, Effect, Exclusive, RoundId};
+use crate::holders::{Announcement, HolderChange, Holders};
 use crate::registry::Absence;
 use crate::retained::{Retained, Search};
 use crate::routes::{Change, GroupCount, Interest, Place};
@@ -47,8 +49,8 @@ pub struct Driver {
     pub delayed_max: usize,
     pub routes: Wait,
     pub interest_changes: Vec<String>,
-    /// Places whose lanes are full.
-    pub full: Vec<Place>,
+    holder_changes: Vec<HolderChange>,
+    pub dropped: Vec<(Place, DropReason, u64)>,
     pub events: Vec<String>,
     pub epoch: u64,
     pub stamps: u64,
@@ -75,7 +77,8 @@ impl Driver {
             delayed_max: 2,
             routes: Wait::Later,
             interest_changes: Vec::new(),
-            full: Vec::new(),
+            holder_changes: Vec::new(),
+            dropped: Vec::new(),
             events: Vec::new(),
             epoch: 1_000_000,
             stamps: 0,
@@ -119,8 +122,12 @@ impl Effects for Driver {
         self.forwards.push_back((place, frame.concat()));
     }
 
-    fn can_wait(&self, place: Place, _: usize) -> bool {
-        !self.full.contains(&place)
+    fn dropped_for(&mut self, peer: Place, reason: DropReason, count: u64) {
+        self.dropped.push((peer, reason, count));
+    }
+
+    fn holders_changed(&mut self, change: HolderChange) {
+        self.holder_changes.push(change);
     }
 
     fn interest_changed(&mut self, change: InterestChange<'_>) {
@@ -221,7 +228,10 @@ pub struct Harness {
     sides: Vec<usize>,
     /// Claims and frames that wait for the end of the split, by sender and receiver.
     late_claims: Vec<(usize, usize, String, Option<Stamp>)>,
-    late_forwards: Vec<(usize, usize, Vec<u8>)>,
+    pub late_forwards: Vec<(usize, usize, Vec<u8>)>,
+    /// The holders of each node, and announcements that have not arrived, by sending and receiving node.
+    holders: Vec<Holders>,
+    announcements: Vec<(usize, usize, Announcement)>,
 }
 
 /// A connection of a test.
@@ -297,7 +307,16 @@ impl Harness {
                 exclusive.unmask(Place::peer(other as u16), &mut Vec::new());
             }
         }
+        let mut holders: Vec<Holders> = (0..nodes).map(|_| Holders::default()).collect();
+        for holders in &mut holders {
+            for other in 0..nodes {
+                holders.set_node_key(Place::peer(other as u16), other as u64 + 1);
+                holders.peer_complete(Place::peer(other as u16));
+            }
+        }
         Harness {
+            holders,
+            announcements: Vec::new(),
             machines,
             exclusive,
             entries: VecDeque::new(),
@@ -330,6 +349,8 @@ impl Harness {
         for (from, to) in self.separated() {
             let (peer, m) = (self.place(to, from), &mut self.machines[to]);
             m.driver.interest.apply(&Change::OutOfReach { place: peer });
+            let filters = m.lasting.values().flatten().map(|filter| Arc::from(filter.as_str()));
+            self.holders[m.node].peer_silent(peer, filters.collect::<Vec<_>>().iter(), Now(self.now));
             m.shard.peer_masked(peer, absence, Now(self.now), &mut m.driver);
         }
     }
@@ -341,6 +362,7 @@ impl Harness {
         for (from, to) in separated {
             let (peer, m) = (self.place(to, from), &mut self.machines[to]);
             m.driver.interest.apply(&Change::Unmask { place: peer });
+            self.holders[m.node].end_absence(peer);
             m.shard.peer_unmasked(peer, Now(self.now), &mut m.driver);
         }
         if frames_first {
@@ -414,6 +436,39 @@ impl Harness {
         had.sort();
         assert_eq!(held, had);
         held
+    }
+
+    /// Passes on the changes of holders, and withdraws abandoned routes. A split delays entries and loses moves.
+    fn step_holders(&mut self) {
+        let now = Now(self.now);
+        for m in &mut self.machines {
+            for change in m.driver.holder_changes.drain(..) {
+                let Some(announcement) = self.holders[m.node].change(change) else { continue };
+                let others = (0..self.holders.len()).filter(|to| *to != m.node);
+                self.announcements.extend(others.map(|to| (m.node, to, announcement)));
+            }
+        }
+        for (from, to, announcement) in std::mem::take(&mut self.announcements) {
+            match (announcement, self.sides[from] == self.sides[to]) {
+                (Announcement::Entry { key, is, .. }, true) => {
+                    self.holders[to].peer_entry(
+                        Place::peer(from as u16),
+                        &key,
+                        is.as_ref().map(|b| &b[..]),
+                        now,
+                    );
+                }
+                (Announcement::Entry { .. }, false) => self.announcements.push((from, to, announcement)),
+                (Announcement::Move(bytes), true) => self.holders[to].peer_moves(&bytes),
+                (Announcement::Move(_), false) => {}
+            }
+        }
+        for (node, holders) in self.holders.iter_mut().enumerate() {
+            for change in holders.take_abandoned(now) {
+                let of_node = self.machines.iter_mut().filter(|m| m.node == node);
+                of_node.for_each(|m| m.driver.interest.apply(&change));
+            }
+        }
     }
 
     fn step_exclusive(&mut self) -> bool {
@@ -546,6 +601,7 @@ impl Harness {
     fn step(&mut self) -> bool {
         let now = Now(self.now);
         let mut moved = self.step_exclusive();
+        self.step_holders();
         for from in 0..self.machines.len() {
             while let Some((extent, ticket)) = self.machines[from].driver.tickets.pop_front() {
                 let _ = extent;

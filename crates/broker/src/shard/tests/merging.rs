@@ -5,7 +5,6 @@ use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::registry::Absence;
-use crate::routes::Change;
 
 /// Three nodes. The client x has a session on node 0 that has subscribed `filter`. Nodes 0 and 2 have a publisher each.
 fn harness(filter: &str) -> (Harness, Conn, [Conn; 2]) {
@@ -289,40 +288,6 @@ fn acknowledged_messages_wait_only_for_persistent_sessions_out_of_reach() {
 }
 
 #[test]
-fn a_message_without_room_in_a_lane_is_refused_and_reaches_no_subscriber() {
-    let mut harness = Harness::new(3, 1);
-    let (p, old) = (
-        harness.connect(1, "p", V5),
-        harness.connect(1, "old", ConnectOptions { version: Version::V311, ..V5 }),
-    );
-    let (away, here) = (harness.connect(0, "away", PERSISTENT), harness.connect(2, "here", V5));
-    for c in [away, here] {
-        harness.got(c);
-        harness.subscribe(c, "t", 1);
-    }
-    harness.split(&[0, 1, 1]);
-    let full = harness.place(1, 0);
-    harness.machines[1].driver.full.push(full);
-    assert_eq!(told(&mut harness, p, "t"), ["PUBACK 9 QUOTA_EXCEEDED"]);
-    harness.publish(p, "t", "zero", 0);
-    harness.got(old);
-    harness.publish_only(old, "t", "x", 1, false);
-    harness.settle();
-    assert!(
-        harness.got(old).is_empty() && harness.closed(old).is_some(),
-        "before 5.0 a PUBLISH cannot be refused"
-    );
-    assert_eq!(harness.payloads(here), ["zero"]);
-    assert_eq!(told(&mut harness, p, "other"), ["PUBACK 9 NO_MATCHING_SUBSCRIBERS"]);
-    // The sessions of a node that has ended are lost, so that no message waits for them.
-    let m = &mut harness.machines[1];
-    m.driver.interest.apply(&Change::Mask { place: full });
-    m.shard.peer_masked(full, Absence::Ended, Now(harness.now), &mut m.driver);
-    assert_eq!(told(&mut harness, p, "t"), ["PUBACK 9 SUCCESS"]);
-    assert_eq!(harness.payloads(here), ["x"]);
-}
-
-#[test]
 fn the_last_session_expiry_decides_whether_a_session_is_persistent() {
     let mut harness = Harness::new(2, 1);
     let p = harness.connect(1, "p", V5);
@@ -366,4 +331,22 @@ fn completed_qos_2_messages_do_not_come_again_from_the_old_node_of_a_session() {
             assert_eq!(harness.read_all(back), ["next"], "{absence:?}, connected: {connected}");
         }
     }
+}
+
+#[test]
+fn a_node_that_stops_during_a_handoff_returns_the_qos_2_messages_that_it_has_not_sent() {
+    let (mut harness, x, [p0, _]) = harness("t");
+    harness.lose(x);
+    (0..5).for_each(|n| exactly_once(&mut harness, p0, &n.to_string()));
+    harness.zone.max_inflight = Some(2);
+    harness.zone.session_durability = config::SessionDurability::Memory;
+    let new = connect_later(&mut harness, 1, PERSISTENT);
+    assert_eq!(harness.payloads(new), ["0", "1"]);
+    let m = &mut harness.machines[1];
+    m.shard.drain(Now(harness.now), &mut m.driver);
+    harness.settle();
+    harness.wait(500);
+    harness.separate_as(&[0, 1, 0], Absence::Ended);
+    let back = connect_later(&mut harness, 0, PERSISTENT);
+    assert_eq!(harness.read_all(back), ["2", "3", "4"]);
 }

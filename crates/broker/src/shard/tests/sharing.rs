@@ -330,3 +330,90 @@ fn a_sticky_publisher_on_another_node_keeps_its_member_when_others_join() {
     }
     assert_eq!(send(&mut harness), before);
 }
+
+/// A member on machine 0 that has two messages in its window and three in its queue, and another member that joins afterwards.
+fn busy_member(harness: &mut Harness, options: ConnectOptions<'_>, qos: u8, heir_at: usize) -> [Conn; 2] {
+    harness.zone.max_inflight = Some(2);
+    let busy = harness.connect(0, "busy0", options);
+    harness.got(busy);
+    harness.subscribe(busy, "$share/g/t/#", qos);
+    for n in 0..5 {
+        let p = harness.connect(0, "p0", V5);
+        harness.publish(p, "t/1", &n.to_string(), qos);
+    }
+    assert_eq!(harness.payloads(busy), ["0", "1"]);
+    [busy, group(harness, &[(heir_at, &format!("heir{heir_at}"))])[0]]
+}
+
+#[test]
+fn a_busy_member_that_unsubscribes_and_ends_takes_no_message_of_its_group_along() {
+    for (qos, expected) in [(1, &["2", "3", "4", "0", "1"][..]), (2, &["2", "3", "4"])] {
+        for how in
+            ["disconnects", "stays away", "is kicked", "is evicted", "moves", "starts clean", "node stops"]
+        {
+            for heir_at in [0, 1, 2] {
+                let mut harness = Harness::new(2, 2);
+                let options = if how == "disconnects" { V5 } else { PERSISTENT };
+                let heir_at = if how == "node stops" { 2 } else { heir_at };
+                let [busy, heir] = busy_member(&mut harness, options, qos, heir_at);
+                harness.unsubscribe(busy, "$share/g/t/#");
+                let m = &mut harness.machines[0];
+                match how {
+                    "is kicked" => assert!(m.shard.kick("busy0", mqtt::Now(0), &mut m.driver)),
+                    "is evicted" => m.shard.evict("busy0", mqtt::Now(0), &mut m.driver),
+                    "node stops" => m.shard.drain(mqtt::Now(0), &mut m.driver),
+                    "moves" => drop(harness.connect(2, "busy0", PERSISTENT)),
+                    "starts clean" => drop(harness.connect(2, "busy0", V5)),
+                    _ => harness.lose(busy),
+                }
+                harness.wait(1_000);
+                assert_eq!(harness.read_all(heir), expected, "QoS {qos}, {how}, heir at {heir_at}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_member_that_leaves_its_group_last_keeps_its_messages_until_it_ends() {
+    let mut harness = Harness::new(2, 1);
+    let [busy, heir] = busy_member(&mut harness, PERSISTENT, 1, 1);
+    harness.unsubscribe(heir, "$share/g/t/#");
+    let m = &mut harness.machines[0];
+    assert!(m.shard.unsubscribe_for("busy0", "$share/g/t/#", &mut m.driver));
+    harness.lose(busy);
+    harness.got(heir);
+    harness.subscribe(heir, "$share/g/t/#", 1);
+    harness.connect(0, "busy0", V5);
+    assert_eq!(harness.read_all(heir), ["0", "1", "2", "3", "4"]);
+}
+
+#[test]
+fn a_node_that_stops_gives_the_messages_of_its_members_to_other_nodes() {
+    for durability in [config::SessionDurability::Memory, config::SessionDurability::Local] {
+        let settings = Settings { shared_strategy: SharedStrategy::Local, ..Settings::default() };
+        let mut harness = Harness::with(2, 2, settings);
+        harness.zone.session_durability = durability;
+        let [_, heir] = busy_member(&mut harness, PERSISTENT, 1, 2);
+        group(&mut harness, &[(1, "sibling1")]);
+        for m in &mut harness.machines[..2] {
+            m.shard.drain(mqtt::Now(0), &mut m.driver);
+        }
+        (0..20).for_each(|_| harness.step_without_routes());
+        assert_eq!(harness.read_all(heir), ["0", "1", "2", "3", "4"], "{durability:?}");
+    }
+}
+
+/// With `local` each shard picks the other one, as long as it counts on the member there.
+#[test]
+fn a_message_that_finds_no_member_in_all_its_moves_waits_until_the_routes_are_current() {
+    let settings = Settings { shared_strategy: SharedStrategy::Local, ..Settings::default() };
+    let mut harness = Harness::with(2, 2, settings);
+    let [_, heir] = busy_member(&mut harness, PERSISTENT, 1, 2);
+    group(&mut harness, &[(1, "sibling1")]);
+    for (m, id) in harness.machines.iter_mut().zip(["busy0", "sibling1"]) {
+        assert!(m.shard.kick(id, mqtt::Now(0), &mut m.driver));
+    }
+    (0..20).for_each(|_| harness.step_without_routes());
+    harness.wait(100);
+    assert_eq!(harness.read_all(heir), ["0", "1", "2", "3", "4"]);
+}

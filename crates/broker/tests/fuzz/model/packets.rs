@@ -49,6 +49,9 @@ impl Model {
                 let had = session.subscriptions.len() < before;
                 // Shared subscriptions get no retained messages.
                 session.replays.retain(|r| filter.is_shared || r.filter != filter.text);
+                if had && filter.is_shared {
+                    self.give_back_left_groups(id, choices);
+                }
                 if !self.takes(id, ANSWER_BYTES) {
                     return self.give_up(id, choices);
                 }

@@ -95,6 +95,10 @@ impl Queue {
         Some(self.deliveries.remove(at).1)
     }
 
+    pub(super) fn remove(&mut self, matches: impl Fn(&Delivery) -> bool) {
+        self.deliveries.retain(|(_, delivery)| !matches(delivery));
+    }
+
     /// The queue is empty: the next message begins a new turn.
     pub(super) fn rest(&mut self) {
         self.turn = None;

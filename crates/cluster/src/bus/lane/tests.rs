@@ -341,3 +341,23 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
         assert_eq!(pair.at_b.frames, [(16, b"for the new one".to_vec())]);
     }
 }
+
+#[test]
+fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_them() {
+    // The other side has received two frames without acknowledging them.
+    for (dropped, expected, missed) in [(1, vec![0, 1, 2, 3, 4], 0), (3, vec![0, 1, 3, 4], 1)] {
+        let mut pair = Pair::new(Limits::default());
+        pair.connect();
+        (0..2).for_each(|n| pair.a.push(KIND_MIN, &[n]).unwrap());
+        while pair.step(100, 0) {}
+        assert_eq!(pair.a.drop_oldest(), None, "the frame may be half written");
+        pair.disconnect();
+        (2..5).for_each(|n| pair.a.push(KIND_MIN, &[n]).unwrap());
+        (0..dropped).for_each(|_| assert_eq!(pair.a.drop_oldest(), Some(KIND_MIN)));
+        assert_eq!(pair.a.frames().map(|(_, body)| body[0]).collect::<Vec<_>>(), Vec::from_iter(dropped..5));
+        pair.connect();
+        while pair.step(100, 0) {}
+        let received: Vec<u8> = pair.at_b.frames.iter().map(|(_, body)| body[0]).collect();
+        assert_eq!((received, pair.b.stats().missed), (expected, missed));
+    }
+}

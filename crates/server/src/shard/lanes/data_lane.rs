@@ -1,8 +1,8 @@
 //! One data lane with its connection.
 
-use std::cmp::Ordering;
 use std::io::{self, Write};
 
+use broker::registry::Absence;
 use broker::routes::Place;
 use cluster::bus::lane::{Lane, LaneError};
 use cluster::{Incarnation, NodeId};
@@ -17,6 +17,10 @@ pub(super) struct DataLane {
     /// Origin of an incoming lane; `None` for an outgoing one.
     pub from: Option<(NodeId, Incarnation, u16)>,
     pub lane: Lane,
+    /// The name of the peer of an outgoing lane, for alarms.
+    pub name: String,
+    /// Present while the peer of an outgoing lane counts as down.
+    pub absence: Option<Absence>,
     pub wire: Option<Wire>,
     pub readable: bool,
     pub writable: bool,
@@ -28,15 +32,6 @@ pub(super) struct DataLane {
 }
 
 impl DataLane {
-    /// Notes the process in which the peer runs. Returns false if that process has ended.
-    pub fn renew(&mut self, run: Incarnation) -> bool {
-        let order = self.lane.renew(run);
-        if order == Ordering::Greater {
-            self.wire = None;
-        }
-        order != Ordering::Less
-    }
-
     /// Marks the last queued frame, unless an earlier one is marked and still waits.
     pub fn update_mark(&mut self, now: cluster::Now) {
         if self.mark.is_none_or(|(frame, _)| self.lane.done() >= frame) {

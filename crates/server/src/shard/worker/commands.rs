@@ -15,6 +15,7 @@ use tokio::sync::oneshot;
 use super::Worker;
 use crate::shard::message::{CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
 use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
+use crate::shard::traffic::Traffic;
 
 /// Most congested clients that a shard reports at a time.
 const CONGESTED_MAX: usize = 100;
@@ -41,6 +42,7 @@ impl Worker {
             ShardCommand::TakeDrops(reply) => {
                 let mut drops = shard.take_drops();
                 drops.merge(&std::mem::take(&mut fx.drops));
+                drops.merge(&fx.lanes.take_drops());
                 drops.merge(&replica.map(Replica::take_drops).unwrap_or_default());
                 answer(reply, drops);
             }
@@ -131,7 +133,10 @@ impl Worker {
             ShardCommand::Figures(reply) => {
                 let figures = ShardFigures {
                     stats: shard.stats().clone(),
-                    traffic: fx.traffic.clone(),
+                    traffic: Traffic {
+                        dropped: fx.traffic.dropped + fx.lanes.dropped(),
+                        ..fx.traffic.clone()
+                    },
                     gauges: gauges(shard, replica),
                     lanes: fx.lanes.figures(cluster::Now::new(now.0, fx.epoch.0)),
                     latency: fx.latency.histogram().clone(),
@@ -231,7 +236,9 @@ impl Worker {
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
-        let (reply, logged) = self.has_room().then(oneshot::channel)?;
+        let has_room =
+            self.has_room() && !messages.iter().any(|message| self.meets_full_lane(message.view().topic));
+        let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),
             None => answer(reply, ()),

@@ -19,6 +19,8 @@ const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
 const UNREAD_MAX: usize = 2 << 20;
 /// Pause of a connection if there is no room for its message or for the answers to it.
 const NO_ROOM_PAUSE_MS: u64 = 50;
+/// Pause of a connection whose message meets a full lane. The fastest network needs longer to empty the lane.
+const FULL_LANE_PAUSE_MS: u64 = 10;
 
 /// The next step with the input of a connection.
 enum Next<'a> {
@@ -330,8 +332,11 @@ impl Worker {
             return Next::Wait;
         }
         if is_message && !self.effects.may_read() {
-            // Earlier messages of this turn have filled the lane to a peer, or the queue of a sibling.
+            // Earlier messages of this turn have filled the queue of a sibling.
             self.yield_turn(at, now);
+            return Next::Wait;
+        }
+        if is_message && !self.effects.lanes.have_room() && self.awaits_lane(at, version, &frame, now) {
             return Next::Wait;
         }
         if !self.asked_clients.is_empty()
@@ -346,6 +351,19 @@ impl Worker {
         let paused_until = limiter.and_then(|limiter| limiter.count(is_message, frame.length, now));
         let is_single = conn.rate_limiter.is_some() || self.effects.tracer.is_some();
         Next::Handle(Accepted { frame, version, paused_until, is_single })
+    }
+
+    /// Pauses a connection whose message is for a peer that is too far behind. Publishers of other topics go on.
+    #[cold]
+    fn awaits_lane(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
+        let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return false };
+        let waits =
+            self.shard.topic_of(ConnId(at), &publish).is_some_and(|topic| self.meets_full_lane(&topic));
+        if waits {
+            self.conns[at as usize].input_deferred = true;
+            self.pause_reads(at, now.plus(FULL_LANE_PAUSE_MS));
+        }
+        waits
     }
 
     /// Hands a packet to the machine, which may take some of the packets after it along. Returns the length of all that it took.

@@ -1,0 +1,101 @@
+//! Messages of QoS 1 and 2 that wait for a shared group, as none of its members can be reached. They stay on this node and not in a
+//! data lane, so that the first member that appears gets them, on whichever node.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use mqtt::{Message, Now};
+
+use crate::routes::Place;
+
+/// Bytes of the messages of all groups.
+pub(crate) const BYTES_MAX: usize = 32 << 20;
+/// Bytes that are counted for each message beyond its own.
+const OVERHEAD_BYTES: usize = 48;
+/// Milliseconds between two searches for members.
+const CHECK_MS: u64 = 50;
+
+/// The waiting messages of one shard.
+#[derive(Default)]
+pub(crate) struct GroupBacklog {
+    /// By `$share/<group>/<filter>` or `$queue/<filter>`. No queue is empty.
+    groups: BTreeMap<String, Waiting>,
+    bytes: usize,
+    check_at: Now,
+}
+
+/// The messages of one group.
+pub(crate) struct Waiting {
+    /// The place of the member that was picked last.
+    pub(crate) place: Place,
+    pub(crate) messages: VecDeque<Message>,
+    bytes: usize,
+}
+
+impl GroupBacklog {
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
+    pub(crate) fn contains(&self, key: &str) -> bool {
+        self.groups.contains_key(key)
+    }
+
+    pub(crate) fn keys(&self) -> impl Iterator<Item = &String> {
+        self.groups.keys()
+    }
+
+    /// Adds a message whose member was picked at `place`.
+    pub(crate) fn push(&mut self, key: &str, place: Place, message: Message) {
+        let new = || Waiting { place, messages: VecDeque::new(), bytes: 0 };
+        let waiting = self.groups.entry(key.to_owned()).or_insert_with(new);
+        waiting.place = place;
+        waiting.bytes += size(&message);
+        self.bytes += size(&message);
+        waiting.messages.push_back(message);
+    }
+
+    /// Drops one message if there are too many, and returns the place of its group. It is the oldest message of the group `key`, or of
+    /// the largest group if `key` has less than the average: a busy group must not displace a quiet one.
+    pub(crate) fn drop_excess(&mut self, key: &str) -> Option<Place> {
+        if self.bytes <= BYTES_MAX {
+            return None;
+        }
+        let average = self.bytes / self.groups.len();
+        let key = match self.groups.get(key) {
+            Some(waiting) if waiting.bytes >= average => key.to_owned(),
+            _ => self.groups.iter().max_by_key(|(_, waiting)| waiting.bytes)?.0.clone(),
+        };
+        let waiting = self.groups.get_mut(&key)?;
+        let (bytes, place) = (size(&waiting.messages.pop_front()?), waiting.place);
+        waiting.bytes -= bytes;
+        self.bytes -= bytes;
+        if waiting.messages.is_empty() {
+            self.groups.remove(&key);
+        }
+        Some(place)
+    }
+
+    /// Takes all messages of a group.
+    pub(crate) fn take(&mut self, key: &str) -> Option<Waiting> {
+        let waiting = self.groups.remove(key)?;
+        self.bytes -= waiting.bytes;
+        Some(waiting)
+    }
+
+    /// Begins a search for members. Returns the keys of all groups.
+    pub(crate) fn begin_check(&mut self, now: Now) -> Vec<String> {
+        self.check_at = now.plus(CHECK_MS);
+        self.keys().cloned().collect()
+    }
+
+    /// The time of the next search for members.
+    #[inline]
+    pub(crate) fn wake_at(&self) -> Option<Now> {
+        (!self.is_empty()).then_some(self.check_at)
+    }
+}
+
+fn size(message: &Message) -> usize {
+    message.as_bytes().len() + OVERHEAD_BYTES
+}

@@ -1,0 +1,224 @@
+//! Messages of shared groups whose member has gone or cannot be reached: they go to another member, or wait for one.
+
+use mqtt::message::EncodedMessage;
+use mqtt::session::EncodeCache;
+use mqtt::{Message, MessageRef, Now, QoS};
+
+use super::Shard;
+use super::dispatch::RemotePicks;
+use crate::client::{Client, State};
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::frame::{self, HOPS_MAX, Head, Reach};
+use crate::groups::{Candidate, GroupTargets, Publisher, choose, shared_key, tag_of};
+use crate::mailbox::QueuedMessage;
+use crate::routes::Place;
+use crate::targets::Targets;
+
+impl Shard {
+    /// Gives a message whose group member has gone to another member, if there is any. `hops_left`: how often the message may
+    /// move on if that member has gone too.
+    pub(super) fn give_to_another(
+        &mut self,
+        key: &str,
+        message: &Message,
+        hops_left: u8,
+        fx: &mut impl Effects,
+    ) {
+        let Some(mut group) = self.subscriptions.group(key, fx.interest()) else { return };
+        if self.is_stopping && group.candidates.iter().any(|c| c.place.is_peer()) {
+            group.candidates.retain(|c| c.place.is_peer());
+        }
+        let view = message.view();
+        let publisher =
+            Publisher { client: view.publisher, topic: view.topic.as_bytes(), token: self.rng.next() };
+        let Some((candidate, pick)) = choose(&group, &publisher, &mut Default::default(), &mut self.rng)
+        else {
+            return;
+        };
+        if candidate.is_absent {
+            return self.keep_for_group(key, candidate.place, message.clone(), fx);
+        }
+        let publication = self.publications.next();
+        match candidate.own {
+            Some(own) => {
+                fx.follow(&view);
+                let mut cache = EncodeCache::with_message(message.clone());
+                self.deliver_to_member::<true>(own, pick, &view, &mut cache, fx);
+            }
+            None => {
+                let picks = RemotePicks::from_elem((candidate.place, 0, pick), 1);
+                let head =
+                    Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
+                self.send_frames(&view, head, &[], &[group], &picks, fx);
+            }
+        }
+    }
+
+    /// Gives a message that waited for a member of a shared group to another member, as that one's session has gone. Returns
+    /// false if the group has gone too.
+    pub(super) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
+        let group = self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter));
+        if let Some(key) = &group {
+            self.give_to_another(key, &queued.message, HOPS_MAX, fx);
+        }
+        group.is_some()
+    }
+
+    /// The group from which a message of QoS 1 or 2 came, if it has members. The tag finds it, as the session may have left it.
+    fn group_of(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<GroupTargets> {
+        if queued.group == 0 || queued.options().qos == 0 {
+            return None;
+        }
+        let mut targets = Targets::default();
+        self.subscriptions.look_up(&mut targets, queued.message.view().topic, fx.interest());
+        let is_it = |group: &GroupTargets| tag_of(&shared_key(&group.name, &group.filter)) == queued.group;
+        targets.groups.into_iter().find(|group| !group.candidates.is_empty() && is_it(group))
+    }
+
+    /// Gives the messages of groups that a session has left to their other members. A connected client keeps its window, as it is
+    /// about to acknowledge those messages.
+    pub(super) fn give_back_left_groups(&mut self, slot: u32, fx: &mut impl Effects) {
+        let groups = self.clients[slot].groups();
+        let tags: Vec<u32> =
+            groups.iter().filter_map(|n| Some(self.subscriptions.groups.group(*n)?.tag)).collect();
+        self.give_back_where(slot, |tag| !tags.contains(&tag), |_| true, fx);
+    }
+
+    /// Gives the group messages of a session that stays on the disk of a stopping node to members on other nodes.
+    pub(super) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.give_back_where(slot, |_| true, |member| member.place.is_peer() && !member.is_absent, fx);
+    }
+
+    /// Takes the messages with a tag that `is_given` selects out of a session, if their group has a member that `is_heir` selects.
+    fn give_back_where(
+        &mut self,
+        slot: u32,
+        is_given: impl Fn(u32) -> bool,
+        is_heir: impl Fn(&Candidate) -> bool,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        // The log gives back the messages of replicated sessions.
+        if client.is_replicated || !client.is_here() {
+            return;
+        }
+        let mut of_groups = client.group_messages();
+        of_groups.retain(|queued| is_given(queued.group));
+        let mut firsts: Vec<&QueuedMessage> = of_groups.iter().collect();
+        firsts.sort_by_key(|queued| queued.group);
+        firsts.dedup_by_key(|queued| queued.group);
+        firsts.retain(|first| self.group_of(first, fx).is_some_and(|g| g.candidates.iter().any(&is_heir)));
+        let tags: Vec<u32> = firsts.iter().map(|queued| queued.group).collect();
+        if tags.is_empty() {
+            return;
+        }
+        self.clients[slot].remove_group_messages(&tags);
+        self.clients.note_change(slot);
+        for queued in of_groups.iter().filter(|queued| tags.contains(&queued.group)) {
+            self.give_back_to_group(queued, fx);
+        }
+    }
+
+    /// Takes a frame that a lost peer has not acknowledged. Its QoS 1 message goes to other members of the groups that were picked
+    /// there. The peer may have delivered it, so a message of another QoS must not.
+    pub fn frame_unacknowledged(&mut self, peer: Place, bytes: &[u8], fx: &mut impl Effects) {
+        let Some(frame) = frame::parse(bytes) else { return };
+        let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
+        if encoded.message().qos == QoS::AtLeastOnce {
+            for (name, filter, _) in frame.picks() {
+                self.keep_for_group(&shared_key(name, filter), peer, encoded.message().to_message(), fx);
+            }
+        }
+    }
+
+    /// Keeps a new message for a group if the picked member is out of reach, or if it must not overtake earlier messages that wait for
+    /// the same place. Returns false if it can go to the member.
+    #[cold]
+    pub(super) fn waits_for_group(
+        &mut self,
+        group: &GroupTargets,
+        member: &Candidate,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let (key, place) = (shared_key(&group.name, &group.filter), member.place);
+        let is_behind = place.is_peer() && !place.is_log() && self.group_backlog.contains(&key);
+        let waits = message.qos > QoS::AtMostOnce && (member.is_absent || is_behind);
+        if waits {
+            self.keep_for_group(&key, place, message.to_message(), fx);
+        }
+        if member.is_absent {
+            self.count_queued(place, message, fx);
+        }
+        waits
+    }
+
+    /// Keeps a message of QoS 1 or 2 until its group has a member that can be reached.
+    pub(super) fn keep_for_group(
+        &mut self,
+        key: &str,
+        place: Place,
+        message: Message,
+        fx: &mut impl Effects,
+    ) {
+        if message.view().qos == QoS::AtMostOnce {
+            return;
+        }
+        self.group_backlog.push(key, place, message);
+        while let Some(place) = self.group_backlog.drop_excess(key) {
+            fx.dropped_for(place, DropReason::NodeQueueFull, 1);
+        }
+    }
+
+    /// Gives waiting messages to groups that have a member again. A group without any member keeps them while a node is out of reach:
+    /// its client may be about to subscribe on another node.
+    pub(super) fn serve_group_backlog(&mut self, now: Now, fx: &mut impl Effects) {
+        for key in self.group_backlog.begin_check(now) {
+            let has_member = self.has_reachable_member(&key, fx);
+            if !has_member && fx.interest().is_cut() {
+                continue;
+            }
+            let Some(waiting) = self.group_backlog.take(&key) else { continue };
+            if has_member {
+                waiting.messages.iter().for_each(|message| self.give_to_another(&key, message, HOPS_MAX, fx));
+            } else if waiting.place.is_peer() {
+                fx.dropped_for(waiting.place, DropReason::NodeGone, waiting.messages.len() as u64);
+            }
+        }
+    }
+
+    /// True if messages of groups are about to go to other members. A stopping node waits for that.
+    pub fn is_regrouping(&self, fx: &impl Effects) -> bool {
+        self.group_backlog.keys().any(|key| self.has_reachable_member(key, fx))
+    }
+
+    fn has_reachable_member(&self, key: &str, fx: &impl Effects) -> bool {
+        let group = self.subscriptions.group(key, fx.interest());
+        group.is_some_and(|group| group.candidates.iter().any(|c| !c.is_absent))
+    }
+}
+
+impl Client {
+    /// Messages of shared groups that another member may get instead: those of QoS 1 and 2 that wait, and those of QoS 1 in the window
+    /// of a session without connection. QoS 2 messages that were sent stay with the client [MQTT-4.8.2-5].
+    pub(super) fn group_messages(&self) -> Vec<QueuedMessage> {
+        let inflight = if let State::Disconnected(kept) = &self.state { Some(&kept.inflight) } else { None };
+        let window = inflight.into_iter().flat_map(crate::client::unacknowledged);
+        let held = self.arriving.iter().flat_map(|arriving| &arriving.held);
+        let waiting = self.mailbox.iter().chain(held).filter(|q| q.group != 0 && q.options().qos > 0);
+        window.filter(|queued| queued.group != 0).chain(waiting.cloned()).collect()
+    }
+
+    /// Removes those of [`Client::group_messages`] that have one of the tags.
+    fn remove_group_messages(&mut self, tags: &[u32]) {
+        let is_removed = |queued: &QueuedMessage| queued.options().qos > 0 && tags.contains(&queued.group);
+        if let State::Disconnected(kept) = &mut self.state {
+            kept.inflight.remove_qos1(tags);
+        }
+        self.mailbox.extract(is_removed);
+        if let Some(arriving) = &mut self.arriving {
+            arriving.held.retain(|queued| !is_removed(queued));
+        }
+    }
+}
