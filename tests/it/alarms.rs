@@ -50,17 +50,20 @@ fn alarms_of_all_nodes_are_listed_and_their_history_survives_a_restart() {
     let mut watcher = first.client("watcher");
     watcher.subscribe("$SYS/brokers/+/alarms/#", 0);
     second.signal("STOP");
-    until("the alarm is active", || names(&data(first, "GET", &of_first, "")) == ["partition"]);
+    let down = format!("node_down/{}", second.name);
+    until("the alarms are active", || names(&data(first, "GET", &of_first, "")) == [&down, "partition"]);
     second.signal("CONT");
     first.sees(&[first, second], &[]);
     second.sees(&[first, second], &[]);
     until("the alarm is past", || {
-        names(&data(second, "GET", &format!("{of_first}/deactivated"), "")) == ["partition"]
+        names(&data(second, "GET", &format!("{of_first}/deactivated"), "")) == ["partition", &down]
     });
-    for word in ["activate", "deactivate"] {
+    let all =
+        [("activate", &*down), ("activate", "partition"), ("deactivate", "partition"), ("deactivate", &down)];
+    for (word, name) in all {
         let message = watcher.message();
         assert!(message.topic.ends_with(&format!("/alarms/{word}")), "{}", message.topic);
-        assert_eq!(serde_json::from_str::<Value>(&message.text()).unwrap()["name"], "partition");
+        assert_eq!(serde_json::from_str::<Value>(&message.text()).unwrap()["name"], name);
     }
 
     first.kill();

@@ -6,6 +6,7 @@
     reason = "a test that meets what it does not expect has to fail there"
 )]
 
+mod absent_members;
 mod access;
 mod alarms;
 mod authority;

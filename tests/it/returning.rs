@@ -204,3 +204,45 @@ fn a_node_that_hangs_during_its_start_stops_in_time() {
     assert!(began.elapsed() < Duration::from_secs(10), "stopped after {:?}", began.elapsed());
     child.wait().expect("it has ended");
 }
+
+#[test]
+fn a_new_node_with_a_slow_clock_and_data_does_not_win_over_the_cluster() {
+    let mut nodes = discovered_cluster(2);
+    nodes[0].client("x").retain("kept", "1");
+    let mut slow = Node::new();
+    slow.preload("wrong_clock");
+    slow.env("WRONG_CLOCK", "-86400");
+    slow.start();
+    slow.client("x").retain("new", "1");
+    slow.stop();
+    slow.set("cluster.discovery", "static");
+    slow.set("cluster.static.seeds", &nodes[0].name);
+    slow.start();
+    nodes.push(slow);
+    all_see_all(&nodes);
+    until("all have the data of the cluster", || nodes.iter().all(|node| node.retained() == ["kept"]));
+}
+
+#[test]
+fn a_node_that_left_and_got_data_is_not_joined_by_the_rest_of_its_cluster() {
+    let nodes = discovered_cluster(2);
+    nodes[1].ctl(&["cluster", "leave"]).ok();
+    nodes[1].client("x").retain("new", "1");
+    until("the other node leaves it alone", || {
+        nodes[0].ctl(&["cluster", "discovery", "on"]).ok().contains("not joined: its discovery is off")
+    });
+    nodes.iter().for_each(|node| node.sees(&[node], &[]));
+}
+
+#[test]
+fn discovery_shows_a_query_that_has_no_answer_yet() {
+    let mut node = Node::new();
+    let _silent = TcpListener::bind(("127.0.0.1", node.port(6))).unwrap();
+    node.set("cluster.discovery", "k8s");
+    node.set("cluster.k8s.apiserver", &format!("http://127.0.0.1:{}", node.port(6)));
+    node.set("cluster.k8s.service_name", "emqx");
+    node.set("cluster.k8s.app_name", "emqx");
+    node.set("cluster.join_wait", "100ms");
+    node.start();
+    node.ctl(&["cluster", "discovery"]).has("default/emqx").has("no answer yet").ok();
+}

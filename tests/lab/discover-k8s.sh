@@ -28,6 +28,7 @@ node s3 $n3 $by
 echo "-- no slice yet, then one, then another: the watch reports them"
 pod s1
 says "EndpointSlices of default/emqx" ctl s1 cluster discovery
+says "the service default/emqx does not exist" ctl s1 cluster discovery
 slice emqx-a "$(ip s1)" "$(ip s2)"
 pod s2
 prints "$(status $n1 $n2)" ctl s2 cluster status

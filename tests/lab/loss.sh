@@ -12,13 +12,13 @@ wait
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join "$(name s1)"; done
 whole=$(status "$(name s1)" "$(name s2)" "$(name s3)")
 all_see "$all" "$whole"
-alarms() { cat "$DIR"/s?/log/emqx.log.* | grep -c "a member does not serve" || true; }
+alarms() { cat "$DIR"/s?/log/emqx.log.* | grep -c "a member is down" || true; }
 quiet() { # WHAT
 	local n
 	sleep 0.3
 	n=$(($(alarms) - known))
 	echo "alarm $1 $n"
-	((n == 0)) || { grep -h "a member serves\|does not serve" "$DIR"/s?/log/emqx.log.*; fail "$n false alarms: $1"; }
+	((n == 0)) || { grep -h "a member is up\|a member is down" "$DIR"/s?/log/emqx.log.*; fail "$n false alarms: $1"; }
 }
 
 echo "-- a silent node is detected: within 2 s on a good network"

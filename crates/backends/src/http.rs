@@ -61,7 +61,7 @@ impl WebService {
                 if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
                     tracing::warn!(
                         url = endpoint.shown,
-                        ?mountpoint,
+                        mountpoint = mountpoint.as_deref(),
                         "a mountpoint with wildcards is refused"
                     );
                     return Ok(LoginAnswer::Deny(Denial::NotAuthorized));

@@ -23,6 +23,15 @@ pub enum Refused {
     TooLarge,
 }
 
+impl std::fmt::Display for Refused {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Full => "retainer.max_retained_messages is reached",
+            Self::TooLarge => "the payload exceeds retainer.max_payload_size",
+        })
+    }
+}
+
 use crate::sorted::{Keyed, Sorted};
 pub use removed::Removed;
 

@@ -48,17 +48,57 @@ pub struct ClusterId {
     pub id: NodeId,
 }
 
-/// The precedence of a cluster that meets another one: the smaller rank stays, and the nodes of the other cluster join
-/// it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// The precedence of a cluster that meets another one: one stays, and the nodes of the other one join it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Rank {
-    /// The cluster has neither a second member nor data. It loses to any cluster that has either.
-    pub is_blank: bool,
+    /// The facts about the cluster that change.
+    pub standing: Standing,
     /// The older cluster has precedence.
     pub cluster: ClusterId,
 }
 
+/// The part of a [`Rank`] that changes while a cluster runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Standing {
+    /// The node is alone, and discovery must not join others to it: it has left its cluster, or waits for a join.
+    pub stays_out: bool,
+    /// The cluster has neither a second member nor data. It loses to any cluster that has either.
+    pub is_blank: bool,
+    /// Milliseconds by which the cluster was born after [`ClusterId::born_at`], by the clock of this host.
+    pub birth_shift: i64,
+}
+
+/// Shifts of a birth up to this size are errors of measurement, in milliseconds. All nodes ignore them, and so rank the
+/// clusters alike.
+const BIRTH_SHIFT_IGNORED: u64 = 5_000;
+
+impl Rank {
+    /// Whether this cluster stays if it meets the other one.
+    pub fn precedes(self, other: Self) -> bool {
+        self.order() < other.order()
+    }
+
+    /// The key by which ranks are sorted.
+    pub(crate) fn order(self) -> (bool, i128, ClusterId) {
+        // Blank nodes have nothing to lose, and often start in the same moment: they use the order that is exact.
+        let shift = if self.standing.is_blank { 0 } else { self.standing.birth_shift };
+        (self.standing.is_blank, i128::from(self.cluster.born_at) + i128::from(shift), self.cluster)
+    }
+
+    /// The age of the cluster in milliseconds.
+    pub(crate) fn age(self, now_unix: u64) -> u64 {
+        let born_at = i128::from(self.cluster.born_at) + i128::from(self.standing.birth_shift);
+        u64::try_from(i128::from(now_unix) - born_at).unwrap_or(0)
+    }
+}
+
 impl ClusterId {
+    /// The [`Standing::birth_shift`] of this cluster if it has that age.
+    pub(crate) fn birth_shift(self, age: u64, now_unix: u64) -> i64 {
+        let shift = i128::from(now_unix) - i128::from(age) - i128::from(self.born_at);
+        i64::try_from(shift).ok().filter(|shift| shift.unsigned_abs() > BIRTH_SHIFT_IGNORED).unwrap_or(0)
+    }
+
     pub(crate) fn encode(self) -> [u8; 24] {
         let mut bytes = [0; 24];
         bytes[..8].copy_from_slice(&self.born_at.to_be_bytes());

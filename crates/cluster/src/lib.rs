@@ -30,8 +30,10 @@ pub use effects::{
     Command, CommandId, DialId, DownReason, Effects, Event, IncomingRequest, LinkId, MapId, Outcome, Records,
     RequestId, TableId, VisitEntries, VisitRecords, Wipe, WouldJoin,
 };
-pub use id::{ClusterId, Incarnation, NodeId, Rank};
+pub use id::{ClusterId, Incarnation, NodeId, Rank, Standing};
 pub use name::{NAME_BYTES_MAX, NameError, NodeName, PORT_BASE, port_of};
-pub use node::{Discovery, Identity, LinkState, MemberLink, Node, Setup, StartError, Status, TableDigest};
+pub use node::{
+    Discovery, Identity, LinkState, MemberLink, Node, Setup, StartError, Status, TableDigest, Vacancy,
+};
 pub use now::Now;
 pub use replica::{Origin, Stamp};

@@ -4,6 +4,7 @@
 //! changed state. The driver calls [`Node::expire`] when the time of [`Node::wake_at`] has come.
 
 mod admission;
+mod age;
 mod anti_entropy;
 mod dispatch;
 mod flapping;
@@ -19,6 +20,7 @@ mod peer;
 mod phase;
 mod request;
 mod state;
+mod vacancy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -45,6 +47,7 @@ use peer::Peer;
 use phase::{AfterWipe, Phase};
 use state::LocalState;
 pub use state::{Discovery, StartError};
+pub use vacancy::Vacancy;
 
 /// Interval of the periodic checks (silent peers, heartbeats), in milliseconds.
 const TICK: u64 = 200;
@@ -52,9 +55,6 @@ const TICK: u64 = 200;
 const HEARTBEAT: u64 = 400;
 /// Interval at which peers compare digests, in milliseconds.
 const DIGEST_INTERVAL: u64 = 1_000;
-/// A clock that jumps within this time after the first start has just been set, for example by NTP. Later the host may
-/// have been suspended instead. In milliseconds.
-const CLOCK_SETTLING: u64 = 600_000;
 /// Bulk transfers leave this many bytes of a lane free for urgent frames.
 const BULK_RESERVE: usize = 5 * 1024 * 1024;
 /// Map writes leave this many bytes of a lane free. A peer that cannot keep up with them must still receive route
@@ -82,6 +82,13 @@ pub struct Setup {
     pub autoheal: bool,
     /// Whether an automatic discovery strategy is configured. Only then may a member change its name.
     pub discovers: bool,
+}
+
+impl Setup {
+    /// Whether a node can start with these bytes as its [`Setup::state`].
+    pub fn can_read(state: &[u8]) -> bool {
+        LocalState::decode(state).is_some()
+    }
 }
 
 /// The identity of a node as handshakes show it.
@@ -150,6 +157,11 @@ pub struct Node {
     started_at: u64,
     /// Time at which this process created a cluster of its own; `None` if it already existed.
     cluster_created_at: Option<u64>,
+    /// Time up to which the running time in `local` is counted.
+    ran_counted_at: u64,
+    ran_for_persisted: u64,
+    /// Whether the consumer holds data that a join would delete.
+    has_data: bool,
     tick_at: u64,
     digests_at: u64,
     autoclean_at: u64,
@@ -214,6 +226,9 @@ impl Node {
             request_serial: 0,
             started_at: now.at,
             cluster_created_at: is_new.then_some(now.at),
+            ran_counted_at: now.at,
+            ran_for_persisted: 0,
+            has_data: false,
             tick_at: now.at + TICK,
             digests_at: now.at + DIGEST_INTERVAL,
             autoclean_at: now.at,
@@ -424,6 +439,8 @@ impl Node {
     pub fn stop(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         self.send_to_members(frame::STOPPING, &[]);
+        // The running time has grown.
+        self.persist_due = true;
         self.finish(fx);
         self.is_stopping = true;
         self.close_all(fx);
@@ -448,7 +465,7 @@ impl Node {
         }
         if self.digests_at <= now.at {
             self.digests_at = now.at + DIGEST_INTERVAL;
-            self.correct_cluster_age(fx);
+            self.count_age(fx);
             self.send_digests(fx);
             self.purge(fx);
         }
@@ -457,22 +474,6 @@ impl Node {
         }
         self.topology_changed = true;
         self.finish(fx);
-    }
-
-    /// Sets the age of a new cluster by the corrected clock. Many hosts set their clock shortly after boot, and a
-    /// cluster that claims to date from 1970 would win over older ones. Only a cluster that no other node knows may
-    /// change its age.
-    fn correct_cluster_age(&mut self, fx: &mut dyn Effects) {
-        let is_known = self.local.members.all().nth(1).is_some();
-        let Some(lived) = self.cluster_created_at.map(|at| self.now.at - at).filter(|_| !is_known) else {
-            return;
-        };
-        let born_at = self.now.unix.saturating_sub(lived);
-        if lived < CLOCK_SETTLING && born_at.abs_diff(self.local.cluster.born_at) > SKEW_MAX {
-            self.local.cluster.born_at = born_at;
-            self.persist_due = true;
-            fx.event(Event::Identity);
-        }
     }
 
     /// The time at which [`Self::expire`] is to be called, by the clock of [`Now::at`].
@@ -525,6 +526,8 @@ impl Node {
     fn persist(&mut self, fx: &mut dyn Effects) {
         if self.persist_due {
             self.persist_due = false;
+            self.ran_for_persisted = self.ran_for(self.now);
+            self.set_ran_for(self.ran_for_persisted);
             fx.persist(&self.local.encode());
         }
     }
@@ -583,5 +586,11 @@ mod harness;
 #[path = "node/tests.rs"]
 mod tests;
 #[cfg(test)]
+#[path = "node/tests_rank.rs"]
+mod tests_rank;
+#[cfg(test)]
 #[path = "node/tests_rejoin.rs"]
 mod tests_rejoin;
+#[cfg(test)]
+#[path = "node/tests_vacancy.rs"]
+mod tests_vacancy;

@@ -72,6 +72,8 @@ pub(super) struct K8s {
     watch: Option<tokio::task::JoinHandle<()>>,
     handle: Arc<DiscoveryHandle>,
     remark: String,
+    /// The reason why the last round has found no address.
+    why_empty: Option<String>,
 }
 
 struct Server {
@@ -88,6 +90,7 @@ impl K8s {
             watch: None,
             handle,
             remark: String::new(),
+            why_empty: None,
         }
     }
 
@@ -99,10 +102,11 @@ impl K8s {
     }
 
     pub fn remark(&self) -> String {
-        self.remark.clone()
+        self.why_empty.as_ref().unwrap_or(&self.remark).clone()
     }
 
     pub async fn ask(&mut self) -> Result<Vec<String>, String> {
+        self.why_empty = None;
         if let Some(endpoints) = &*self.watched.borrow()
             && endpoints.values().any(|nodes| !nodes.is_empty())
         {
@@ -117,7 +121,10 @@ impl K8s {
                 Ok(endpoints) if endpoints.0.values().any(|nodes| !nodes.is_empty()) => {
                     (Kind::Endpoints, endpoints)
                 }
-                _ => (Kind::Slices, slices),
+                endpoints => {
+                    self.why_empty = Some(self.server.naming.explain_empty(endpoints.err()));
+                    (Kind::Slices, slices)
+                }
             },
             // Kubernetes before 1.21 has only Endpoints, and the account may be allowed to read only those.
             Err(Failure::Denied(why)) => {
@@ -285,6 +292,18 @@ impl Server {
 }
 
 impl Naming {
+    /// Describes a service without EndpointSlices. `failure` is that of the query for its Endpoints.
+    fn explain_empty(&self, failure: Option<Failure>) -> String {
+        let service = format!("{}/{}", self.namespace, self.service);
+        match failure.map(String::from) {
+            None => format!("the service {service} has no addresses: its selector matches no pod"),
+            Some(why) => format!(
+                "the service {service} does not exist, or has no addresses yet ({why}): check cluster.k8s.service_name and \
+                 cluster.k8s.namespace"
+            ),
+        }
+    }
+
     /// Returns the node names: one for each pod. If a pod has addresses of both families, the one of this node's family counts.
     fn node_names(&self, endpoints: &Endpoints) -> Vec<String> {
         let all = || endpoints.values().flatten();

@@ -19,7 +19,7 @@ pub mod tls;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use cluster::discovery::{Candidate, Decision, decide};
+use cluster::discovery::{Candidate, Decision, decide, decide_for_vacancy};
 use cluster::{Cause, NodeName, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -270,6 +270,12 @@ impl<N: Node> Discoverer<N> {
             self.end_first_round();
             return RETRY_PAUSE;
         }
+        // The first answer may take long, for example if a firewall drops the query.
+        self.handle.last.lock().get_or_insert_with(|| {
+            let remarks = vec!["no answer yet".to_owned()];
+            let asked = self.strategy.query();
+            (DiscoveryAnswer { asked, age_ms: 0, candidates: Vec::new(), remarks }, Instant::now())
+        });
         let (names, error) = match self.strategy.ask().await {
             Ok(names) => (names, None),
             Err(why) => (Vec::new(), Some(why)),
@@ -277,7 +283,10 @@ impl<N: Node> Discoverer<N> {
         let replies = self.identify_all(names, &here).await;
         let found: Vec<Candidate> = replies.iter().filter_map(round::candidate).collect();
         self.dial_members(&found, &here);
-        let decision = decide(here.rank, here.stays_out, &found);
+        let decision = match here.missed_by {
+            Some(cluster) => decide_for_vacancy(cluster, &found),
+            None => decide(here.rank, here.stays_out, &found),
+        };
         let mut round =
             Round::new(&here, replies, &decision, self.strategy.query(), error, self.strategy.remark());
         if let Decision::Join(target) = decision {

@@ -220,7 +220,12 @@ async fn receive(socket: Arc<UdpSocket>, codec: Arc<Codec>, received: Arc<Mutex<
             Ok(datagram) => datagram,
             Err(why) => {
                 if received.lock().add_foreign(from.ip(), why, Instant::now()) {
-                    tracing::warn!(from = %from.ip(), ?why, "a node with another cookie or cluster name is in the multicast group");
+                    let reason = match why {
+                        Rejected::Malformed => "another protocol",
+                        Rejected::Cluster => "another cluster.name",
+                        Rejected::Cookie => "another cookie",
+                    };
+                    tracing::warn!(from = %from.ip(), reason, "a node with another cookie or cluster name is in the multicast group");
                 }
                 continue;
             }

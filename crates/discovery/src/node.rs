@@ -2,11 +2,13 @@
 
 use std::future::Future;
 
-use cluster::{Cause, NodeName, Outcome, Rank};
+use cluster::{Cause, ClusterId, NodeName, Outcome, Rank};
 
 /// The state of the node when a round begins.
 pub struct NodeState {
     pub rank: Rank,
+    /// The cluster that misses a member with the name of this node. The node joins no other.
+    pub missed_by: Option<ClusterId>,
     /// True if discovery is off: by a command, or because the node has left its cluster.
     pub stays_out: bool,
     /// Members in service, this node included.

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use cluster::discovery::{Candidate, Decision};
-use cluster::{Cause, ClusterId, NodeName, Rank};
+use cluster::{Cause, NodeName, Rank};
 
 use crate::{DiscoveryAnswer, DiscoveryCandidate, NodeState};
 
@@ -29,6 +29,10 @@ pub(super) enum CandidateOutcome {
     Member,
     /// Its cluster is younger, so the candidate has to join this one.
     Younger,
+    /// It is alone, and has left its cluster or waits for a join.
+    StaysOut,
+    /// This node joins only the cluster that misses a member of its name.
+    OtherCluster,
     /// Its cluster is the oldest. This node is joining it through this candidate.
     Joining,
     /// This node joins the oldest cluster through another candidate.
@@ -40,13 +44,19 @@ pub(super) enum CandidateOutcome {
 }
 
 impl CandidateOutcome {
-    fn of(reply: Reply, name: &str, own: ClusterId, decision: &Decision) -> CandidateOutcome {
+    fn of(reply: Reply, name: &str, here: &NodeState, decision: &Decision) -> CandidateOutcome {
         match reply {
             Reply::Myself => CandidateOutcome::Myself,
             Reply::Member => CandidateOutcome::Member,
             Reply::Silent(cause) => CandidateOutcome::Silent(cause),
             Reply::NoName => CandidateOutcome::NoName,
-            Reply::Cluster(rank) if rank.cluster == own => CandidateOutcome::Member,
+            Reply::Cluster(rank) if rank.cluster == here.rank.cluster => CandidateOutcome::Member,
+            Reply::Cluster(rank) if here.missed_by.is_some_and(|cluster| cluster != rank.cluster) => {
+                CandidateOutcome::OtherCluster
+            }
+            Reply::Cluster(rank) if rank.standing.stays_out && here.missed_by.is_none() => {
+                CandidateOutcome::StaysOut
+            }
             Reply::Cluster(_) => match decision {
                 Decision::Join(target) if target.as_str() == name => CandidateOutcome::Joining,
                 Decision::Join(_) => CandidateOutcome::NotChosen,
@@ -63,6 +73,12 @@ impl fmt::Display for CandidateOutcome {
             CandidateOutcome::Member => f.write_str("a member of this cluster"),
             CandidateOutcome::Younger => {
                 f.write_str("not joined: its cluster is younger, so it joins this one")
+            }
+            CandidateOutcome::StaysOut => {
+                f.write_str("not joined: its discovery is off, or it waits to join its own cluster")
+            }
+            CandidateOutcome::OtherCluster => {
+                f.write_str("not joined: another cluster misses a member with the name of this node")
             }
             CandidateOutcome::Joining => f.write_str("being joined: its cluster is the oldest"),
             CandidateOutcome::NotChosen => {
@@ -117,7 +133,7 @@ impl Round {
         let outcomes = replies
             .into_iter()
             .map(|(name, reply)| {
-                let outcome = CandidateOutcome::of(reply, &name, here.rank.cluster, decision);
+                let outcome = CandidateOutcome::of(reply, &name, here, decision);
                 (name, outcome)
             })
             .collect();
@@ -191,13 +207,15 @@ impl Round {
 
     /// Returns the result for the REST API and `emqx_ctl`.
     pub fn answer(self) -> DiscoveryAnswer {
+        let is_empty = self.outcomes.is_empty() && self.error.is_none() && self.remark.is_empty();
         let candidates = self
             .outcomes
             .into_iter()
             .map(|(node, outcome)| DiscoveryCandidate { node, outcome: outcome.to_string() })
             .collect();
         let remark = Some(self.remark).filter(|remark| !remark.is_empty());
-        let remarks = self.error.into_iter().chain(remark).collect();
+        let empty = is_empty.then(|| "the answer names no node".to_owned());
+        let remarks = self.error.into_iter().chain(remark).chain(empty).collect();
         DiscoveryAnswer { asked: self.query, age_ms: 0, candidates, remarks }
     }
 }
@@ -230,12 +248,16 @@ mod tests {
     }
 
     fn cluster(born_at: u64) -> Rank {
-        Rank { is_blank: false, cluster: ClusterId { born_at, id: NodeId([1; 16]) } }
+        Rank {
+            standing: cluster::Standing::default(),
+            cluster: cluster::ClusterId { born_at, id: NodeId([1; 16]) },
+        }
     }
 
     fn round(replies: &[(&str, Reply)], with: &[&str]) -> (Round, Decision) {
         let running = std::iter::once(&"a@h").chain(with).map(|n| name(n)).collect();
-        let here = NodeState { rank: cluster(5), stays_out: false, running, stopped: Vec::new() };
+        let here =
+            NodeState { rank: cluster(5), missed_by: None, stays_out: false, running, stopped: Vec::new() };
         let replies: Vec<_> = replies.iter().map(|(name, reply)| ((*name).to_owned(), *reply)).collect();
         let found: Vec<_> = replies.iter().filter_map(candidate).collect();
         let decision = cluster::discovery::decide(here.rank, false, &found);

@@ -102,8 +102,7 @@ impl Alarms {
         if self.settings.log {
             tracing::warn!("Alarm {name} is activated, {message}");
         }
-        let latest = self.active.values().chain(&self.past).map(|alarm| alarm.activated_at).max();
-        let activated_at = now().max(latest.map_or(0, |at| at + 1));
+        let activated_at = self.next_time();
         let alarm = Alarm { name: name.to_owned(), details, message, activated_at, deactivated_at: None };
         self.records.put(&alarm);
         self.active.insert(alarm.name.clone(), alarm.clone());
@@ -116,6 +115,22 @@ impl Alarms {
             Some(alarm) => (alarm.details, alarm.message) = (details, message),
             None => self.activate(name, details, message),
         }
+    }
+
+    /// Adds a past alarm that never was active, without a log line or a message: an event that needs no operator now.
+    pub fn add_to_history(&mut self, name: &str, details: Value, message: String) {
+        let at = self.next_time();
+        let alarm =
+            Alarm { name: name.to_owned(), details, message, activated_at: at, deactivated_at: Some(at) };
+        self.records.put(&alarm);
+        self.past.push_back(alarm);
+        self.forget_old();
+    }
+
+    /// Returns a time of activation that no other alarm has.
+    fn next_time(&self) -> u64 {
+        let latest = self.active.values().chain(&self.past).map(|alarm| alarm.activated_at).max();
+        now().max(latest.map_or(0, |at| at + 1))
     }
 
     /// Deactivates an alarm. Returns `false` if none of that name is active.

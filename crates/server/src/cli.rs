@@ -2,6 +2,7 @@
 //!
 //! The program finds the directory of its node from its own path (`home.rs`).
 
+mod full_disk;
 mod home;
 mod import;
 mod init;

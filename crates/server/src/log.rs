@@ -31,9 +31,14 @@ use file::LogFile;
 use line::Fields;
 pub(crate) use line::{now, one_line, rfc3339};
 
+/// The target of warnings that are no faults but milestones, such as a start or the return of a member. Their lines have the
+/// level `notice`, and appear whenever warnings do.
+pub(crate) const NOTICE: &str = "notice";
+
 /// The log level of an event.
-fn level_of(level: &tracing::Level) -> Level {
-    match *level {
+fn level_of(event: &Metadata<'_>) -> Level {
+    match *event.level() {
+        _ if event.target() == NOTICE => Level::Notice,
         tracing::Level::ERROR => Level::Error,
         tracing::Level::WARN => Level::Warning,
         tracing::Level::INFO => Level::Info,
@@ -321,8 +326,8 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
                 fields.add_context(of_span);
             }
         }
-        let level = level_of(event.metadata().level());
-        let target = event.metadata().target();
+        let level = level_of(place);
+        let target = place.module_path().unwrap_or(place.target());
         let line = if self.json {
             line::json(level, target, &fields, self.chars_limit)
         } else {
@@ -341,6 +346,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
 pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
+}
+
+/// True if the disk has no room for a file or its content.
+pub(crate) fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 #[cfg(test)]

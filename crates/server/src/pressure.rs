@@ -225,7 +225,13 @@ impl Trend {
 
 fn report(used: u64, limit: u64, before: Pressure, now: Pressure, control: &ControlHandle) {
     if now > before {
-        tracing::warn!(used, limit, step = ?now, "memory is short: see node.max_memory");
+        let measure = match now {
+            Pressure::None | Pressure::Admission => "new clients are refused",
+            Pressure::Shed => "messages of QoS 0 are dropped",
+            Pressure::Refuse => "all messages are refused",
+            Pressure::Evict => "the largest sessions are ended",
+        };
+        tracing::warn!(used, limit, measure, "memory is short: see node.max_memory");
     } else {
         tracing::info!(used, limit, step = ?now, "memory is less short");
     }

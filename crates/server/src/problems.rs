@@ -39,6 +39,7 @@ pub static ROWS: &[Row] = &[
     row("login_back_end_down", Loss, "a login back end does not answer"),
     row("sessions_copy_missing", AtRisk, "a copy of the persistent sessions is missing"),
     row("sessions_not_replicated", AtRisk, "persistent sessions are not replicated"),
+    row("cluster_state_damaged", AtRisk, "the node has lost its list of members"),
     row("node_down", AtRisk, "a member is down"),
     row("partition", AtRisk, "a member cannot be reached"),
     row("messages_wait_for_node", AtRisk, "messages wait for an absent member"),

@@ -1,6 +1,7 @@
 //! The start and the stop of a node, step by step. All sockets are bound and all data is opened before anything serves, so that a
 //! fault ends the start at once. The stop is the reverse.
 
+mod announce;
 mod examine;
 mod import;
 mod prepare;
@@ -23,6 +24,7 @@ use crate::crl;
 use crate::delayed;
 use crate::http_ports::{self, HttpPorts};
 use crate::listeners::Listeners;
+use crate::log::NOTICE;
 use crate::ocsp;
 use crate::operator::{Operator, Phase};
 use crate::ready::{Ready, StartError};
@@ -74,7 +76,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
     tokio::select! {
         () = &mut stop_signal => {}
         has_all_crls = node.prepare_for_clients(&settings, first_round, stored_sessions) => {
-            node.admit_clients(&settings, &ready, has_all_crls);
+            node.admit_clients(&settings, &ready, has_all_crls).await;
             stop_signal.await;
         }
     }
@@ -214,7 +216,7 @@ impl RunningNode {
             let limit = settings.cluster.join_wait;
             if tokio::time::timeout(limit, first_round).await.is_err() {
                 tracing::warn!(
-                    ?limit,
+                    limit_ms = limit.as_millis(),
                     "discovery takes longer than cluster.join_wait: clients are let in before it ends"
                 );
             }
@@ -249,7 +251,8 @@ impl RunningNode {
     }
 
     /// Opens the listeners.
-    fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
+    async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
+        let status = self.operator.status().await;
         let listeners = &self.listeners;
         self.background.push(spawn_local(crl::refresh(listeners.clone(), settings.revocation, has_all_crls)));
         for how in listeners.ocsp_staplings() {
@@ -270,6 +273,7 @@ impl RunningNode {
             self.background.push(spawn_local(creating));
         }
         self.operator.set_phase(Phase::Running);
+        announce::announce(settings, listeners, &status);
         ready.ready();
         tracing::info!(shards = self.shards.len(), "the node serves");
         // Most of it has only run for the start.
@@ -278,7 +282,7 @@ impl RunningNode {
 
     /// Stops the node: first discovery, then the clients, the cluster, and the disk last.
     async fn stop(self) {
-        tracing::info!("the node stops");
+        tracing::warn!(target: NOTICE, "the node stops");
         self.operator.set_phase(Phase::Stopping);
         service_manager::stopping();
         stop::waits_for("discovery to take back the entry of this node");
@@ -317,7 +321,7 @@ impl RunningNode {
             }
         }
         self.disk.stop();
-        tracing::info!("the node has stopped");
+        tracing::warn!(target: NOTICE, "the node has stopped");
     }
 }
 

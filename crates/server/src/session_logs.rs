@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use broker::{LogEntry, StoredSession, StoredSessions};
 use parking_lot::Mutex;
@@ -14,6 +15,8 @@ use tokio::sync::oneshot;
 
 /// In place of a shard's number: the logs of this run have all sessions of earlier ones.
 const COMPLETE: u16 = u16::MAX;
+/// Interval at which a start checks whether the disk refuses the sessions.
+const STUCK_CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// A record has the run, the shard and the number of the entry as its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,15 +117,21 @@ impl SessionLogs {
     }
 
     /// All sessions of earlier runs are in the logs of this one. Removes the old logs when that is on disk.
+    ///
+    /// A full disk does not hold up the start: the mark then waits behind the sessions, and before all that clients add. The old
+    /// logs stay until the next start.
     pub async fn complete(&self) {
-        let (done, stored) = oneshot::channel();
+        let (done, mut stored) = oneshot::channel();
         self.when_stored(Box::new(move || {
             let _ = done.send(());
         }));
-        let _ = stored.await;
+        let mut is_stored = false;
+        while !is_stored && !self.disk.is_stuck() {
+            is_stored = tokio::time::timeout(STUCK_CHECK_EVERY, &mut stored).await.is_ok();
+        }
         let key = Key { run: self.run, shard: COMPLETE, entry: 0 }.encode();
         self.change(Change::Put { key, value: Box::default() });
-        for key in std::mem::take(&mut *self.old.lock()) {
+        for key in std::mem::take(&mut *self.old.lock()).into_iter().filter(|_| is_stored) {
             self.change(Change::Remove { key });
         }
     }

@@ -199,7 +199,7 @@ fn a_node_starts_answers_and_stops() {
     assert_eq!(install.run(&["stop"]), (0, "ok\n".into(), String::new()));
     assert_eq!(install.run(&["ping"]).0, 1);
     let log = fs::read_to_string(install.root.join("log/emqx.log.1")).expect("there is a log");
-    assert!(log.contains(" [info] server::cli::serve: the node starts, node=emqx@127.0.0.1"), "{log}");
+    assert!(log.contains(" [info] the node starts, node=emqx@127.0.0.1"), "{log}");
     assert!(install.root.join("etc/certs/key.pem").exists());
 }
 

@@ -68,7 +68,7 @@ fn handshakes() {
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: vec![b"cookie".to_vec()],
         capabilities: 7,
-        is_blank: false,
+        standing: Default::default(),
     };
     let accept = || Handshake::accept(local(2), [2; 32], Now::new(0, 0));
     // All bytes that a valid peer sends, with its proof.

@@ -54,7 +54,7 @@ fn seeds_that_once_failed_pass() {
         [246, 726, 1309, 1467, 2575, 2797, 26_650, 27_778, 34_565, 73_966, 86_076, 86_785, 94_509];
     let of_the_simulation =
         [424, 3018, 7205, 8138, 16_464, 20_856, 39_379, 60_493, 63_688, 65_168, 66_060, 99_829];
-    let with_more = [EXCLUSIVE + 739, STORED + 1069];
+    let with_more = [EXCLUSIVE + 525, EXCLUSIVE + 739, STORED + 1069];
     for seed in of_the_broker.into_iter().chain(of_the_simulation).chain(with_more) {
         seeds(seed..seed + 1);
     }

@@ -118,13 +118,29 @@ fn listen_in(directory: &Path) -> io::Result<StdListener> {
     let staging = directory.join(STAGING_NAME);
     match fs::remove_dir_all(&staging) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => fs::DirBuilder::new().mode(0o700).create(&staging)?,
+        _ => {}
+    }
+    match fs::DirBuilder::new().mode(0o700).create(&staging) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+            return listen_unstaged(directory);
+        }
+        made => made?,
     }
     let listener = with_address(&staging, |address| StdListener::bind(address))?;
     let staged = staging.join(SOCKET_NAME);
     fs::set_permissions(&staged, fs::Permissions::from_mode(0o600))?;
     fs::rename(&staged, directory.join(SOCKET_NAME))?;
     fs::remove_dir(&staging)?;
+    Ok(listener)
+}
+
+/// Creates the socket on a full disk, which has no block for a directory. [`is_allowed`] refuses other users who connect before
+/// the permissions are set.
+fn listen_unstaged(directory: &Path) -> io::Result<StdListener> {
+    let path = directory.join(SOCKET_NAME);
+    let _ = fs::remove_file(&path);
+    let listener = with_address(directory, |address| StdListener::bind(address))?;
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600))?;
     Ok(listener)
 }
 

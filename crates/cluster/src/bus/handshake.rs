@@ -16,7 +16,7 @@ use hmac::{Hmac, Mac};
 use sha2::{Digest, Sha256};
 
 use crate::cause::Cause;
-use crate::id::{ClusterId, Incarnation, NodeId, Rank};
+use crate::id::{ClusterId, Incarnation, NodeId, Rank, Standing};
 use crate::name::{NAME_BYTES_MAX, NodeName};
 use crate::now::Now;
 use crate::wire::{Reader, as_u64, put, put_u64, put_with};
@@ -96,13 +96,13 @@ pub struct Local {
     /// The capabilities of this node, one bit each.
     pub capabilities: u64,
     /// See [`Rank`].
-    pub is_blank: bool,
+    pub standing: Standing,
 }
 
 impl Local {
     /// The precedence of this node's cluster.
     pub fn rank(&self) -> Rank {
-        Rank { is_blank: self.is_blank, cluster: self.cluster }
+        Rank { standing: self.standing, cluster: self.cluster }
     }
 }
 
@@ -122,7 +122,7 @@ pub struct Peer {
     /// The capabilities that both nodes have.
     pub capabilities: u64,
     /// See [`Rank`].
-    pub is_blank: bool,
+    pub standing: Standing,
     /// The protocol version in use.
     pub version: u16,
     /// Whether the proof used a cookie that is not the first one of either side: a change of the cookie is in progress.
@@ -132,7 +132,7 @@ pub struct Peer {
 impl Peer {
     /// The precedence of its cluster.
     pub fn rank(&self) -> Rank {
-        Rank { is_blank: self.is_blank, cluster: self.cluster }
+        Rank { standing: self.standing, cluster: self.cluster }
     }
 }
 
@@ -177,6 +177,8 @@ pub struct Handshake {
     magic_seen: bool,
     step: Step,
     give_up_at: u64,
+    /// The wall clock at the start.
+    began_unix: u64,
     binding: Vec<u8>,
 }
 
@@ -220,7 +222,9 @@ impl Handshake {
             put_u64(&mut hello, 9, purpose.encode());
             put(&mut hello, 10, dialled_name.as_str().as_bytes());
         }
-        put_u64(&mut hello, 11, u64::from(local.is_blank));
+        put_u64(&mut hello, 11, u64::from(local.standing.is_blank));
+        put_u64(&mut hello, 12, u64::from(local.standing.stays_out));
+        put_u64(&mut hello, 13, local.rank().age(now.unix));
         Self {
             local,
             dialled_name,
@@ -230,6 +234,7 @@ impl Handshake {
             magic_seen: false,
             step: Step::Hello,
             give_up_at: now.at + TIME_LIMIT,
+            began_unix: now.unix,
             binding: Vec::new(),
         }
     }
@@ -351,7 +356,7 @@ impl Handshake {
         let (mut low, mut high, mut id, mut name, mut incarnation) = (None, None, None, None, None);
         let (mut cluster, mut capabilities, mut nonce, mut purpose, mut dialled_name) =
             (None, 0, false, None, None);
-        let mut is_blank = false;
+        let (mut standing, mut age) = (Standing::default(), None);
         let mut reader = Reader(body);
         while let Some((number, content)) = reader.field() {
             match number {
@@ -365,7 +370,9 @@ impl Handshake {
                 8 => nonce = content.len() == 32,
                 9 => purpose = as_u64(content).and_then(Purpose::decode),
                 10 => dialled_name = read_name(content),
-                11 => is_blank = as_u64(content) == Some(1),
+                11 => standing.is_blank = as_u64(content) == Some(1),
+                12 => standing.stays_out = as_u64(content) == Some(1),
+                13 => age = as_u64(content),
                 _ => {}
             }
         }
@@ -383,6 +390,7 @@ impl Handshake {
             return Err(Cause::Myself);
         }
         let purpose = if self.dialled_name.is_some() { Some(self.purpose) } else { purpose };
+        standing.birth_shift = age.map_or(0, |age| cluster.birth_shift(age, self.began_unix));
         let peer = Peer {
             id,
             name,
@@ -390,7 +398,7 @@ impl Handshake {
             cluster,
             purpose: purpose.ok_or(Cause::IncompatibleVersion)?,
             capabilities: capabilities & self.local.capabilities,
-            is_blank,
+            standing,
             version: u16::try_from(version).unwrap_or(VERSION_MAX),
             by_further_cookie: false,
         };

@@ -1,7 +1,7 @@
 //! Decides whether to join one of the nodes that a discovery strategy has found. The strategies themselves (static
 //! list, multicast, DNS, etcd, Kubernetes) are not part of this crate.
 
-use crate::id::Rank;
+use crate::id::{ClusterId, Rank};
 use crate::name::NodeName;
 
 /// A discovered node that has answered a probe.
@@ -26,28 +26,36 @@ pub enum Decision {
 
 /// Decides what to do about the discovered nodes. The oldest cluster with data or a second member wins, and a tie goes
 /// to the smaller UUID; the node to join is the first of it by name. A node that must not join by discovery
-/// (`stays_out`) does nothing.
+/// (`stays_out`) does nothing, and is not joined while it is alone.
 pub fn decide(own: Rank, stays_out: bool, found: &[Candidate]) -> Decision {
-    let strangers = || found.iter().filter(|candidate| candidate.rank.cluster != own.cluster);
-    let Some(oldest) = strangers().min_by(|a, b| (a.rank, &a.name).cmp(&(b.rank, &b.name))) else {
+    let strangers = found.iter().filter(|c| c.rank.cluster != own.cluster && !c.rank.standing.stays_out);
+    let Some(oldest) = strangers.min_by_key(|c| (c.rank.order(), &c.name)) else {
         return Decision::Stay;
     };
     if stays_out {
         Decision::Stay
-    } else if oldest.rank < own {
+    } else if oldest.rank.precedes(own) {
         Decision::Join(oldest.name.clone())
     } else {
         Decision::Wait
     }
 }
 
+/// Decides for a node that has to fill a [`crate::Vacancy`]: it joins that cluster and no other, whatever the ranks.
+pub fn decide_for_vacancy(cluster: ClusterId, found: &[Candidate]) -> Decision {
+    let members = found.iter().filter(|candidate| candidate.rank.cluster == cluster);
+    members.map(|member| &member.name).min().map_or(Decision::Stay, |name| Decision::Join(name.clone()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ClusterId, NodeId};
+    use crate::id::{NodeId, Standing};
+
+    const BLANK: Standing = Standing { stays_out: false, is_blank: true, birth_shift: 0 };
 
     fn cluster(born_at: u64, id: u8) -> Rank {
-        Rank { is_blank: false, cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
+        Rank { standing: Standing::default(), cluster: ClusterId { born_at, id: NodeId([id; 16]) } }
     }
 
     fn candidate(name: &str, born_at: u64, id: u8) -> Candidate {
@@ -70,9 +78,9 @@ mod tests {
     #[test]
     fn a_node_without_data_never_wins_over_one_with_data() {
         // The clock of the empty node is an hour behind.
-        let empty = Candidate { rank: Rank { is_blank: true, ..cluster(1, 1) }, ..candidate("e@h", 1, 1) };
+        let empty = Candidate { rank: Rank { standing: BLANK, ..cluster(1, 1) }, ..candidate("e@h", 1, 1) };
         assert_eq!(decide(cluster(9, 2), false, &[empty]), Decision::Wait);
-        let blank = Rank { is_blank: true, ..cluster(1, 1) };
+        let blank = Rank { standing: BLANK, ..cluster(1, 1) };
         let join = Decision::Join(NodeName::parse("c@h").expect("a name"));
         assert_eq!(decide(blank, false, &[candidate("c@h", 9, 2)]), join);
     }

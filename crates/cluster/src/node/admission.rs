@@ -57,6 +57,10 @@ impl Node {
         if self.is_cluster_peer(from) {
             return Err(Cause::AlreadyInCluster);
         }
+        // A second member would make this node a cluster of its own.
+        if self.vacancy().is_some() {
+            return Err(Cause::JoinInProgress);
+        }
         match &self.phase {
             // If two nodes join each other, the one with the smaller identity joins. Both sides decide alike.
             Phase::Joining(join)
@@ -116,7 +120,7 @@ impl Node {
         let Some(name) = self.peers.get(&from).map(|peer| peer.name.clone()) else { return };
         // The joiner has wiped its data for this, so an expired grant is no reason to refuse it.
         let is_ready = match &self.phase {
-            Phase::Stable => true,
+            Phase::Stable => self.vacancy().is_none(),
             // A member that asks again has not received the confirmation.
             Phase::Joining(_) => self.local.members.is_member(from),
             Phase::Wiping(_) | Phase::Leaving(..) => false,

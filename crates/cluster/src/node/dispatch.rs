@@ -68,6 +68,7 @@ impl Node {
     fn dispatch(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         match kind {
             frame::MEMBERS => self.handle_members(from, body, fx),
+            frame::ROSTER => self.handle_roster(from, body),
             frame::JOIN_REQUEST => self.handle_join_request(from, body, fx),
             frame::JOIN_GRANT => self.handle_join_grant(from, body, fx),
             frame::JOIN_REFUSE => self.handle_join_refusal(from, body, fx),
@@ -162,6 +163,7 @@ impl Node {
             let Some(peer) = self.peers.get_mut(&id) else { continue };
             if !std::mem::replace(&mut peer.is_introduced, true) {
                 self.send_leave_notice(id);
+                self.send_roster(id);
                 self.send_members_to(id);
             }
             if self.is_cluster_peer(id) {

@@ -1,6 +1,6 @@
 //! The kinds of frames on a control lane. Nodes skip kinds and fields that they do not know.
 
-/// The member set. Fields: 1 cluster, 2 a record (repeated).
+/// The member set. Fields: 1 cluster, 2 a record (repeated), 3 milliseconds for which the cluster has run.
 pub const MEMBERS: u8 = 16;
 /// A message of the failure detector.
 pub const SWIM: u8 = 17;
@@ -62,3 +62,6 @@ pub const HEAL: u8 = 43;
 pub const STOPPING: u8 = 44;
 /// A heartbeat, with the sender's clock (u64).
 pub const HEARTBEAT: u8 = 45;
+/// The sender's member set, for a node of another cluster. Fields as in [`MEMBERS`], and 4 the identity of a member
+/// that serves (repeated).
+pub const ROSTER: u8 = 46;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
 use crate::bus::handshake::{self, Handshake, Local, Progress, Purpose};
-use crate::discovery::{Candidate, Decision, decide};
+use crate::discovery::{Candidate, Decision, decide, decide_for_vacancy};
 use crate::effects::{IncomingRequest, Records, RequestId, VisitEntries, VisitRecords, Wipe};
 use crate::id::Rank;
 use crate::replica::Buckets;
@@ -269,6 +269,7 @@ impl Harness {
         for (stamp, _) in host.driver.map.records.values() {
             node.loaded(*stamp);
         }
+        node.set_has_data(!host.driver.map.records.is_empty());
         host.node = Some(node);
         self.effects(i);
     }
@@ -359,6 +360,7 @@ impl Harness {
         let now = self.now(i);
         let host = &mut self.hosts[i];
         if let Some(node) = &mut host.node {
+            node.set_has_data(!host.driver.map.records.is_empty());
             input(node, now, &mut host.driver);
             self.effects(i);
         }
@@ -434,7 +436,24 @@ impl Harness {
         let host = &self.hosts[i];
         let Identity { id, name, incarnation, cluster } = host.node.as_ref()?.identity();
         let cookies = vec![host.cookie.as_bytes().to_vec()];
-        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, is_blank: false })
+        let standing = host.node.as_ref()?.rank(self.now(i)).standing;
+        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, standing })
+    }
+
+    /// The rank of a node as another one learns it in a handshake.
+    fn rank_seen(&self, by: usize, of: usize) -> Option<Rank> {
+        let (ours, theirs) = (self.local(by)?, self.local(of)?);
+        let (name, mut there, mut back) = (theirs.name.clone(), Vec::new(), Vec::new());
+        let mut a = Handshake::dial(ours, name, Purpose::Probe, [1; 32], self.now(by), &mut there);
+        let mut b = Handshake::accept(theirs, [2; 32], self.now(of));
+        loop {
+            b.receive(&std::mem::take(&mut there), &mut back);
+            match a.receive(&std::mem::take(&mut back), &mut there) {
+                Progress::More => {}
+                Progress::Done { peer, .. } => return Some(peer.rank()),
+                Progress::Close(_) => return None,
+            }
+        }
     }
 
     /// Runs a whole handshake at once, with the real state machine.
@@ -521,18 +540,20 @@ impl Harness {
         for i in 0..self.hosts.len() {
             let Some(node) = &self.hosts[i].node else { continue };
             let (own, discovery) = (node.identity(), node.discovery());
-            let others = self.hosts.iter().filter(|host| host.name != own.name);
+            let others = self.hosts.iter().enumerate().filter(|(_, host)| host.name != own.name);
             let found: Vec<_> = others
-                .filter_map(|host| {
-                    let rank = Rank { is_blank: false, cluster: host.node.as_ref()?.identity().cluster };
-                    Some(Candidate { name: host.name.clone(), rank })
+                .filter_map(|(j, host)| {
+                    Some(Candidate { name: host.name.clone(), rank: self.rank_seen(i, j)? })
                 })
                 .collect();
-            let rank = Rank { is_blank: false, cluster: own.cluster };
+            let decision = match node.vacancy().filter(|_| discovery == Discovery::On) {
+                Some(vacancy) => decide_for_vacancy(vacancy.cluster, &found),
+                None => decide(node.rank(self.now(i)), discovery != Discovery::On, &found),
+            };
             for candidate in found.iter().filter(|found| found.rank.cluster == own.cluster) {
                 self.input(i, |node, now, fx| node.dial_discovered(&candidate.name, now, fx));
             }
-            if let Decision::Join(target) = decide(rank, discovery != Discovery::On, &found) {
+            if let Decision::Join(target) = decision {
                 self.command(i, Command::Join(target));
             }
         }

@@ -215,6 +215,8 @@ impl Node {
         join.give_up_at = self.now.at + FETCH_LIMIT;
         self.local.cluster = cluster;
         self.local.discovery = Discovery::On;
+        self.set_vacancy(None);
+        self.merge_ran_for(body);
         if let Some(peer) = self.peers.get_mut(&from) {
             peer.cluster = cluster;
         }

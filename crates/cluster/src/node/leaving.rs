@@ -12,6 +12,9 @@ const LAST_LEAVES_AFTER: u64 = 500;
 
 impl Node {
     pub(super) fn leave(&mut self, command: CommandId, fx: &mut dyn Effects) {
+        if !self.is_busy() && self.decline_vacancy() {
+            return fx.reply(command, Outcome::Done);
+        }
         if self.local.members.members().all(|m| m.id == self.local.id) {
             return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
         }
@@ -75,7 +78,9 @@ impl Node {
     /// The members of a former cluster that still need a leave notice, if none of its members has confirmed one yet.
     pub fn pending_leave_notices(&self, cluster: ClusterId) -> Vec<NodeName> {
         let pending = self.local.leave_notices.iter().filter(|n| n.cluster == cluster && !n.is_confirmed);
-        pending.flat_map(|notice| notice.recipients.values().cloned()).collect()
+        // Several identities may have had one name.
+        let names: BTreeSet<_> = pending.flat_map(|notice| notice.recipients.values().cloned()).collect();
+        names.into_iter().collect()
     }
 
     /// Tells a node of a former cluster that this node has left it.
@@ -130,8 +135,10 @@ impl Node {
             return fx.reply(command, Outcome::Ignored);
         }
         // A member removed by autoclean can return, so it can also be forced out.
-        let cleaned = || self.local.members.all().find(|m| m.name == *name && m.state == State::Cleaned);
-        let Some(member) = self.local.members.named(name).or_else(cleaned).cloned() else {
+        let cleaned = self.local.members.all().filter(|m| m.name == *name && m.state == State::Cleaned);
+        let Some(member) =
+            self.local.members.named(name).or_else(|| cleaned.max_by_key(|m| m.stamp)).cloned()
+        else {
             return fx.reply(command, Outcome::Failed(Cause::NodeNotInCluster));
         };
         let id = member.id;

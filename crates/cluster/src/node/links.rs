@@ -15,8 +15,8 @@ const PAUSE_MAX: u64 = 1_000;
 /// The pause if another node answers at the address, in milliseconds.
 const PAUSE_NAME_MISMATCH: u64 = 5_000;
 /// Period during which nodes that are not members are dialled to tell them something: a member removed by autoclean
-/// that it may return, a node that was forced out that it was, a former cluster that this node has left. Afterwards,
-/// and where it is less urgent, they are dialled once a minute, or told when they connect. In milliseconds.
+/// that it may return, a node that was forced out that it was, a former cluster that this node has left. Afterwards
+/// they are dialled once a minute, or told when they connect. In milliseconds.
 const EAGER_PERIOD: u64 = 24 * 3_600 * 1_000;
 const PAUSE_RARE: u64 = 60_000;
 /// Delay before the node with the greater identity dials, in milliseconds. It makes simultaneous dials rare.
@@ -114,10 +114,14 @@ impl Node {
         let is_known = self.local.members.find(peer.id).is_some()
             || self.local.leave_notices.iter().any(|notice| notice.recipients.contains_key(&peer.id))
             || self.discovered.contains_key(&peer.name)
+            || self.vacancy().is_some_and(|vacancy| vacancy.members.contains(&peer.name))
             || self.phase.join_target().is_some_and(|name| *name == peer.name);
         self.discovered.remove(&peer.name);
-        // If another node answers under this name, dialling it again is rarely of use.
-        let pause = if is_known { PAUSE_MIN } else { PAUSE_RARE };
+        // If another node answers under this name, dialling it again is rarely of use. But the machine of a member may
+        // be replaced once more.
+        let is_member_name = self.local.members.named(&peer.name).is_some();
+        let pause_unknown = if is_member_name { PAUSE_NAME_MISMATCH } else { PAUSE_RARE };
+        let pause = if is_known { PAUSE_MIN } else { pause_unknown };
         if let Some((_, entry)) = self.dialled(dial) {
             *entry = Dial { next_at: now.at + pause, pause: entry.pause, ..Dial::default() };
             self.note_taken_address(peer, fx);
@@ -213,7 +217,11 @@ impl Node {
         peer.lane.disconnected();
         peer.lost_at = now.at;
         let (name, stopping) = (peer.name.clone(), peer.is_stopping);
+        let is_stranger = self.local.members.find(id).is_none();
+        let is_removed = self.local.members.all().all(|m| m.name != name || m.state.is_final());
         match self.dials.get_mut(&name) {
+            // The long pause after another node has answered under this name stays.
+            Some(dial) if is_stranger && dial.next_at > now.at + PAUSE_NAME_MISMATCH && is_removed => {}
             Some(dial) if age > PAUSE_MAX => *dial = Dial { next_at: now.at + delay, ..Dial::default() },
             // A node may die right after its start. Its clients wait until a dial has shown that.
             Some(dial) if peer.running && !is_early_close => {
@@ -280,15 +288,16 @@ impl Node {
             return wanted;
         }
         let is_linked = |id: &NodeId| self.peers.get(id).is_some_and(|peer| peer.link.is_some());
-        for member in self.local.members.all().filter(|m| m.state == State::Cleaned && !is_linked(&m.id)) {
-            let old = self.now.unix.saturating_sub(member.since) > EAGER_PERIOD;
-            wanted.insert(member.name.clone(), if old { PAUSE_RARE } else { 0 });
-        }
         // A node that was forced out usually connects by itself, but not if it has forced out this node as well.
-        let is_recent =
-            |m: &&Member| self.now.unix.saturating_sub(m.since) < EAGER_PERIOD && !is_linked(&m.id);
-        for member in self.local.members.all().filter(|m| m.state == State::ForcedOut).filter(is_recent) {
-            wanted.insert(member.name.clone(), PAUSE_RARE);
+        let may_return =
+            |m: &&Member| matches!(m.state, State::Cleaned | State::ForcedOut) && !is_linked(&m.id);
+        for member in self.local.members.all().filter(may_return) {
+            let old = self.now.unix.saturating_sub(member.since) > EAGER_PERIOD;
+            let pause = if old { PAUSE_RARE } else { 0 };
+            wanted
+                .entry(member.name.clone())
+                .and_modify(|known: &mut u64| *known = pause.min(*known))
+                .or_insert(pause);
         }
         let is_pending = |notice: &&state::LeaveNotice| {
             !notice.is_confirmed && self.now.unix.saturating_sub(notice.since) < EAGER_PERIOD
@@ -312,6 +321,11 @@ impl Node {
                 .join_target()
                 .filter(|name| self.linked_by_name(name).is_none())
                 .map(|name| (name.clone(), 0)),
+        );
+        // Their rosters show when they no longer miss a member of this name.
+        let missed_by = self.vacancy().into_iter().flat_map(|vacancy| &vacancy.members);
+        wanted.extend(
+            missed_by.filter(|name| self.linked_by_name(name).is_none()).map(|name| (name.clone(), 0)),
         );
         wanted.remove(&self.local.name);
         wanted

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::member::Change;
-use crate::wire::{Reader, put};
+use crate::wire::{Reader, put, put_u64};
 
 impl Node {
     pub(super) fn write_member(
@@ -71,6 +71,7 @@ impl Node {
     pub(super) fn send_members(&mut self) {
         for id in self.peers.keys().copied().collect::<Vec<_>>() {
             self.send_members_to(id);
+            self.send_roster(id);
         }
     }
 
@@ -86,6 +87,7 @@ impl Node {
     pub(super) fn write_members(&self, out: &mut Vec<u8>) {
         put(out, 1, &self.local.cluster.encode());
         self.local.members.encode(2, out);
+        put_u64(out, 3, self.ran_for(self.now));
     }
 
     pub(super) fn handle_members(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
@@ -119,6 +121,7 @@ impl Node {
             self.local.discovery = self.discovery_after_removal(removal);
             return self.wipe(Wipe::ForcedOut { by }, AfterWipe::Alone(leave_command), fx);
         }
+        self.merge_ran_for(body);
         for record in records {
             self.merge_member(record, None, fx);
         }

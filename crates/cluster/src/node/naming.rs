@@ -44,7 +44,7 @@ pub(super) fn under_configured_name(
 fn with_new_identity(was: LocalState, name: NodeName, rng: &mut StdRng, now: Now) -> LocalState {
     let mut local = LocalState::new(name, was.incarnation, rng, now);
     local.cluster.born_at = was.cluster.born_at + 1;
-    LocalState { leave_notices: was.leave_notices, discovery: was.discovery, ..local }
+    LocalState { leave_notices: was.leave_notices, discovery: was.discovery, ran_for: was.ran_for, ..local }
 }
 
 /// Lists this node as a member under its name, unless it has left.

@@ -93,10 +93,18 @@ impl Node {
     pub fn wiped(&mut self, now: Now, fx: &mut dyn Effects) {
         self.now = now;
         let Phase::Wiping(then) = std::mem::replace(&mut self.phase, Phase::Stable) else { return };
-        let (leave_notices, discovery) =
-            (std::mem::take(&mut self.local.leave_notices), self.local.discovery);
-        self.local = LocalState::new(self.local.name.clone(), self.local.incarnation, &mut self.rng, now);
-        (self.local.leave_notices, self.local.discovery) = (leave_notices, discovery);
+        let new = LocalState::new(self.local.name.clone(), self.local.incarnation, &mut self.rng, now);
+        let was = std::mem::replace(&mut self.local, new);
+        self.local = LocalState {
+            leave_notices: was.leave_notices,
+            discovery: was.discovery,
+            vacancy: was.vacancy,
+            disowned: was.disowned,
+            ..self.local.clone()
+        };
+        self.local.disown(was.id);
+        self.has_data = false;
+        self.set_ran_for(0);
         self.cluster_created_at = Some(now.at);
         let stamp = self.clock.tick(self.local.id, None, now);
         let (id, name) = (self.local.id, self.local.name.clone());

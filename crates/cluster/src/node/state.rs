@@ -6,6 +6,7 @@ use std::fmt;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use super::Vacancy;
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
@@ -14,6 +15,8 @@ use crate::wire::{Reader, as_u64, put, put_u64, put_with};
 
 /// Maximum number of former clusters whose leave notices are kept.
 const LEAVE_NOTICES_MAX: usize = 16;
+/// Maximum number of disowned identities that are kept.
+const DISOWNED_MAX: usize = 32;
 
 /// Whether automatic discovery may join this node to a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -101,6 +104,12 @@ pub(crate) struct LocalState {
     pub members: Members,
     pub leave_notices: Vec<LeaveNotice>,
     pub discovery: Discovery,
+    /// Milliseconds for which the cluster has run; `None` in the state of an earlier release.
+    pub ran_for: Option<u64>,
+    pub vacancy: Option<Vacancy>,
+    /// Identities with the name of this node whose place it need not fill: its former ones, and removed or declined
+    /// ones. The oldest is first.
+    pub disowned: Vec<NodeId>,
 }
 
 impl LocalState {
@@ -122,6 +131,9 @@ impl LocalState {
             members: Members::default(),
             leave_notices: Vec::new(),
             discovery: Discovery::On,
+            ran_for: Some(0),
+            vacancy: None,
+            disowned: Vec::new(),
         }
     }
 
@@ -145,7 +157,18 @@ impl LocalState {
                 put_u64(out, 4, u64::from(notice.is_confirmed));
             });
         }
-        // Release 66cae53 reads only field 7.
+        if let Some(ran_for) = self.ran_for {
+            put_u64(&mut out, 9, ran_for);
+        }
+        if let Some(vacancy) = &self.vacancy {
+            put_with(&mut out, 10, |out| {
+                put(out, 1, &vacancy.cluster.encode());
+                put(out, 2, &vacancy.id.0);
+                vacancy.members.iter().for_each(|name| put(out, 3, name.as_str().as_bytes()));
+            });
+        }
+        self.disowned.iter().for_each(|id| put(&mut out, 11, &id.0));
+        // Release 66cae53 reads only field 7. All releases write it after the others, so a cut record lacks it.
         put_u64(&mut out, 7, u64::from(self.discovery != Discovery::On));
         put_u64(&mut out, 8, u64::from(self.discovery == Discovery::Off));
         out
@@ -154,7 +177,8 @@ impl LocalState {
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (mut id, mut name, mut incarnation, mut cluster) = (None, None, None, None);
         let (mut members, mut leave_notices) = (Members::default(), Vec::new());
-        let (mut stays_out, mut is_off) = (false, None);
+        let (mut stays_out, mut is_off) = (None, None);
+        let (mut ran_for, mut vacancy, mut disowned) = (None, None, Vec::new());
         let mut reader = Reader(bytes);
         while let Some((number, content)) = reader.field() {
             match number {
@@ -166,8 +190,11 @@ impl LocalState {
                     members.merge(Member::decode(content)?);
                 }
                 6 => leave_notices.push(decode_leave_notice(content)?),
-                7 => stays_out = as_u64(content)? != 0,
+                7 => stays_out = Some(as_u64(content)? != 0),
                 8 => is_off = Some(as_u64(content)? != 0),
+                9 => ran_for = as_u64(content),
+                10 => vacancy = Some(decode_vacancy(content)?),
+                11 => disowned.push(NodeId::from_slice(content)?),
                 _ => {}
             }
         }
@@ -176,7 +203,7 @@ impl LocalState {
         // Release 66cae53 writes no field 8, and its field 7 is also set after a leave. On a member of a cluster, only
         // an operator can have set it.
         let is_off = is_off.unwrap_or_else(|| members.is_member(id) && members.members().nth(1).is_some());
-        let discovery = match (stays_out, is_off) {
+        let discovery = match (stays_out?, is_off) {
             (false, _) => Discovery::On,
             (true, false) => Discovery::OffUntilStart,
             (true, true) => Discovery::Off,
@@ -189,6 +216,9 @@ impl LocalState {
             members,
             leave_notices,
             discovery,
+            ran_for,
+            vacancy,
+            disowned,
         };
         sound.then_some(local)
     }
@@ -197,7 +227,24 @@ impl LocalState {
     pub fn at_start(mut self, now_unix: u64) -> Self {
         self.incarnation = now_unix.max(self.incarnation + 1);
         self.discovery = self.discovery.at_start();
+        self.ran_for.get_or_insert(now_unix.saturating_sub(self.cluster.born_at));
         self
+    }
+
+    /// Notes that this node need not fill the place of that identity.
+    pub fn disown(&mut self, id: NodeId) {
+        if !self.disowned.contains(&id) {
+            self.disowned.push(id);
+        }
+        if self.disowned.len() > DISOWNED_MAX {
+            self.disowned.remove(0);
+        }
+    }
+
+    /// Whether this node need not fill the place of that identity. Earlier releases have kept only the leave notices.
+    pub fn has_disowned(&self, id: NodeId) -> bool {
+        let mut ended = self.leave_notices.iter().flat_map(|notice| &notice.records);
+        self.disowned.contains(&id) || ended.any(|record| record.id == id)
     }
 
     /// Whether other nodes may know this one: members, and those removed by autoclean, which may return.
@@ -246,6 +293,20 @@ impl LocalState {
 
 fn read_name(content: &[u8]) -> Option<NodeName> {
     std::str::from_utf8(content).ok().and_then(|text| NodeName::parse(text).ok())
+}
+
+fn decode_vacancy(content: &[u8]) -> Option<Vacancy> {
+    let (mut cluster, mut id, mut members) = (None, None, Vec::new());
+    let mut reader = Reader(content);
+    while let Some((number, content)) = reader.field() {
+        match number {
+            1 => cluster = ClusterId::decode(content),
+            2 => id = NodeId::from_slice(content),
+            3 => members.push(read_name(content)?),
+            _ => {}
+        }
+    }
+    Some(Vacancy { cluster: cluster?, id: id?, members })
 }
 
 fn decode_leave_notice(content: &[u8]) -> Option<LeaveNotice> {

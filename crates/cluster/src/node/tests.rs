@@ -224,6 +224,8 @@ fn a_name_taken_by_another_node_is_rarely_dialled() {
     let mut harness = cluster(2, 39);
     harness.kill(1);
     harness.hosts[1].driver = Driver::default();
+    let name = harness.hosts[1].name.clone();
+    assert_eq!(harness.command_and_wait(0, Command::ForceLeave(name)), Outcome::Done);
     harness.start(1);
     harness.run(5_000);
     let before = harness.node(0).dial_serial;
@@ -244,7 +246,7 @@ fn when_two_nodes_force_each_other_out_during_a_partition_the_later_command_wins
         harness.run(1_000);
     }
     harness.reconnect();
-    harness.run(65_000);
+    harness.run(3_000);
     harness.assert_one_cluster(&[0]);
     harness.assert_one_cluster(&[1]);
     assert!(matches!(harness.hosts[0].driver.wipes.last(), Some(Wipe::ForcedOut { .. })));
@@ -561,7 +563,7 @@ fn a_clock_set_after_the_first_start_corrects_the_age_of_the_cluster() {
     harness.run(2_000);
     assert_eq!(born_at(&harness, 0), before + DAY);
     let mut harness = Harness::new(1, 38);
-    harness.run(CLOCK_SETTLING);
+    harness.run(age::CLOCK_SETTLING);
     harness.hosts[0].skew = DAY;
     harness.run(2_000);
     assert_eq!(born_at(&harness, 0), before);
@@ -814,7 +816,7 @@ fn a_duplicate_member_is_reported_once_and_a_restart_is_not() {
         cluster,
         purpose: Purpose::Control,
         capabilities: 0,
-        is_blank: false,
+        standing: Default::default(),
         version: 1,
         by_further_cookie: false,
     };

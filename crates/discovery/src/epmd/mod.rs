@@ -92,7 +92,11 @@ impl Registration {
                     }
                     Err(why) => {
                         if !std::mem::replace(&mut is_logged, true) {
-                            tracing::error!(name = %self.name, ?why, "the name cannot be registered with epmd: peers do not find this node");
+                            let reason = match why {
+                                RegisterError::NoEpmd(error) => error.to_string(),
+                                RegisterError::NameTaken => "another node has taken it".to_owned(),
+                            };
+                            tracing::error!(name = %self.name, reason, "the name cannot be registered with epmd: peers do not find this node");
                         }
                         tokio::time::sleep(RETRY_PAUSE).await;
                     }

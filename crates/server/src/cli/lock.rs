@@ -4,7 +4,7 @@
 //! The kernel releases the lock whenever the process ends, so there are no stale locks.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Seek, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -49,12 +49,9 @@ pub fn take(data_dir: &Path) -> Result<DataLock, LockError> {
             Err(TryLockError::Error(error)) => return Err(LockError::Io(error)),
         }
     }
-    let write = |file: &mut File| {
-        file.set_len(0)?;
-        file.rewind()?;
-        writeln!(file, "{}", std::process::id())
-    };
-    write(&mut file).map_err(LockError::Io)?;
+    // The file keeps its block: a full disk would give no other one.
+    let pid = format!("{}\n", std::process::id());
+    file.write_all(pid.as_bytes()).and_then(|()| file.set_len(pid.len() as u64)).map_err(LockError::Io)?;
     Ok(DataLock { _file: file })
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::process::{Resource, Rlimit};
 
 use super::lock::{self, LockError};
-use super::{Install, NOT_RUNNING_YET, Node, PRODUCT, Ready, StartError, VERSION, texts};
+use super::{Install, NOT_RUNNING_YET, Node, PRODUCT, Ready, StartError, VERSION, full_disk, texts};
 use config::{Secret, Settings, shipped};
 
 /// The hidden command of the process in the background.
@@ -87,7 +87,14 @@ fn in_use(install: &Install, pid: Option<u32>, node: Option<String>) -> String {
 fn launch(install: &Install, settings: &Settings) -> Result<String, String> {
     let program =
         std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
-    let stderr = open_stderr(&settings.log.dir).map_err(|error| error.to_string())?;
+    let stderr = match open_stderr(&settings.log.dir) {
+        Ok(file) => Stdio::from(file),
+        Err(error) if crate::log::is_disk_full(&error) => {
+            super::warn(&format!("WARNING: the log is lost until its disk has room: {error}"));
+            Stdio::null()
+        }
+        Err(error) => return Err(error.to_string()),
+    };
     close_descriptors_on_exec();
     let mut child = Command::new(program)
         .arg(SERVE)
@@ -198,9 +205,16 @@ fn raise_open_files() -> u64 {
 }
 
 fn run(install: &Install, node: Node, ready: Ready) -> ExitCode {
-    match prepare_and_run(install, node, &ready) {
+    let ended = config::load(&install.root, &install.environment)
+        .map_err(|problems| problems.to_string())
+        .and_then(|settings| {
+            let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
+            let ended = prepare_and_run(install, settings, node, &ready);
+            ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log))
+        });
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
-        Err(StartError(why)) => {
+        Err(why) => {
             ready.failed(&why);
             super::fail(&why)
         }
@@ -208,9 +222,12 @@ fn run(install: &Install, node: Node, ready: Ready) -> ExitCode {
 }
 
 /// Prepares directory, lock, log and certificates, and runs the node until it ends.
-fn prepare_and_run(install: &Install, node: Node, ready: &Ready) -> Result<(), StartError> {
-    let mut settings = config::load(&install.root, &install.environment)
-        .map_err(|problems| StartError(problems.to_string()))?;
+fn prepare_and_run(
+    install: &Install,
+    mut settings: Settings,
+    node: Node,
+    ready: &Ready,
+) -> Result<(), StartError> {
     std::env::set_current_dir(&install.root)
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
     crate::host::reserve_descriptors(raise_open_files());

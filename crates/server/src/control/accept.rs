@@ -101,7 +101,7 @@ async fn greet(
         Purpose::Probe => {
             // The node may be looking for others because its cluster is older: this node may want to join it, and need not wait
             // for its own next round of discovery.
-            if peer.rank() < local.rank() {
+            if peer.rank().precedes(local.rank()) && !peer.standing.stays_out {
                 discovery.start_round();
             }
             probe::serve(PeerConnection { peer, wire, rest }, settings.clone(), local, clock).await;

@@ -32,7 +32,8 @@ impl Control {
             ControlCommand::DiscoveryState(reply) => {
                 let status = self.node.status();
                 let state = discovery::NodeState {
-                    rank: self.rank(),
+                    rank: self.update_rank(),
+                    missed_by: self.node.vacancy().map(|vacancy| vacancy.cluster),
                     stays_out: self.node.discovery() != cluster::Discovery::On,
                     running: status.running,
                     stopped: status.stopped,

@@ -26,7 +26,7 @@ pub async fn refuse_copy(setup: &cluster::Setup, bus: &BusSettings, clock: &Cloc
         cluster: was.cluster,
         cookies: bus.cookies.clone(),
         capabilities: 0,
-        is_blank: false,
+        standing: cluster::Standing::default(),
     };
     let dialling = dial::dial(bus, local, was.name.clone(), Purpose::Probe, clock);
     if let Ok(Err(Cause::Myself)) = tokio::time::timeout(ANSWER_LIMIT, dialling).await {

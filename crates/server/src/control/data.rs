@@ -13,13 +13,11 @@ use parking_lot::{RawRwLock, RwLock};
 use platform::Clock;
 use platform::disk::Disk;
 
+use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, RETAINED};
 use crate::delayed::Delayed;
 use crate::retained::RetainedStore;
 use crate::shard::Shared;
-
-/// The members' record, in the data directory.
-pub const STATE_FILE: &str = "cluster.state";
 
 /// The data of this node, as the control thread changes it.
 pub struct NodeData {
@@ -68,7 +66,7 @@ impl NodeData {
 
     /// Writes the members' record. If the disk refuses it, [`NodeData::retry_persist`] tries again.
     pub(super) fn persist(&mut self, state: &[u8]) {
-        let written = write_atomically(&self.dir.join(STATE_FILE), state);
+        let written = state_file::write(&self.dir, state);
         let was_written = self.unwritten_state.is_none();
         self.unwritten_state = written.is_err().then(|| state.to_vec());
         match written {

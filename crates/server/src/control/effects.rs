@@ -11,7 +11,7 @@ use broker::routes::{Change, GroupCount, Interest, Place};
 use cluster::bus::handshake::Local;
 use cluster::{
     Cause, CommandId, DialId, DownReason, Effects, Event, Identity, Incarnation, IncomingRequest, LinkId,
-    MapId, NodeId, NodeName, Outcome, Records, RequestId, TableId, VisitEntries, Wipe,
+    MapId, NodeId, NodeName, Outcome, Records, RequestId, Standing, TableId, VisitEntries, Wipe,
 };
 use parking_lot::RwLock;
 
@@ -68,7 +68,7 @@ pub struct NodeFx {
     /// Callers on this node that wait for the answer of another node.
     pub(super) requests: HashMap<RequestId, Reply<Result<Vec<u8>, Cause>>>,
     pub(super) deferred: Deferred,
-    /// True while no client may connect, because this node does not know the users and bans of its cluster yet.
+    /// True while no client may connect, because this node has to join its cluster, or does not know its users and bans yet.
     pub(super) is_closed: Arc<AtomicBool>,
     pub(super) serve_api: Option<ServeApi>,
     pub(super) on_client: Option<OnClient>,
@@ -128,14 +128,14 @@ impl NodeFx {
             cluster: identity.cluster,
             cookies: self.dialer.bus.cookies.clone(),
             capabilities: CAN_REPLICATE,
-            is_blank: true,
+            standing: Standing { is_blank: true, ..Standing::default() },
         });
     }
 
-    /// Sets whether handshakes present this node as one without data.
-    pub(super) fn set_blank(&self, is_blank: bool) {
+    /// Sets the standing of this node's cluster in handshakes.
+    pub(super) fn set_standing(&self, standing: Standing) {
         if let Some(local) = self.dialer.local.write().as_mut() {
-            local.is_blank = is_blank;
+            local.standing = standing;
         }
     }
 

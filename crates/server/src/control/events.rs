@@ -1,8 +1,11 @@
 //! Events of the cluster machine: their log lines, alarms and other consequences on this node.
 
-use cluster::{Cause, Event};
+use cluster::member::State;
+use cluster::{Cause, DownReason, Event, NodeName};
 
 use super::Control;
+use super::member_alarms::down_reason;
+use crate::log::NOTICE;
 
 /// Alarm while members are silent although nothing indicates that they have stopped.
 const PARTITION: &str = "partition";
@@ -33,6 +36,7 @@ impl Control {
         log(&event);
         let now = self.fx.clock.cluster_now();
         self.recent_events.note(&event, &self.node.identity().name, now.unix);
+        self.member_alarms.note(&event, now.at, &mut self.alarms);
         if let Event::Up { .. }
         | Event::Down { .. }
         | Event::Joined { .. }
@@ -67,21 +71,36 @@ impl Control {
 /// Logs an event, unless an alarm or a later event reports it.
 fn log(event: &Event) {
     match event {
-        Event::Up { name, .. } => tracing::info!(node = %name, "a member serves"),
-        Event::Down { name, how, .. } => tracing::warn!(node = %name, ?how, "a member does not serve"),
-        Event::Joined { id, name } => tracing::info!(node = %name, %id, "a node has become a member"),
+        Event::Up { name, .. } => tracing::warn!(target: NOTICE, node = %name, "a member is up"),
+        // The line about the leave or the removal follows.
+        Event::Down { how: DownReason::Left, .. } => {}
+        Event::Down { name, how: DownReason::Stopped, .. } => {
+            tracing::warn!(target: NOTICE, node = %name, "a member was stopped");
+        }
+        Event::Down { name, how, .. } => {
+            tracing::warn!(node = %name, reason = down_reason(*how), "a member is down");
+        }
+        Event::Joined { name, .. } => {
+            tracing::warn!(target: NOTICE, node = %name, "a node has become a member")
+        }
         Event::Renamed { was, name, .. } => {
-            tracing::info!(node = %name, %was, "a member has a new name");
+            tracing::warn!(target: NOTICE, node = %name, %was, "a member has a new name");
         }
-        Event::Left { name, how, by_command: true, .. } => {
-            tracing::info!(node = %name, ?how, "a node is no longer a member");
+        Event::Left { name, how: State::Cleaned, .. } => {
+            let reason = "it was absent for longer than cluster.autoclean";
+            tracing::warn!(node = %name, reason, "a node is no longer a member");
         }
-        Event::Left { name, how, by_command: false, .. } => {
-            tracing::warn!(node = %name, ?how, "a node is no longer a member");
+        Event::Left { name, how, .. } => {
+            let reason = match how {
+                State::ForcedOut => "an operator has removed it",
+                State::Replaced => "a new node of the same name has taken its place",
+                _ => "it has left the cluster",
+            };
+            tracing::warn!(target: NOTICE, node = %name, reason, "a node is no longer a member");
         }
         Event::Partition(names) => {
-            let names: Vec<String> = names.iter().map(|n| n.to_string()).collect();
-            tracing::warn!(?names, "members are silent: the network may be split");
+            let nodes = names.iter().map(NodeName::as_str).collect::<Vec<_>>().join(" ");
+            tracing::warn!(nodes, "members are silent: their hosts are down, or the network is split");
         }
         Event::Healed { together: false } => tracing::warn!(
             "the other side of the partition can be reached again; cluster.autoheal is off: `emqx_ctl cluster heal` merges the two sides"

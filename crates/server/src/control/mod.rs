@@ -17,6 +17,7 @@ mod handoff_queue;
 mod holders;
 mod interest;
 mod links;
+mod member_alarms;
 mod member_links;
 pub mod message;
 mod notes;
@@ -27,6 +28,7 @@ mod probe;
 mod recent_events;
 mod records;
 mod replica_view;
+mod state_file;
 mod sync;
 mod sys_filters;
 mod wipe;
@@ -54,11 +56,13 @@ pub use accept::accept;
 pub use access::recheck;
 pub use bus::BusSettings;
 pub use copy_check::refuse_copy;
-pub use data::{STATE_FILE, write_atomically};
+pub use data::write_atomically;
 pub use dial::Dialer;
 pub use discoverable::Discoverable;
+pub use state_file::SavedState;
 
 use effects::NodeFx;
+use member_alarms::MemberAlarms;
 use message::{ClusterFigures, ControlMessage};
 use recent_events::RecentEvents;
 use replica_view::ReplicaView;
@@ -67,6 +71,10 @@ use wire_ids::{GROUPS, ROUTES};
 /// Everything that the control thread needs.
 pub struct Parts {
     pub setup: cluster::Setup,
+    /// The origin of the state in `setup`.
+    pub saved: SavedState,
+    /// True if sessions of the last run are on disk.
+    pub has_stored_sessions: bool,
     pub bus: BusSettings,
     pub shards: Vec<ShardHandle>,
     pub interest: platform::double_buffer::DoubleBuffer<broker::routes::Interest, broker::routes::Change>,
@@ -96,6 +104,7 @@ pub struct Control {
     members_changed: Arc<Notify>,
     is_alone: Arc<Notify>,
     alarms: Alarms,
+    member_alarms: MemberAlarms,
     recent_events: RecentEvents,
     /// Digest of the retained messages when expired ones were deleted last. So the metrics need no lock on the messages.
     retained_digest: Digest,
@@ -107,6 +116,10 @@ pub struct Control {
     periodic_at: u64,
     replica_view: ReplicaView,
     has_replicated_sessions: Arc<AtomicBool>,
+    /// True from a start with sessions on disk until a wipe.
+    has_stored_sessions: bool,
+    /// True while this node refuses clients because of a [`cluster::Vacancy`].
+    waits_for_join: bool,
 }
 
 impl Control {
@@ -119,6 +132,7 @@ impl Control {
         let loaded = parts.loaded;
         let setup = parts.setup;
         let (name, discovers) = (setup.name.clone(), setup.discovers);
+        let member_alarms = MemberAlarms::new(&setup, now.at);
         let mut fx =
             NodeFx::new(parts.bus, parts.shards, parts.interest, &parts.shared, parts.access, parts.data_dir);
         let mut node =
@@ -135,6 +149,7 @@ impl Control {
             members_changed: Arc::default(),
             is_alone: Arc::default(),
             alarms: parts.alarms,
+            member_alarms,
             recent_events: RecentEvents::default(),
             retained_digest: Digest::default(),
             discovery: parts.discovery,
@@ -142,7 +157,12 @@ impl Control {
             periodic_at: 0,
             replica_view: ReplicaView::default(),
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
+            has_stored_sessions: parts.has_stored_sessions,
+            waits_for_join: false,
         };
+        member_alarms::report_saved_state(&parts.saved, &mut control.alarms);
+        control.update_rank();
+        control.open_or_close();
         control.update_replica_view(true);
         Ok(control)
     }
@@ -204,6 +224,7 @@ impl Control {
                     return;
                 };
                 self.replica_view.note_link(&peer);
+                self.update_rank();
                 self.node.link_up(link, dial, &peer, now, &mut self.fx);
                 if !rest.is_empty() {
                     self.node.receive(link, &rest, now, &mut self.fx);
@@ -240,7 +261,6 @@ impl Control {
         self.fx.data.release_lock();
         if now.at >= self.periodic_at + PERIOD_MS {
             self.periodic_at = now.at;
-            self.fx.set_blank(self.rank().is_blank);
             self.fx.data.retry_persist();
             self.supervise_lanes();
             self.compare_clocks();
@@ -257,6 +277,10 @@ impl Control {
         let members_may_differ = !self.fx.deferred.events.is_empty() || self.periodic_at == now.at;
         for event in std::mem::take(&mut self.fx.deferred.events) {
             self.handle_event(event);
+        }
+        if members_may_differ || self.waits_for_join != self.node.vacancy().is_some() {
+            self.update_rank();
+            self.member_alarms.update(&self.node, now.at, &mut self.alarms);
         }
         self.fx.apply_access_changes();
         self.update_replica_view(members_may_differ);
@@ -305,13 +329,17 @@ impl Control {
         self.is_alone.clone()
     }
 
-    /// Returns the rank of this node's cluster, which decides about the direction of a join.
-    pub fn rank(&self) -> cluster::Rank {
-        let is_blank = self.node.members().nth(1).is_none()
-            && self.fx.data.access.is_blank()
-            && !self.has_replicated_sessions.load(Ordering::Relaxed)
-            && !self.fx.data.retained.read().has_messages_of_clients();
-        cluster::Rank { is_blank, cluster: self.node.identity().cluster }
+    /// Brings the rank of this node's cluster up to date, which decides about the direction of a join.
+    fn update_rank(&mut self) -> cluster::Rank {
+        self.fx.data.release_lock();
+        let has_data = self.has_stored_sessions
+            || !self.fx.data.access.is_blank()
+            || self.has_replicated_sessions.load(Ordering::Relaxed)
+            || self.fx.data.retained.read().has_messages_of_clients();
+        self.node.set_has_data(has_data);
+        let rank = self.node.rank(self.fx.clock.cluster_now());
+        self.fx.set_standing(rank.standing);
+        rank
     }
 
     /// Returns the figures of the cluster for the metrics.

@@ -50,10 +50,15 @@ fn log(why: &Wipe, next: &str) {
 }
 
 impl Control {
-    /// Refuses clients from a wipe until the users and bans of the new cluster are known.
+    /// Refuses clients while this node waits for a join, and from a wipe until the users and bans of the new cluster are known.
     pub(super) fn open_or_close(&mut self) {
-        let is_closed = self.node.awaits_map(ACCESS);
+        let has_waited = std::mem::replace(&mut self.waits_for_join, self.node.vacancy().is_some());
+        let is_closed = self.waits_for_join || self.node.awaits_map(ACCESS);
         let was_closed = self.fx.is_closed.swap(is_closed, Ordering::AcqRel);
+        if self.waits_for_join && !has_waited {
+            self.fx.shards.iter().for_each(|shard| shard.tell(ShardCommand::DisconnectAll));
+            self.discovery.start_round();
+        }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
             self.is_alone.notify_one();
         }
@@ -88,6 +93,7 @@ impl Control {
     pub(super) fn move_data_aside(&mut self) -> io::Result<oneshot::Receiver<()>> {
         self.fx.data.back_up()?;
         self.clear_exclusive();
+        self.has_stored_sessions = false;
         self.fx.data.wipe();
         for node in self.fx.peers.ids() {
             self.fx.forget_node(node);

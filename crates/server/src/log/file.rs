@@ -20,11 +20,13 @@ impl LogFile {
     pub(super) fn open(base: &Path, rotation: Option<(u64, u32)>) -> io::Result<Self> {
         let name_path =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", base.display()));
-        if let Some(dir) = base.parent() {
-            super::make_dir(dir)?;
-        }
         let number = rotation.map_or(0, |(_, count)| newest(base, count));
-        let out = append(&numbered(base, number)).map_err(name_path)?;
+        let opened = base.parent().map_or(Ok(()), super::make_dir);
+        let out = match opened.and_then(|()| append(&numbered(base, number)).map_err(name_path)) {
+            // A full disk must not keep the node from starting. The file counts as moved, so later lines try again.
+            Err(error) if super::is_disk_full(&error) => append(Path::new("/dev/null"))?,
+            opened => opened?,
+        };
         let bytes = out.metadata().map_err(name_path)?.len();
         Ok(Self { base: base.to_owned(), rotation, number, bytes, out: BufWriter::new(out) })
     }

@@ -1,4 +1,4 @@
-//! The text of an event: time, level, module, message and fields, in one line.
+//! The text of an event: time, level, message and fields, in one line.
 
 use std::fmt::{Debug, Write};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -68,7 +68,7 @@ impl Visit for Fields {
     }
 }
 
-/// `2026-11-25T03:31:52.123Z [warning] server::peer: the message, peer=emqx@h tries=3`
+/// `2026-11-25T03:31:52.123Z [warning] the message, peer=emqx@h tries=3`. Only debug lines name their module.
 pub(super) fn text(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
     let mut body = one_line(&fields.message);
     for (i, (name, value)) in fields.values.iter().enumerate() {
@@ -83,7 +83,8 @@ pub(super) fn text(level: Level, target: &str, fields: &Fields, chars_limit: Opt
         // Writing into a String cannot fail.
         let _ = write!(body, "{comma} {name}={}", cut(value, Some(FIELD_CHARS_MAX)));
     }
-    format!("{} [{}] {target}: {}\n", now(), word(level), cut(body, chars_limit))
+    let module = if level <= Level::Debug { format!("{target}: ") } else { String::new() };
+    format!("{} [{}] {module}{}\n", now(), word(level), cut(body, chars_limit))
 }
 
 /// The same as a JSON object.
@@ -170,7 +171,7 @@ mod tests {
             values: vec![("id", Value::Text("x\ny z".into())), ("n", Value::Bare("3".into()))],
         };
         let line = text(Level::Warning, "here", &fields, None);
-        assert!(line.ends_with(" [warning] here: a\\nb, id=\"x\\ny z\" n=3\n"), "{line}");
+        assert!(line.ends_with(" [warning] a\\nb, id=\"x\\ny z\" n=3\n"), "{line}");
         let line = json(Level::Error, "here", &fields, None);
         assert_eq!(line.matches('\n').count(), 1);
         let value: serde_json::Value = serde_json::from_str(&line).unwrap();

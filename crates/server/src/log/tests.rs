@@ -50,7 +50,7 @@ fn lines_reach_the_files_of_their_level_and_the_level_changes_at_once() {
     assert!((51..=102).contains(&repeated.len()), "{}", repeated.len());
     assert!(repeated.iter().any(|line| line.contains("lines were dropped: they said the same")), "{all}");
     assert_eq!(lines.len(), 3, "{all}");
-    assert!(lines[0].ends_with("[warning] server::log::tests: it works, tries=3 peer=emqx@h"), "{all}");
+    assert!(lines[0].ends_with("[warning] it works, tries=3 peer=emqx@h"), "{all}");
     assert!(lines[2].ends_with("above the level, peer=emqx@h"), "{all}");
     assert_eq!(errors.lines().count(), 1);
 }

@@ -98,7 +98,7 @@ impl Operator {
         let client_id = client_id.unwrap_or_else(|| broker::assigned_client_id(0));
         let mut steps = Vec::new();
         if self.is_closed.load(Ordering::Acquire) {
-            steps.push(deny(Source::Node, "The node still gets users and rights from its cluster."));
+            steps.push(deny(Source::Node, "The node has not finished joining its cluster."));
         }
         if self.memory.pressure() >= Pressure::Admission {
             steps.push(deny(Source::Node, "The node is short of memory, and takes no new clients."));

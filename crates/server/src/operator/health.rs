@@ -91,7 +91,7 @@ impl Operator {
             Phase::Starting => Some("the node starts, and its listeners are not open yet"),
             Phase::Stopping => Some("the node stops"),
             Phase::Running if self.is_closed.load(Ordering::Acquire) => {
-                Some("the node gets users and rights from its cluster")
+                Some("the node has not finished joining its cluster")
             }
             Phase::Running if !self.listeners.each().any(|(_, is_open)| is_open) => {
                 Some("all listeners are closed")

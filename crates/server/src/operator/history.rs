@@ -82,7 +82,7 @@ fn refusal(reason: Reason) -> String {
         Reason::NotAuthorized => "Clients without a valid login may not connect.",
         Reason::Banned => "The client is banned.",
         Reason::ServerBusy => "The node was short of memory, or had too many passwords to compare.",
-        Reason::ServerUnavailable => "The node was getting users and rights from its cluster, or stopped.",
+        Reason::ServerUnavailable => "The node had not finished joining its cluster, or stopped.",
         Reason::ClientIdNotValid => "The client id is empty, too long or not allowed.",
         reason => return format!("The CONNECT was refused: {}.", reason.name()),
     };

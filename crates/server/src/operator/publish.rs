@@ -1,5 +1,7 @@
 //! Publishing messages for operators and applications.
 
+use std::sync::atomic::Ordering;
+
 use admin::api::publish::{NewMessage, Publishing};
 use admin::api::{Code, Refusal, Result};
 use broker::DropReason;
@@ -11,6 +13,10 @@ use crate::shard::message::ShardCommand;
 
 impl Publishing for Operator {
     async fn publish(&self, messages: Vec<NewMessage>) -> Result<()> {
+        if self.is_closed.load(Ordering::Acquire) {
+            let text = "the node has not joined its cluster yet, and has published nothing; use another node";
+            return Err(Refusal::new(Code::Unknown, "not_joined", text));
+        }
         let (publisher, count) =
             (messages.first().map(|first| first.publisher.clone()), messages.len() as u64);
         let refused = |reason, word, text| {

@@ -20,7 +20,7 @@ use super::settings::{broker_settings, cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
 use crate::control::message::{ControlHandle, ControlMessage};
-use crate::control::{self, Control, Parts};
+use crate::control::{self, Control, Parts, SavedState};
 use crate::listeners::Listeners;
 use crate::pressure::Gauge;
 use crate::ready::StartError;
@@ -91,11 +91,14 @@ impl PreparedNode {
             is_sys_wanted: Arc::new(AtomicBool::new(false)),
         });
 
-        let setup = cluster_setup(settings, name.clone())?;
+        let saved = SavedState::read(&settings.node.data_dir).map_err(StartError)?;
+        let setup = cluster_setup(settings, name.clone(), &saved);
         control::refuse_copy(&setup, &bus, &clock).await.map_err(StartError)?;
         let discovery = Arc::new(DiscoveryHandle::default());
         let parts = Parts {
             setup,
+            saved,
+            has_stored_sessions: !stored_sessions.is_empty(),
             bus,
             shards: shards.clone(),
             interest,

@@ -3,8 +3,7 @@
 use cluster::NodeName;
 use config::Settings;
 
-use crate::control::{self, BusSettings, wire_ids};
-use crate::ready::StartError;
+use crate::control::{BusSettings, SavedState, wire_ids};
 
 /// Most shards of a node: a set of shards is one 64-bit word.
 const SHARDS_MAX: usize = 64;
@@ -28,24 +27,17 @@ pub(super) fn bus_settings(settings: &Settings) -> BusSettings {
     }
 }
 
-/// Reads the members' record, and returns the set-up of the cluster machine.
-pub(super) fn cluster_setup(settings: &Settings, name: NodeName) -> Result<cluster::Setup, StartError> {
-    let path = settings.node.data_dir.join(control::STATE_FILE);
-    let state = match std::fs::read(&path) {
-        Ok(state) => Some(state),
-        Err(e) if e.kind() == std::io::ErrorKind::NotFound => None,
-        Err(e) => return Err(StartError(format!("{} cannot be read: {e}", path.display()))),
-    };
-    Ok(cluster::Setup {
+pub(super) fn cluster_setup(settings: &Settings, name: NodeName, saved: &SavedState) -> cluster::Setup {
+    cluster::Setup {
         name,
-        state,
+        state: saved.bytes(),
         seed: platform::random::bytes(),
         tables: wire_ids::TABLES.to_vec(),
         maps: vec![wire_ids::RETAINED, wire_ids::ACCESS],
         autoclean: settings.cluster.autoclean,
         autoheal: settings.cluster.autoheal,
         discovers: settings.cluster.discovery.is_automatic(),
-    })
+    }
 }
 
 pub(super) fn broker_settings(settings: &Settings) -> broker::Settings {

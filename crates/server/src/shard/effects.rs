@@ -451,7 +451,7 @@ impl Effects for ShardEffects {
                 (wait, Some(stamp))
             }
             Err(refused) => {
-                tracing::warn!(topic, ?refused, "a message was not retained");
+                tracing::warn!(topic, reason = %refused, "a message was not retained");
                 self.drops.add(&String::from_utf8_lossy(message.view().publisher), DropReason::Retained, 1);
                 (Wait::Over, None)
             }

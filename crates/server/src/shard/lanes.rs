@@ -276,7 +276,7 @@ impl Lanes {
                 self.insert(peer, Some((node, incarnation, lane)))
             }
             None if self.lanes.iter().filter(|(_, l)| l.is_of(node)).count() >= PEER_LANES_MAX => {
-                tracing::warn!(?peer, "a peer has more data lanes than any node has shards: one is closed");
+                tracing::warn!(%node, "a peer has more data lanes than any node has shards: one is closed");
                 return;
             }
             None => self.insert(peer, Some((node, incarnation, lane))),

@@ -217,6 +217,8 @@ pub enum ShardCommand {
     Unflushed(Reply<usize>),
     /// Takes back sessions that were stored, with their zones.
     Restore { sessions: Vec<(StoredSession, Arc<Zone>)>, reply: Reply<()> },
+    /// Disconnects all clients, as a stop does, but keeps the listeners open.
+    DisconnectAll,
     /// Ends all clients and sessions.
     Wipe(Reply<()>),
     /// Answers once the effects of all earlier messages have been handed over.

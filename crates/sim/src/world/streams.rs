@@ -147,7 +147,7 @@ impl World {
         let process = self.hosts[host].process.as_ref()?;
         let Identity { id, name, incarnation, cluster } = process.identity();
         let cookies = vec![b"cookie".to_vec()];
-        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, is_blank: false })
+        Some(Local { id, name, incarnation, cluster, cookies, capabilities: 1, standing: Default::default() })
     }
 
     /// Runs the real handshake between two nodes, without delay.

@@ -8,7 +8,7 @@ fn local(name: &str, byte: u8, cookies: &[&str]) -> Local {
         cluster: ClusterId { born_at: 9, id: NodeId([byte; 16]) },
         cookies: cookies.iter().map(|c| c.as_bytes().to_vec()).collect(),
         capabilities: 7,
-        is_blank: false,
+        standing: Standing::default(),
     }
 }
 

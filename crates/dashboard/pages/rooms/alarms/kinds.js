@@ -16,7 +16,7 @@ function kinds() {
     node_not_joined: {
       title: t("A node has not joined its cluster"),
       text: t("It refuses clients until it has joined."),
-      todo: t("Start the other members, or check the connections to them."),
+      todo: t("Join it to a member. The message has the command."),
       more: cluster,
     },
     sessions_no_quorum: {
@@ -164,6 +164,18 @@ function kinds() {
       title: t("The processors are busy"),
       text: t("For a minute they worked more than os_mon.cpu_high_watermark allows, for all programs together."),
       todo: t("Find the program that uses them. If it is FlockMQ, add a node or processors."),
+    },
+    cluster_state_damaged: {
+      title: t("The list of members was damaged"),
+      text: t("The node goes on from its copy of the list. Without a copy it runs alone."),
+      todo: t("Check the disk. If the node runs alone, join it to a member."),
+      more: cluster,
+    },
+    node_stopped: {
+      title: t("A member was stopped"),
+      text: t("An operator has stopped it in an orderly way."),
+      todo: t("Nothing, if that was planned."),
+      more: cluster,
     },
     clock_skew: {
       title: t("The clocks differ"),

@@ -83,7 +83,15 @@ impl DataLane {
 
     /// Logs a protocol error of the peer. The connection is closed, and the next one continues after the last valid frame.
     pub fn log_protocol_error(&self, why: LaneError) {
-        tracing::warn!(peer = ?self.peer, ?why, "a data lane is closed: its peer breaks the protocol");
+        let reason = match why {
+            LaneError::FrameTooLong => "a frame is too long",
+            LaneError::Malformed => "a frame is malformed",
+        };
+        tracing::warn!(
+            node = self.sender().map(tracing::field::display),
+            reason,
+            "a data lane is closed: its peer breaks the protocol"
+        );
     }
 
     pub fn disconnected(&mut self, lost: &mut Vec<Place>) {

@@ -182,6 +182,7 @@ impl Worker {
                 }
                 answer(reply, ());
             }
+            ShardCommand::DisconnectAll => shard.drain(now, fx),
             ShardCommand::Wipe(reply) => {
                 shard.wipe(now, fx);
                 answer(reply, ());

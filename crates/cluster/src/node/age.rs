@@ -1,0 +1,82 @@
+//! The age of a cluster, which decides the direction of a join by discovery. A wrong clock must not make a cluster
+//! older, so the members also count the time for which the cluster has run (ADR 0025).
+
+use super::*;
+use crate::id::{Rank, Standing};
+use crate::wire::{Reader, as_u64};
+
+/// A clock that jumps within this time after the first start has just been set, for example by NTP. Later the host may
+/// have been suspended instead. In milliseconds.
+pub(super) const CLOCK_SETTLING: u64 = 600_000;
+/// The running time is persisted when it has grown by this fraction, and by at least [`SKEW_MAX`].
+const PERSIST_FRACTION: u64 = 8;
+
+impl Node {
+    /// Reports whether this node holds data that a join would delete.
+    pub fn set_has_data(&mut self, has_data: bool) {
+        self.has_data = has_data;
+    }
+
+    /// The precedence of this node's cluster over one that discovery finds.
+    pub fn rank(&self, now: Now) -> Rank {
+        let is_alone = self.local.members.members().nth(1).is_none();
+        let stays_out = self.vacancy().is_some() || (is_alone && self.local.discovery != Discovery::On);
+        let (cluster, ran_for) = (self.local.cluster, self.ran_for(now));
+        let by_clock = now.unix.saturating_sub(cluster.born_at);
+        let age = if by_clock.abs_diff(ran_for) <= SKEW_MAX { by_clock } else { ran_for };
+        let standing = Standing {
+            stays_out,
+            // Earlier releases do not read `stays_out`, but they join no blank node that is younger.
+            is_blank: stays_out || (is_alone && !self.has_data),
+            birth_shift: cluster.birth_shift(age, now.unix),
+        };
+        Rank { standing, cluster }
+    }
+
+    /// Milliseconds for which at least one member has run, as far as this node knows.
+    pub(super) fn ran_for(&self, now: Now) -> u64 {
+        self.local.ran_for.unwrap_or(0).saturating_add(now.at.saturating_sub(self.ran_counted_at))
+    }
+
+    pub(super) fn set_ran_for(&mut self, ran_for: u64) {
+        (self.local.ran_for, self.ran_counted_at) = (Some(ran_for), self.now.at);
+    }
+
+    /// Takes over the running time in a member set, if it is longer.
+    pub(super) fn merge_ran_for(&mut self, body: &[u8]) {
+        let mut reader = Reader(body);
+        let told = std::iter::from_fn(|| reader.field()).find(|(number, _)| *number == 3);
+        let told = match told.and_then(|(_, content)| as_u64(content)) {
+            Some(told) => told,
+            // Earlier releases do not count.
+            None => self.now.unix.saturating_sub(self.local.cluster.born_at),
+        };
+        let own = self.ran_for(self.now);
+        self.persist_due |= told > own.saturating_add(SKEW_MAX);
+        self.set_ran_for(own.max(told));
+    }
+
+    /// To be called regularly.
+    pub(super) fn count_age(&mut self, fx: &mut dyn Effects) {
+        let ran_for = self.ran_for(self.now);
+        let unsaved = ran_for.saturating_sub(self.ran_for_persisted);
+        self.persist_due |= unsaved > SKEW_MAX.max(ran_for / PERSIST_FRACTION);
+        self.correct_birth(fx);
+    }
+
+    /// Sets the birth of a new cluster by the corrected clock. Many hosts set their clock shortly after boot, and
+    /// earlier releases would join a cluster that claims to date from 1970. Only a cluster that no other node knows may
+    /// change its birth.
+    fn correct_birth(&mut self, fx: &mut dyn Effects) {
+        let is_known = self.local.members.all().nth(1).is_some();
+        let Some(lived) = self.cluster_created_at.map(|at| self.now.at - at).filter(|_| !is_known) else {
+            return;
+        };
+        let born_at = self.now.unix.saturating_sub(lived);
+        if lived < CLOCK_SETTLING && born_at.abs_diff(self.local.cluster.born_at) > SKEW_MAX {
+            self.local.cluster.born_at = born_at;
+            self.persist_due = true;
+            fx.event(Event::Identity);
+        }
+    }
+}

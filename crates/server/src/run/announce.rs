@@ -1,0 +1,19 @@
+//! The log lines of a start that has succeeded.
+
+use config::Settings;
+
+use crate::listeners::Listeners;
+use crate::log::NOTICE;
+use crate::product::{PRODUCT, VERSION};
+use admin::api::cluster::ClusterStatus;
+
+/// Logs version, name, listeners and cluster of this node.
+pub(super) fn announce(settings: &Settings, listeners: &Listeners, status: &ClusterStatus) {
+    tracing::warn!(target: NOTICE, version = VERSION, node = %settings.node.name, "{PRODUCT} has started");
+    for (listener, _) in listeners.each().filter(|(_, is_open)| *is_open) {
+        tracing::warn!(target: NOTICE, listener = %listener.id, address = %listener.address, "a listener is open");
+    }
+    let running = status.running_nodes.join(" ");
+    let stopped = (!status.stopped_nodes.is_empty()).then(|| status.stopped_nodes.join(" "));
+    tracing::warn!(target: NOTICE, running, stopped, "the cluster has these members");
+}
