@@ -42,6 +42,8 @@ pub struct Operations {
     restarting: Vec<usize>,
     /// A node that stops, and since when.
     stopping: Option<(usize, u64)>,
+    /// The peers had all messages of that node in the last step.
+    is_flushed: bool,
     /// The messages of the publisher.
     pub messages: Vec<u64>,
 }
@@ -83,6 +85,7 @@ impl Operations {
             dies_at: world.now + chaos / 8 + world.rng.random_range(0..=chaos / 4),
             restarting: (1..doomed).filter(|host| *host != steady).collect(),
             stopping: None,
+            is_flushed: false,
             messages: Vec::new(),
         };
         world.clients[operations.quitter].is_busy = true;
@@ -158,10 +161,11 @@ impl Operations {
     }
 
     fn finish_stop(&mut self, world: &mut World) {
-        let is_over = |(host, since): &mut (usize, u64)| {
-            world.now >= *since + STOP_MS || (world.now >= *since + STEP_MS && world.is_flushed(*host))
-        };
-        if let Some((host, _)) = self.stopping.take_if(is_over) {
+        let Some((host, since)) = self.stopping else { return };
+        // The shards hear of a silent peer a moment after control, so the lanes have to be flushed in two steps in a row.
+        let was_flushed = std::mem::replace(&mut self.is_flushed, world.is_flushed(host));
+        if (was_flushed && self.is_flushed) || world.now >= since + STOP_MS {
+            (self.stopping, self.is_flushed) = (None, false);
             world.stop(host);
         }
     }
