@@ -242,6 +242,7 @@ fn discovery_shows_a_query_that_has_no_answer_yet() {
     node.set("cluster.k8s.apiserver", &format!("http://127.0.0.1:{}", node.port(6)));
     node.set("cluster.k8s.service_name", "emqx");
     node.set("cluster.k8s.app_name", "emqx");
+    node.set("cluster.k8s.namespace", "default");
     node.set("cluster.join_wait", "100ms");
     node.start();
     node.ctl(&["cluster", "discovery"]).has("default/emqx").has("no answer yet").ok();
