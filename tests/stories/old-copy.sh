@@ -7,9 +7,10 @@ cluster s1 s2 s3
 begin_traffic
 clients archive away
 
-# restore_s1 : only s1 and s2 have the latest messages. Then s2 is down, and s1 returns without them.
+# restore_s1 : all go on beyond the copy, and only s1 and s2 get the latest messages. Then s2 is down, and s1 returns without them.
 restore_s1() {
 	await_health
+	clients settle
 	$NET partition s3 s1,s2
 	eventually lists s1 s1 s2
 	clients settle

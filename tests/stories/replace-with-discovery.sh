@@ -10,7 +10,7 @@ step "the first node of a new cluster cannot know that it is the first"
 unplug s2 s3
 start_nodes s1
 expect_trouble sessions_not_founded s1
-says "" ctl s1 durable found
+says "begins the replicated sessions" ctl s1 durable found
 begin_traffic
 clients archive away
 plug s2 s3

@@ -12,6 +12,7 @@ step "one after the other"
 for h in s3 s2; do stop_nodes $h; unplug $h; done
 clients settle
 expect_serving
+expect_trouble sessions_copy_missing s1
 
 step "up again"
 plug s2 s3

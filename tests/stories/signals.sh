@@ -39,11 +39,11 @@ names() { (cd "$DIR" && sed -n 's/^node\.name *= *//p' "${@/%//etc/emqx.conf}") 
 lists() { shows "{running_nodes,[$(quoted_list $(names "${@:2}"))]}" ctl "$1" cluster status; }
 await_members() { local h; for h; do eventually lists "$h" $(running); done; }
 
-# serves HOST : succeeds if the node is ready, has its quorum and sees all running nodes. Other members may be stopped.
+# serves HOST : succeeds if the node is ready, has its quorum and sees all running nodes. Members and copies may be missing.
 serves() {
 	ask "$1"
 	signal_is ready 200 && signal_is running "$(names "${!pids[@]}")" && signal_is nodes_running ${#pids[@]} &&
-		signal_is no_quorum 0 && signal_lacks alarms sessions_
+		signal_is no_quorum 0 && signal_lacks alarms sessions_no
 }
 
 # is_well HOST : succeeds if no signal of the node shows a problem.

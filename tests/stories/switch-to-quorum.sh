@@ -10,7 +10,7 @@ clients archive away
 clients settle
 
 step "the sessions move into the replicated log"
-says "" ctl s2 durable adopt
+says "All persistent sessions are replicated." ctl s2 durable adopt
 clients move
 
 step "the setting, and a rolling restart"
