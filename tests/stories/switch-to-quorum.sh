@@ -10,7 +10,10 @@ clients archive away
 clients settle
 
 step "the sessions move into the replicated log"
+# The manual says that a message may come twice if it is published in this moment.
+clients repeats on
 says "All persistent sessions are replicated." ctl s2 durable adopt
+clients repeats off
 clients move
 
 step "the setting, and a rolling restart"

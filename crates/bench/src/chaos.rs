@@ -12,6 +12,7 @@
 //! | `archive away`, `archive back` | the archive disconnects and stays away, and returns |
 //! | `bulk N` | N more large messages go to the archive; `settle` waits for them |
 //! | `dropped N` | the nodes have counted N messages as dropped, so the archive may lack as many |
+//! | `repeats on`, `repeats off` | QoS 2 messages that wait for their PUBREC between the two may come twice |
 //! | `lost ADDRESS` | the node has died with its sessions: its clients are excused until the next `settle` |
 //!
 //! The answer to each command but `note` is one line that begins with `ok` or `failed`. Violations go to standard error.
@@ -159,6 +160,7 @@ impl Run {
             ("archive", "away" | "back") => self.is_archive_away.store(argument == "away", Ordering::Relaxed),
             ("bulk", _) => self.bulk_left.store(argument.parse()?, Ordering::Relaxed),
             ("dropped", _) => self.history.record(archive, Event::Dropped(argument.parse()?)),
+            ("repeats", "on" | "off") => self.history.record("run", Event::Repeats(argument == "on")),
             ("lost", _) => {
                 for client_id in self.balancer.clients_of(self.node(argument)?) {
                     self.history.record(client_id, Event::Stranded);

@@ -34,6 +34,8 @@ pub(super) enum Event {
     Corrupt,
     /// The nodes have counted so many messages as dropped from the full queue of the archive.
     Dropped(usize),
+    /// A time begins or ends in which the broker may route an unacknowledged QoS 2 message again.
+    Repeats(bool),
     /// The node of the client has died with its sessions. Messages from and to the client may be lost until `Recovered`.
     Stranded,
     /// All stranded clients work again.
@@ -96,6 +98,9 @@ pub(super) struct Checker {
     /// The part of `undelivered` that a dead node may have taken with it.
     excused: BTreeSet<(Message, &'static str)>,
     stranded: BTreeSet<String>,
+    is_repeating: bool,
+    /// Messages that were unacknowledged at some moment while `is_repeating` was set.
+    repeatable: BTreeSet<Message>,
     /// The archive may lack so many messages.
     dropped: usize,
     /// The newest delivered message, by subscriber and topic.
@@ -162,11 +167,16 @@ impl Checker {
             Event::Acknowledged(message) => {
                 self.acknowledged[message.publisher][message.number] = true;
                 self.counts.acknowledged += 1;
+                if self.is_repeating {
+                    self.repeatable.insert(message);
+                }
             }
             Event::Refused => self.counts.refused += 1,
             Event::Delivered { subscriber, message, qos } => self.deliver(subscriber, message, qos),
             Event::Corrupt => self.report(Rule::Corrupt, format!("{client_id} got damaged bytes")),
             Event::Dropped(count) => self.dropped = count,
+            Event::Repeats(true) => self.is_repeating = true,
+            Event::Repeats(false) => self.end_repeats(),
             Event::Stranded => {
                 self.sessions.remove(client_id);
                 self.subscribed.remove(client_id);
@@ -174,6 +184,18 @@ impl Checker {
             }
             Event::Recovered => self.excuse_stranded(),
         }
+    }
+
+    fn end_repeats(&mut self) {
+        self.is_repeating = false;
+        for (publisher, sent) in self.acknowledged.iter().enumerate() {
+            let open = (0..sent.len()).filter(|&number| !sent[number]);
+            self.repeatable.extend(open.map(|number| Message { publisher, number }));
+        }
+    }
+
+    fn may_repeat(&self, message: Message) -> bool {
+        self.repeatable.contains(&message) || (self.is_repeating && !self.is_acknowledged(message))
     }
 
     fn excuse_stranded(&mut self) {
@@ -218,7 +240,7 @@ impl Checker {
         }
         if !self.undelivered.remove(&(message, spec.consumer())) {
             match qos {
-                2 => self.report(Rule::Qos2Duplicate, evidence),
+                2 if !self.may_repeat(message) => self.report(Rule::Qos2Duplicate, evidence),
                 _ => self.counts.repeated += 1,
             }
             return;

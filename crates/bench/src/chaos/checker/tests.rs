@@ -173,3 +173,18 @@ fn a_dead_node_excuses_only_its_own_clients_until_they_have_recovered() {
     assert_eq!(lost_with("all-v5-q2"), ["even-v5-q1 did not get p0#0"]);
     assert!(lost_with("p0-v5-q1").is_empty());
 }
+
+#[test]
+fn only_messages_that_are_unacknowledged_in_a_time_of_repeats_may_come_twice() {
+    let mut checker = history(QOS_2, &[], &[0]);
+    checker.record("run", Event::Repeats(true));
+    checker.record("p", Event::Acknowledged(Message { publisher: QOS_2, number: 1 }));
+    checker.record("run", Event::Repeats(false));
+    publish(&mut checker, QOS_2, 4);
+    for number in [0, 0, 1, 1, 2, 2, 4, 4] {
+        let message = Message { publisher: QOS_2, number };
+        checker.record("s", Event::Delivered { subscriber: ALL, message, qos: 2 });
+    }
+    let evidence: Vec<String> = checker.violations().into_iter().map(|one| one.evidence).collect();
+    assert_eq!(evidence, ["all-v5-q2 got p1#0 with QoS 2", "all-v5-q2 got p1#4 with QoS 2"]);
+}
