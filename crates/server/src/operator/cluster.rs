@@ -82,6 +82,8 @@ impl Cluster for Operator {
     }
 
     async fn cluster_discovery(&self, switch: Option<bool>) -> Result<Discovery> {
+        // The round that a switch starts has no answer yet.
+        let answer = self.discovery.last_answer();
         if let Some(on) = switch {
             let command = if on { Command::DiscoveryOn } else { Command::DiscoveryOff };
             if let Outcome::Failed(cause) = self.run_command(command).await {
@@ -94,7 +96,7 @@ impl Cluster for Operator {
         Ok(Discovery {
             strategy: self.discovery_strategy.clone(),
             enabled: is_on && self.discovery_strategy != "manual",
-            answer: self.discovery.last_answer().filter(|_| is_on),
+            answer: answer.filter(|_| is_on),
         })
     }
 
