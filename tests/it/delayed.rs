@@ -8,10 +8,14 @@ use crate::node::{Node, until};
 
 fn with_module() -> Node {
     let node = Node::new();
+    switch_on(&node);
+    node
+}
+
+pub fn switch_on(node: &Node) {
     let lines =
         ["acl_internal", "presence", "delayed"].map(|module| format!("{{emqx_mod_{module}, true}}.\n"));
     fs::write(node.root.join("data/loaded_modules"), lines.concat()).unwrap();
-    node
 }
 
 /// Returns the number of messages that wait.

@@ -376,7 +376,7 @@ pub fn copy_folder(from: &Path, to: &Path) {
         let target = to.join(entry.file_name());
         if entry.file_type().expect("an entry has a type").is_dir() {
             copy_folder(&entry.path(), &target);
-        } else {
+        } else if entry.file_type().is_ok_and(|kind| kind.is_file()) {
             fs::copy(entry.path(), &target).expect("a file can be copied");
         }
     }

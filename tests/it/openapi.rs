@@ -124,6 +124,8 @@ GET trace/door/download
 GET cluster
 GET cluster/links
 GET durable_sessions
+POST durable_sessions/found
+POST durable_sessions/adopt
 GET cluster/events
 GET cluster/discovery
 GET cluster/doctor?node=OTHER

@@ -1,9 +1,15 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
 
 mod failures;
+mod groups;
 mod members;
+mod restoring;
+mod room;
 mod sessions;
 mod settings;
+mod stopping;
+mod switching;
+mod time;
 
 use std::ops::RangeInclusive;
 

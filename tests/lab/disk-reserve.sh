@@ -3,7 +3,7 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 1
-node s1 emqx@s1.emqx.io mqtt.session_durability=quorum
+node s1 emqx@s1.emqx.io mqtt.session_durability=quorum zone.external.max_mqueue_len=0
 disk=$DIR/s1/data
 mount -t tmpfs -o size=100m none "$disk" || skip "no file system can be mounted here"
 trap 'rc=$?; umount -l "$disk"; set +e; (exit $rc); end_lab' EXIT
@@ -26,3 +26,19 @@ prints "" publish after
 # The first message comes again if the client has left before its PUBACK.
 got=$(device -W 2 2>/dev/null || true)
 [[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
+
+echo "-- a queue that fills the disk, through restarts"
+head -c 200000 /dev/zero >"$DIR/large"
+taken=$(on s1 mosquitto_pub -h "$(mqtt_host)" -V 5 -q 1 -t t -f "$DIR/large" --repeat 500 -d 2>&1 | grep -c 'PUBACK.*RC:0')
+((taken > 150 && taken < 300)) || fail "$taken messages of 200 kB were taken on a disk of 100 MiB"
+until_ok 10 has_alarm
+stop s1 && start s1
+echo "-- another program takes the rest of the disk"
+cat /dev/zero >"$disk/fill" 2>/dev/null || true
+got=$(device -F %l -W 8 2>/dev/null | grep -c 200000) || true
+((got == taken)) || fail "the consumer got $got of $taken messages"
+journal_is_short() { (($(du -sm "$disk/replica" | cut -f1) < 20)); }
+until_ok 20 journal_is_short
+until_ok 10 has_no_alarm
+stop s1 && start s1
+prints "" publish again

@@ -157,6 +157,9 @@ pub(crate) struct Attaching {
     /// Identifies the last question to the log.
     pub(crate) serial: u64,
     pub(crate) since: Now,
+    /// The most messages that the connection will have in flight.
+    pub(crate) window: u16,
+    pub(crate) probe: crate::replicated::request::Probe,
 }
 
 /// A session on its way into the replicated log.
@@ -438,11 +441,13 @@ impl Client {
         self.mailbox.bytes() + replays + window
     }
 
-    /// More messages wait for it than its zone allows.
+    /// More messages wait for it than its zone allows. The mailbox of a replicated session is only a view of its queue in the log,
+    /// which it gets at once when it returns.
     pub(crate) fn is_overfull(&self) -> bool {
         let QueueLimit { messages, bytes } = self.zone.force_shutdown_policy;
-        messages.is_some_and(|max| self.mailbox.len() > max)
-            || bytes.is_some_and(|max| self.mailbox.bytes() > max)
+        let is_above = messages.is_some_and(|max| self.mailbox.len() > max)
+            || bytes.is_some_and(|max| self.mailbox.bytes() > max);
+        is_above && !self.is_replicated
     }
 
     /// When something of it becomes due.

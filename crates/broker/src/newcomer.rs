@@ -137,6 +137,10 @@ impl Newcomer {
         ClientCapabilities::from(&self.packet())
     }
 
+    pub(crate) fn inflight_max(&self) -> u16 {
+        session::inflight_max(&self.packet(), &self.info.zone)
+    }
+
     /// Begins the protocol state; `inflight` is the window that an earlier connection has left.
     pub(crate) fn open_session(&self, inflight: Inflight, now: Now) -> Box<Session> {
         Box::new(Session::open(&self.packet(), &self.info.zone, inflight, now))

@@ -6,7 +6,7 @@
 //! | `request`, `run`, `notice` | what shards and replica say to each other |
 //! | `session`, `queue` | one session, and its messages |
 //! | `table`, `filters` | all sessions, and the index of their subscriptions |
-//! | `sessions`, `sessions/` | the replicated machine: what each request does |
+//! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `image` | checkpoints and snapshots |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
 //! | `outbox` | the side of a shard, whose inputs are in `shard/attach.rs`, `shard/replicate.rs` and `shard/adopt.rs` |

@@ -58,9 +58,7 @@ pub fn take<'a, T: Deserialize<'a>>(bytes: &mut &'a [u8]) -> Option<T> {
 }
 
 /// Reads a field that was added at the end of a frame. A decoder without it ignores its bytes.
-pub(crate) fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(
-    from: D,
-) -> Result<T, D::Error> {
+pub fn or_default<'a, D: Deserializer<'a>, T: Deserialize<'a> + Default>(from: D) -> Result<T, D::Error> {
     Ok(T::deserialize(from).unwrap_or_default())
 }
 

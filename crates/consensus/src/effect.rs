@@ -26,8 +26,12 @@ pub enum Event {
     Recovered { gone: Vec<NodeKey> },
     /// The journal lacks records. The replica has no vote until it has caught up.
     Damaged,
-    /// A snapshot of the leader has replaced the state of this node.
-    Installed { bytes: usize },
+    /// The journal is a copy, or older than other nodes have seen it. The same holds.
+    OldCopy,
+    /// The leader lacks entries that this node has applied. The node has dropped its state, and proposes [`crate::Machine::salvage`].
+    Diverged,
+    /// A snapshot of the leader has replaced the state of this node. `is_sequel`: it is a later state of the same history.
+    Installed { bytes: usize, is_sequel: bool },
     /// This node has become the leader.
     Elected { term: u64 },
 }

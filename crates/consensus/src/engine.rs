@@ -168,6 +168,21 @@ impl Engine {
         }
     }
 
+    /// True if a log with an entry of this term at this index cannot have all entries that are applied here.
+    pub fn contradicts(&self, term: u64, index: u64) -> bool {
+        let (applied_term, applied) = self.last_applied();
+        index <= applied && term > applied_term
+    }
+
+    /// The same for the log of the leader that has sent a message.
+    pub fn is_contradicted_by(&self, message: &Message) -> bool {
+        message.msg_type == MessageType::MsgAppend
+            && message.index <= self.applied
+            && message.term >= self.term()
+            && (self.contradicts(message.log_term, message.index)
+                || message.entries.iter().any(|entry| self.contradicts(entry.term, entry.index)))
+    }
+
     /// Takes a message. Returns false if it shows that this replica has lost entries which it had confirmed.
     pub fn step(&mut self, message: Message) -> bool {
         let is_heartbeat = message.msg_type == MessageType::MsgHeartbeat && message.term >= self.term();
@@ -300,22 +315,27 @@ impl Engine {
         Some(committed)
     }
 
-    /// Writes how far the log is applied, without a sync. A node that starts without a quorum then knows as much.
-    pub fn write_commit(&mut self, journal: &mut Journal, out: &mut Vec<Effect>) {
-        if self.applied > self.log().state.commit {
-            self.raw.mut_store().state.commit = self.applied;
-            journal.append(&Record::Turn(Turn::new(self.id(), &self.log().state, std::iter::empty())), out);
-        }
+    /// True if more entries are applied than the journal says.
+    pub fn has_unwritten_commit(&self) -> bool {
+        self.applied > self.log().state.commit
     }
 
-    /// Drops applied entries from memory: up to `common`, which all others have, and more while there are more bytes than `kept`.
-    pub fn trim(&mut self, common: u64, kept: usize) {
-        let (raft, applied) = (&self.raw.raft, self.raw.raft.raft_log.applied);
-        // If a confirmation was lost, the leader goes on behind the one before it.
-        let matched = raft.prs().iter().filter(|_| self.is_leader()).map(|(_, progress)| progress.matched);
-        let common = matched.fold(common.min(applied), u64::min);
-        self.raw.mut_store().trim(common, 0);
-        self.raw.mut_store().trim(applied, kept);
+    /// The record that says how far the log is applied. It needs no sync. A node that starts without a quorum then knows as much.
+    pub fn commit_record(&mut self) -> Record<'static> {
+        self.raw.mut_store().state.commit = self.applied.max(self.log().state.commit);
+        Record::Turn(Turn::new(self.id(), &self.log().state, std::iter::empty()))
+    }
+
+    /// Drops entries up to `index` from memory, if they are applied, while there are more bytes than `kept`.
+    pub fn trim(&mut self, index: u64, kept: usize) {
+        let applied = self.raw.raft.raft_log.applied;
+        self.raw.mut_store().trim(index.min(applied), kept);
+    }
+
+    /// The last entry that a leader knows all replicas to have. If a confirmation was lost, it goes on behind the one before.
+    pub fn matched_by_all(&self) -> u64 {
+        let all = self.raw.raft.prs().iter().filter(|_| self.is_leader());
+        all.map(|(_, progress)| progress.matched).min().unwrap_or(u64::MAX)
     }
 
     fn send(&self, messages: Vec<Message>, out: &mut Vec<Effect>) {

@@ -49,9 +49,38 @@ pub(crate) struct Status {
     pub marks: Marks,
     /// Term and index of its last entry.
     pub last: (u64, u64),
-    /// The same of the last one that it has applied. Earlier versions end their status before this field.
+    /// The same of the last one that it has applied. Earlier versions end their status before this field or the next.
     #[serde(deserialize_with = "codec::or_default")]
     pub applied: (u64, u64),
+    /// See [`crate::Machine::RULES`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub rules: u8,
+    /// See [`crate::Shortage`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub lacks_disk: bool,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub lacks_memory: bool,
+    #[serde(deserialize_with = "codec::or_default")]
+    pub regard: Option<Regard>,
+}
+
+/// The part of a status that is about its receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Regard {
+    /// The replica that the sender has heard there, and the highest entry of the sender's group that it has applied.
+    pub replica: ReplicaId,
+    pub applied: u64,
+    pub consent: Consent,
+}
+
+/// The answer to the stop of a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Consent {
+    None,
+    /// The sender knows of the stop.
+    Heard,
+    /// The sender leads, and has a quorum without the node.
+    Granted,
 }
 
 /// Two indices by which the user of a group finds out when an entry is in force on all nodes.
@@ -164,5 +193,6 @@ mod tests {
             panic!("a status")
         };
         assert_eq!((status.replica, status.last, status.applied), (ReplicaId(7), (2, 9), (0, 0)));
+        assert_eq!((status.rules, status.regard), (0, None));
     }
 }

@@ -1,25 +1,31 @@
 //! The part of one node in the group. Inputs are methods. [`Group::turn`] does the work that they have caused.
 
 mod apply;
+mod divergence;
 mod founding;
 mod lead;
 mod report;
+mod room;
 mod snapshots;
+mod stopping;
 
 use bytes::Bytes;
 
 use crate::codec::{self, Raw};
 use crate::engine::{Engine, TICK_MS};
-use crate::frame::{Frame, Marks, RaftMessage, Status};
+use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
 use crate::id::{Dice, GroupId, ReplicaId};
 use crate::journal::Journal;
 use crate::ledger::{Ledger, Proposal};
+use crate::notes::{Heard, Moment, Notes};
 use crate::peers::Peers;
-use crate::proposals::{Proposals, Waiting};
-use crate::{Effect, Event, Machine, NodeKey, Now, Recovery, Standing};
+use crate::proposals::Proposals;
+use crate::{Effect, Event, Machine, NodeKey, Now, Recovery, Standing, Uptime};
 use apply::Clock;
 use lead::Leadership;
 pub use report::{Report, Role};
+use room::Measured;
+pub use room::{Room, Shortage};
 use snapshots::{Checkpoint, Incoming};
 
 /// Milliseconds between two statuses while nothing changes.
@@ -39,8 +45,10 @@ pub struct Setup {
     /// The number of voters, while this node leads.
     pub voters: usize,
     /// Bytes of entries after which a checkpoint is written, unless it would be larger. At most as many are kept in memory for replicas
-    /// that are behind.
+    /// that are down.
     pub log_bytes: usize,
+    /// Of the host, at the time 0 of [`Now::at`].
+    pub uptime: Uptime,
 }
 
 /// `T`: the tag by which the user knows a proposal.
@@ -57,12 +65,21 @@ pub struct Group<M: Machine, T> {
     checkpoint: Checkpoint<M::Image>,
     proposals: Proposals<T>,
     peers: Peers,
+    heard: Heard,
+    /// As last written to the journal.
+    noted: Heard,
     leadership: Option<Leadership<M::Image>>,
     /// The last term in which this process has led.
     own_term: u64,
     incoming: Option<Incoming<M::Loader>>,
     /// The time since which it is up to this node to found the next generation.
     heir_since: Option<u64>,
+    /// The term of a leader whose log contradicts this one, and since when.
+    contradicted: Option<(u64, u64)>,
+    /// See [`Group::set_may_found_alone`].
+    may_found_alone: bool,
+    room: Room,
+    measured: Option<Measured>,
     marks: Marks,
     is_stopping: bool,
     /// The last status that was sent, and when.
@@ -74,7 +91,7 @@ pub struct Group<M: Machine, T> {
 impl<M: Machine, T> Group<M, T> {
     /// Starts with the contents of the journal. [`Group::set_nodes`] has to be called before the first turn.
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
-        let Recovery { machine, journal, complete, is_damaged, is_torn, .. } = recovery;
+        let Recovery { machine, journal, complete, is_damaged, is_torn, is_copy, notes, .. } = recovery;
         let mut dice = Dice(setup.seed);
         let mut group = Group {
             setup,
@@ -88,10 +105,16 @@ impl<M: Machine, T> Group<M, T> {
             checkpoint: Checkpoint::new(),
             proposals: Proposals::new(),
             peers: Peers::default(),
+            heard: notes.heard.clone(),
+            noted: notes.heard,
             leadership: None,
             own_term: 0,
             incoming: None,
             heir_since: None,
+            contradicted: None,
+            may_found_alone: true,
+            room: Room::default(),
+            measured: None,
             marks: Marks::default(),
             is_stopping: false,
             told: None,
@@ -101,9 +124,11 @@ impl<M: Machine, T> Group<M, T> {
         match complete {
             Some(stored) => {
                 let has_others = stored.log.replicas.all().count() > 1 || stored.log.has_changes();
-                group.resume(stored, now);
+                group.resume(stored, notes.written, now);
                 if is_damaged || (is_torn && has_others) {
-                    group.give_up_id(now);
+                    group.give_up_id(Event::Damaged, now);
+                } else if is_copy && has_others {
+                    group.give_up_id(Event::OldCopy, now);
                 }
             }
             None if is_damaged => {
@@ -135,6 +160,7 @@ impl<M: Machine, T> Group<M, T> {
     /// Sets all other nodes that the cluster knows of.
     pub fn set_nodes(&mut self, nodes: impl Iterator<Item = (NodeKey, Standing)>, now: Now) {
         self.peers.set(nodes, now.at);
+        self.heard.retain(|node| self.peers.is_member(node));
         if let Some(engine) = &mut self.engine
             && engine.leader().is_some_and(|leader| self.peers.standing(leader.node()) != Standing::Running)
         {
@@ -144,11 +170,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Has all replicas apply these bytes once, after all earlier proposals of this node.
     pub fn propose(&mut self, tag: T, bytes: Vec<u8>) {
-        self.proposals.waiting.push_back(Waiting {
-            tag: Some(tag),
-            seen: self.applied(),
-            bytes: bytes.into(),
-        });
+        self.proposals.push(Some(tag), self.applied(), bytes);
     }
 
     /// The proposals that are not applied yet. If one is changed, all replicas apply the old one or all the new one.
@@ -183,9 +205,9 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// The node is about to stop or to leave, or is not any more. Others take over its tasks, see [`Group::is_dispensable`].
-    pub fn set_stopping(&mut self, is_stopping: bool) {
-        self.is_stopping = is_stopping;
+    /// Asks for a group from now on, whatever [`Setup::is_wanted`] said.
+    pub fn want(&mut self) {
+        self.setup.is_wanted = true;
     }
 
     /// The answer to [`Effect::Sync`].
@@ -201,6 +223,13 @@ impl<M: Machine, T> Group<M, T> {
                 if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
                     self.told = None;
                 }
+                let is_downgraded = self.heard.of(from).is_some_and(|heard| heard.rules > status.rules);
+                if let Some(engine) = self.engine.as_mut().filter(|_| is_downgraded) {
+                    // The node gets a snapshot in place of entries whose rules it does not know.
+                    engine.trim(u64::MAX, 0);
+                }
+                self.heard.note(&status);
+                self.check_progress(&status, now);
                 if let Some(engine) = self.engine.as_mut().filter(|engine| Some(engine.group) == status.group)
                 {
                     engine.learn_commit(status.applied);
@@ -223,8 +252,14 @@ impl<M: Machine, T> Group<M, T> {
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // Entries must not pile up in front of a disk that takes none.
         let has_room = engine.is_leader() || !self.journal.is_stuck(now.at);
-        if is_addressed && has_room && !engine.step(message) {
-            self.give_up_id(now);
+        // The status of the sender may show that this replica must not vote.
+        if !is_addressed || !has_room || self.peers.last_status(from).is_none() {
+            return;
+        }
+        if engine.is_contradicted_by(&message) {
+            self.note_contradiction(message.term, now);
+        } else if !engine.step(message) {
+            self.give_up_id(Event::Damaged, now);
         }
     }
 
@@ -237,6 +272,7 @@ impl<M: Machine, T> Group<M, T> {
         if is_tick {
             self.tick_at = now.at + TICK_MS;
             self.found_if_due(now);
+            self.measure(now);
             self.tick(now);
         }
         for _ in 0..ROUNDS_MAX {
@@ -263,12 +299,25 @@ impl<M: Machine, T> Group<M, T> {
 
     fn tick(&mut self, now: Now) {
         self.incoming.take_if(|incoming| incoming.is_overdue(now));
-        let is_superseded = self.is_superseded(now);
+        let (is_superseded, notes) = (self.is_superseded(now), self.notes(now));
         let Some(engine) = &mut self.engine else { return };
         if !is_superseded {
             engine.tick(&mut self.dice);
         }
-        engine.write_commit(&mut self.journal, &mut self.out);
+        // Notes must not pile up in front of a disk that takes none.
+        if engine.has_unwritten_commit() || (notes.heard != self.noted && !self.journal.is_stuck(now.at)) {
+            self.journal.append_noting(&engine.commit_record(), &notes, &mut self.out);
+            self.noted = notes.heard;
+        }
+    }
+
+    fn notes(&self, now: Now) -> Notes {
+        let written = Moment { time: self.clock.read(now), unix: now.unix, uptime: self.uptime(now) };
+        Notes { written, heard: self.heard.clone() }
+    }
+
+    fn uptime(&self, now: Now) -> Uptime {
+        Uptime { ms: self.setup.uptime.ms + now.at, ..self.setup.uptime }
     }
 
     fn send_proposals(&mut self, now: Now) {
@@ -296,15 +345,31 @@ impl<M: Machine, T> Group<M, T> {
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), Engine::last),
             applied: self.engine.as_ref().map_or((0, 0), Engine::last_applied),
+            rules: M::RULES,
+            lacks_disk: self.lacks_disk(),
+            lacks_memory: self.lacks_memory(),
+            regard: None,
         };
         let is_known = |(told, at): (Status, u64)| {
-            Status { last: status.last, applied: status.applied, ..told } == status && now.at < at + STATUS_MS
+            // The steps of a stop wait for statuses.
+            let is_awaited =
+                || self.is_stopping || self.peers.statuses(now.at).any(|status| status.is_stopping);
+            let is_recent = now.at < at + TICK_MS || (now.at < at + STATUS_MS && !is_awaited());
+            Status { last: status.last, applied: status.applied, ..told } == status && is_recent
         };
         if !self.told.is_some_and(is_known) {
             self.told = Some((status, now.at));
-            let frame = codec::encode(&Frame::Status(status));
-            self.out.extend(self.peers.members().map(|node| Effect::Send(node, frame.clone())));
+            for node in self.peers.members() {
+                let status = Status { regard: Some(self.regard(node, now)), ..status };
+                self.out.push(Effect::Send(node, codec::encode(&Frame::Status(status))));
+            }
         }
+    }
+
+    fn regard(&self, node: NodeKey, now: Now) -> Regard {
+        let heard = self.heard.of(node).filter(|heard| heard.group == self.id());
+        let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
+        Regard { replica, applied, consent: self.consent(node, now) }
     }
 
     fn id(&self) -> Option<GroupId> {

@@ -12,6 +12,8 @@ const SERIAL_BITS: u32 = 24;
 pub struct NodeKey(u64);
 
 impl NodeKey {
+    pub(crate) const NONE: NodeKey = NodeKey(0);
+
     /// The key of the node with this random UUID.
     pub fn of(uuid: [u8; 16]) -> NodeKey {
         NodeKey((u128::from_be_bytes(uuid) >> (64 + SERIAL_BITS)) as u64)

@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use bytes::Bytes;
 use raft::eraftpb::{Entry, HardState};
 use serde::{Deserialize, Serialize};
 
@@ -12,6 +13,7 @@ use crate::frame::RaftEntry;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::Ledger;
 use crate::log::{Log, Replicas};
+use crate::notes::Notes;
 use crate::{Effect, Machine};
 
 /// A disk counts as stuck when a sync has taken so long.
@@ -27,6 +29,9 @@ pub(crate) enum Record<'a> {
     Piece(Raw<'a>),
     End,
 }
+
+#[derive(Deserialize)]
+struct Noted<'a>(#[serde(borrow)] Record<'a>, #[serde(deserialize_with = "codec::or_default")] Notes);
 
 /// The state of Raft, and new entries.
 #[derive(Serialize, Deserialize)]
@@ -73,6 +78,10 @@ pub(crate) struct Journal {
     /// Bytes of the latest image, and of the turns since it began.
     pub image_bytes: usize,
     pub turn_bytes: usize,
+    /// Bytes of all turns so far.
+    pub all_turn_bytes: usize,
+    /// Bytes of the records before the latest `Begin`, until they go.
+    earlier_bytes: usize,
 }
 
 impl Journal {
@@ -80,10 +89,19 @@ impl Journal {
         self.append_sharing(record, &[], out);
     }
 
+    /// The same with notes behind the record.
+    pub fn append_noting(&mut self, record: &Record<'_>, notes: &Notes, out: &mut Vec<Effect>) {
+        self.push(record, vec![codec::encode(&(record, notes)).into()], out);
+    }
+
     /// The same for a record that has these entries. Their data is not copied.
     pub fn append_sharing(&mut self, record: &Record<'_>, entries: &[Entry], out: &mut Vec<Effect>) {
         let shared = entries.iter().map(|entry| &entry.data).filter(|data| data.len() >= SHARED_BYTES_MIN);
-        let (number, pieces) = (self.records.end, codec::encode_sharing(record, shared));
+        self.push(record, codec::encode_sharing(record, shared), out);
+    }
+
+    fn push(&mut self, record: &Record<'_>, pieces: Vec<Bytes>, out: &mut Vec<Effect>) {
+        let number = self.records.end;
         self.count(number, record, pieces.iter().map(|piece| piece.len()).sum());
         self.records.end += 1;
         out.push(Effect::Append(number, pieces));
@@ -91,11 +109,22 @@ impl Journal {
 
     fn count(&mut self, number: u64, record: &Record<'_>, bytes: usize) {
         match record {
-            Record::Turn(_) => self.turn_bytes += bytes,
-            Record::Begin(..) => (self.begin, self.image_bytes, self.turn_bytes) = (number, 0, bytes),
+            Record::Turn(_) => {
+                self.turn_bytes += bytes;
+                self.all_turn_bytes += bytes;
+            }
+            Record::Begin(..) => {
+                self.earlier_bytes = self.bytes();
+                (self.begin, self.image_bytes, self.turn_bytes) = (number, 0, bytes);
+            }
             Record::Piece(_) => self.image_bytes += bytes,
             Record::End => self.unsynced_checkpoint = Some(self.begin..number + 1),
         }
+    }
+
+    /// Bytes of the records that exist.
+    pub fn bytes(&self) -> usize {
+        self.earlier_bytes + self.image_bytes + self.turn_bytes
     }
 
     /// Asks for a sync. Returns its number.
@@ -110,6 +139,9 @@ impl Journal {
         self.syncs.retain(|(sync, _)| *sync > number);
         if let Some(checkpoint) = self.unsynced_checkpoint.take_if(|records| records.end <= number) {
             self.trim(checkpoint.start, out);
+            if checkpoint.start == self.begin {
+                self.earlier_bytes = 0;
+            }
         }
     }
 
@@ -166,13 +198,16 @@ pub struct Recovery<M: Machine> {
     pub(crate) is_damaged: bool,
     /// The last write was incomplete.
     pub(crate) is_torn: bool,
+    /// See [`Recovery::copied`].
+    pub(crate) is_copy: bool,
+    pub(crate) notes: Notes,
 }
 
 impl<M: Machine> Recovery<M> {
     /// `machine` is empty.
     pub fn new(machine: M) -> Recovery<M> {
-        let journal = Journal::default();
-        Recovery { machine, journal, complete: None, begun: None, is_damaged: false, is_torn: false }
+        let (journal, complete, begun, is_damaged, is_torn, is_copy, notes) = Default::default();
+        Recovery { machine, journal, complete, begun, is_damaged, is_torn, is_copy, notes }
     }
 
     /// Takes the next record that exists. Returns false if a later version has written it: the node must not start then.
@@ -183,11 +218,15 @@ impl<M: Machine> Recovery<M> {
             self.damaged();
         }
         self.journal.records.end = number + 1;
-        let Some(record) = codec::decode(bytes) else {
+        let Some(Noted(record, notes)) = codec::decode(bytes) else {
             self.damaged();
             return bytes.first() <= Some(&crate::FORMAT);
         };
         self.journal.count(number, &record, bytes.len());
+        // No moment has the time 0 since 1970.
+        if notes.written.unix > 0 {
+            self.notes = notes;
+        }
         match record {
             Record::Turn(turn) => {
                 self.begun.take_if(|begun| !begun.add(&turn));
@@ -215,5 +254,10 @@ impl<M: Machine> Recovery<M> {
     /// The last write is incomplete. A power cut does that, but so does damage to a write that was synced.
     pub fn torn(&mut self) {
         self.is_torn = true;
+    }
+
+    /// The files are not those that were written. If they are a backup, they lack entries that the replica has confirmed.
+    pub fn copied(&mut self) {
+        self.is_copy = true;
     }
 }

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeKey;
+use crate::codec::Raw;
 
 /// The beginning of an entry. [`Proposal`]s follow.
 #[derive(Serialize, Deserialize)]
@@ -34,6 +35,17 @@ pub(crate) struct Proposal<B> {
     pub number: u64,
     pub seen: u64,
     pub bytes: B,
+}
+
+impl Proposal<Raw<'_>> {
+    /// Opens an entry and names its [`crate::Position::rules`]. Its number 0 is never the next one, so earlier versions skip it.
+    pub fn naming(rules: u8) -> Self {
+        Proposal { node: NodeKey::NONE, run: 0, number: 0, seen: rules.into(), bytes: Raw(&[]) }
+    }
+
+    pub fn named_rules(&self) -> Option<u8> {
+        self.seen.try_into().ok().filter(|_| self.number == 0)
+    }
 }
 
 impl<B> Proposal<B> {
@@ -69,6 +81,14 @@ impl Ledger {
             self.origins.insert(node, Origin { run, number, is_lost: false });
         }
         is_next
+    }
+
+    /// False if an earlier ledger has a later proposal of some node.
+    pub fn includes(&self, earlier: &Ledger) -> bool {
+        let includes = |(node, old): (&NodeKey, &Origin)| {
+            self.origins.get(node).is_none_or(|new| (new.run, new.number) >= (old.run, old.number))
+        };
+        earlier.origins.iter().all(includes)
     }
 
     /// The number of proposals of one run that were admitted.

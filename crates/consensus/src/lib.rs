@@ -15,6 +15,7 @@ mod journal;
 mod ledger;
 mod log;
 mod machine;
+mod notes;
 mod peers;
 mod plan;
 mod proposals;
@@ -22,13 +23,13 @@ mod proposals;
 pub use bytes::Bytes;
 pub use effect::{Effect, Event};
 pub use frame::Marks;
-pub use group::{Group, Report, Role, Setup};
+pub use group::{Group, Report, Role, Room, Setup, Shortage};
 pub use id::NodeKey;
 pub use journal::Recovery;
-pub use machine::{Machine, Position};
+pub use machine::{Machine, Position, Size};
 pub use peers::Standing;
 
-/// The format of frames, journal and entries, and the rules by which entries are applied.
+/// The format of frames, journal and entries.
 const FORMAT: u8 = 1;
 
 /// A moment by both clocks of a node, in milliseconds.
@@ -38,4 +39,19 @@ pub struct Now {
     pub at: u64,
     /// Since 1970.
     pub unix: u64,
+}
+
+/// A reading of the host's clock that nobody can set. It outlives a process, but not a boot.
+#[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
+pub struct Uptime {
+    /// Different for each host and each boot. 0: unknown.
+    pub boot: u64,
+    pub ms: u64,
+}
+
+impl Uptime {
+    /// The milliseconds that have surely passed since an earlier reading.
+    pub fn since(self, earlier: Uptime) -> u64 {
+        if self.boot != 0 && self.boot == earlier.boot { self.ms.saturating_sub(earlier.ms) } else { 0 }
+    }
 }

@@ -14,10 +14,23 @@ pub struct Position {
     pub own: Option<NodeKey>,
     /// This process has written the entry. The same holds for it.
     pub is_author: bool,
+    /// The version of the rules by which all replicas apply this entry, see [`Machine::RULES`].
+    pub rules: u8,
+}
+
+/// The bytes of a state, roughly.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Size {
+    /// An image has no more.
+    pub all: usize,
+    /// The part that goes by itself if nothing is added.
+    pub backlog: usize,
 }
 
 /// A deterministic state: the same entries give the same state, also if an image takes the place of the first ones.
 pub trait Machine {
+    /// The latest version of the rules, counted from 0. Each entry names the latest one that all replicas know.
+    const RULES: u8;
     /// The state at one moment, in pieces of about 256 KiB. The machine goes on while they are taken.
     type Image: Iterator<Item = Vec<u8>>;
     /// A state that is being put together from such pieces.
@@ -34,6 +47,11 @@ pub trait Machine {
     /// Counts towards the next checkpoint, like so many bytes of log: state that has gone since the last call, and work that a start
     /// would have to repeat.
     fn take_work(&mut self) -> usize;
+
+    /// Takes a walk through the state.
+    fn size(&self) -> Size;
+    /// Proposals that bring the contents of this state into another one, from which its history has diverged.
+    fn salvage(&self) -> Vec<Vec<u8>>;
 
     fn image(&self) -> Self::Image;
     /// Begins an empty state.

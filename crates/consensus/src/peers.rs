@@ -72,6 +72,10 @@ impl Peers {
         self.0.iter().filter(|peer| peer.is_member()).map(|peer| peer.node)
     }
 
+    pub fn running(&self) -> impl Iterator<Item = NodeKey> {
+        self.0.iter().filter(|peer| peer.standing == Standing::Running).map(|peer| peer.node)
+    }
+
     pub fn absent(&self) -> impl Iterator<Item = NodeKey> {
         self.0.iter().filter(|peer| peer.standing == Standing::Absent).map(|peer| peer.node)
     }
@@ -79,6 +83,11 @@ impl Peers {
     /// The status of a running node, if it is recent.
     pub fn status(&self, node: NodeKey, now: u64) -> Option<&Status> {
         self.get(node)?.recent(now)
+    }
+
+    /// The last status of a node that this process has got, however old.
+    pub fn last_status(&self, node: NodeKey) -> Option<&Status> {
+        self.get(node)?.status.as_ref()
     }
 
     pub fn statuses(&self, now: u64) -> impl Iterator<Item = &Status> {
@@ -95,6 +104,12 @@ impl Peers {
     pub fn applied_by_all(&self, group: GroupId) -> u64 {
         let applied = |peer: &Peer| peer.status.filter(|s| s.group == Some(group)).map_or(0, |s| s.applied.1);
         self.0.iter().filter(|peer| peer.is_member()).map(applied).min().unwrap_or(u64::MAX)
+    }
+
+    /// The same of the running nodes that take entries of the group.
+    pub fn applied_by_running(&self, group: GroupId) -> u64 {
+        let following = self.of_running().filter(|status| status.group == Some(group) && !status.is_stuck);
+        following.map(|status| status.applied.1).min().unwrap_or(u64::MAX)
     }
 
     /// Milliseconds since the last status of a node.

@@ -22,10 +22,12 @@ pub(crate) enum Step {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Health {
     Fit,
-    /// It is catching up, or has not been heard for a short time.
+    /// It is catching up.
     Behind,
     Stopping,
-    /// Its disk is stuck, or it has not been heard for a long time.
+    /// It has not been heard for a short time.
+    Silent,
+    /// It has stopped, its disk is stuck, or it has not been heard for a long time.
     Failing,
     Gone,
 }
@@ -37,9 +39,25 @@ pub(crate) struct Survey {
     pub learners: Vec<(Health, ReplicaId)>,
     /// A member that has no replica in the group.
     pub newcomer: Option<ReplicaId>,
+    /// Nodes that stop together with a voter have had the time to say so.
+    pub are_stops_known: bool,
 }
 
 impl Survey {
+    /// True if the voters that run and do not stop are a quorum.
+    pub fn keeps_quorum(&self) -> bool {
+        2 * self.count(&[Health::Fit, Health::Behind]) > self.voters.len() + 1
+    }
+
+    pub fn stop_costs_quorum(&self) -> bool {
+        self.count(&[Health::Stopping]) > 0 && !self.keeps_quorum()
+    }
+
+    fn count(&self, healths: &[Health]) -> usize {
+        let all = self.voters.iter().map(|(health, _)| health).chain([&self.leader]);
+        all.filter(|health| healths.contains(health)).count()
+    }
+
     /// `wanted`: the number of voters, if there are so many nodes.
     pub fn next_step(&self, wanted: usize) -> Option<Step> {
         let find =
@@ -49,15 +67,13 @@ impl Survey {
         {
             return Some(Step::HandOver(successor));
         }
-        let all = self.voters.iter().map(|(health, _)| *health).chain([self.leader]);
-        let reliable = all.filter(|health| *health <= Health::Behind).count();
+        let reliable = self.count(&[Health::Fit, Health::Behind, Health::Silent]);
         let gone = find(&self.voters, Health::Gone).or(find(&self.learners, Health::Gone));
         let promoted = find(&self.learners, Health::Fit).filter(|_| reliable < wanted);
-        let demoted = self.voters.iter().max().filter(|(health, _)| {
-            // The quorum of two voters is both. So one that stops gives up its vote.
-            let leaves_one = self.voters.len() == 1 && *health == Health::Stopping;
-            self.leader == Health::Fit && (self.voters.len() >= wanted || leaves_one)
-        });
+        // Absent voters lose their votes before one that stops, as each change needs a quorum. No more lose it than necessary: a voter
+        // that returns helps at once if another one has failed meanwhile.
+        let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
+        let demoted = self.voters.iter().max().filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
             .or(self.newcomer.map(Change::Learner))
             .or(promoted.map(Change::Voter))
@@ -74,8 +90,8 @@ mod tests {
     /// Voters are numbered from 1, learners from 11.
     fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
-        let survey =
-            Survey { leader, voters: numbered(voters, 1), learners: numbered(learners, 11), newcomer: None };
+        let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
+        let survey = Survey { leader, voters, learners, newcomer: None, are_stops_known: true };
         match survey.next_step(wanted) {
             None => "nothing".into(),
             Some(Step::HandOver(id)) => format!("leader {}", id.0),
@@ -88,6 +104,7 @@ mod tests {
     #[test]
     fn a_failing_voter_loses_its_vote_only_after_a_learner_has_got_one() {
         assert_eq!(step(3, Fit, &[Fit, Behind], &[Fit]), "nothing");
+        assert_eq!(step(3, Fit, &[Fit, Silent], &[Fit]), "nothing");
         assert_eq!(step(3, Fit, &[Fit, Failing], &[Behind]), "nothing");
         assert_eq!(step(3, Fit, &[Fit, Failing], &[Behind, Fit]), "voter 12");
         assert_eq!(step(3, Fit, &[Fit, Failing, Fit], &[Fit]), "learner 2");
@@ -100,6 +117,15 @@ mod tests {
         assert_eq!(step(3, Fit, &[Failing], &[]), "nothing");
         assert_eq!(step(3, Stopping, &[Stopping], &[]), "nothing");
         assert_eq!(step(3, Fit, &[Stopping, Fit], &[]), "nothing");
+    }
+
+    #[test]
+    fn absent_voters_lose_their_votes_first_if_a_stop_would_cost_the_quorum() {
+        assert_eq!(step(3, Fit, &[Stopping, Failing], &[]), "learner 2");
+        assert_eq!(step(3, Fit, &[Silent, Stopping], &[Behind]), "learner 1");
+        assert_eq!(step(3, Fit, &[Stopping, Stopping], &[]), "learner 2");
+        assert_eq!(step(3, Fit, &[Stopping, Stopping], &[Fit]), "voter 11");
+        assert_eq!(step(5, Fit, &[Fit, Fit, Stopping, Failing], &[]), "nothing");
     }
 
     #[test]

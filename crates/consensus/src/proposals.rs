@@ -10,7 +10,7 @@ const WINDOW_BYTES: usize = 4 << 20;
 const RESEND_MS: u64 = 500;
 
 pub(crate) struct Waiting<T> {
-    /// `None` for the empty proposal with which a run begins.
+    /// `None` for the group's own proposals, such as the empty one with which a run begins.
     pub tag: Option<T>,
     pub seen: u64,
     pub bytes: Bytes,
@@ -43,6 +43,10 @@ impl<T> Proposals<T> {
         }
     }
 
+    pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>) {
+        self.waiting.push_back(Waiting { tag, seen, bytes: bytes.into() });
+    }
+
     /// The next proposal for the leader of this term, with its number.
     pub fn next(&mut self, term: u64, now: u64) -> Option<(u64, &Waiting<T>)> {
         if self.sent == 0 || self.term != term || now >= self.resend_at {
@@ -58,7 +62,7 @@ impl<T> Proposals<T> {
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {
             self.sent = 0;
-            self.waiting.push_back(Waiting { tag: None, seen: 0, bytes: Bytes::new() });
+            self.push(None, 0, Vec::new());
         }
         let count = applied.saturating_sub(self.applied).min(self.waiting.len() as u64);
         for done in self.waiting.drain(..count as usize) {

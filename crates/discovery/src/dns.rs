@@ -19,11 +19,13 @@ pub(super) struct Dns {
     name: String,
     app: String,
     records: DnsRecords,
+    /// The server has last said that the name has no records.
+    pub is_without_records: bool,
 }
 
 impl Dns {
     pub fn new(name: &str, app: &str, records: DnsRecords) -> Dns {
-        Dns { name: name.into(), app: app.into(), records }
+        Dns { name: name.into(), app: app.into(), records, is_without_records: false }
     }
 
     fn kind(&self) -> RecordType {
@@ -39,7 +41,7 @@ impl Dns {
     }
 
     /// Returns the node names, sorted and without duplicates.
-    pub async fn ask(&self) -> Result<Vec<String>, String> {
+    pub async fn ask(&mut self) -> Result<Vec<String>, String> {
         let mut name = Name::from_utf8(&self.name).map_err(|e| format!("{} is no name: {e}", self.name))?;
         // Do not append the search domains of the host.
         name.set_fqdn(true);
@@ -52,7 +54,9 @@ impl Dns {
         options.timeout = ANSWER_LIMIT;
         options.attempts = 1;
         let resolver = builder.build().map_err(|e| format!("no DNS server can be asked: {e}"))?;
-        let answer = resolver.lookup(name, self.kind()).await.map_err(|error| self.explain(&error))?;
+        let answer = resolver.lookup(name, self.kind()).await;
+        self.is_without_records = answer.as_ref().is_err_and(|e| e.is_nx_domain() || e.is_no_records_found());
+        let answer = answer.map_err(|error| self.explain(&error))?;
         let mut nodes: Vec<String> =
             answer.answers().iter().filter_map(|record| self.node(&record.data)).collect();
         nodes.sort();

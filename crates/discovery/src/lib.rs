@@ -17,6 +17,7 @@ mod seeds;
 pub mod tls;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use cluster::discovery::{Candidate, Decision, decide, decide_for_vacancy};
@@ -55,12 +56,19 @@ const CANDIDATES_MAX: usize = 256;
 pub struct DiscoveryHandle {
     last: Mutex<Option<(DiscoveryAnswer, Instant)>>,
     start_round: Notify,
+    has_heard_all: AtomicBool,
 }
 
 impl DiscoveryHandle {
     /// Starts a round now.
     pub fn start_round(&self) {
         self.start_round.notify_one();
+    }
+
+    /// True if the last round has shown that no older cluster is out of reach: each node that was named has answered, or its host
+    /// has refused the connection.
+    pub fn has_heard_all(&self) -> bool {
+        self.has_heard_all.load(Ordering::Relaxed)
     }
 
     /// Returns the result of the last round.
@@ -267,6 +275,7 @@ impl<N: Node> Discoverer<N> {
         if here.stays_out {
             self.strategy.withdraw().await;
             *self.handle.last.lock() = None;
+            self.handle.has_heard_all.store(true, Ordering::Relaxed);
             self.end_first_round();
             return RETRY_PAUSE;
         }
@@ -280,6 +289,9 @@ impl<N: Node> Discoverer<N> {
             Ok(names) => (names, None),
             Err(why) => (Vec::new(), Some(why)),
         };
+        // A name may get its first record only when a node is ready.
+        let has_all_names =
+            error.is_none() || matches!(&self.strategy, Strategy::Dns(dns) if dns.is_without_records);
         let replies = self.identify_all(names, &here).await;
         let found: Vec<Candidate> = replies.iter().filter_map(round::candidate).collect();
         self.dial_members(&found, &here);
@@ -299,6 +311,7 @@ impl<N: Node> Discoverer<N> {
         round.set_remark(self.strategy.remark());
         self.log(&round);
         self.warn_if_alone(&round);
+        self.handle.has_heard_all.store(has_all_names && round.has_heard_all(), Ordering::Relaxed);
         let (is_incomplete, join_failed) = (round.is_incomplete(), round.join_failed());
         *self.handle.last.lock() = Some((round.answer(), Instant::now()));
         // The listeners wait for the first join, up to `cluster.join_wait`. Then they close the channel.

@@ -161,6 +161,14 @@ impl Round {
         self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
     }
 
+    /// True if no candidate may belong to an older cluster than that of this node.
+    pub fn has_heard_all(&self) -> bool {
+        use CandidateOutcome::{JoinFailed, Silent};
+        let is_open =
+            |outcome| matches!(outcome, JoinFailed(_) | Silent(_)) && outcome != Silent(Cause::NodeDown);
+        !self.outcomes.iter().any(|(_, outcome)| is_open(*outcome))
+    }
+
     /// True if a node may be missing, so that the next round should start soon.
     pub fn is_incomplete(&self) -> bool {
         let is_settled = |outcome: &CandidateOutcome| {

@@ -30,8 +30,8 @@ const SETTLE: Duration = Duration::from_secs(2);
 const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
-/// Longest wait until replicated sessions have a batch, before it is removed from the disk.
-const LOG_LIMIT: Duration = Duration::from_secs(5);
+/// Longest time for which later messages wait until the replicated sessions have a batch.
+const LOG_LIMIT: Duration = Duration::from_secs(1);
 
 /// Key of a record: the time when it is due, in milliseconds since 1970, then the time of its stamp, which is unique. On disk it
 /// is big-endian, so that the records are in the order in which they are due.
@@ -270,10 +270,20 @@ pub async fn publish(delayed: Arc<Delayed>, shard: ShardHandle, access_control: 
             continue;
         }
         messages.retain(|message| !is_banned(&access_control, message));
-        while !publish_batch(&shard, messages.clone()).await {
-            tokio::time::sleep(RETRY_AFTER).await;
-        }
-        delayed.remove(&keys).await;
+        let logged = loop {
+            match publish_batch(&shard, messages.clone()).await {
+                Some(logged) => break logged,
+                None => tokio::time::sleep(RETRY_AFTER).await,
+            }
+        };
+        // Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
+        let delayed = Arc::clone(&delayed);
+        let removal = tokio::task::spawn_local(async move {
+            if logged.await.is_ok() {
+                delayed.remove(&keys).await;
+            }
+        });
+        let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
     }
 }
 
@@ -284,14 +294,12 @@ fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
         .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
 }
 
-/// Publishes messages through a shard. Returns `false` if it has no room for them now, or is stopping.
-async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> bool {
-    let published = shard.ask(|reply| ShardCommand::PublishAll { messages, reply });
-    let Ok(Some(logged)) = published.await else { return false };
-    // Without a quorum they wait in the memory of the replica.
-    let _ = tokio::time::timeout(LOG_LIMIT, logged).await;
+/// Publishes messages through a shard. Returns `None` if it has no room for them now, or is stopping. The receiver is signalled when
+/// the replicated sessions have the messages.
+async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> Option<oneshot::Receiver<()>> {
+    let logged = shard.ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok()??;
     // The barrier is answered after the turn that publishes, when its output is on its way.
-    shard.ask(ShardCommand::Barrier).await.is_ok()
+    shard.ask(ShardCommand::Barrier).await.ok().map(|()| logged)
 }
 
 #[cfg(test)]

@@ -14,6 +14,7 @@ pub mod control;
 mod crl;
 pub mod delayed;
 mod disk_alarms;
+mod downtime;
 mod drop_alarms;
 mod exports;
 pub mod follow;

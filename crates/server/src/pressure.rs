@@ -20,6 +20,10 @@ const STEPS: [(Pressure, u64); 4] =
     [(Pressure::Admission, 80), (Pressure::Shed, 85), (Pressure::Refuse, 90), (Pressure::Evict, 95)];
 /// A step ends when the use is so far below its beginning, in percent of the limit.
 const HYSTERESIS: u64 = 3;
+/// The use at which replicated sessions get no more messages, and the part of it that their queues have to hold then, in percent of the
+/// limit. No eviction frees these queues, so they stop growing before any client is refused.
+const REPLICATED: u64 = 70;
+const REPLICATED_QUEUES: u64 = 10;
 /// The limit without a setting, in percent of the memory of the host or the control group.
 const SHARE: u64 = 80;
 /// Longest interval of the checks while less than half of the limit is used.
@@ -112,6 +116,12 @@ impl Gauge {
     /// Returns the bytes used at the last check.
     pub fn used(&self) -> u64 {
         self.meter().map_or_else(|| host::memory().0, Meter::used)
+    }
+
+    /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
+    pub fn replicated_queues_max(&self) -> Option<usize> {
+        let short = self.meters.iter().find(|meter| meter.used() >= meter.limit / 100 * REPLICATED)?;
+        Some((short.limit / 100 * REPLICATED_QUEUES) as usize)
     }
 
     /// Returns the present step.

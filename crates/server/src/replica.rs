@@ -1,20 +1,25 @@
 //! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it:
 //! `shard/worker/replicating.rs`.
 
+pub mod hand_over;
 mod journal;
+mod stamp;
 mod status;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker::replicated::{Batch, Output, Replica, Sessions};
 use broker::routes::Place;
 use config::{SessionDurability, Settings};
-use consensus::{NodeKey, Now, Recovery, Setup, Standing};
+use consensus::{NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
+use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
 pub use journal::{Job, Journal, back_up};
 pub use status::Alarms;
 
+use crate::pressure::Gauge;
 use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
@@ -52,6 +57,16 @@ pub enum ReplicaMessage {
     IsReady(Reply<bool>),
     /// The node is about to stop or leave, or is not any more. True if the others can do without it.
     SetStopping(bool, Reply<bool>),
+    /// Asks for replicated sessions although the settings do not.
+    Want,
+    IsWantedByOthers(Reply<bool>),
+    /// The node begins a log although its seeds are silent. True if it was waiting for them.
+    Found(Reply<bool>),
+}
+
+/// True if some zone replicates its sessions.
+fn is_wanted(settings: &Settings) -> bool {
+    settings.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum)
 }
 
 /// Asks the replica until it says yes, or the node ends.
@@ -78,6 +93,8 @@ pub struct Host {
     settings: broker::Settings,
     is_wanted: bool,
     voters: usize,
+    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, or if an operator has said that there is none.
+    discovery: Option<Arc<DiscoveryHandle>>,
     /// The time of the next turn.
     pub wake_at: Option<u64>,
     pub alarms: Alarms,
@@ -89,6 +106,7 @@ impl Host {
         recovery: Recovery<Sessions>,
         all: &Settings,
         settings: broker::Settings,
+        discovery: Arc<DiscoveryHandle>,
     ) -> Host {
         Host {
             journal,
@@ -96,7 +114,8 @@ impl Host {
             recovery: Some(recovery),
             early: Vec::new(),
             settings,
-            is_wanted: all.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum),
+            is_wanted: is_wanted(all),
+            discovery: all.cluster.discovery.is_automatic().then_some(discovery),
             voters: all.broker.session_replicas,
             wake_at: None,
             alarms: Alarms::default(),
@@ -125,7 +144,9 @@ impl Host {
         let start = |recovery| {
             let (seed, is_wanted, voters) =
                 (u64::from_ne_bytes(platform::random::bytes()), self.is_wanted, self.voters);
+            let uptime = crate::downtime::uptime();
             let setup = Setup {
+                uptime: Uptime { ms: uptime.ms.saturating_sub(now.at), ..uptime },
                 node: view.own,
                 run: view.incarnation,
                 seed,
@@ -142,6 +163,27 @@ impl Host {
         replica.set_old_member(view.others.iter().any(|other| other.is_old));
         self.early.drain(..).for_each(|batch| replica.submit(batch, now));
         (self.running, self.wake_at) = (Some((replica, view)), Some(0));
+    }
+
+    /// Tells the replica what has changed around it. A turn follows.
+    pub fn look_around(&mut self, memory: &Gauge) {
+        let Some((replica, _)) = &mut self.running else { return };
+        replica.set_room(Room { backlog_max: memory.replicated_queues_max(), ..self.journal.state().room });
+        replica.set_may_found_alone(self.discovery.as_ref().is_none_or(|handle| handle.has_heard_all()));
+    }
+
+    /// A node that has served without a log is in its cluster already.
+    pub fn want(&mut self) {
+        (self.is_wanted, self.discovery) = (true, None);
+        if let Some(replica) = self.replica_mut() {
+            replica.want();
+        }
+    }
+
+    /// See [`ReplicaMessage::Found`].
+    pub fn found(&mut self, now: Now) -> bool {
+        let figures = self.replica_mut().and_then(|replica| replica.figures(now));
+        self.discovery.take_if(|_| figures.is_some_and(|figures| figures.group.is_held_back)).is_some()
     }
 
     /// Ends the replica. The next view begins an empty one.

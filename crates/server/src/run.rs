@@ -28,7 +28,7 @@ use crate::log::NOTICE;
 use crate::ocsp;
 use crate::operator::{Operator, Phase};
 use crate::ready::{Ready, StartError};
-use crate::replica::{self, Host, ReplicaMessage};
+use crate::replica::{self, Host, ReplicaMessage, hand_over};
 use crate::service_manager;
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
 use crate::shard::{Shared, Unstarted};
@@ -47,8 +47,6 @@ pub use import::{Stored, import};
 
 /// Time for clients to take their last bytes when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(4);
-/// Time for other nodes to take over the lead and the vote of a node that stops.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 /// Time for the requests of operators that are under way when the node stops.
 const API_LIMIT: Duration = Duration::from_secs(1);
 
@@ -80,7 +78,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
             stop_signal.await;
         }
     }
-    node.stop().await;
+    node.stop(&settings).await;
     Ok(())
 }
 
@@ -232,7 +230,9 @@ impl RunningNode {
     async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
-        for session in sessions {
+        let unconfirmed = crate::downtime::unconfirmed(&settings.node.data_dir);
+        for mut session in sessions {
+            session.discount(unconfirmed);
             let zone = settings.zones.get(session.zone()).or_else(|| settings.zones.get(""));
             let zone = zone.cloned().unwrap_or_default();
             by_shard[home(session.client_id(), self.shards.len())].push((session, zone));
@@ -258,6 +258,9 @@ impl RunningNode {
         for how in listeners.ocsp_staplings() {
             self.background.push(spawn_local(ocsp::refresh(how.clone())));
         }
+        if self.shared.stores_sessions {
+            self.background.push(spawn_local(crate::downtime::note(settings.node.data_dir.clone())));
+        }
         listeners.open(&self.shards, ready);
         let opening = listeners.clone().open_when_free(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(opening));
@@ -281,7 +284,8 @@ impl RunningNode {
     }
 
     /// Stops the node: first discovery, then the clients, the cluster, and the disk last.
-    async fn stop(self) {
+    async fn stop(self, settings: &Settings) {
+        let began = tokio::time::Instant::now();
         tracing::warn!(target: NOTICE, "the node stops");
         self.operator.set_phase(Phase::Stopping);
         service_manager::stopping();
@@ -293,6 +297,11 @@ impl RunningNode {
             task.abort();
         }
 
+        stop::waits_for("sessions to be replicated");
+        hand_over::adopt_if_switching(&self.shards, settings, began).await;
+        // The others prepare while the clients leave.
+        replica::ask(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+
         stop::waits_for("clients to take their last messages");
         self.listeners.close_quic();
         drain(&self.shards).await;
@@ -300,8 +309,7 @@ impl RunningNode {
         self.listeners.remove_socket_files();
 
         stop::waits_for("other nodes to take over the replicated sessions");
-        let handed_over = replica::until(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
-        let _ = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await;
+        hand_over::before_stop(&self.shards, began).await;
 
         self.accepting_peers.abort();
         stop::waits_for("the other members to be told");

@@ -32,9 +32,8 @@ fn main() -> ExitCode {
     if first >= sim::QUORUM {
         return quorum(first..first.saturating_add(count), chaos);
     }
-    if seed.is_none()
-        && quorum(sim::QUORUM_BURSTS..sim::QUORUM_BURSTS + 10 * count, chaos) != ExitCode::SUCCESS
-    {
+    let fails = |first: u64| quorum(first..first + 5 * count, chaos) != ExitCode::SUCCESS;
+    if seed.is_none() && (fails(sim::QUORUM_BURSTS) || fails(sim::QUORUM_STORIES)) {
         return ExitCode::FAILURE;
     }
     // The failure report contains the message of a panic.

@@ -39,6 +39,8 @@ pub const OPERATIONS: u64 = 3 << 32;
 pub const QUORUM: u64 = 1 << 34;
 /// First seed of those runs of [`quorum`] in which a client's messages arrive together, so that they make bursts.
 pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
+/// First seed of those runs of [`quorum`] that begin with operator stories.
+pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
 /// Time for the cluster to recover after the chaos phase, in milliseconds.
 const RECOVERY: u64 = 95_000;
 

@@ -8,6 +8,7 @@ mod faults;
 mod history;
 mod host;
 mod process;
+mod stories;
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -22,6 +23,9 @@ use host::{Host, Input};
 
 /// Milliseconds in which a cluster without faults has to be whole, and clients have to have all their messages.
 const PATIENCE_MS: u64 = 30_000;
+
+/// Operator stories in one run, before the faults.
+const STORIES: usize = 3;
 
 enum Event {
     Input(usize, Input),
@@ -54,6 +58,8 @@ struct World {
     hosts: Vec<Host>,
     /// Former identities of hosts.
     gone: Vec<NodeKey>,
+    /// The same while they still count as members.
+    down: Vec<NodeKey>,
     /// Hosts from and to which no frames get, and the share of other frames that are lost.
     cuts: BTreeSet<(usize, usize)>,
     loss: f64,
@@ -80,6 +86,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         events,
         hosts,
         gone,
+        down: Vec::new(),
         cuts,
         loss: 0.0,
         devices,
@@ -94,6 +101,9 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         world.devices.iter().all(|device| device.has_subscribed)
     });
     world.phase = Phase::Chaos;
+    if seed >= crate::QUORUM_STORIES {
+        (0..STORIES).for_each(|_| world.story());
+    }
     world.after(100..500, Event::Fault);
     world.run_for(chaos);
     world.end_faults();

@@ -95,3 +95,11 @@ fn sessions_on_a_quorum_of_disks_lose_nothing() {
         && c.recoveries > 0));
     assert_eq!(run(crate::QUORUM), all[0], "a seed repeats its run");
 }
+
+#[test]
+fn sessions_on_a_quorum_of_disks_survive_the_procedures_of_operators() {
+    for seed in crate::QUORUM_STORIES..crate::QUORUM_STORIES + 100 {
+        println!("make sim SEED={seed}");
+        assert!(crate::quorum::run(seed, 5_000, false).acknowledged > 0);
+    }
+}

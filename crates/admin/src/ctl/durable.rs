@@ -1,16 +1,25 @@
 //! Commands about sessions on disk: `durable`.
 
+use std::time::{Duration, Instant};
+
+use hyper::Method;
 use serde_json::json;
 
 use super::command::{Call, Command, command_table};
-use super::failure::Outcome;
+use super::failure::{Failure, Outcome};
 use crate::api::Gathered;
-use crate::api::durable::{NodeDurable, ReplicaStatus, Role};
+use crate::api::durable::{Adoption, Founding, NodeDurable, ReplicaStatus, Role};
 use crate::format::size;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
+    "durable adopt" => adopt, "Replicate all persistent sessions now, before the restarts that switch to quorum";
+    "durable found" => found, "Begin the replicated sessions of a new cluster although seeds are silent";
 };
+
+/// Pause between two looks at the sessions that move, and the time without progress after which `durable adopt` fails.
+const ADOPT_PAUSE: Duration = Duration::from_millis(250);
+const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 
 fn status(call: &mut Call<'_>) -> Outcome {
     let Gathered { items: nodes, silent }: Gathered<NodeDurable> =
@@ -20,6 +29,51 @@ fn status(call: &mut Call<'_>) -> Outcome {
         most_informed(&nodes).map(summary).into_iter().chain(nodes.iter().map(line)).collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
+}
+
+fn adopt(call: &mut Call<'_>) -> Outcome {
+    let (mut fewest, mut progress_at) = (u64::MAX, Instant::now());
+    loop {
+        let state: Adoption = call.api.send(Method::POST, "/api/v4/durable_sessions/adopt", None)?;
+        let fault = match &state {
+            Adoption { silent, .. } if !silent.is_empty() => format!(
+                "Start, upgrade or remove {}, and try again: the sessions of these nodes are not replicated.",
+                silent.join(", ")
+            ),
+            Adoption { left: 0, has_quorum: true, .. } => {
+                return call
+                    .print(&state, "All persistent sessions are replicated. The nodes may restart.\n");
+            }
+            _ if progress_at.elapsed() < ADOPT_PATIENCE => {
+                if state.left < fewest {
+                    (fewest, progress_at) = (state.left, Instant::now());
+                    if !call.json {
+                        writeln!(call.out, "{} to go", counted(fewest, "session"))?;
+                        call.out.flush()?;
+                    }
+                }
+                std::thread::sleep(ADOPT_PAUSE);
+                continue;
+            }
+            Adoption { has_quorum: false, .. } => {
+                "The nodes have no quorum: see `emqx_ctl durable status`.".into()
+            }
+            Adoption { left, .. } => format!(
+                "Not replicated: {}. A session with more than 16 MB of messages moves when its client has taken some.",
+                counted(*left, "session")
+            ),
+        };
+        return Err(Failure::message("not_adopted", &fault, format!("{fault}\n")));
+    }
+}
+
+fn found(call: &mut Call<'_>) -> Outcome {
+    let answer: Founding = call.api.send(Method::POST, "/api/v4/durable_sessions/found", None)?;
+    let text = match answer.founded {
+        true => "This node begins the replicated sessions of a new cluster.\n",
+        false => "Ignore. This node does not wait for its seeds.\n",
+    };
+    call.print(&answer, text)
 }
 
 /// A warning for `cluster force-leave` if the replicated sessions have no quorum.

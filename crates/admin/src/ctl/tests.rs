@@ -357,6 +357,8 @@ fn commands_have_the_texts_and_exit_statuses_of_4_4() {
              emqx@s3.emqx.io: does not answer\n"
                 .into(),
         ),
+        ("durable adopt", 0, "All persistent sessions are replicated. The nodes may restart.\n".into()),
+        ("durable found", 0, "Ignore. This node does not wait for its seeds.\n".into()),
         ("retainer info", 0, "retained/total: 3\n".into()),
         ("retainer topics", 0, "a\nb/c\nevil\\x{1B}[2J\\nline\n".into()),
         ("retainer clean", 0, "Cleaned 3 retained messages\n".into()),

@@ -15,9 +15,12 @@ pub struct Notices(pub(crate) Vec<Notice>);
 #[derive(Debug)]
 pub(crate) enum Notice {
     Mode(Mode),
-    DiskFull(bool),
+    /// Whether new messages are refused, as disk or memory is short.
+    Shortage(bool),
     /// Notices were missed, or none can come: all connections with replicated sessions have to end.
     Reset,
+    /// A snapshot has taken the place of some notices. These connections have a session now, and no others.
+    Resync(Vec<Held>),
     /// The batches up to this one are on a quorum of disks.
     Confirmed(u64),
     /// All running nodes route by the batches up to this one.
@@ -37,6 +40,17 @@ pub(crate) enum Notice {
         message: Message,
         hops: u8,
     },
+    /// A message of an ended session, for a shared group that the log knows only by its tag.
+    Stray(Item),
+}
+
+/// The session of a connection, with all messages that the connection has to have.
+#[derive(Debug)]
+pub(crate) struct Held {
+    pub address: Address,
+    pub handle: Handle,
+    pub expiry: u32,
+    pub items: Vec<Item>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

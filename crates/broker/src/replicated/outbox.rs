@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
+use config::SessionDurability;
 use consensus::codec::{self, Raw};
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
@@ -10,9 +11,9 @@ use mqtt::{Message, Now, Reason};
 
 use super::notice::{Attached, Mode};
 use super::queue::Item;
-use super::request::{Address, Batch, Body, Change, Handle, Publisher, Request, withdraw};
+use super::request::{Address, Batch, Body, Change, Handle, Probe, Publisher, Request, withdraw};
 use super::run;
-use crate::client::SessionRequest;
+use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
 
@@ -38,6 +39,8 @@ pub(crate) struct Attachment {
     pub awaits_retained: bool,
     /// The access rules have ended a subscription, for which the log may have messages.
     pub has_lost_right: bool,
+    /// Messages that the connection has published in spite of a shortage.
+    pub spared: u8,
 }
 
 /// A session that the log has attached, and that the shard has not opened yet.
@@ -92,7 +95,8 @@ pub(crate) enum Then {
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub mode: Mode,
-    pub is_disk_full: bool,
+    /// See [`super::notice::Notice::Shortage`].
+    pub is_short: bool,
     /// By the slot of the client.
     attachments: Vec<Option<Attachment>>,
     /// By the serial number of the [`Address`].
@@ -120,6 +124,10 @@ pub(crate) struct Outbox {
     /// The next slot to look at for sessions in memory that belong in the log, and whether another pass has to follow.
     pub adopting_from: Option<u32>,
     pub has_unadopted: bool,
+    /// The persistent sessions of all zones belong in the log.
+    pub adopts_all: bool,
+    /// The batch with the last session that has moved.
+    pub last_adoption: u64,
     sweep_at: Now,
     /// Messages that nobody waits for and that had no room.
     pub dropped: u64,
@@ -128,6 +136,11 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
+    /// True if the session of a client belongs in the log.
+    pub fn wants(&self, client: &Client) -> bool {
+        client.expiry > 0 && (self.adopts_all || client.zone.session_durability == SessionDurability::Quorum)
+    }
+
     pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
         self.attachments.get_mut(slot as usize)?.as_mut()
     }
@@ -165,8 +178,8 @@ impl Outbox {
         self.change(slot, Change::Retained { message: Body(message), options, since });
     }
 
-    pub fn probe(&mut self, address: Address, id: Arc<str>) {
-        self.batch.probes.push((address, id));
+    pub fn probe(&mut self, address: Address, id: Arc<str>, probe: Probe) {
+        self.batch.probes.push((address, id, probe));
     }
 
     /// Takes the frame of a message. Nobody waits for it, unless [`Outbox::publish`] follows.
@@ -182,12 +195,21 @@ impl Outbox {
         let has_room = self.admits_messages();
         if has_room {
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
+            self.unstage();
         } else {
-            self.drops.add_frame(&self.staged, DropReason::NoRoom, 1);
+            self.refuse_staged();
         }
+        has_room
+    }
+
+    pub fn refuse_staged(&mut self) {
+        self.drops.add_frame(&self.staged, DropReason::NoRoom, 1);
+        self.unstage();
+    }
+
+    fn unstage(&mut self) {
         self.staged.clear();
         self.staged.shrink_to(64 << 10);
-        has_room
     }
 
     /// Requests messages whose frames differ in their ends. Returns false if there is no room; none is requested then.
@@ -210,7 +232,7 @@ impl Outbox {
 
     /// True if messages may be requested now. The batch does not wait for others then.
     fn admits_messages(&mut self) -> bool {
-        let has_room = !self.is_full() && !self.is_disk_full;
+        let has_room = !self.is_full();
         self.is_urgent |= has_room;
         has_room
     }
@@ -224,10 +246,11 @@ impl Outbox {
                 crate::frame::parse(&self.staged).and_then(|frame| mqtt::message::decode(frame.message).ok());
             message.is_some_and(|message| message.qos == mqtt::QoS::AtMostOnce)
         };
-        if (self.is_crowded() && is_qos0()) || !self.publish(Publisher::Any) {
-            // A refusal by `publish` is counted there, and leaves nothing staged.
-            self.drops.add_frame(&self.staged, DropReason::NoRoom, u64::from(!self.staged.is_empty()));
-            self.staged.clear();
+        // The others are wills, and messages that were acknowledged before.
+        if (self.is_crowded() || self.is_short) && is_qos0() {
+            self.refuse_staged();
+            self.dropped += 1;
+        } else if !self.publish(Publisher::Any) {
             self.dropped += 1;
         }
     }

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
-use consensus::{Effect, Event, Group, Marks, NodeKey, Now, Recovery, Report, Setup, Standing, codec};
+use consensus::{Effect, Event, Group, Marks, NodeKey, Now, Recovery, Report, Room, Setup, Standing, codec};
 
-use super::notice::{Answer, Mode, Notice, Notices};
-use super::request::{Batch, Request, withdraw};
+use super::notice::{Answer, Held, Mode, Notice, Notices};
+use super::request::{Batch, Handle, Probe, Request, withdraw};
 use super::route_feed::{self, RouteFeed, Source};
+use super::session::Presence;
 use super::sessions::Sessions;
 use crate::Settings;
 use crate::routes::Change;
@@ -69,7 +70,7 @@ pub struct Replica {
     starts_until: u64,
     /// A member runs a version without the log.
     has_old_member: bool,
-    is_disk_full: Option<bool>,
+    is_short: Option<bool>,
     /// An entry with a subscription that another node has and this one has not, and since when.
     behind: Option<(u64, u64)>,
     left_out_since: Option<u64>,
@@ -88,7 +89,7 @@ impl Replica {
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
             has_old_member: false,
-            is_disk_full: None,
+            is_short: None,
             behind: None,
             left_out_since: None,
         };
@@ -120,11 +121,23 @@ impl Replica {
         self.has_old_member = has_old_member;
     }
 
-    /// Sets whether the disk is so full that this node refuses new messages.
-    pub fn set_disk_full(&mut self, is_full: bool) {
-        if self.is_disk_full.replace(is_full) != Some(is_full) {
-            self.tell_all(|| Notice::DiskFull(is_full));
-        }
+    pub fn set_room(&mut self, room: Room) {
+        self.group.set_room(room);
+    }
+
+    /// See [`Group::set_may_found_alone`].
+    pub fn set_may_found_alone(&mut self, may_found_alone: bool) {
+        self.group.set_may_found_alone(may_found_alone);
+    }
+
+    /// Asks for replicated sessions although the settings do not.
+    pub fn want(&mut self) {
+        self.group.want();
+    }
+
+    /// True if another running node asks for them.
+    pub fn is_wanted_by_others(&self, now: Now) -> bool {
+        self.group.is_wanted_by_others(now)
     }
 
     /// Takes the batch of a shard of this node.
@@ -137,8 +150,10 @@ impl Replica {
                 .filter(|(tag, _)| matches!(tag, Tag::Shard { shard: of, .. } if *of == shard));
             own.for_each(|(_, requests)| *requests = withdraw(requests, &refused).into());
         }
-        for (address, id) in probes {
-            let may_exist = self.is_starting(now) || self.group.machine().table.find(&id).is_some();
+        for (address, id, probe) in probes {
+            let table = &self.sessions().table;
+            let is_it = |slot: u32| probe == Probe::Session || !table[slot].queue.items.is_empty();
+            let may_exist = self.is_starting(now) || table.find(&id).is_some_and(is_it);
             let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
             self.group.machine_mut().tell(shard, Notice::Answer(address, answer));
         }
@@ -179,11 +194,20 @@ impl Replica {
     pub fn turn(&mut self, now: Now) -> Output {
         // The shards must not get the entries behind a snapshot without those before it.
         let mut effects = self.group.take_effects();
-        let is_installed = |effect: &Effect| matches!(effect, Effect::Event(Event::Installed { .. }));
-        if effects.iter().any(is_installed) || self.is_left_out(now) {
+        let events =
+            || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
+        let is_replaced =
+            |event: &Event| matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged);
+        if events().any(is_replaced) || self.is_left_out(now) {
             self.reset();
+        } else if events().any(|event| matches!(event, Event::Installed { .. })) && self.group.has_begun() {
+            self.resync();
         }
         self.group.turn(now);
+        let is_short = self.group.shortage(now).is_some();
+        if self.is_short.replace(is_short) != Some(is_short) {
+            self.tell_all(|| Notice::Shortage(is_short));
+        }
         self.update_mode(now);
         let source = self.source(now);
         let routes = self.feed.next(self.group.machine_mut(), source);
@@ -245,6 +269,23 @@ impl Replica {
         if self.sessions().attached.range((self.node, 0)..=(self.node, u32::MAX)).next().is_some() {
             self.propose(&Request::Reset);
         }
+    }
+
+    /// Lets the connections go on with the state of a snapshot.
+    fn resync(&mut self) {
+        let sessions = self.group.machine_mut();
+        let mut all: Vec<Vec<Held>> = sessions.notices.iter().map(|_| Vec::new()).collect();
+        for &(_, slot) in sessions.attached.range((self.node, 0)..=(self.node, u32::MAX)) {
+            let (session, queue) = (&sessions.table[slot], &sessions.table[slot].queue);
+            if let Presence::Attached { address, attachment } = session.presence
+                && let Some(of_shard) = all.get_mut(usize::from(address.shard))
+            {
+                let items = queue.items.range(..queue.count_before(queue.handed)).cloned().collect();
+                let (handle, expiry) = (Handle { slot, attachment }, session.rules.expiry);
+                of_shard.push(Held { address, handle, expiry, items });
+            }
+        }
+        sessions.notices.iter_mut().zip(all).for_each(|(notices, held)| notices.push(Notice::Resync(held)));
     }
 
     /// True once for each time that the node has been left out for long.

@@ -18,9 +18,17 @@ pub struct Batch {
     /// The shard wants to know when all nodes route by these requests.
     pub(crate) has_routes: bool,
     /// Client ids that may have a session. The replica answers without the log.
-    pub(crate) probes: Vec<(Address, Arc<str>)>,
+    pub(crate) probes: Vec<(Address, Arc<str>, Probe)>,
     /// Connections that were refused, in ascending order: see [`withdraw`].
     pub(crate) refused: Vec<u64>,
+}
+
+/// The subject of a probe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Probe {
+    Session,
+    /// A session with messages. Only its client is admitted while memory is short.
+    Queue,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -130,7 +138,7 @@ pub(crate) struct Rules {
     pub upgrades_qos: bool,
 }
 
-/// The latest connection of a session, for operators.
+/// The latest connection of a session. Earlier versions keep these bytes as they are, and overlook the last field.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Facts<'a> {
     pub level: u8,
@@ -144,6 +152,9 @@ pub(crate) struct Facts<'a> {
     pub zone: &'a str,
     pub username: Option<&'a str>,
     pub mount: &'a str,
+    /// The most messages that it has in flight. 0: unknown, or they do not leave in the order of the queue.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub window: u16,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -1,11 +1,12 @@
 //! One replicated session.
 
-use consensus::{NodeKey, Position};
+use consensus::{NodeKey, Position, codec};
+use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
 use super::lazy::Lazy;
-use super::queue::Queue;
-use super::request::{Address, Rules, Subscription, Terms, Will};
+use super::queue::{Item, Queue};
+use super::request::{Address, Facts, Rules, Subscription, Terms, Will};
 use crate::client::NEVER;
 
 /// Milliseconds before the will and the end of a session whose node was lost, at least. The subscribers of that node need them to
@@ -96,6 +97,35 @@ impl Session {
             Presence::Attached { address, .. } if Some(self.node) == own => Some(address),
             _ => None,
         }
+    }
+
+    /// No QoS 2 message from this position on has been sent. A connection gets the whole queue, but it sends in order, and the log
+    /// has the PUBREC of a message before the window has room for another one.
+    pub fn sent_qos2(&self, unix: u64) -> u64 {
+        let window = codec::take::<Facts<'_>>(&mut &*self.facts).map_or(0, |facts| facts.window);
+        let beyond = self.handed_qos2(unix).nth(window.into()).filter(|_| window > 0);
+        beyond.map_or(self.queue.handed, |item| item.position)
+    }
+
+    /// The facts of a new connection, if its window has to be wider to cover the QoS 2 messages that earlier ones may have sent.
+    pub fn widened(&self, mut new: &[u8], unix: u64) -> Option<Box<[u8]>> {
+        self.handed_qos2(unix).next()?;
+        let (facts, end) = (codec::take::<Facts<'_>>(&mut new)?, self.sent_qos2(unix));
+        let sent = self.handed_qos2(unix).take_while(|item| item.position < end).count();
+        let window = u16::try_from(sent).unwrap_or(u16::MAX);
+        (1..window).contains(&facts.window).then(|| {
+            let mut bytes = Vec::new();
+            codec::put(&mut bytes, &Facts { window, ..facts });
+            bytes.into()
+        })
+    }
+
+    /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a place in the window.
+    fn handed_qos2(&self, unix: u64) -> impl Iterator<Item = &Item> {
+        let is_open = move |item: &&Item| {
+            item.qos() == 2 && item.message.as_ref().is_some_and(|m| !m.view().is_expired(Epoch(unix)))
+        };
+        self.queue.items.range(..self.queue.count_before(self.queue.handed)).filter(is_open)
     }
 
     pub fn will_at(&self) -> Option<u64> {

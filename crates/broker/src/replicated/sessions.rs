@@ -1,6 +1,8 @@
 //! The replicated machine. Its state depends on the log alone: not on settings, clocks or the order of a hash table. A change of what
-//! a request does needs a new format of the log.
+//! a request does needs a new version of the rules: [`Machine::RULES`].
 
+mod contents;
+mod groups;
 mod messages;
 mod presence;
 #[cfg(test)]
@@ -9,7 +11,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
 
-use consensus::{Machine, NodeKey, Position};
+use consensus::{Machine, NodeKey, Position, Size};
 use mqtt::Message;
 
 use super::filters::{Filters, Subscriber};
@@ -25,6 +27,8 @@ use crate::subscription::Target;
 
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
+/// From these rules on, a shared group also gets the messages back of a member that has unsubscribed, and its unsent QoS 2 messages.
+const RULES_GROUPS: u8 = 1;
 
 /// A session with its [`Session::due_at`]. Most offline sessions have one, so it has no padding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -105,6 +109,11 @@ impl Sessions {
         }
     }
 
+    /// The state differs from that which earlier rules make of this entry. An earlier version must find it in a checkpoint.
+    fn note_later_rule(&mut self) {
+        self.work = self.work.max(usize::MAX / 2);
+    }
+
     /// Applies a request, and takes its run from `others`.
     fn request<'a>(&mut self, from: NodeKey, seen: u64, request: Request<'a>, others: &mut Requests<'a>) {
         match request {
@@ -153,7 +162,10 @@ impl Sessions {
             Change::Received(id) => self.table[slot].queue.release(id),
             Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
-            Change::Unsubscribe(filter) => self.set_subscription(slot, filter, None),
+            Change::Unsubscribe(filter) => {
+                self.set_subscription(slot, filter, None);
+                self.give_back_left(slot);
+            }
             Change::Retained { message, options, since } => {
                 self.queue_retained(slot, message.0, options, since)
             }
@@ -243,6 +255,7 @@ impl Sessions {
 }
 
 impl Machine for Sessions {
+    const RULES: u8 = RULES_GROUPS;
     type Image = Image;
     type Loader = Loader;
 
@@ -275,6 +288,14 @@ impl Machine for Sessions {
 
     fn take_work(&mut self) -> usize {
         std::mem::take(&mut self.work)
+    }
+
+    fn size(&self) -> Size {
+        self.measure()
+    }
+
+    fn salvage(&self) -> Vec<Vec<u8>> {
+        self.adoptions()
     }
 
     fn image(&self) -> Image {

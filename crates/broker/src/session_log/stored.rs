@@ -257,6 +257,13 @@ impl StoredMessage {
 }
 
 impl StoredSession {
+    /// Leaves so many milliseconds out of the time for which the client has been away.
+    pub fn discount(&mut self, ms: u64) {
+        if let Some(header) = self.header.as_mut().filter(|header| header.disconnected_at > 0) {
+            header.disconnected_at += ms;
+        }
+    }
+
     pub fn client_id(&self) -> &str {
         &self.id
     }

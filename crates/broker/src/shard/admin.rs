@@ -6,6 +6,7 @@ use config::Zone;
 use mqtt::{Now, Reason};
 
 use super::Shard;
+use super::deliver::OUTPUT_HIGH_BYTES;
 use crate::access::CachedAnswer;
 use crate::client::{Client, ConnId, State};
 use crate::client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
@@ -188,7 +189,12 @@ impl Shard {
     ) -> (Vec<(Arc<str>, usize)>, usize) {
         let bytes = |client: &Client| {
             let unwritten = if let State::Connected { conn, .. } = client.state { output(conn) } else { 0 };
-            client.kept_bytes() + unwritten
+            match client.is_replicated {
+                false => client.kept_bytes() + unwritten,
+                // Its queue stays in memory without the connection, and goes only if the client reads on.
+                true if unwritten < OUTPUT_HIGH_BYTES => 0,
+                true => unwritten,
+            }
         };
         let here = self.clients.iter().filter(|(_, client)| client.is_here());
         let mut all: Vec<_> = here.map(|(_, client)| (bytes(client), &client.id)).collect();

@@ -23,6 +23,14 @@ const BYTES_MAX: usize = 16 << 20;
 const SETTLE_MS: u64 = 100;
 
 impl Shard {
+    /// From now on all persistent sessions move into the log, whatever their zones say. Returns the number that are not there yet.
+    pub fn adopt_all(&mut self) -> usize {
+        self.outbox.has_unadopted |= !std::mem::replace(&mut self.outbox.adopts_all, true);
+        let in_memory =
+            self.clients.iter().filter(|(_, c)| c.is_kept_here() && !matches!(c.state, State::Attaching(_)));
+        in_memory.count().max(usize::from(!self.outbox.is_confirmed(self.outbox.last_adoption)))
+    }
+
     /// Step 1 for some sessions.
     pub(super) fn adopt_some(&mut self, now: Now, fx: &mut impl Effects) {
         let outbox = &mut self.outbox;
@@ -36,7 +44,7 @@ impl Shard {
         };
         outbox.adopting_from = Some(from + SLOTS_A_SWEEP).filter(|next| *next < self.clients.slot_end());
         for slot in from..from + SLOTS_A_SWEEP {
-            let Some(client) = self.clients.get(slot).filter(|c| c.belongs_in_log() && !c.is_replicated)
+            let Some(client) = self.clients.get(slot).filter(|c| self.outbox.wants(c) && !c.is_replicated)
             else {
                 continue;
             };
@@ -108,6 +116,7 @@ impl Shard {
             awaiting_rel: inflight.awaiting_rel().to_vec(),
             messages: inflight.entries().map(sent).chain(waiting).collect(),
         })));
+        self.outbox.last_adoption = self.outbox.next_batch();
         let client = self.leave_to_log(slot, now, fx);
         let State::Adopting(adopting) = client.state else { return };
         if let Some(request) = adopting.asked {

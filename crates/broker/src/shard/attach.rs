@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use config::SessionDurability;
 use consensus::codec::{self, Raw};
 use mqtt::session::{Entry, Inflight};
 use mqtt::{Now, Reason};
@@ -14,12 +13,12 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use super::deliver::delivery;
 use crate::client::{Attaching, Client, SessionRequest, State};
-use crate::effects::Effects;
+use crate::effects::{Effects, Pressure};
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Then, Unopened};
 use crate::replicated::queue::{Item, packet_id};
-use crate::replicated::request::{Address, Attach, Body, Change, Facts, Request, Rules, Terms, Will};
+use crate::replicated::request::{Address, Attach, Body, Change, Facts, Probe, Request, Rules, Terms, Will};
 use crate::routes::shared;
 use crate::subscription::Options;
 
@@ -28,11 +27,6 @@ use crate::subscription::Options;
 const RETRY_MS: u64 = 1_000;
 
 impl Client {
-    /// Whether the settings ask for a replicated session.
-    pub(super) fn belongs_in_log(&self) -> bool {
-        self.expiry > 0 && self.zone.session_durability == SessionDurability::Quorum
-    }
-
     pub(super) fn terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Terms<'a> {
         let (info, zone) = (&self.info, &self.zone);
         let facts = Facts {
@@ -47,6 +41,10 @@ impl Client {
             zone: &zone.name,
             username: self.username(),
             mount: self.mount(),
+            window: match &self.state {
+                State::Attaching(attaching) if zone.mqueue_priorities.is_empty() => attaching.window,
+                _ => 0,
+            },
         };
         codec::put(buffer, &facts);
         // In a mailbox each priority has the whole limit.
@@ -80,13 +78,18 @@ impl Shard {
         (*client.info, client.zone) = (newcomer.info(fx.epoch()), Arc::clone(&newcomer.info.zone));
         (client.names, client.expiry) = (newcomer.names().map(Box::new), newcomer.expiry_secs());
         client.will = newcomer.will(client.mount(), fx.epoch()).map(Box::new);
-        let waiting = Some(WaitingNewcomer { newcomer, since: client.stamp });
-        client.state = State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now }));
-        if client.belongs_in_log() || self.outbox.releasing.contains_key(&client.id) {
+        let probe = if fx.pressure() >= Pressure::Admission { Probe::Queue } else { Probe::Session };
+        let (window, waiting) =
+            (newcomer.inflight_max(), Some(WaitingNewcomer { newcomer, since: client.stamp }));
+        client.state =
+            State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now, window, probe }));
+        if probe == Probe::Session
+            && (self.outbox.wants(client) || self.outbox.releasing.contains_key(&client.id))
+        {
             return self.attach(slot, now, fx);
         }
         let address = self.new_address(slot);
-        self.outbox.probe(address, Arc::clone(&self.clients[slot].id));
+        self.outbox.probe(address, Arc::clone(&self.clients[slot].id), probe);
     }
 
     fn new_address(&mut self, slot: u32) -> Address {
@@ -103,7 +106,7 @@ impl Shard {
         }
         let (address, will) = (self.new_address(slot), self.will_for_log(slot, now));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
-        let (clean_start, creates) = (client.info.clean_start, client.belongs_in_log());
+        let (clean_start, creates) = (client.info.clean_start, self.outbox.wants(client));
         self.outbox.request(&Request::Attach(Attach {
             address,
             terms: client.terms(&mut buffer),
@@ -156,6 +159,9 @@ impl Shard {
         {
             return self.attach(slot, now, fx);
         }
+        if let (Answer::NoSession, Some(Attaching { probe: Probe::Queue, .. })) = (&answer, &attaching) {
+            return self.give_up_attaching(slot, Reason::ServerBusy, fx);
+        }
         let waiting =
             attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain)));
         let Some(WaitingNewcomer { newcomer, .. }) = waiting else {
@@ -190,8 +196,19 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) -> bool {
-        let Attached { handle, is_present, created_at, subscriptions, awaiting_rel, sent, window, .. } =
-            attached;
+        let Attached {
+            handle, is_present, created_at, subscriptions, awaiting_rel, sent, mut window, ..
+        } = attached;
+        // After the loss of a node the whole queue counts as sent. Expired QoS 1 messages behind the first window need not come.
+        let is_expired = |item: &mut Item| {
+            item.qos() == 1 && item.message.as_ref().is_some_and(|m| m.view().is_expired(fx.epoch()))
+        };
+        let first = window.len().min(newcomer.inflight_max().into());
+        for item in window.extract_if(first.., is_expired) {
+            self.stats.delivery_dropped += 1;
+            self.stats.delivery_dropped_expired += 1;
+            self.outbox.request(&Request::Session(handle, Change::Taken(packet_id(item.position))));
+        }
         let entry = |item: Item| {
             let options = Options::unpack(item.options);
             Entry::new(
@@ -209,6 +226,7 @@ impl Shard {
             sent,
             awaits_retained: false,
             has_lost_right: false,
+            spared: 0,
         };
         self.outbox.set_attachment(slot, Some(attachment));
         let client = &mut self.clients[slot];

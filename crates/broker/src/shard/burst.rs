@@ -76,7 +76,9 @@ impl Shard {
     fn room_in_log(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
         let client = &self.clients[slot];
         match &client.state {
-            State::Connected { session, .. } if self.has_log() && targets.groups.is_empty() => {
+            State::Connected { session, .. }
+                if self.has_log() && !self.outbox.is_short && targets.groups.is_empty() =>
+            {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
                 session.room_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)
             }

@@ -9,7 +9,7 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{Client, ConnId, Info, State};
-use crate::effects::{Cause, Effects, Event, Profile};
+use crate::effects::{Cause, Effects, Event, Pressure, Profile};
 use crate::newcomer::{ConnInfo, Newcomer, WaitingNewcomer, acceptable};
 use crate::timers;
 
@@ -27,6 +27,9 @@ impl Shard {
         if let Err(reason) = acceptable(connect, &info) {
             return self.refuse(conn, connect.into(), &info, reason, fx);
         }
+        if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
+            return self.refuse(conn, connect.into(), &info, Reason::ServerBusy, fx);
+        }
         let newcomer = Newcomer::new(conn, connect, info);
         match self.clients.find(&newcomer.info.client_id) {
             Some(slot) => self.connect_known(slot, newcomer, now, fx),
@@ -34,6 +37,16 @@ impl Shard {
                 let since = fx.stamp();
                 self.connect_unknown(newcomer, since, now, fx);
             }
+        }
+    }
+
+    /// While memory is short, only clients with messages are admitted: they free it. The log is asked later.
+    #[cold]
+    fn may_have_queue(&self, client_id: &str) -> bool {
+        match self.clients.find(client_id).map(|slot| &self.clients[slot]) {
+            Some(client) if client.is_here() && !client.is_replicated => client.kept_bytes() > 0,
+            Some(_) => true,
+            None => self.has_log() || self.registry.owner(client_id).is_some(),
         }
     }
 

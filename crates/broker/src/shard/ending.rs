@@ -30,7 +30,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let before = std::mem::replace(&mut client.expiry, secs);
         client.is_stored |= client.belongs_on_disk();
-        self.outbox.has_unadopted |= client.belongs_in_log() && !client.is_replicated;
+        self.outbox.has_unadopted |= self.outbox.wants(client) && !client.is_replicated;
         if (before > 0) != (secs > 0) && !client.is_replicated {
             self.subscriptions.set_persistent(client, secs > 0, fx);
         }
@@ -98,7 +98,7 @@ impl Shard {
         client.info.disconnected_at = fx.epoch().0;
         fx.event(Event::Disconnected { client: Profile(client), cause });
         if client.is_replicated {
-            if matches!(cause, Cause::Kicked | Cause::Overfull) {
+            if cause == Cause::Kicked {
                 client.expiry = 0;
             }
             return self.detach(slot, now, fx);

@@ -1,8 +1,10 @@
 //! Messages into the replicated log and out of it, and the answers that wait until a quorum of disks has a request.
 
+use std::collections::BTreeSet;
+
 use mqtt::packet::{Ack, AckKind};
-use mqtt::session::{AckTicket, Burst, Request};
-use mqtt::{Message, MessageRef, Now, Reason};
+use mqtt::session::{AckTicket, Burst, Request, Session};
+use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::{Shard, count_ack};
 use crate::client::{Client, ConnId, State};
@@ -12,14 +14,17 @@ use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
 use crate::mailbox::QueuedMessage;
 use crate::pending::Pending;
-use crate::replicated::notice::{Answer, Notice};
-use crate::replicated::outbox::{Then, Unopened, Wait};
+use crate::replicated::notice::{Answer, Held, Notice};
+use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
 use crate::routes::Place;
 use crate::subscription::Subscription;
 use crate::targets::Targets;
+
+/// Messages that a connection may publish in spite of a shortage, see [`spares`].
+const SPARED_MAX: u8 = 32;
 
 /// The side of the driver.
 impl Shard {
@@ -34,15 +39,9 @@ impl Shard {
         for notice in notices.0 {
             match notice {
                 Notice::Mode(mode) => self.outbox.mode = mode,
-                Notice::DiskFull(is_full) => self.outbox.is_disk_full = is_full,
-                Notice::Reset => {
-                    while self.open_next(now, fx) {}
-                    for slot in self.clients.slots() {
-                        if self.outbox.attachment(slot).is_some() {
-                            self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
-                        }
-                    }
-                }
+                Notice::Shortage(is_short) => self.outbox.is_short = is_short,
+                Notice::Reset => self.resync(Vec::new(), now, fx),
+                Notice::Resync(held) => self.resync(held, now, fx),
                 Notice::Confirmed(batch) => {
                     self.outbox.confirmed(batch);
                     while let Some(wait) = self.outbox.waits.pop_front_if(|wait| wait.batch <= batch) {
@@ -76,6 +75,12 @@ impl Shard {
                 }
                 Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
                 Notice::Orphan { key, message, hops } => self.give_to_another(&key, &message, hops, fx),
+                Notice::Stray(Item { message, options, group, .. }) => {
+                    if let Some(message) = message {
+                        let publication = Publication::default();
+                        self.give_back_to_group(&QueuedMessage { publication, message, options, group }, fx);
+                    }
+                }
             }
         }
     }
@@ -97,6 +102,16 @@ impl Shard {
         !self.outbox.is_crowded()
     }
 
+    /// True if one of these messages of the node itself is for replicated sessions, and disk or memory is short.
+    pub fn log_refuses(&mut self, messages: &[Message], fx: &impl Effects) -> bool {
+        let mut targets = Targets::default();
+        let is_for_log = |message: MessageRef<'_>| {
+            self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
+            message.qos > QoS::AtMostOnce && targets.has_log
+        };
+        self.outbox.is_short && messages.iter().map(Message::view).any(is_for_log)
+    }
+
     /// The number of connections that wait for the log, and the longest wait in milliseconds.
     pub fn log_waits(&self, now: Now) -> (u64, u64) {
         let waits = self
@@ -104,7 +119,7 @@ impl Shard {
             .waits
             .iter()
             .filter(|wait| !matches!(wait.then, Then::Release(_) | Then::Adopt | Then::Retained));
-        let serials: std::collections::BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
+        let serials: BTreeSet<u64> = waits.clone().map(|wait| wait.serial).collect();
         (serials.len() as u64, waits.map(|wait| now.since(wait.since)).max().unwrap_or(0))
     }
 
@@ -165,7 +180,11 @@ impl Shard {
         if !is_staged {
             self.outbox.flush_staged();
         }
-        if !self.outbox.publish(by) {
+        let is_refused = is_staged && self.outbox.is_short && !spares(session, self.outbox.attachment(slot));
+        if is_refused {
+            self.outbox.refuse_staged();
+        }
+        if is_refused || !self.outbox.publish(by) {
             self.stats.durable_refused += 1;
             self.refuse_publish(slot, conn, ack, fx);
             return true;
@@ -408,6 +427,13 @@ impl Shard {
     }
 }
 
+/// Before 5.0 a refusal ends the connection, and the client repeats its message first thing. A consumer that also publishes would
+/// never get to empty its queue. So it may publish a few messages while it has some to acknowledge.
+fn spares(session: &Session, attachment: Option<&mut Attachment>) -> bool {
+    let is_consuming = !session.version().is_v5() && session.inflight() > 0;
+    attachment.filter(|own| is_consuming && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
+}
+
 /// The publisher of a client's message, unless its replicated session notes the packet identifier.
 fn publisher(client: &Client) -> Publisher {
     // Such a connection outlives a refusal. Its client may miss that and repeat the message, which later ones must not overtake.
@@ -436,6 +462,30 @@ impl Shard {
         }
         self.stats.messages_delivered += 1;
         self.send_or_enqueue(slot, queued, fx);
+    }
+
+    /// Gives connections the messages that they have missed, and ends those that do not hold their session any more.
+    fn resync(&mut self, held: Vec<Held>, now: Now, fx: &mut impl Effects) {
+        while self.open_next(now, fx) {}
+        let mut kept = BTreeSet::new();
+        for Held { address: Address { slot, serial, .. }, handle, expiry, items } in held {
+            let Some(own) = self.outbox.attachment(slot).filter(|own| own.handle == handle) else {
+                // The connection has not heard of its session, or has given it back.
+                let detach = Change::Detach { sent: u64::MAX, expiry, will: None };
+                self.outbox.request(&request::Request::Session(handle, detach));
+                continue;
+            };
+            let received = own.received;
+            kept.insert(slot);
+            for item in items.into_iter().filter(|item| item.position >= received) {
+                self.deliver_logged(slot, serial, item, fx);
+            }
+        }
+        for slot in self.clients.slots() {
+            if self.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
+                self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
+            }
+        }
     }
 
     /// A client does not get a message of its replicated session.

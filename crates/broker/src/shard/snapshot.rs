@@ -58,7 +58,7 @@ impl Shard {
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
         client.is_stored = client.belongs_on_disk();
-        self.outbox.has_unadopted |= client.belongs_in_log();
+        self.outbox.has_unadopted |= self.outbox.wants(client);
         self.clients.note_change(slot);
         self.dedup.begin(slot, session.marks);
         self.dedup.remember_all(slot);

@@ -21,11 +21,6 @@ impl Clock {
         Clock { time, set_at: now.at, index }
     }
 
-    /// At a start only the wall clock knows how long ago the last entry was written.
-    pub fn at_start(index: u64, last: LogTime, now: Now) -> Clock {
-        Clock::new(index, last.time + now.unix.saturating_sub(last.unix), now)
-    }
-
     pub fn read(&self, now: Now) -> u64 {
         self.time.saturating_add(now.at.saturating_sub(self.set_at))
     }
@@ -46,7 +41,15 @@ impl<M: Machine, T> Group<M, T> {
         true
     }
 
-    pub(super) fn apply(&mut self, entry: &Entry, now: Now) {
+    /// Applies the rest of a log that ends here. Each of its entries may have been committed.
+    pub(super) fn apply_rest(&mut self, now: Now) {
+        let rest = self.engine.iter().flat_map(|engine| engine.log().since(engine.applied));
+        let rest: Vec<Entry> =
+            rest.filter(|entry| entry.entry_type == EntryType::EntryNormal).cloned().collect();
+        rest.iter().for_each(|entry| self.apply(entry, now));
+    }
+
+    fn apply(&mut self, entry: &Entry, now: Now) {
         let mut bytes = &entry.data[..];
         // The first entry of a leader is empty.
         let Some(EntryHead { time, lost, forgotten }) = codec::take(&mut bytes) else { return };
@@ -57,8 +60,10 @@ impl<M: Machine, T> Group<M, T> {
             self.clock = Clock::new(entry.index, time, now);
         }
         let is_own = self.proposals.has_begun();
-        let mut position = Position { index: entry.index, time, unix, own: is_own.then_some(own), is_author };
+        let mut position =
+            Position { index: entry.index, time, unix, own: is_own.then_some(own), is_author, rules: 0 };
         while let Some(proposal) = codec::take::<Proposal<Raw<'_>>>(&mut bytes) {
+            position.rules = proposal.named_rules().unwrap_or(position.rules);
             if !self.ledger.admit(&proposal) {
                 continue;
             }

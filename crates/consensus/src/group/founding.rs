@@ -12,6 +12,7 @@ use crate::id::{GroupId, ReplicaId};
 use crate::journal::Stored;
 use crate::ledger::EntryHead;
 use crate::log::{Log, Replicas};
+use crate::notes::Moment;
 use crate::plan::Change;
 use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 
@@ -19,10 +20,11 @@ use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 const HEIR_MS: u64 = 1_200;
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn resume(&mut self, stored: Stored<M::Loader>, now: Now) {
+    pub(super) fn resume(&mut self, stored: Stored<M::Loader>, noted: Moment, now: Now) {
         let Stored { head, replica, log, loader } = stored;
         let latest = log.since(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
-        self.clock = Clock::at_start(log.last(), latest.map_or(head.ledger.time, |latest| latest.time), now);
+        let latest = latest.map_or(head.ledger.time, |latest| latest.time).time;
+        self.clock = Clock::new(log.last(), latest.max(noted.time_at(now.unix, self.uptime(now))), now);
         self.machine.install(loader);
         self.ledger = head.ledger;
         // A node may have got a new identity, as the record of its members was lost.
@@ -35,18 +37,28 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// The replica has lost records. The rest of its log is still true, but its votes and confirmations must not count any more.
-    pub(super) fn give_up_id(&mut self, now: Now) {
+    pub(super) fn give_up_id(&mut self, why: Event, now: Now) {
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
         self.leadership = None;
         self.write_whole_checkpoint(self.machine.image(), now);
-        self.out.push(Effect::Event(Event::Damaged));
+        self.out.push(Effect::Event(why));
+    }
+
+    /// Sets whether a node without other members may begin a log. It may not while its cluster could be out of reach.
+    pub fn set_may_found_alone(&mut self, may_found_alone: bool) {
+        self.may_found_alone = may_found_alone;
+    }
+
+    /// True while [`Group::set_may_found_alone`] keeps this node without a log.
+    pub fn is_held_back(&self) -> bool {
+        !self.may_found_alone && self.engine.is_none() && self.peers.members().next().is_none()
     }
 
     pub(super) fn found_if_due(&mut self, now: Now) {
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
-            if is_first && self.unheard(now).is_empty() && !self.is_superseded(now) {
+            if is_first && !self.is_held_back() && self.unheard(now).is_empty() && !self.is_superseded(now) {
                 self.clock = Clock::new(0, 0, now);
                 self.found(1, 0, now);
                 self.out.push(Effect::Event(Event::Founded));
@@ -56,12 +68,8 @@ impl<M: Machine, T> Group<M, T> {
         let Some(gone) = self.inherits(engine, now) else { return self.heir_since = None };
         let since = *self.heir_since.get_or_insert(now.at);
         if engine.is_idle() && (now.at >= since + HEIR_MS || self.peers.members().next().is_none()) {
-            // Each of these entries may have been committed.
-            let rest =
-                engine.log().since(engine.applied).filter(|entry| entry.entry_type == EntryType::EntryNormal);
-            let rest: Vec<_> = rest.cloned().collect();
             let (generation, last) = (engine.group.generation + 1, engine.last().1);
-            rest.iter().for_each(|entry| self.apply(entry, now));
+            self.apply_rest(now);
             self.found(generation, last, now);
             self.out.push(Effect::Event(Event::Recovered { gone }));
         }

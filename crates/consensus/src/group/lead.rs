@@ -26,6 +26,10 @@ const DOWN_MS: u64 = 1_000;
 const SILENT_MS: u64 = 5_000;
 /// Milliseconds of silence after which a learner takes the place of a voter.
 const REPLACE_MS: u64 = 10_000;
+/// Milliseconds before a stop changes the voters. Nodes that all stop at once keep their votes, so that any quorum can start again.
+const STOPS_MS: u64 = 500;
+/// Milliseconds of silence after which a node that stops has probably gone.
+const STOPPED_MS: u64 = 300;
 /// Entries that a replica may lack and still count as caught up.
 const CAUGHT_UP: u64 = 16;
 
@@ -37,6 +41,8 @@ pub(super) struct Leadership<I> {
     ahead: Option<Ledger>,
     /// The last plan has found something to change, so the next one does not wait for a tick.
     is_changing: bool,
+    /// The time since which a stop would cost the quorum.
+    stops_since: Option<u64>,
     pub snapshots: BTreeMap<NodeKey, Outgoing<I>>,
 }
 
@@ -55,9 +61,9 @@ impl<M: Machine, T> Group<M, T> {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
-                let (queue, snapshots) = Default::default();
+                let (queue, queue_bytes, ahead, stops_since, snapshots) = Default::default();
                 self.leadership =
-                    Some(Leadership { queue, queue_bytes: 0, ahead: None, is_changing: true, snapshots });
+                    Some(Leadership { queue, queue_bytes, ahead, is_changing: true, stops_since, snapshots });
                 self.own_term = term;
                 self.out.push(Effect::Event(Event::Elected { term }));
             }
@@ -93,8 +99,11 @@ impl<M: Machine, T> Group<M, T> {
         let add = |sum, proposal: &Proposal<Bytes>| {
             if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + proposal.bytes.len() } else { sum }
         };
-        let mut entry = Vec::with_capacity(leadership.queue.iter().fold(PROPOSAL_BYTES, add));
-        codec::put(&mut entry, &head);
+        let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
+        // A member that has no replica yet may get one before this entry is applied.
+        let known = self.peers.members().map(|node| self.heard.of(node).map_or(0, |heard| heard.rules));
+        let rules = known.fold(M::RULES, u8::min);
+        codec::put(&mut entry, &(&head, Proposal::naming(rules)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
             if ahead.admit(&proposal) {
@@ -117,6 +126,8 @@ impl<M: Machine, T> Group<M, T> {
         let step = survey.next_step(self.setup.voters);
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         leadership.is_changing = step.is_some() || survey.learners.iter().any(|(h, _)| *h == Health::Behind);
+        leadership.stops_since =
+            leadership.stops_since.or(Some(now.at)).filter(|_| survey.stop_costs_quorum());
         match step {
             Some(Step::Change(change)) => engine.propose_change(change),
             Some(Step::HandOver(to)) => engine.hand_over(to),
@@ -124,7 +135,7 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn survey(&self, engine: &Engine, now: Now) -> Survey {
+    pub(super) fn survey(&self, engine: &Engine, now: Now) -> Survey {
         let replicas = &engine.log().replicas;
         let [voters, learners] = [&replicas.voters, &replicas.learners].map(|ids| {
             ids.iter()
@@ -139,7 +150,9 @@ impl<M: Machine, T> Group<M, T> {
         };
         let mut heard = self.peers.statuses(now.at).map(|status| status.replica);
         let newcomer = heard.find(|replica| replicas.all().all(|id| id != *replica));
-        Survey { leader, voters, learners, newcomer }
+        let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
+        let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
+        Survey { leader, voters, learners, newcomer, are_stops_known }
     }
 
     fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {
@@ -147,10 +160,15 @@ impl<M: Machine, T> Group<M, T> {
         match self.peers.status(node, now.at) {
             _ if self.peers.is_gone(replica, now.at) || !self.peers.is_member(node) => Health::Gone,
             None if self.peers.silence(node, now.at) >= REPLACE_MS => Health::Failing,
+            None if self.peers.last_status(node).is_some_and(|last| last.is_stopping) => Health::Failing,
+            None => Health::Silent,
             Some(status) if status.is_stuck => Health::Failing,
+            Some(status) if status.is_stopping && self.peers.silence(node, now.at) >= STOPPED_MS => {
+                Health::Failing
+            }
             Some(status) if status.is_stopping => Health::Stopping,
             Some(_) if matched > 0 && matched + CAUGHT_UP >= engine.applied => Health::Fit,
-            Some(_) | None => Health::Behind,
+            Some(_) => Health::Behind,
         }
     }
 }

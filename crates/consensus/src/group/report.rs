@@ -2,7 +2,7 @@
 
 use super::Group;
 use crate::id::ReplicaId;
-use crate::{Machine, Marks, NodeKey, Now};
+use crate::{Machine, Marks, NodeKey, Now, Shortage};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
@@ -34,12 +34,15 @@ pub struct Report {
     pub snapshot_bytes: Option<usize>,
     /// The disk does not take the journal.
     pub is_stuck: bool,
+    /// See [`Group::is_held_back`].
+    pub is_held_back: bool,
+    pub shortage: Option<Shortage>,
 }
 
 impl<M: Machine, T> Group<M, T> {
     /// False while no node asks for a group or has one. It then costs neither frames nor turns.
     pub fn is_active(&self, now: Now) -> bool {
-        self.setup.is_wanted || self.exists(now) || self.peers.statuses(now.at).any(|status| status.is_wanted)
+        self.setup.is_wanted || self.exists(now) || self.is_wanted_by_others(now)
     }
 
     /// True if this node or another one has a replica.
@@ -54,7 +57,9 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if most nodes say that they have no replica, and none says otherwise.
     pub fn is_unfounded(&self, now: Now) -> bool {
-        !self.exists(now) && self.peers.statuses(now.at).count() >= self.unheard(now).len()
+        !self.exists(now)
+            && !self.is_held_back()
+            && self.peers.statuses(now.at).count() >= self.unheard(now).len()
     }
 
     /// True once this node has applied everything that was committed before its start.
@@ -68,9 +73,14 @@ impl<M: Machine, T> Group<M, T> {
         voters.is_some_and(|voters| voters.len() < self.setup.voters && !voters.contains(&self.replica))
     }
 
-    /// True while committed entries wait to be applied.
+    /// True if the settings of another running node ask for a group.
+    pub fn is_wanted_by_others(&self, now: Now) -> bool {
+        self.peers.statuses(now.at).any(|status| status.is_wanted)
+    }
+
+    /// True while a snapshot comes, or committed entries wait to be applied.
     pub fn is_applying(&self) -> bool {
-        self.engine.as_ref().is_some_and(|engine| engine.has_work())
+        self.incoming.is_some() || self.engine.as_ref().is_some_and(|engine| engine.has_work())
     }
 
     pub fn applied(&self) -> u64 {
@@ -96,27 +106,14 @@ impl<M: Machine, T> Group<M, T> {
             .map(move |status| if status.group < own { Marks::default() } else { status.marks })
     }
 
-    /// True if the others go on without this node as well as they can.
-    pub fn is_dispensable(&self, now: Now) -> bool {
-        let Some(engine) = &self.engine else { return true };
-        let voters = &engine.log().replicas.voters;
-        let is_present = |node| node == self.setup.node || self.peers.status(node, now.at).is_some();
-        if 2 * voters.iter().filter(|id| is_present(id.node())).count() <= voters.len() {
-            return true;
-        }
-        let has_successor = self.peers.statuses(now.at).any(|status| !status.is_stopping && !status.is_stuck);
-        let is_needed = engine.is_leader()
-            || engine.leader().is_none()
-            || (voters.len() <= 2 && voters.contains(&self.replica));
-        self.proposals.waiting.is_empty() && !(has_successor && is_needed)
-    }
-
     pub fn report(&self, now: Now) -> Report {
         let bare = Report {
             unheard: self.unheard(now),
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes()),
             is_stuck: self.journal.is_stuck(now.at),
-            journal_bytes: self.journal.image_bytes + self.journal.turn_bytes,
+            journal_bytes: self.journal.bytes(),
+            is_held_back: self.is_held_back(),
+            shortage: self.shortage(now),
             ..Report::default()
         };
         let Some(engine) = self.engine.as_ref().filter(|_| !self.is_superseded(now)) else { return bare };

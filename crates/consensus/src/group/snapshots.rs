@@ -3,6 +3,7 @@
 
 use super::Group;
 use super::apply::Clock;
+use super::room::SLACK_BYTES;
 use crate::codec::{self, Raw};
 use crate::engine::Engine;
 use crate::frame::{Frame, Part};
@@ -15,8 +16,8 @@ use crate::{Effect, Event, Machine, NodeKey, Now};
 const WINDOW: u64 = 8;
 /// Milliseconds without progress after which a snapshot begins anew.
 const PATIENCE_MS: u64 = 3_000;
-/// The log in memory may be so many times longer while a snapshot is under way: its receiver needs all later entries.
-const SNAPSHOT_FACTOR: usize = 16;
+/// The log in memory may be so many times longer for a running replica that is behind, and for the receiver of a snapshot.
+const RUNNING_FACTOR: usize = 16;
 
 pub(super) struct Checkpoint<I> {
     /// The rest of the image that is being written.
@@ -30,6 +31,15 @@ pub(super) struct Checkpoint<I> {
 impl<I> Checkpoint<I> {
     pub fn new() -> Checkpoint<I> {
         Checkpoint { image: None, sync: 0, work: 0 }
+    }
+
+    pub fn is_under_way(&self) -> bool {
+        self.image.is_some()
+    }
+
+    /// A checkpoint without its end does not count.
+    pub fn abandon(&mut self) {
+        self.image = None;
     }
 }
 
@@ -62,38 +72,42 @@ impl<L> Incoming<L> {
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// Writes the next piece of a checkpoint when the last one is on disk. One begins when the log has outgrown the last image.
+    /// Writes the next piece of a checkpoint when the last one is on disk.
     pub(super) fn write_checkpoint(&mut self, now: Now) {
-        let (Some(engine), checkpoint, journal) = (&self.engine, &mut self.checkpoint, &mut self.journal)
+        self.checkpoint.work = self.checkpoint.work.saturating_add(self.machine.take_work());
+        let Some(engine) = self.engine.as_ref().filter(|_| self.journal.is_synced(self.checkpoint.sync))
         else {
             return;
         };
-        checkpoint.work += self.machine.take_work();
-        if !journal.is_synced(checkpoint.sync) {
-            return;
+        if self.checkpoint.is_under_way() && !self.checkpoint_fits(self.journal.image_bytes) {
+            return self.checkpoint.abandon();
         }
-        if let Some(image) = &mut checkpoint.image {
+        if let Some(image) = &mut self.checkpoint.image {
             let piece = image.next();
-            journal.append(
-                &piece.as_ref().map_or(Record::End, |piece| Record::Piece(Raw(piece))),
-                &mut self.out,
-            );
-            checkpoint.image.take_if(|_| piece.is_none());
-        } else if journal.turn_bytes + checkpoint.work > journal.image_bytes.max(self.setup.log_bytes)
-            && !engine.has_work()
-        {
-            journal.append(&engine.begin(&self.ledger), &mut self.out);
-            (checkpoint.image, checkpoint.work) = (Some(self.machine.image()), 0);
+            let record = piece.as_ref().map_or(Record::End, |piece| Record::Piece(Raw(piece)));
+            self.journal.append(&record, &mut self.out);
+            self.checkpoint.image.take_if(|_| piece.is_none());
+        } else if self.is_checkpoint_due() && !engine.has_work() {
+            self.journal.append_noting(&engine.begin(&self.ledger), &self.notes(now), &mut self.out);
+            (self.checkpoint.image, self.checkpoint.work) = (Some(self.machine.image()), 0);
         } else {
             return;
         }
-        checkpoint.sync = journal.sync(now.at, &mut self.out);
+        self.checkpoint.sync = self.journal.sync(now.at, &mut self.out);
+    }
+
+    /// True if the log has outgrown the last image or the disk, and there is room for a new image.
+    fn is_checkpoint_due(&self) -> bool {
+        let grown = (self.journal.bytes() - self.journal.image_bytes).saturating_add(self.checkpoint.work);
+        (grown > self.journal.image_bytes.max(self.setup.log_bytes) || self.checkpoint_makes_room())
+            && self.checkpoint_fits(0)
     }
 
     /// Writes a checkpoint at once, as the next turns would not fit the last one.
     pub(super) fn write_whole_checkpoint(&mut self, pieces: impl Iterator<Item = Vec<u8>>, now: Now) {
+        let notes = self.notes(now);
         let Some(engine) = &mut self.engine else { return };
-        self.journal.append(&engine.begin(&self.ledger), &mut self.out);
+        self.journal.append_noting(&engine.begin(&self.ledger), &notes, &mut self.out);
         pieces.for_each(|piece| self.journal.append(&Record::Piece(Raw(&piece)), &mut self.out));
         self.journal.append(&Record::End, &mut self.out);
         self.checkpoint = Checkpoint { sync: self.journal.sync(now.at, &mut self.out), ..Checkpoint::new() };
@@ -104,10 +118,15 @@ impl<M: Machine, T> Group<M, T> {
     /// while it is in the cache.
     pub(super) fn trim_log(&mut self) {
         let Some(engine) = &mut self.engine else { return };
+        engine.trim(self.peers.applied_by_all(engine.group).min(engine.matched_by_all()), 0);
         let sends_snapshot =
             self.leadership.as_ref().is_some_and(|leadership| !leadership.snapshots.is_empty());
-        let kept = self.setup.log_bytes * if sends_snapshot { SNAPSHOT_FACTOR } else { 1 };
-        engine.trim(self.peers.applied_by_all(engine.group), kept);
+        if !sends_snapshot {
+            let has_memory = self.room.backlog_max.is_none();
+            let unneeded = if has_memory { self.peers.applied_by_running(engine.group) } else { u64::MAX };
+            engine.trim(unneeded, self.setup.log_bytes);
+        }
+        engine.trim(u64::MAX, RUNNING_FACTOR * self.setup.log_bytes);
     }
 
     pub(super) fn send_snapshots(&mut self, now: Now) {
@@ -188,6 +207,10 @@ impl<M: Machine, T> Group<M, T> {
     fn install(&mut self, incoming: Incoming<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
         let bytes = incoming.bytes();
         let Incoming { head, loader, pieces, .. } = incoming;
+        if self.is_contradicted_by(&head) {
+            return self.diverge(now);
+        }
+        let is_sequel = Some(head.group) == self.id();
         if Some(head.group) > self.id() {
             let mut engine = Engine::new(head.group, self.replica, Log::default(), 0);
             if !engine.restore(&head, leader, term) {
@@ -201,12 +224,16 @@ impl<M: Machine, T> Group<M, T> {
         {
             return;
         }
-        self.leadership = None;
+        (self.leadership, self.measured) = (None, None);
         self.machine.install(loader);
         self.clock = Clock::new(head.index, head.ledger.time.time, now);
         self.ledger = head.ledger;
         self.proposals.confirm(self.ledger.count(self.setup.node, self.setup.run), now.at);
+        // After a crash between the two steps the node has no journal, and so takes a new id.
+        if self.room.disk_free < bytes + SLACK_BYTES {
+            self.journal.clear(&mut self.out);
+        }
         self.write_whole_checkpoint(pieces.into_iter(), now);
-        self.out.push(Effect::Event(Event::Installed { bytes }));
+        self.out.push(Effect::Event(Event::Installed { bytes, is_sequel }));
     }
 }

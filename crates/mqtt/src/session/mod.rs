@@ -220,24 +220,32 @@ pub struct Session {
     acks: AckQueue,
 }
 
+/// Returns the most QoS 1 and 2 messages that a connection has in flight.
+pub fn inflight_max(connect: &Connect<'_>, zone: &Zone) -> u16 {
+    let receive_max = |property| if let Property::ReceiveMax(max) = property { Some(max) } else { None };
+    connect
+        .properties
+        .iter()
+        .find_map(receive_max)
+        .unwrap_or(u16::MAX)
+        .min(zone.max_inflight.unwrap_or(u16::MAX))
+}
+
 impl Session {
     /// Creates the state after a valid CONNECT. `inflight` has the unfinished messages of an earlier connection. Call
     /// [`Session::resend`] after the CONNACK to send them again.
     pub fn open(connect: &Connect<'_>, zone: &Zone, inflight: Inflight, now: Now) -> Session {
         let version = connect.version;
-        let mut receive_max = u16::MAX;
         let mut client_packet_max = PACKET_BYTES_MAX;
         let mut alias_max = 0;
         for property in connect.properties.iter() {
             match property {
-                Property::ReceiveMax(max) => receive_max = max,
                 Property::MaxPacketSize(max) => client_packet_max = max.min(PACKET_BYTES_MAX),
                 Property::TopicAliasMax(max) => alias_max = max,
                 _ => {}
             }
         }
-        let inflight_max = zone.max_inflight.map_or(receive_max, |max| max.min(receive_max));
-        let (outgoing, awaiting_rel) = Outgoing::resume(inflight, inflight_max, alias_max);
+        let (outgoing, awaiting_rel) = Outgoing::resume(inflight, inflight_max(connect, zone), alias_max);
         let rules = Rules::new(version, zone, client_packet_max);
         Session {
             rules,

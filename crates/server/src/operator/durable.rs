@@ -1,23 +1,37 @@
 //! Sessions on the disks of the nodes.
 
-use admin::api::durable::{DurableSessions, NodeDurable, StoredSessions};
+use admin::api::durable::{Adoption, DurableSessions, NodeDurable, StoredSessions};
 use admin::api::{Gathered, Result, Scope};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::Operator;
 use super::ask::Question;
+use crate::replica::{self, ReplicaMessage};
 use crate::shard::message::ShardCommand;
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum DurableQuestion {
     DurableSessions,
+    AdoptSessions,
 }
 
 impl Question for DurableQuestion {
     async fn answer(self, node: &Operator) -> Value {
+        match self {
+            DurableQuestion::DurableSessions => json!(node.stored_sessions().await),
+            DurableQuestion::AdoptSessions => {
+                let left = replica::hand_over::adopt_all(&node.shards).await;
+                json!((left, node.stored_sessions().await.replica.is_some_and(|replica| replica.has_quorum)))
+            }
+        }
+    }
+}
+
+impl Operator {
+    async fn stored_sessions(&self) -> StoredSessions {
         let mut all = StoredSessions::default();
-        for shard in node.ask_all(ShardCommand::DurableSessions).await {
+        for shard in self.ask_all(ShardCommand::DurableSessions).await {
             all.enabled |= shard.enabled;
             all.replica = all.replica.or(shard.replica);
             all.sessions += shard.sessions;
@@ -25,7 +39,7 @@ impl Question for DurableQuestion {
             all.waiting += shard.waiting;
             all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
         }
-        json!(all)
+        all
     }
 }
 
@@ -35,5 +49,22 @@ impl DurableSessions for Operator {
             self.gather(Scope::Cluster, DurableQuestion::DurableSessions).await?;
         let items = items.into_iter().map(|(node, sessions)| NodeDurable { node, sessions }).collect();
         Ok(Gathered { items, silent })
+    }
+
+    async fn adopt_sessions(&self) -> Result<Adoption> {
+        let Gathered { items, mut silent } =
+            self.gather::<(u64, bool)>(Scope::Cluster, DurableQuestion::AdoptSessions).await?;
+        silent.extend(self.status().await.stopped_nodes);
+        silent.sort();
+        silent.dedup();
+        Ok(Adoption {
+            left: items.iter().map(|(_, (left, _))| left).sum(),
+            has_quorum: items.iter().all(|(_, (_, has_quorum))| *has_quorum),
+            silent,
+        })
+    }
+
+    async fn found_sessions(&self) -> bool {
+        replica::ask(&self.shards, ReplicaMessage::Found).await == Some(true)
     }
 }

@@ -1,5 +1,6 @@
 //! The journal of the replica in `data/replica`, and the thread that writes it. One sync serves all records that have gathered.
 
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -7,30 +8,39 @@ use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use broker::replicated::Sessions;
-use consensus::{Bytes, Recovery};
+use consensus::{Bytes, Recovery, Room};
 use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::Segments;
 
+use super::stamp;
+
 const DIR: &str = "replica";
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
-/// Free bytes below which messages are refused, or a tenth of a small disk. The rest is for acknowledgements and checkpoints, which
-/// make room.
+const STAMP_EVERY: Duration = Duration::from_secs(1);
+/// Bytes of records after which the free space is looked at sooner.
+const LOOK_BYTES: usize = 1 << 20;
+/// See [`Room::disk_reserve`]. It is a tenth of a small disk.
 const RESERVE_BYTES: u64 = 128 << 20;
+/// A file of this size is deleted when other programs have filled the disk, so that consumers can still take their messages.
+const BALLAST: &str = "replica.ballast";
+const BALLAST_BYTES: u64 = 8 << 20;
 
 pub enum Job {
     Append(u64, Vec<Bytes>),
     Sync(Callback),
     /// Removes records before this one.
     Trim(u64),
+    /// Keeps the present files below `data/backup`.
+    BackUp,
 }
 
 #[derive(Clone, Default)]
 pub struct DiskState {
     /// The reason why writes fail now.
     pub error: Option<String>,
-    pub is_nearly_full: bool,
+    pub room: Room,
 }
 
 pub struct Journal {
@@ -57,8 +67,13 @@ impl Journal {
         if segments.is_torn {
             recovery.torn();
         }
-        let ((jobs, inbox), state) = (mpsc::channel(), Arc::default());
-        let writer = Writer { segments, inbox, data_dir: data_dir.to_owned(), state: Arc::clone(&state) };
+        if stamp::is_copy(&dir) {
+            recovery.copied();
+        }
+        let ((jobs, inbox), state, now) = (mpsc::channel(), Arc::default(), Instant::now());
+        let (data_dir, shared) = (data_dir.to_owned(), Arc::clone(&state));
+        let writer = Writer { segments, inbox, data_dir, state: shared, unseen_bytes: 0, stamp_at: now };
+        writer.measure();
         Ok((Journal { jobs, unstarted: Some(writer), state }, recovery))
     }
 
@@ -101,6 +116,9 @@ struct Writer {
     inbox: Receiver<Vec<Job>>,
     data_dir: PathBuf,
     state: Arc<Mutex<DiskState>>,
+    /// Written since the last look at the free space.
+    unseen_bytes: usize,
+    stamp_at: Instant,
 }
 
 impl Writer {
@@ -116,13 +134,41 @@ impl Writer {
                 Err(mpsc::RecvTimeoutError::Timeout) => self.persist(Segments::remove_spare_files),
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
-            if Instant::now() >= look_at {
-                look_at = Instant::now() + LOOK_EVERY;
-                let disk = rustix::fs::statvfs(&self.data_dir);
-                let is_short = disk
-                    .is_ok_and(|d| d.f_bavail * d.f_frsize < RESERVE_BYTES.min(d.f_blocks * d.f_frsize / 10));
-                self.state.lock().is_nearly_full = is_short;
+            if Instant::now() >= look_at || self.unseen_bytes >= LOOK_BYTES {
+                (look_at, self.unseen_bytes) = (Instant::now() + LOOK_EVERY, 0);
+                self.look();
             }
+        }
+    }
+
+    /// Gives spare files back while the disk is short, and keeps the ballast while it is not.
+    fn look(&mut self) {
+        let (Room { disk_free, disk_reserve, .. }, ballast) = (self.measure(), self.data_dir.join(BALLAST));
+        if disk_free < 2 * disk_reserve {
+            self.persist(Segments::remove_spare_files);
+            self.measure();
+        } else if let Ok(file) = fs::File::create_new(&ballast) {
+            let bytes = BALLAST_BYTES.min(disk_reserve as u64 / 2);
+            // Some file systems cannot do that. They have no ballast then.
+            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+        }
+    }
+
+    fn measure(&self) -> Room {
+        let room = rustix::fs::statvfs(&self.data_dir).map_or(Room::default(), |disk| Room {
+            disk_free: (disk.f_bavail * disk.f_frsize) as usize,
+            disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10) as usize,
+            backlog_max: None,
+        });
+        self.state.lock().room = room;
+        room
+    }
+
+    fn back_up(&self) {
+        let to = self.data_dir.join("backup").join(platform::Clock::epoch().0.to_string());
+        let made = fs::DirBuilder::new().recursive(true).mode(0o700).create(&to);
+        if let Err(error) = made.and_then(|()| back_up(&self.data_dir, &to)) {
+            tracing::error!(%error, "the journal of replicated sessions cannot be copied to data/backup");
         }
     }
 
@@ -130,7 +176,11 @@ impl Writer {
         let mut waiting = Vec::new();
         for job in jobs {
             match job {
-                Job::Append(number, record) => self.segments.append(number, &record),
+                Job::Append(number, record) => {
+                    self.unseen_bytes += record.iter().map(Bytes::len).sum::<usize>();
+                    self.segments.append(number, &record);
+                }
+                Job::BackUp => self.back_up(),
                 Job::Sync(done) => waiting.push(done),
                 Job::Trim(first) => self.persist(|segments| segments.trim(first)),
             }
@@ -139,12 +189,23 @@ impl Writer {
             }
         }
         self.persist(if waiting.is_empty() { Segments::write } else { Segments::sync });
+        // The first sync has the new id of a replica that began with a copy.
+        let is_stamp_due = !waiting.is_empty() && Instant::now() >= self.stamp_at;
         waiting.into_iter().for_each(|done| done());
+        if is_stamp_due {
+            self.stamp_at = Instant::now() + STAMP_EVERY;
+            // Without a stamp only the other nodes can recognise a copy.
+            let _ = stamp::renew(&self.data_dir.join(DIR));
+        }
     }
 
     /// Tries until the disk does it.
     fn persist(&mut self, action: impl Fn(&mut Segments) -> io::Result<()>) {
         while let Err(error) = action(&mut self.segments) {
+            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+            if is_full && fs::remove_file(self.data_dir.join(BALLAST)).is_ok() {
+                continue;
+            }
             if self.state.lock().error.replace(error.to_string()).is_none() {
                 tracing::error!(%error, "the journal of replicated sessions cannot be written, trying again");
             }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use admin::api::durable::{ReplicaStatus, Role};
 use broker::replicated::Figures;
-use consensus::{Event, NodeKey, Now, Standing};
+use consensus::{Event, NodeKey, Now, Shortage, Standing};
 use serde_json::json;
 
 use super::{Host, View};
@@ -15,6 +15,9 @@ const NO_COPY: &str = "sessions_no_copy";
 const COPY_MISSING: &str = "sessions_copy_missing";
 const NOT_REPLICATED: &str = "sessions_not_replicated";
 const DISK_FULL: &str = "sessions_disk_full";
+const MEMORY_FULL: &str = "sessions_memory_full";
+const NOT_FOUNDED: &str = "sessions_not_founded";
+const DIVERGED: &str = "sessions_diverged";
 const RECOVERED: &str = "sessions_recovered";
 /// Milliseconds between two looks at the replica.
 const LOOK_MS: u64 = 250;
@@ -88,7 +91,7 @@ impl Host {
         }
         self.alarms.look_at = now.at + LOOK_MS;
         let status = self.status(now);
-        let faults = status.as_ref().map(|status| self.faults(status)).unwrap_or_default();
+        let faults = status.as_ref().map(|status| self.faults(status, now)).unwrap_or_default();
         self.alarms.faults.retain(|name, _| {
             let lasts = faults.iter().any(|(fault, _)| fault == name);
             if !lasts {
@@ -108,14 +111,32 @@ impl Host {
     }
 
     /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
-    fn faults(&self, status: &ReplicaStatus) -> Vec<(&'static str, String)> {
-        let disk_full = "This node refuses messages for persistent sessions, as its disk is nearly full. Clients can still take theirs. \
-                         Make room there";
+    fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
+        let Some((replica, view)) = &self.running else { return Vec::new() };
+        let group = replica.figures(now).unwrap_or_default().group;
+        if group.is_held_back {
+            let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data, and its cluster may be \
+                           out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is the first node of a new cluster, \
+                           start another one or run `emqx_ctl durable found`";
+            return vec![(NOT_FOUNDED, message.to_owned())];
+        }
+        let shortage = group.shortage.map_or((DISK_FULL, None), |shortage| {
+            let (name, node, what) = match shortage {
+                Shortage::Disk(node) => (DISK_FULL, node, "disk"),
+                Shortage::Memory(node) => (MEMORY_FULL, node, "memory (node.max_memory)"),
+            };
+            let message = format!(
+                "This node refuses messages for persistent sessions, as the {what} of {} is nearly full. Clients can still take theirs. \
+                 Make room there, or end the sessions with the longest queues",
+                view.name(node)
+            );
+            (name, Some(message))
+        });
         let faults = [
             (NO_QUORUM, self.no_quorum(status)),
             (NO_COPY, no_copy(status)),
             (COPY_MISSING, copy_missing(status)),
-            (DISK_FULL, self.journal.state().is_nearly_full.then(|| disk_full.to_owned())),
+            shortage,
             (NOT_REPLICATED, self.not_replicated(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
@@ -161,16 +182,28 @@ impl Host {
         match event {
             Event::Founded => tracing::info!("this node has begun the log of replicated sessions"),
             Event::Elected { term } => tracing::info!(term, "this node leads the replicated sessions"),
-            Event::Installed { bytes } => {
+            Event::Installed { bytes, .. } => {
                 tracing::info!(bytes, "this node has got a copy of the replicated sessions")
             }
             Event::Damaged => tracing::warn!(
                 "the journal of replicated sessions may lack records: this node votes again when it has got them from others"
             ),
+            Event::OldCopy => tracing::warn!(
+                "data/replica is a copy, and may lack messages that this node has confirmed: it votes again when it has caught up"
+            ),
+            Event::Diverged => {
+                let message = format!(
+                    "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. \
+                     This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of \
+                     subscriptions may be lost. Its former copy is in data/backup. This alarm stays until it is cleared: emqx_ctl \
+                     alarms deactivate {DIVERGED}"
+                );
+                control.activate(DIVERGED, json!({}), message);
+            }
             Event::Recovered { gone } => {
                 let gone = self.running.as_ref().map(|(_, view)| view.names(&gone)).unwrap_or_default();
                 let message = format!(
-                    "The copies of the sessions on {} are removed or damaged, and the others were no quorum. The cluster goes on with \
+                    "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
                      the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
                      until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
                     gone.join(", ")

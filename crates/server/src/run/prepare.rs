@@ -62,7 +62,9 @@ impl PreparedNode {
         let (session_logs, stored_sessions) =
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
-        let replica = Box::new(Host::new(journal, recovery, settings, broker_settings(settings)));
+        let discovery = Arc::new(DiscoveryHandle::default());
+        let replica =
+            Box::new(Host::new(journal, recovery, settings, broker_settings(settings), discovery.clone()));
 
         let unstarted = (0..count).map(|_| shard::prepare()).collect::<Result<Vec<_>, _>>();
         let unstarted = unstarted.map_err(|e| StartError(format!("A shard cannot start: {e}")))?;
@@ -94,7 +96,6 @@ impl PreparedNode {
         let saved = SavedState::read(&settings.node.data_dir).map_err(StartError)?;
         let setup = cluster_setup(settings, name.clone(), &saved);
         control::refuse_copy(&setup, &bus, &clock).await.map_err(StartError)?;
-        let discovery = Arc::new(DiscoveryHandle::default());
         let parts = Parts {
             setup,
             saved,

@@ -141,7 +141,7 @@ pub fn read<'a>(
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
     };
-    let grant = match admit(&request, listener, source.earlier, shared) {
+    let grant = match admit(&request, &connect, listener, source.earlier, shared) {
         Ok(Admitted::Now(grant)) => grant,
         Ok(Admitted::Later(check)) => {
             return ConnectOutcome::Check { capabilities: ClientCapabilities::from(&connect), check };
@@ -259,6 +259,7 @@ enum Admitted {
 /// Checks whether a client may connect now. Returns the reason if it is refused.
 fn admit(
     request: &LoginRequest<'_>,
+    connect: &Connect<'_>,
     listener: &Listener,
     earlier: Option<SlowAnswer>,
     shared: &Shared,
@@ -266,7 +267,8 @@ fn admit(
     if shared.is_closed.load(Ordering::Acquire) {
         return Err(Reason::ServerUnavailable);
     }
-    if shared.memory.pressure() >= Pressure::Admission {
+    // Another client may come for its queue, which frees memory. Its shard decides.
+    if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);
     }
     match shared.access_control.decide(request, &listener.zone, earlier) {

@@ -483,6 +483,7 @@ impl Effects for ShardEffects {
                 (client, Some(cause))
             }
             Event::Refused { client, reason } => {
+                self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
                 self.remember(&client.client_id, What::Refused(reason), client.peer);
                 let who = ClientIdentity { client_id: &client.client_id, username: None, peer: client.peer };
                 return disconnects::client_refused(&who, reason);

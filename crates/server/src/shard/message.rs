@@ -183,6 +183,8 @@ pub enum ShardCommand {
     LaneBacklogs(Reply<Vec<LaneBacklog>>),
     /// Sessions on disk, and connections that wait for it.
     DurableSessions(Reply<StoredSessions>),
+    /// See [`broker::Shard::adopt_all`].
+    AdoptAll(Reply<usize>),
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
     /// Publishes a message of the node itself.

@@ -54,9 +54,8 @@ impl World {
         let (fault, count) = (FAULTS[self.rng.random_range(0..FAULTS.len())], self.hosts.len());
         let (n, until) = (self.rng.random_range(0..count), self.now + self.rng.random_range(10..4_000));
         let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
-        // One of two nodes gives up its vote when it stops. It has forgotten that at its start, and lacks what the other did alone.
-        let has_one_disk =
-            count == 1 || (count == 2 && !self.hosts.iter().all(|host| host.is_ready(self.now)));
+        // A node may give up its vote when it stops. It has forgotten that at its start, and lacks what another one did alone.
+        let has_one_disk = count == 1 || !self.hosts.iter().all(|host| host.is_ready(self.now));
         if is_loss && (has_one_disk || !self.is_healthy()) {
             return;
         }
@@ -67,12 +66,7 @@ impl World {
             Fault::Kill => self.kill(n),
             Fault::PowerCut => self.cut_power(n),
             Fault::PowerCutEverywhere => (0..count).for_each(|n| self.cut_power(n)),
-            Fault::Stop => {
-                if let Some(process) = &mut host.process {
-                    process.shard.drain(Now(self.now), &mut process.io);
-                    process.is_stopping = true;
-                }
-            }
+            Fault::Stop => self.stop(n),
             Fault::Pause => {
                 host.paused_until = until;
                 self.at(until, Event::Input(n, Input::Wake));
@@ -109,6 +103,14 @@ impl World {
         }
         if is_loss {
             self.kill(n);
+        }
+    }
+
+    /// The process ends when the others can do without it.
+    pub(super) fn stop(&mut self, n: usize) {
+        if let Some(process) = &mut self.hosts[n].process {
+            process.shard.drain(Now(self.now), &mut process.io);
+            process.is_stopping = true;
         }
     }
 

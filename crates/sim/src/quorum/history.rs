@@ -138,7 +138,8 @@ impl History {
             Event::Elected { .. } => self.counts.elections += 1,
             Event::Installed { .. } => self.counts.snapshots += 1,
             Event::Recovered { .. } => self.counts.recoveries += 1,
-            Event::Founded | Event::Damaged => {}
+            Event::Diverged => panic!("the log has one history"),
+            Event::Founded | Event::Damaged | Event::OldCopy => {}
         }
     }
 }

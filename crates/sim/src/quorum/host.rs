@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use broker::replicated::{Figures, Output, Replica, Sessions};
 use broker::routes::Change;
 use broker::{ConnId, Settings};
-use consensus::{Effect, NodeKey, Recovery, Setup, Standing};
+use consensus::{Effect, NodeKey, Recovery, Setup, Standing, Uptime};
 use mqtt::{Epoch, Now, Version};
 use rand::RngExt;
 use rand::rngs::StdRng;
@@ -30,13 +30,15 @@ pub(super) enum Input {
     Close(u64),
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Disk {
     pub records: BTreeMap<u64, Vec<u8>>,
     /// The records before this one survive a power cut.
     pub synced: u64,
     /// Something unreadable follows the last record.
     pub is_torn: bool,
+    /// The node can tell that these are not the files which it has written.
+    pub is_copy: bool,
     pub busy_until: u64,
 }
 
@@ -44,6 +46,8 @@ pub(super) struct Host {
     pub key: NodeKey,
     pub disk: Disk,
     pub process: Option<Process>,
+    /// An operator keeps it down.
+    pub is_retired: bool,
     run: u64,
     /// Its wall clock at the time 0.
     pub epoch: u64,
@@ -65,6 +69,7 @@ impl Host {
             key,
             disk,
             process: None,
+            is_retired: false,
             run: 0,
             epoch: 1 << 40,
             paused_until: 0,
@@ -90,7 +95,7 @@ impl Host {
 
 impl World {
     pub(super) fn start(&mut self, n: usize) {
-        if self.hosts[n].process.is_some() {
+        if self.hosts[n].process.is_some() || self.hosts[n].is_retired {
             return;
         }
         self.trace(format_args!("n{n} starts"));
@@ -100,11 +105,16 @@ impl World {
         if host.disk.is_torn {
             recovery.torn();
         }
+        if host.disk.is_copy {
+            recovery.copied();
+        }
         // Opening the journal syncs it.
         host.disk.synced = host.disk.records.last_key_value().map_or(0, |(last, _)| last + 1);
         (host.run, host.paused_until) = (host.run + 1, 0);
         let log_bytes = [2_000, 20_000, 1 << 20][self.rng.random_range(0..3)];
-        let setup = Setup { node: host.key, run: host.run, seed, is_wanted: true, voters: 3, log_bytes };
+        let uptime = Uptime { boot: 1 + seed % 2, ms: 0 };
+        let setup =
+            Setup { node: host.key, run: host.run, seed, is_wanted: true, voters: 3, log_bytes, uptime };
         let replica = Replica::new(setup, recovery, &Settings::default(), host.clock(self.now));
         host.process = Some(Process::new(replica, seed));
         self.take(n, Input::View);
@@ -148,7 +158,8 @@ impl World {
                 if self.rng.random_ratio(1, 10) && self.now > 0 { Standing::Absent } else { Standing::Down };
             (host.key, if is_running { Standing::Running } else { away })
         });
-        others.chain(self.gone.iter().map(|key| (*key, Standing::Gone))).collect()
+        let down = self.down.iter().map(|key| (*key, Standing::Down));
+        others.chain(down).chain(self.gone.iter().map(|key| (*key, Standing::Gone))).collect()
     }
 
     fn take(&mut self, n: usize, input: Input) {
@@ -165,8 +176,10 @@ impl World {
             (Input::View, Some(process)) => process.replica.set_nodes(&view, now),
             (Input::Frame(from, frame), Some(process)) => process.replica.receive(from, &frame, now),
             (Input::Synced(run, number), Some(process)) if run == host.run => {
+                let copied = host.disk.synced;
                 (host.disk.synced, host.disk.is_torn) =
                     (number, host.disk.is_torn && number <= host.disk.synced);
+                host.disk.is_copy &= number <= copied;
                 process.replica.synced(number);
             }
             (Input::Routes(run, changes), Some(process)) if run == host.run => {
@@ -224,6 +237,7 @@ impl World {
         }
         effects.into_iter().for_each(|effect| self.carry_out(n, effect));
         if has_stopped {
+            self.trace(format_args!("n{n} has stopped"));
             self.kill(n);
         }
     }

@@ -28,6 +28,8 @@ pub(super) struct Io {
     pub interest: Interest,
     /// Sorted by their attempts, which are the numbers of their connections.
     pub sockets: Vec<Socket>,
+    /// Connections that were ended for the sake of the log.
+    pub dismissed: u64,
 }
 
 impl Process {
@@ -42,7 +44,7 @@ impl Process {
             max_inflight: Some(4),
             ..Zone::default()
         };
-        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new() };
+        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: 0 };
         Process { shard: Shard::new(config), replica, io, is_stopping: false, zone: Arc::new(zone) }
     }
 
@@ -113,7 +115,8 @@ impl Effects for Io {
         &mut self.socket(conn).out
     }
 
-    fn close(&mut self, conn: ConnId, _: Cause) {
+    fn close(&mut self, conn: ConnId, cause: Cause) {
+        self.dismissed += u64::from(cause == Cause::NoQuorum);
         assert!(!std::mem::replace(&mut self.socket(conn).ended, true), "a connection is closed once");
     }
 

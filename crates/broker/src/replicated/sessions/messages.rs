@@ -11,10 +11,10 @@ use super::Sessions;
 use crate::frame::{self, HOPS_MAX, Reach};
 use crate::groups::{Pick, shared_key, tag_of};
 use crate::replicated::notice::Notice;
-use crate::replicated::queue::{Item, Queue};
+use crate::replicated::queue::Queue;
 use crate::replicated::request::Publisher;
 use crate::replicated::run::Requests;
-use crate::replicated::session::{Parting, Presence, Session};
+use crate::replicated::session::{Parting, Presence};
 use crate::routes::shared;
 use crate::subscription::Target;
 
@@ -97,19 +97,11 @@ impl Sessions {
         }
     }
 
-    /// Gives the messages of shared groups that an ended session had to other members. QoS 2 messages that may have been sent are
-    /// left out [MQTT-4.8.2-5].
-    pub(super) fn give_back(&mut self, session: &Session) {
-        let is_owed =
-            |item: &&Item| item.qos() == 1 || (item.qos() == 2 && item.position >= session.queue.handed);
-        for item in session.queue.items.iter().filter(|item| item.group != 0).filter(is_owed) {
-            let key = session.subscriptions.iter().map(|s| &s.filter).find(|key| tag_of(key) == item.group);
-            if let (Some(key), Some(message)) = (key, &item.message) {
-                let publication =
-                    Publication { messages: slice::from_ref(message), view: &message.view(), seen: u64::MAX };
-                self.queue_shared(key, Pick::Sticky(item.position), HOPS_MAX, publication);
-            }
-        }
+    /// Gives a message that one member of a shared group had to another one.
+    pub(super) fn requeue_shared(&mut self, key: &str, pick: Pick, hops: u8, message: &Message) {
+        let publication =
+            Publication { messages: slice::from_ref(message), view: &message.view(), seen: u64::MAX };
+        self.queue_shared(key, pick, hops, publication);
     }
 
     pub(super) fn queue_retained(&mut self, slot: u32, message: Message, options: u32, since: u64) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use consensus::NodeKey;
 
-use super::Sessions;
+use super::{RULES_GROUPS, Sessions};
 use crate::Cause;
 use crate::replicated::lazy::Lazy;
 use crate::replicated::notice::{Answer, Attached, Notice};
@@ -39,11 +39,13 @@ impl Sessions {
         let slot = kept.unwrap_or_else(|| self.begin(node, terms, Parting::Disconnected));
         self.attachments += 1;
         let (attachment, index) = (self.attachments, self.at.index);
+        let (unix, counts_sent) = (self.at.unix, self.at.rules >= RULES_GROUPS);
         self.update(slot, |session| {
+            let facts = counts_sent.then(|| session.widened(terms.facts.0, unix)).flatten();
             session.presence = Presence::Attached { address, attachment };
             (session.node, session.attached_in) = (node, index);
             (session.rules, session.facts, session.will) =
-                (terms.rules, terms.facts.0.into(), will.map(Box::new));
+                (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
         let Session { created_at, subscriptions, awaiting_rel, queue, .. } = &self.table[slot];
         Answer::Attached(Box::new(Attached {
@@ -98,6 +100,7 @@ impl Sessions {
             session.presence = presence;
             session.awaiting_rel.shrink_to_fit();
         });
+        self.give_back_left(slot);
         self.change_queue(slot, |queue| queue.items.shrink_to_fit());
         self.expire_session(slot);
     }

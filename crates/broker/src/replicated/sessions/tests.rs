@@ -108,9 +108,11 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
         let (mut rng, mut all, mut late) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 1));
         for index in 1..400 {
             let (bytes, seen) = (request(&mut rng, &all), index - rng.below(2));
+            let rules = one_of(&mut rng, &[0, Sessions::RULES]);
             let (before, frozen): (Vec<_>, _) = (all.image().collect(), all.image());
             for (sessions, own) in [(&mut all, Some(node)), (&mut late, None)] {
-                let position = Position { index, time: index * 200, unix: 0, own, is_author: own.is_some() };
+                let position =
+                    Position { index, time: index * 200, unix: 0, own, is_author: own.is_some(), rules };
                 sessions.apply(node, seen, &bytes, position);
                 sessions.expire(position);
             }
@@ -173,7 +175,14 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
         for index in 1..200 {
             let is_run = rng.below(4) == 0;
             let requests = if is_run { run(&mut rng, &whole) } else { vec![request(&mut rng, &whole)] };
-            let position = Position { index, time: index * 200, unix: 0, own: Some(node), is_author: true };
+            let position = Position {
+                index,
+                time: index * 200,
+                unix: 0,
+                own: Some(node),
+                is_author: true,
+                rules: Sessions::RULES,
+            };
             whole.apply(node, index, &requests.concat(), position);
             requests.iter().for_each(|request| single.apply(node, index, request, position));
             assert!(whole.image().eq(single.image()), "seed {seed}, entry {index}");

@@ -123,6 +123,7 @@ impl Worker {
                 answer(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0)))
             }
             ShardCommand::DurableSessions(reply) => answer(reply, self.durable_sessions(now)),
+            ShardCommand::AdoptAll(reply) => answer(reply, shard.adopt_all()),
             ShardCommand::LaneBacklogs(reply) => answer(reply, fx.lanes.backlogs()),
             ShardCommand::Evict { client, reply } => {
                 shard.evict(&client, now, fx);
@@ -237,8 +238,9 @@ impl Worker {
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
-        let has_room =
-            self.has_room() && !messages.iter().any(|message| self.meets_full_lane(message.view().topic));
+        let has_room = self.has_room()
+            && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
+            && !self.shard.log_refuses(messages, &self.effects);
         let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use admin::api::durable::ReplicaStatus;
 use broker::Ticket;
 use broker::replicated::{Output, Replica};
-use consensus::{Effect, NodeKey};
+use consensus::{Effect, Event, NodeKey};
 
 use super::*;
 use crate::replica::{Job, ReplicaMessage};
@@ -43,6 +43,11 @@ impl Worker {
             ReplicaMessage::SetStopping(is_stopping, reply) => {
                 answer(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
+            ReplicaMessage::Want => host.want(),
+            ReplicaMessage::IsWantedByOthers(reply) => {
+                answer(reply, host.replica().is_some_and(|replica| replica.is_wanted_by_others(at)));
+            }
+            ReplicaMessage::Found(reply) => answer(reply, host.found(at)),
             ReplicaMessage::Wipe(reply) => {
                 let output = host.wipe();
                 self.carry_out(output, now);
@@ -62,11 +67,14 @@ impl Worker {
         let (at, frames) = (self.log_now(now), self.effects.lanes.take_replica_frames());
         let Some(host) = &mut self.host else { return };
         let is_due = !frames.is_empty() || host.wake_at.is_some_and(|due| due <= now.0);
-        let Some((replica, _)) = host.running.as_mut().filter(|_| is_due) else { return };
+        if !is_due {
+            return;
+        }
+        host.look_around(&self.shared.memory);
+        let Some((replica, _)) = &mut host.running else { return };
         for (from, frame) in frames {
             replica.receive(NodeKey::of(from.0), &frame, at);
         }
-        replica.set_disk_full(host.journal.state().is_nearly_full);
         let output = replica.turn(at);
         host.wake_at = replica.wake_at(at);
         self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
@@ -93,7 +101,10 @@ impl Worker {
                     jobs.push(Job::Sync(Box::new(move || own.send(synced))));
                 }
                 Effect::Trim(first) => jobs.push(Job::Trim(first)),
-                Effect::Event(event) => host.report(event, &self.shared.control),
+                Effect::Event(event) => {
+                    jobs.extend((event == Event::Diverged).then_some(Job::BackUp));
+                    host.report(event, &self.shared.control);
+                }
             }
         }
         host.journal.queue(jobs);

@@ -1,0 +1,60 @@
+//! Sessions and votes go to the other nodes before this one stops or leaves.
+
+use std::time::Duration;
+
+use config::Settings;
+use tokio::time::{Instant, timeout_at};
+
+use super::{ReplicaMessage, ask, is_wanted, until};
+use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
+
+/// Times after the beginning of a stop by which the sessions have to be in the log, and the others have to do without this node.
+const ADOPT_LIMIT: Duration = Duration::from_secs(4);
+const STOP_LIMIT: Duration = Duration::from_millis(7_500);
+
+/// Has all persistent sessions of this node replicated from now on. Returns the number that are not yet.
+pub async fn adopt_all(shards: &[ShardHandle]) -> usize {
+    shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::Want));
+    let mut left = 0;
+    for shard in shards {
+        left += shard.ask(ShardCommand::AdoptAll).await.unwrap_or(0);
+    }
+    left
+}
+
+/// A node that is restarted to switch to `quorum` would lose the sessions in its memory. Its file has the new setting then, or
+/// another node runs with it.
+pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, began: Instant) {
+    let next = || config::load(&settings.root, &config::Environment::of_process());
+    if is_wanted(settings)
+        || !(ask(shards, ReplicaMessage::IsWantedByOthers).await == Some(true)
+            || next().is_ok_and(|next| is_wanted(&next)))
+    {
+        return;
+    }
+    loop {
+        let sessions = adopt_all(shards).await;
+        if sessions == 0 {
+            return;
+        }
+        if Instant::now() >= began + ADOPT_LIMIT {
+            return tracing::error!(
+                sessions,
+                "sessions are not replicated yet, and those in memory end with this node: run `emqx_ctl durable adopt` before the next \
+                 node stops"
+            );
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Waits until the voters that stay are a quorum without this node.
+pub async fn before_stop(shards: &[ShardHandle], began: Instant) {
+    let handed_over = until(shards, |reply| ReplicaMessage::SetStopping(true, reply));
+    if timeout_at(began + STOP_LIMIT, handed_over).await.is_err() {
+        tracing::error!(
+            "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
+             start this node again and wait until they have caught up"
+        );
+    }
+}

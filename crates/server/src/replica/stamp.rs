@@ -1,0 +1,37 @@
+//! Tells the files that this node has written from a copy of them, such as a backup. No tool copies the time at which a file was
+//! created. So `data/replica.stamp` holds that time of itself and of the journal's directory, and is made anew as the journal grows.
+//!
+//! A snapshot of the whole file system keeps these times. Only other nodes can recognise that one.
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+
+/// False also if there is no stamp, or the file system does not keep the times.
+pub fn is_copy(journal: &Path) -> bool {
+    let stamp = journal.with_extension("stamp");
+    match (fs::read_to_string(&stamp), text(&stamp, journal)) {
+        // A power cut may leave an empty file.
+        (Ok(written), Ok(actual)) => written.ends_with('\n') && written != actual,
+        _ => false,
+    }
+}
+
+pub fn renew(journal: &Path) -> io::Result<()> {
+    let new = journal.with_extension("stamp.new");
+    let mut file = File::create(&new)?;
+    let written = text(&new, journal).and_then(|text| file.write_all(text.as_bytes()));
+    let stamp = journal.with_extension("stamp");
+    // An outdated stamp would pass for that of a copy at each start.
+    written
+        .and_then(|()| fs::rename(&new, &stamp))
+        .inspect_err(|_| [new, stamp].iter().for_each(|file| drop(fs::remove_file(file))))
+}
+
+fn text(stamp: &Path, journal: &Path) -> io::Result<String> {
+    let created = |path: &Path| -> io::Result<u128> {
+        Ok(fs::metadata(path)?.created()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())
+    };
+    Ok(format!("{} {}\n", created(stamp)?, created(journal)?))
+}

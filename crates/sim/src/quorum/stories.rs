@@ -1,0 +1,153 @@
+//! Operator stories: procedures of the manual, one at a time and under traffic. Each begins with a whole group and checks what it
+//! promises; the history checks the messages.
+
+use consensus::{NodeKey, Room};
+use rand::RngExt;
+use rand::seq::SliceRandom;
+
+use super::World;
+use super::host::{Disk, Input};
+
+/// Milliseconds after which the nodes that run have noticed a change.
+const NOTICE_MS: u64 = 3_000;
+
+impl World {
+    pub(super) fn story(&mut self) {
+        self.run_until("the group is whole before a story", |world| {
+            world.is_healthy() && world.hosts.iter().all(|host| host.is_ready(world.now))
+        });
+        let mut order: Vec<usize> = (0..self.hosts.len()).collect();
+        order.shuffle(&mut self.rng);
+        let story = self.rng.random_range(0..6);
+        self.trace(format_args!("story {story} with {order:?}"));
+        self.history.counts.faults += 1;
+        match (story, &order[..]) {
+            (0, [_, _, ..]) => self.scale_down(&order),
+            (1, [_, _, ..]) => self.replace_all(&order),
+            (2, &[restored, behind, current]) => self.restore_backup(restored, behind, current),
+            (3, _) => self.restart_with_wrong_clock(order[0]),
+            (4, _) => self.stall(order[0]),
+            _ => self.run_short(order[0]),
+        }
+        (0..self.hosts.len()).for_each(|n| self.start(n));
+    }
+
+    fn scale_down(&mut self, order: &[usize]) {
+        let (stopping, staying) = order.split_at(self.rng.random_range(1..order.len()));
+        let at_once = self.rng.random();
+        for (done, n) in stopping.iter().enumerate() {
+            self.hosts[*n].is_retired = true;
+            self.stop(*n);
+            if at_once {
+                let pause = self.rng.random_range(0..700);
+                self.run_for(pause);
+            } else {
+                self.await_stop(&stopping[..=done]);
+            }
+        }
+        self.await_stop(stopping);
+        self.run_for(NOTICE_MS);
+        assert!(staying.iter().all(|n| self.has_leader(*n)), "an orderly stop does not cost the quorum");
+        self.hosts.iter_mut().for_each(|host| host.is_retired = false);
+    }
+
+    /// Each node returns with a new address and an empty disk. Its former self stays a member that is down.
+    fn replace_all(&mut self, order: &[usize]) {
+        for &n in order {
+            self.hosts[n].is_retired = true;
+            self.stop(n);
+            self.await_stop(&[n]);
+            let host = &mut self.hosts[n];
+            (host.disk, host.is_retired) = (Disk::default(), false);
+            self.down.push(std::mem::replace(&mut host.key, NodeKey::of(self.rng.random())));
+            self.start(n);
+            self.run_until("a new node is ready", |world| world.hosts[n].is_ready(world.now));
+        }
+        self.run_until("the new nodes have the votes", World::is_healthy);
+        self.gone.append(&mut self.down);
+        self.update_views(1..300);
+    }
+
+    /// A voter starts on its backup while one other node is behind and the third one is down.
+    fn restore_backup(&mut self, restored: usize, behind: usize, current: usize) {
+        let backup = self.hosts[restored].disk.clone();
+        // Only the node that is behind can recognise a snapshot of the volume, and only by entries that are not in it.
+        let is_copy: bool = self.rng.random();
+        if !is_copy {
+            let applied = |world: &World| world.hosts[restored].figures(world.now).map(|f| f.group.applied);
+            let before = applied(self);
+            self.run_until("the log grows", |world| applied(world) > before.map(|index| index + 8));
+            self.run_for(500);
+        }
+        for (down, time) in [(&[behind][..], NOTICE_MS), (&[current, restored], 100)] {
+            for &n in down {
+                self.hosts[n].is_retired = true;
+                self.kill(n);
+            }
+            self.run_for(time);
+        }
+        self.hosts[restored].disk = Disk { is_copy, ..backup };
+        for n in [restored, behind] {
+            self.hosts[n].is_retired = false;
+            self.start(n);
+        }
+        self.run_for(NOTICE_MS);
+        assert!(!self.has_leader(restored), "a node on a backup makes no quorum");
+        self.hosts[current].is_retired = false;
+    }
+
+    fn restart_with_wrong_clock(&mut self, n: usize) {
+        (0..self.hosts.len()).for_each(|n| self.kill(n));
+        self.hosts[n].epoch += 1 << 42;
+    }
+
+    fn stall(&mut self, n: usize) {
+        let dismissed = |world: &World| -> u64 {
+            world.hosts.iter().flat_map(|host| &host.process).map(|process| process.io.dismissed).sum()
+        };
+        // Requests may wait for a second, and a new leader takes some of that.
+        self.run_for(NOTICE_MS);
+        let before = dismissed(self);
+        // Nodes that are short of memory keep less log for others, so this one may need a snapshot. It has missed the frames.
+        self.set_room(0..self.hosts.len(), Room { backlog_max: Some(usize::MAX), ..Room::default() });
+        self.cuts = (0..self.hosts.len()).map(|other| (other, n)).collect();
+        self.hosts[n].paused_until = self.now + 500;
+        self.at(self.now + 500, super::Event::Input(n, Input::Wake));
+        self.run_for(500);
+        self.cuts.clear();
+        self.set_room(0..self.hosts.len(), Room::default());
+        self.run_for(NOTICE_MS);
+        assert_eq!(dismissed(self), before, "a short stall disconnects nobody");
+    }
+
+    /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.
+    fn run_short(&mut self, n: usize) {
+        self.run_until("a message waits", |world| {
+            world.hosts[n].figures(world.now).is_some_and(|f| f.queued > 0)
+        });
+        let short = [
+            Room { backlog_max: Some(0), ..Room::default() },
+            Room { disk_free: 0, disk_reserve: 1, backlog_max: None },
+        ];
+        for room in [short[self.rng.random_range(0..2)], Room::default()] {
+            self.set_room(n..n + 1, room);
+            self.run_for(NOTICE_MS);
+            assert!(self.is_healthy(), "a shortage does not cost the quorum");
+        }
+    }
+
+    fn set_room(&mut self, hosts: std::ops::Range<usize>, room: Room) {
+        let processes = self.hosts[hosts].iter_mut().flat_map(|host| &mut host.process);
+        processes.for_each(|process| process.replica.set_room(room));
+    }
+
+    fn await_stop(&mut self, hosts: &[usize]) {
+        let began = self.now;
+        self.run_until("nodes stop", |world| hosts.iter().all(|n| world.hosts[*n].process.is_none()));
+        assert!(self.now - began < 7_000, "a stop ends within its time limit");
+    }
+
+    fn has_leader(&self, n: usize) -> bool {
+        self.hosts[n].figures(self.now).is_some_and(|figures| figures.group.leader.is_some())
+    }
+}

@@ -1,0 +1,71 @@
+//! A member of a shared group goes while it has messages. The other member gets them.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::client::prop;
+
+const GROUP: &str = "$share/g/t";
+
+/// A member that takes one message at a time, and acknowledges none.
+fn busy(node: &Node, expiry: u32, qos: u8) -> Client {
+    let mut client = node.connect("busy").expiry(expiry).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
+    client.subscribe(GROUP, qos).acknowledge_by_hand();
+    client
+}
+
+fn publish_with_qos(node: &Node, qos: u8) {
+    let mut publisher = node.client("publisher");
+    (1..=100).for_each(|number| publisher.publish("t", &number.to_string(), qos));
+}
+
+fn gets_each_once(client: &mut Client, numbers: RangeInclusive<u32>) {
+    let got: BTreeSet<u32> =
+        numbers.clone().map(|_| client.message().text().parse().expect("a number")).collect();
+    assert!(got.into_iter().eq(numbers));
+}
+
+#[test]
+fn the_unsent_qos_2_messages_of_a_member_go_to_another_when_its_node_dies() {
+    let mut nodes = quorum(3);
+    let mut member = busy(&nodes[2], 1, 2);
+    publish_with_qos(&nodes[0], 2);
+    assert_eq!(member.message().text(), "1");
+    let mut other = device(&nodes[1], "other");
+    other.subscribe(GROUP, 2);
+    nodes[2].kill();
+    gets_each_once(&mut other, 2..=100);
+    until("the one in doubt is reported", || nodes[..2].iter().any(|node| has_alarm(node, "in_doubt")));
+}
+
+#[test]
+fn the_messages_of_a_member_that_has_unsubscribed_go_to_another_when_it_disconnects() {
+    for (expiry, is_other_persistent) in [(600, true), (1, true), (1, false)] {
+        let node = &quorum(1)[0];
+        let mut member = busy(node, expiry, 1);
+        publish_with_qos(node, 1);
+        member.message();
+        let mut other = if is_other_persistent { device(node, "other") } else { node.client("other") };
+        other.subscribe(GROUP, 1);
+        member.unsubscribe(GROUP);
+        member.close();
+        gets_each_once(&mut other, 1..=100);
+    }
+}
+
+#[test]
+fn expired_messages_do_not_come_because_a_node_has_died() {
+    let node = &mut quorum(1)[0];
+    let mut client = node.connect("device").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
+    client.subscribe("t", 1).acknowledge_by_hand();
+    let mut publisher = node.client("publisher");
+    for number in 1..=50 {
+        publisher.publish_with("t", &number.to_string(), 1, false, vec![(0x02, prop::u32(3_600))]);
+    }
+    node.kill();
+    node.preload("wrong_clock");
+    node.env("WRONG_CLOCK", "7200");
+    node.start();
+    let mut client = node.connect("device").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
+    gets(node, &mut client, 1..=1);
+}

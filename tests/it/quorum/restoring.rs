@@ -1,0 +1,126 @@
+//! Nodes start with an empty disk, or with an old copy of their data.
+
+use std::fs;
+
+use super::*;
+use crate::node::copy_folder;
+
+#[derive(PartialEq)]
+enum Backup {
+    /// Files that were copied.
+    Files,
+    /// A snapshot of the volume, which its node cannot tell from the original.
+    Volume,
+}
+
+fn back_up(node: &mut Node) {
+    node.stop();
+    copy_folder(&node.root.join("data"), &node.root.join("saved"));
+    node.start();
+}
+
+/// Kills the first two nodes. The second one starts on its backup, together with the third one, which is down.
+fn restore(nodes: &mut [Node], backup: Backup) {
+    nodes[..2].iter_mut().for_each(Node::kill);
+    let data = nodes[1].root.join("data");
+    fs::remove_dir_all(&data).expect("removed");
+    fs::rename(nodes[1].root.join("saved"), &data).expect("restored");
+    if backup == Backup::Volume {
+        fs::remove_file(data.join("replica.stamp")).expect("removed");
+    }
+    nodes[1..].iter_mut().for_each(|node| _ = node.start());
+}
+
+fn is_refused_until_the_first_node_returns(nodes: &mut [Node], last: u32) {
+    nodes[1].sees(&[&nodes[1], &nodes[2]], &[&nodes[0]]);
+    assert_eq!(nodes[1].client("early").publish_with("t", "refused", 1, false, vec![]), 0x97);
+    nodes[0].start();
+    is_healthy(nodes);
+    gets(&nodes[0], &mut resumed(&nodes[1], "device"), 1..=last);
+    assert!(nodes.iter().all(|node| !has_alarm(node, "sessions_diverged")));
+}
+
+#[test]
+fn a_voter_on_a_backup_makes_no_quorum_with_a_node_that_is_behind() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[2].kill();
+    copy_folder(&nodes[1].root.join("data"), &nodes[1].root.join("saved"));
+    publish(&nodes[0], 1..=100);
+    restore(&mut nodes, Backup::Files);
+    is_refused_until_the_first_node_returns(&mut nodes, 100);
+}
+
+#[test]
+fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "device", "t", 1);
+    back_up(&mut nodes[1]);
+    publish(&nodes[1], 1..=10);
+    // A stop waits for a status of each voter.
+    nodes[2].stop();
+    publish(&nodes[0], 11..=100);
+    restore(&mut nodes, Backup::Volume);
+    is_refused_until_the_first_node_returns(&mut nodes, 100);
+}
+
+#[test]
+fn messages_that_a_volume_snapshot_has_hidden_come_when_their_last_node_returns() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[2].kill();
+    publish(&nodes[0], 1..=1);
+    copy_folder(&nodes[1].root.join("data"), &nodes[1].root.join("saved"));
+    publish(&nodes[0], 2..=100);
+    restore(&mut nodes, Backup::Volume);
+    publish(&nodes[2], 101..=110);
+    nodes[0].start();
+    until("an alarm says so", || nodes.iter().any(|node| has_alarm(node, "sessions_diverged")));
+    is_healthy(&nodes);
+    until("all nodes have all messages", || nodes.iter().all(|node| replica(node)["queued"] == 110));
+    let mut client = resumed(&nodes[1], "device");
+    let mut numbers: Vec<u32> =
+        (0..110).map(|_| client.message().text().parse().expect("a number")).collect();
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(1..=110));
+}
+
+/// A node with an empty disk whose only seed does not answer.
+fn beside_silent(seed: &Node) -> Node {
+    seed.signal("STOP");
+    let mut node = Node::new();
+    replicating(&node);
+    node.set("cluster.discovery", "static");
+    node.set("cluster.static.seeds", &seed.name);
+    node.set("mqtt.session_quorum_wait", "1s");
+    node.start();
+    assert_eq!(node.client("early").publish_with("t", "refused", 1, false, vec![]), 0x97);
+    until("an alarm says why", || has_alarm(&node, "sessions_not_founded"));
+    node
+}
+
+#[test]
+fn a_new_node_acknowledges_nothing_while_its_seeds_are_silent() {
+    let seed = &quorum(1)[0];
+    absent(seed, "device", "t", 1);
+    let node = beside_silent(seed);
+    seed.signal("CONT");
+    until("the node has joined", || {
+        replica(&node)["role"] == "voter" && replica(&node)["is_waiting"] == false
+    });
+    publish(&node, 1..=3);
+    gets(&node, &mut resumed(seed, "device"), 1..=3);
+}
+
+#[test]
+fn an_operator_lets_a_new_node_begin_without_its_seeds() {
+    let seed = &quorum(1)[0];
+    seed.ctl(&["durable", "found"]).has("Ignore.");
+    let node = beside_silent(seed);
+    node.ctl(&["durable", "found"]).has("begins the replicated sessions");
+    until("the alarm ends", || !has_alarm(&node, "sessions_not_founded"));
+    absent(&node, "device", "t", 1);
+    publish(&node, 1..=3);
+    gets(&node, &mut resumed(&node, "device"), 1..=3);
+    seed.signal("CONT");
+}

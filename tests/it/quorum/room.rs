@@ -1,0 +1,62 @@
+//! A consumer stays away until a limit is reached, and returns.
+
+use super::*;
+use crate::client::Level;
+
+#[test]
+fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
+    let node = &quorum_with(1, |node| node.set("zone.external.force_shutdown_policy", "100|64MB"))[0];
+    absent(node, "device", "t", 1);
+    publish(node, 1..=500);
+    gets(node, &mut resumed(node, "device"), 1..=500);
+}
+
+#[test]
+fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_in() {
+    let mut nodes = quorum_with(2, |node| node.set("zone.external.max_mqueue_len", "0"));
+    // The publisher's node has no limit.
+    nodes[1].stop();
+    nodes[1].set("node.max_memory", "160MB");
+    nodes[1].start();
+    let connect = |node: &Node| node.connect("device").level(Level::V311).keep().open();
+    connect(&nodes[0]).subscribe("t", 1).subscribe("status", 1);
+    let (mut publisher, payload) = (nodes[0].client("publisher"), "x".repeat(200_000));
+    let taken =
+        (0..1_000).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count();
+    assert!((50..700).contains(&taken), "{taken} messages were taken");
+    until("an alarm names the node", || {
+        let alarms = nodes[0].ctl(&["alarms", "list"]).out;
+        alarms.contains("sessions_memory_full") && alarms.contains(&nodes[1].name)
+    });
+
+    // Now the queue alone is above the limit.
+    nodes[1].stop();
+    nodes[1].set("node.max_memory", "32MB");
+    nodes[1].start();
+    assert_eq!(nodes[1].connect("stranger").expiry(600).refused(), 0x89);
+    let mut client = connect(&nodes[1]);
+    assert!(client.present);
+    (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+    until("messages are taken again", || publisher.publish_with("t", "next", 1, false, vec![]) == 0);
+}
+
+#[test]
+fn a_node_that_is_short_of_memory_admits_the_consumer_of_a_queue_in_memory() {
+    let mut node = Node::new();
+    node.set("node.max_memory", "100MB");
+    node.set("zone.external.max_mqueue_len", "0");
+    node.set("zone.external.force_shutdown_policy", "0|0MB");
+    node.start();
+    absent(&node, "device", "t", 1);
+    absent(&node, "idle", "other", 1);
+    let (mut publisher, payload) = (node.client("publisher"), "x".repeat(100_000));
+    let mut taken = 0;
+    until("memory is short", || {
+        (0..5).for_each(|_| publisher.publish("t", &payload, 1));
+        taken += 5;
+        has_alarm(&node, "high_memory_usage")
+    });
+    assert_eq!(node.connect("idle").expiry(600).refused(), 0x89);
+    let mut client = resumed(&node, "device");
+    (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+}

@@ -1,0 +1,55 @@
+//! A running cluster switches from `memory` to `quorum`, node by node.
+
+use super::*;
+use crate::node::cluster;
+
+/// Each node has one absent session with three messages.
+fn with_sessions(count: usize) -> Vec<Node> {
+    let nodes = cluster(count);
+    for (n, node) in nodes.iter().enumerate() {
+        absent(node, &format!("device-{n}"), "t", 1);
+    }
+    publish(&nodes[0], 1..=3);
+    nodes
+}
+
+fn all_have_their_messages(nodes: &[Node]) {
+    nodes[0].client("last").publish("t", "end", 1);
+    for n in 0..nodes.len() {
+        assert_eq!(resumed(&nodes[0], &format!("device-{n}")).lines_until("end"), ["t 1", "t 2", "t 3"]);
+    }
+}
+
+#[test]
+fn durable_adopt_replicates_all_sessions_before_any_node_restarts() {
+    let mut nodes = with_sessions(3);
+    nodes[1].ctl(&["durable", "adopt"]).has("All persistent sessions are replicated").ok();
+    is_healthy(&nodes);
+    for node in &mut nodes {
+        node.kill();
+        replicating(node);
+        node.start();
+    }
+    all_have_their_messages(&nodes);
+}
+
+#[test]
+fn durable_adopt_fails_while_a_member_is_down() {
+    let mut nodes = cluster(2);
+    nodes[1].kill();
+    assert!(nodes[0].ctl(&["durable", "adopt"]).fails().contains(&nodes[1].name));
+}
+
+#[test]
+fn a_node_that_stops_for_the_switch_replicates_its_sessions_by_itself() {
+    for count in [1, 3] {
+        let mut nodes = with_sessions(count);
+        replicating(&nodes[0]);
+        for node in &mut nodes {
+            node.stop();
+            replicating(node);
+            node.start();
+        }
+        all_have_their_messages(&nodes);
+    }
+}

@@ -1,0 +1,61 @@
+//! Clocks that are wrong, and messages that are due at a bad time.
+
+use super::*;
+
+const EIGHT_HOURS: &str = "28800";
+
+fn with_clock_ahead(node: &mut Node) {
+    node.preload("wrong_clock");
+    node.env("WRONG_CLOCK", EIGHT_HOURS);
+}
+
+#[test]
+fn no_session_expires_because_nodes_start_with_their_clocks_ahead() {
+    for count in [1, 3] {
+        let mut nodes = quorum(count);
+        absent(&nodes[0], "device", "t", 1);
+        publish(&nodes[0], 1..=3);
+        nodes.iter_mut().for_each(Node::kill);
+        nodes.iter_mut().for_each(with_clock_ahead);
+        nodes.iter_mut().for_each(|node| _ = node.start());
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
+
+#[test]
+fn no_session_of_local_expires_because_its_node_starts_with_its_clock_ahead() {
+    let mut node = Node::new();
+    node.set("mqtt.session_durability", "local");
+    node.start();
+    absent(&node, "device", "t", 1);
+    publish(&node, 1..=3);
+    until("the node has noted its clocks", || node.root.join("data/last-run").exists());
+    with_clock_ahead(&mut node);
+    for _ in 0..2 {
+        node.stop();
+        node.start();
+    }
+    gets(&node, &mut resumed(&node, "device"), 1..=3);
+}
+
+#[test]
+fn a_delayed_message_that_is_due_without_a_quorum_survives_a_restart() {
+    let mut nodes = quorum_with(3, |node| {
+        node.set("mqtt.session_quorum_wait", "6s");
+        crate::delayed::switch_on(node);
+    });
+    absent(&nodes[0], "device", "t", 1);
+    nodes[..2].iter_mut().for_each(Node::kill);
+    let (mut live, mut publisher) = (nodes[2].client("live"), nodes[2].client("publisher"));
+    live.subscribe("t", 1);
+    for number in ["1", "2"] {
+        publisher.publish("$delayed/1/t", number, 1);
+        assert_eq!(live.message().text(), number);
+    }
+    // The node has given up on other requests of that age.
+    assert_eq!(publisher.publish_with("t", "refused", 1, false, vec![]), 0x97);
+    nodes[2].stop();
+    nodes.iter_mut().for_each(|node| _ = node.start());
+    let mut client = resumed(&nodes[0], "device");
+    assert_eq!([(); 2].map(|()| client.message().text()), ["1", "2"]);
+}
