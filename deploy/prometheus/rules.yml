@@ -37,7 +37,7 @@ groups:
           action: "Run `emqx_ctl cluster doctor`."
 
       - alert: EmqxNodeRefuses
-        expr: emqx_problems{alarm=~"node_not_joined|sessions_(no_copy|not_founded|memory_full|disk_full)|listener_closed"} > 0
+        expr: emqx_problems{alarm=~"node_not_joined|sessions_(no_copy|not_founded|memory_full|disk_full)|listener_(closed|full)|disk_stuck"} > 0
         for: 1m
         labels: {severity: page}
         annotations:

@@ -1,4 +1,5 @@
-/* Preloaded into a node: files cannot be brought to the disk while the file named by FAILING_SYNC exists. */
+/* Preloaded into a node: files cannot be brought to the disk while the file named by FAILING_SYNC exists. A sync hangs
+ * while the one named by HANGING_SYNC exists. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>
@@ -6,7 +7,8 @@
 #include <unistd.h>
 
 static int fails(void) {
-	const char *sign = getenv("FAILING_SYNC");
+	const char *sign = getenv("FAILING_SYNC"), *hang = getenv("HANGING_SYNC");
+	while (hang && access(hang, F_OK) == 0) usleep(10000);
 	if (sign && access(sign, F_OK) == 0) {
 		errno = EIO;
 		return 1;

@@ -117,6 +117,33 @@ fn a_full_node_is_ready_only_while_no_other_member_does_better() {
 }
 
 #[test]
+fn a_node_whose_listener_is_full_sends_new_clients_to_the_others() {
+    let nodes = cluster_with(2, |node| node.set("listener.tcp.external.max_connections", "1"));
+    let only = nodes[0].client("only");
+    reports(&nodes[1], &nodes[0], "listener_full/mqtt:tcp:external");
+    until("it is not ready", || ready(&nodes[0]).0 == 503);
+    only.close();
+    are_healthy(&nodes);
+}
+
+#[test]
+fn a_node_whose_disk_hangs_sends_new_clients_to_the_others() {
+    let mut nodes = cluster(1);
+    let mut node = Node::new();
+    let switch = node.root.join("hang");
+    node.preload("failing_sync");
+    node.env("HANGING_SYNC", switch.to_str().unwrap());
+    node.start().join(&nodes[0]);
+    std::fs::write(&switch, "").unwrap();
+    node.client("p").send_publish("t", b"retained", 0, true, vec![]);
+    reports(&nodes[0], &node, "disk_stuck");
+    until("it is not ready", || ready(&node).0 == 503);
+    std::fs::remove_file(&switch).unwrap();
+    nodes.push(node);
+    are_healthy(&nodes);
+}
+
+#[test]
 fn answers_name_the_members_that_are_down_and_state_nothing_about_their_clients() {
     let nodes = cluster(2);
     let (asked, silent) = (&nodes[0], &nodes[1]);

@@ -1,6 +1,6 @@
-//! Alarms about connections: clients that read too slowly, and messages that wait for other nodes.
+//! Alarms about connections: listeners at their limit, clients that read too slowly, and messages that wait for other nodes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -10,6 +10,7 @@ use config::Settings;
 use serde_json::json;
 
 use crate::control::message::{ControlCommand, ControlHandle};
+use crate::listeners::Listeners;
 use crate::shard::message::{CongestedClient, ShardCommand, ShardHandle};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
@@ -20,6 +21,7 @@ type Congested = BTreeMap<String, (Instant, Duration)>;
 /// Activates and deactivates the alarms for as long as it is polled.
 pub fn watch(
     settings: &Settings,
+    listeners: Arc<Listeners>,
     has_peers: Arc<AtomicBool>,
     shards: Vec<ShardHandle>,
     control: ControlHandle,
@@ -27,8 +29,10 @@ pub fn watch(
     let watches_clients = settings.listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
     async move {
         let mut congested = Congested::new();
+        let mut full = BTreeSet::new();
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
+            check_listeners(&mut full, &listeners, &control);
             if has_peers.load(Ordering::Relaxed) {
                 let mut lags = Vec::new();
                 for shard in &shards {
@@ -39,6 +43,20 @@ pub fn watch(
             if watches_clients {
                 check_clients(&mut congested, &shards, &control).await;
             }
+        }
+    }
+}
+
+/// `full` has the listeners with an alarm. It ends when a hundredth of the connections is free, so that it does not flap with each client.
+fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
+    for (listener, is_open) in listeners.each() {
+        let (id, current, max) = (&listener.id, listener.current(), listener.connections_max);
+        if is_open && current >= max {
+            full.insert(id.clone());
+            let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
+            control.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+        } else if (!is_open || current < max - max / 100) && full.remove(id) {
+            control.deactivate(&format!("listener_full/{id}"));
         }
     }
 }

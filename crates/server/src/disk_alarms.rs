@@ -1,5 +1,7 @@
-//! Alarms about the disk: it refuses records, it has lost some, or the record store was damaged.
+//! Alarms about the disk: it refuses records, it hangs, it has lost some, or the record store was damaged.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use serde_json::json;
@@ -10,10 +12,14 @@ use platform::disk::Disk;
 
 /// Interval at which the disk thread and the store are checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Checks in a row at which the disk thread has not answered, until the disk counts as stuck.
+const STUCK_CHECKS: u32 = 3;
 
 /// Activates and deactivates the alarms for as long as it is polled.
 pub async fn watch(store: Store, disk: Disk, control: ControlHandle) {
+    let unanswered = Arc::default();
     loop {
+        check_progress(&disk, &unanswered, &control);
         for damage in store.take_damage() {
             let details = json!({ "files": damage.files, "backup": damage.backup });
             control.activate("store_damaged", details, describe(&damage));
@@ -38,6 +44,21 @@ pub async fn watch(store: Store, disk: Disk, control: ControlHandle) {
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }
+}
+
+/// A disk that hangs reports no error, so an empty job tests whether its thread gets on. At most one such job waits.
+fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, control: &ControlHandle) {
+    let checks = unanswered.fetch_add(1, Ordering::Relaxed);
+    if checks == 0 {
+        let unanswered = unanswered.clone();
+        disk.when_written(Box::new(move || unanswered.store(0, Ordering::Relaxed)));
+    }
+    if checks < STUCK_CHECKS || disk.write_error().is_some() {
+        return control.deactivate("disk_stuck");
+    }
+    let message = "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no \
+                   acknowledgement until it does. Look for its errors (dmesg)";
+    control.activate("disk_stuck", json!({}), message.into());
 }
 
 /// Describes the cause, the possible loss, and where the damaged files are.

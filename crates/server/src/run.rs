@@ -152,6 +152,7 @@ impl RunningNode {
             spawn_local(crate::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
             spawn_local(crate::connection_alarms::watch(
                 settings,
+                listeners.clone(),
                 shared.has_peers.clone(),
                 shards.clone(),
                 handle.clone(),

@@ -216,6 +216,12 @@ export const cluster = {
   "Less than a tenth of the disk with the node's data is free, and less than 5 GB.":
     "节点数据所在磁盘的可用空间不足十分之一，且少于 5 GB。",
   "Free some space: old logs, backups and traces first.": "请释放磁盘空间，优先清理旧日志、备份和追踪文件。",
+  "A listener is full": "监听器已满",
+  "It has reached max_connections and refuses new clients.": "它已达到 max_connections，拒绝新的客户端。",
+  "Raise the limit, or add a node.": "请提高限制，或增加节点。",
+  "The disk does not answer": "磁盘无响应",
+  "Publishers wait if their messages have to be stored.": "消息需要存储的发布者会等待。",
+  "Check dmesg and the storage system. The node goes on by itself.": "请检查 dmesg 和存储系统。节点会自动恢复。",
   "A login system does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",
@@ -334,7 +340,7 @@ export const cluster = {
   "dropped or refused": "丢弃或拒绝",
   "at risk": "有风险",
   "{title}.": "{title}。",
-  "Problems": "问题",
+  Problems: "问题",
   "A node has not joined its cluster": "节点尚未加入集群",
   "It refuses clients until it has joined.": "加入之前它会拒绝客户端。",
   "Persistent sessions have no quorum": "持久会话没有法定多数",
@@ -349,7 +355,8 @@ export const cluster = {
   "Let the clients take their messages, or end their sessions.": "请让客户端取走消息，或结束它们的会话。",
   "The disk for sessions is full": "会话磁盘已满",
   "Messages are refused": "消息被拒绝",
-  "The alarm has the reason and the clients. It ends 15 seconds after the last message.": "告警中有原因和客户端。最后一条消息之后 15 秒告警自动解除。",
+  "The alarm has the reason and the clients. It ends 15 seconds after the last message.":
+    "告警中有原因和客户端。最后一条消息之后 15 秒告警自动解除。",
   "Remove the cause, or raise the limit that it names.": "请消除原因，或提高其中提到的限制。",
   "Messages are dropped": "消息被丢弃",
   "Copies of the sessions have diverged": "会话副本出现分歧",

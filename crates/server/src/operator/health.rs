@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::alarms::AlarmsQuestion;
 use super::nodes::NodesQuestion;
 use super::{Operator, Phase};
-use crate::problems::row_of;
+use crate::problems::{ROWS, row_of};
 
 /// The name of the problem of a member whose alarms are unknown.
 pub(super) const NO_ANSWER: &str = "no_answer";
@@ -79,7 +79,8 @@ impl Health for Operator {
                 Some(Problem { node: node.clone(), impact: row_of(&name)?.impact, name, message })
             }));
         }
-        all.sort_by_key(|problem| std::cmp::Reverse(problem.impact));
+        let rank = |problem: &Problem| ROWS.iter().position(|row| Some(row) == row_of(&problem.name));
+        all.sort_by_cached_key(|problem| rank(problem).unwrap_or(ROWS.len()));
         all
     }
 }

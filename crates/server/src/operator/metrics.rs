@@ -110,6 +110,11 @@ impl Operator {
 }
 
 impl Figures {
+    /// Messages that the replicated sessions have refused, or dropped while this node led.
+    pub(super) fn dropped_by_log(&self) -> u64 {
+        self.stats.durable_refused + self.replica.as_ref().map_or(0, |replica| replica.dropped)
+    }
+
     /// All metrics in the order of the reference page. `peaks` has the highest values so far.
     pub(super) fn metrics(&self, peaks: &mut BTreeMap<&'static str, u64>) -> Vec<Metric> {
         let mut all = Vec::with_capacity(256);

@@ -96,7 +96,7 @@ impl LastHour {
         let counts = [
             stats.messages_received,
             stats.messages_sent,
-            stats.messages_dropped + stats.delivery_dropped,
+            stats.messages_dropped + stats.delivery_dropped + figures.dropped_by_log(),
             traffic.bytes_received,
             traffic.bytes_sent,
         ];

@@ -133,6 +133,17 @@ function kinds() {
       todo: t("End the other program: the listener opens by itself. Or correct the certificate, and start the listener."),
       more: listeners,
     },
+    listener_full: {
+      title: t("A listener is full"),
+      text: t("It has reached max_connections and refuses new clients."),
+      todo: t("Raise the limit, or add a node."),
+      more: listeners,
+    },
+    disk_stuck: {
+      title: t("The disk does not answer"),
+      text: t("Publishers wait if their messages have to be stored."),
+      todo: t("Check dmesg and the storage system. The node goes on by itself."),
+    },
     certificate_expires: {
       title: t("A certificate expires"),
       text: t("Devices refuse the connection when it has expired."),
