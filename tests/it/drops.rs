@@ -111,7 +111,7 @@ fn messages_beyond_a_limit_are_reported_with_their_publisher() {
     let node = &node_with(&[
         ("zone.external.quota.conn_messages_routing", "3,1h"),
         ("zone.external.max_packet_size", "1KB"),
-        ("retainer.max_payload_size", "10B"),
+        ("retainer.max_payload_size", "10"),
         ("module.delayed.max_delayed_messages", "1"),
     ]);
     node.ctl(&["modules", "load", "emqx_mod_delayed"]).ok();

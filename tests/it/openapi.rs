@@ -274,7 +274,9 @@ fn answer_fault(document: &Value, types: &Value, answer: &Answer, is_view: bool)
         return Some(format!("{kind} is not described"));
     };
     if answer.status != 200 || kind != "application/json" {
-        return (answer.status != 200).then(|| format!("status {}", answer.status));
+        // One listener of the node is closed, and the other member does better.
+        let is_unready = answer.status == 503 && answer.body.contains("(listener_closed)");
+        return (answer.status != 200 && !is_unready).then(|| format!("status {}", answer.status));
     }
     let json = answer.json();
     if json.get("message").is_some() {

@@ -52,7 +52,8 @@ pub static ROWS: &[Row] = &[
 
 /// The row of an alarm, if the alarm is a problem.
 pub fn row_of(alarm: &str) -> Option<&'static Row> {
-    let family = alarm.split('/').next()?;
+    // A closed port of the HTTP API turns no MQTT client away.
+    let family = alarm.split('/').next().filter(|_| !alarm.starts_with("listener_closed/http"))?;
     ROWS.iter().find(|row| row.alarm == family)
 }
 
@@ -86,6 +87,7 @@ mod tests {
             "node_down/a@h",
             "node_down/b@h",
             "sessions_no_quorum",
+            "listener_closed/http:dashboard",
             "conn_congestion/partition",
         ];
         problems.set(alarms.into_iter());
