@@ -44,7 +44,6 @@ pub static ROWS: &[Row] = &[
     row("cluster_state_damaged", AtRisk, "the node has lost its list of members"),
     row("node_down", AtRisk, "a member is down"),
     row("partition", AtRisk, "a member cannot be reached"),
-    row("messages_wait_for_node", AtRisk, "messages wait for an absent member"),
     row("data_lane_down", AtRisk, "messages cannot reach a member"),
     row("data_lane_lag", AtRisk, "messages reach a member late"),
     row("disk_sync_failed", AtRisk, "the disk has failed to store records"),

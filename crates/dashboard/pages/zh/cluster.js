@@ -370,6 +370,4 @@ export const cluster = {
   "A member is down": "成员宕机",
   "It has ended without a stop, or cannot be reached.": "它异常结束，或无法访问。",
   "Start it again, or remove it from the cluster.": "请重新启动它，或将其移出集群。",
-  "Messages wait for an absent member": "消息在等待缺席的成员",
-  "They are for its persistent sessions, and are dropped when too many wait.": "这些消息发给它的持久会话，等待过多时会被丢弃。",
 };

@@ -89,12 +89,6 @@ function kinds() {
       todo: t("Start it again, or remove it from the cluster."),
       more: cluster,
     },
-    messages_wait_for_node: {
-      title: t("Messages wait for an absent member"),
-      text: t("They are for its persistent sessions, and are dropped when too many wait."),
-      todo: t("Start it again, or remove it from the cluster."),
-      more: cluster,
-    },
     partition: {
       title: t("A node is silent"),
       text: t("The network between the nodes is split, or a host is down or hangs."),
