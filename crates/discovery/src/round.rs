@@ -320,8 +320,13 @@ mod tests {
         let (silent, _) = round(&[("b@h", Reply::Silent(Cause::BadCookie))], &[]);
         assert_eq!(silent.alone_reason(), Some(AloneReason::NoAnswer));
         assert!(silent.explain(AloneReason::NoAnswer).contains("b@h (not joined: no answer (bad_cookie))"));
-        let here =
-            NodeState { rank: cluster(5), stays_out: false, running: vec![name("a@h")], stopped: Vec::new() };
+        let here = NodeState {
+            rank: cluster(5),
+            stays_out: false,
+            running: vec![name("a@h")],
+            stopped: Vec::new(),
+            missed_by: Default::default(),
+        };
         let failed = Round::new(
             &here,
             Vec::new(),
