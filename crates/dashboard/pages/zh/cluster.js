@@ -178,7 +178,8 @@ export const cluster = {
   "Show the clients": "查看客户端",
   "Join it to a member. The message has the command.": "请让它加入任一成员，命令见告警消息。",
   "The list of members was damaged": "成员列表已损坏",
-  "The node goes on from its copy of the list. Without a copy it runs alone.": "节点使用列表的副本继续运行。没有副本时，它单独运行。",
+  "The node goes on from its copy of the list. Without a copy it runs alone.":
+    "节点使用列表的副本继续运行。没有副本时，它单独运行。",
   "Check the disk. If the node runs alone, join it to a member.": "请检查磁盘。若节点单独运行，请让它加入任一成员。",
   "A member was stopped": "成员已停止",
   "An operator has stopped it in an orderly way.": "运维人员已正常停止该成员。",

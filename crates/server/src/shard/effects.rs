@@ -452,7 +452,14 @@ impl Effects for ShardEffects {
             }
             Err(refused) => {
                 tracing::warn!(topic, reason = %refused, "a message was not retained");
-                self.drops.add(&String::from_utf8_lossy(message.view().publisher), DropReason::Retained, 1);
+                // The node publishes its own figures again and again, so they would keep the alarm active.
+                if !topic.starts_with("$SYS/") {
+                    self.drops.add(
+                        &String::from_utf8_lossy(message.view().publisher),
+                        DropReason::Retained,
+                        1,
+                    );
+                }
                 (Wait::Over, None)
             }
         }
