@@ -154,9 +154,11 @@ impl Writer {
         }
     }
 
+    /// The ballast counts as free, as it goes when a write needs its room.
     fn measure(&self) -> Room {
+        let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
         let room = rustix::fs::statvfs(&self.data_dir).map_or(Room::default(), |disk| Room {
-            disk_free: (disk.f_bavail * disk.f_frsize) as usize,
+            disk_free: (disk.f_bavail * disk.f_frsize + ballast) as usize,
             disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10) as usize,
             backlog_max: None,
         });
