@@ -348,11 +348,11 @@ fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_the
     for (dropped, expected, missed) in [(1, vec![0, 1, 2, 3, 4], 0), (3, vec![0, 1, 3, 4], 1)] {
         let mut pair = Pair::new(Limits::default());
         pair.connect();
-        (0..2).for_each(|n| pair.a.push(KIND_MIN, &[n]).unwrap());
+        (0..2).for_each(|n| pair.a.push(KIND_MIN, &[n]).expect("room in the lane"));
         while pair.step(100, 0) {}
         assert_eq!(pair.a.drop_oldest(), None, "the frame may be half written");
         pair.disconnect();
-        (2..5).for_each(|n| pair.a.push(KIND_MIN, &[n]).unwrap());
+        (2..5).for_each(|n| pair.a.push(KIND_MIN, &[n]).expect("room in the lane"));
         (0..dropped).for_each(|_| assert_eq!(pair.a.drop_oldest(), Some(KIND_MIN)));
         assert_eq!(pair.a.frames().map(|(_, body)| body[0]).collect::<Vec<_>>(), Vec::from_iter(dropped..5));
         pair.connect();
