@@ -12,13 +12,18 @@ if [[ ! -x $to/emqx/bin/emqx ]]; then
 	git cat-file -e "$commit^{commit}" 2>/dev/null || die "this clone does not have the commit $commit"
 	rm -rf "$to"
 	mkdir -p "$to"/{source,emqx/bin}
-	git archive "$commit" | tar -x -C "$to/source"
+	# With the times of the commit, cargo would take today's crates for those of the release.
+	git archive "$commit" | tar -xm -C "$to/source"
 	# With the libraries and the profile of today, the libraries that the tests have compiled can be used again.
 	cp Cargo.lock "$to/source/"
 	sed -i '/^\[profile/,$d' "$to/source/Cargo.toml"
 	sed -n '/^\[profile\.dev/,$p' Cargo.toml >>"$to/source/Cargo.toml"
 	mkdir -p "$to/target/debug"
-	[[ ! -d $here/debug/deps ]] || cp -al "$here"/debug/{deps,build,.fingerprint} "$to/target/debug/"
+	if [[ -d $here/debug/deps ]]; then
+		cp -al "$here"/debug/{deps,build} "$to/target/debug/"
+		# Cargo writes over these files, so they must not be links.
+		cp -a "$here/debug/.fingerprint" "$to/target/debug/"
+	fi
 	(cd "$to/source" && $CARGO build -q --workspace --bin emqx --target-dir "$to/target")
 	strip --strip-debug -o "$to/emqx/bin/emqx" "$to/target/debug/emqx"
 	ln -s emqx "$to/emqx/bin/emqx_ctl"
