@@ -12,6 +12,8 @@ const OUTAGES_MIN: u32 = 3;
 /// Silences longer than these count for one more outage each, in milliseconds. Packet loss seldom causes the first and
 /// hardly ever the second.
 const OUTAGE_SILENCE: [u64; 2] = [1_200, 1_650];
+/// Time for which an outage that has cost the link explains the next silence, in milliseconds.
+const RECONNECTED_FOR: u64 = 30_000;
 
 /// Measures the delay of a peer's heartbeats.
 #[derive(Debug, Default)]
@@ -24,19 +26,26 @@ pub(crate) struct FlapDetector {
     /// Consecutive outages: silences after which the next heartbeat was on time, or long ones without a heartbeat after
     /// them.
     outages: u32,
+    reconnected_at: Option<u64>,
 }
 
 impl FlapDetector {
     /// A silence of that length has ended. `is_first`: there was no other for a long time.
     pub fn silence_ended(&mut self, length: u64, at: u64, is_first: bool) {
         if is_first {
-            (self.outages, self.silence) = (0, None);
+            let has_flapped = self.reconnected_at.is_some_and(|then| at < then + RECONNECTED_FOR);
+            (self.outages, self.silence) = (if has_flapped { OUTAGES_MIN } else { 0 }, None);
         }
         let extra = OUTAGE_SILENCE.iter().filter(|least| length > **least).count() as u32;
         if let Some((_, unconfirmed)) = self.silence.replace((at, 1 + extra)) {
             // The next outage has delayed the heartbeat after the last one. The length of that one still counts.
             self.outages += unconfirmed - 1;
         }
+    }
+
+    /// A silence was so long that the peer counted as down, and it is back on a new link.
+    pub fn reconnected(&mut self, at: u64) {
+        self.reconnected_at = Some(at);
     }
 
     /// A heartbeat has arrived that was sent at `sent_at`, by the peer's clock.
@@ -78,6 +87,19 @@ mod tests {
             detector.heartbeat(n * 400, at);
         }
         detector.is_flapping()
+    }
+
+    #[test]
+    fn a_short_outage_soon_after_one_that_has_cost_the_link_shows_a_flapping_link() {
+        for (at, is_flapping) in [(3_000, true), (40_000, false)] {
+            let mut detector = FlapDetector::default();
+            detector.heartbeat(0, 0);
+            detector.reconnected(1_000);
+            detector.silence_ended(1_100, at, true);
+            assert_eq!(detector.is_flapping(), is_flapping);
+            detector.heartbeat(at + 1, at + 200);
+            assert!(!detector.is_flapping(), "a late heartbeat shows packet loss");
+        }
     }
 
     #[test]

@@ -144,6 +144,9 @@ impl Node {
             known.cluster = peer.cluster;
         }
         known.link = Some(Link { id: link, since: now.at, dialled_by });
+        if !known.running && known.down_reason == Some(DownReason::Silent) {
+            known.flaps.reconnected(now.at);
+        }
         known.heard_at = now.at;
         known.link_heard_at = now.at;
         known.linger_until = now.at + LINGER;
