@@ -104,6 +104,7 @@ fn a_listener_whose_port_is_taken_opens_when_the_port_is_free() {
     node.client("c").ping();
     // A listener that an operator has stopped stays closed.
     node.ctl(&["listeners", "stop", "mqtt:tcp:second"]).ok();
+    node.ctl(&["alarms", "deactivate", "listener_stopped/mqtt:tcp:second"]).ok();
     drop(taken);
     until("the alarm is over", || alarm().is_null());
     assert!(TcpStream::connect(at[0]).is_ok() && TcpStream::connect(at[1]).is_err());

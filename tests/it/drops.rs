@@ -22,7 +22,7 @@ fn alarms(node: &Node) -> Vec<Value> {
 }
 
 /// Waits until an alarm and the log name a client. Returns the details of the alarm.
-fn names(node: &Node, alarm: &str, client: &str) -> Value {
+pub fn names(node: &Node, alarm: &str, client: &str) -> Value {
     let details = || alarms(node).iter().find(|one| one["name"] == alarm).map(|one| one["details"].clone());
     until(&format!("{alarm} names {client}"), || {
         details().is_some_and(|it| it["clients"][0]["clientid"] == client)
@@ -85,6 +85,26 @@ fn the_queues_of_replicated_sessions_report_their_drops_once() {
     publisher.publish_burst("t", 1..=10);
     let wanted = json!([{"clientid": "absent", "count": 20}, {"clientid": "connected", "count": 4}]);
     until("both are named", || alarms(node)[0]["details"]["clients"] == wanted);
+}
+
+#[test]
+fn a_stop_reports_the_queues_in_memory_and_what_waits_for_a_silent_node() {
+    let mut nodes = cluster_with(2, |_| {});
+    for (node, id, filter) in [(0, "near", "a"), (1, "far", "b"), (1, "member", "$share/g/c")] {
+        nodes[node].connect(id).expiry(600).open().subscribe(filter, 1);
+    }
+    nodes[1].signal("STOP");
+    nodes[0].sees(&[&nodes[0]], &[&nodes[1]]);
+    let mut publisher = nodes[0].client("publisher");
+    for (topic, count) in [("a", 100), ("b", 20), ("c", 3)] {
+        publisher.publish_burst(topic, 1..=count);
+    }
+    nodes[0].stop();
+    let said = format!(r#""near" (100), {:?} (20), "$share/g/c" (3)"#, nodes[1].name);
+    assert!(nodes[0].console().contains(&said), "{}", nodes[0].console());
+    nodes[1].signal("CONT");
+    nodes[0].start();
+    nodes[0].ctl(&["alarms", "history"]).has("123 messages dropped from memory");
 }
 
 #[test]

@@ -127,6 +127,16 @@ fn a_node_whose_listener_is_full_sends_new_clients_to_the_others() {
 }
 
 #[test]
+fn a_node_whose_listener_is_stopped_sends_new_clients_to_the_others() {
+    let nodes = cluster_with(2, |_| {});
+    nodes[0].ctl(&["listeners", "stop", "mqtt:tcp:external"]).ok();
+    reports(&nodes[1], &nodes[0], "listener_stopped/mqtt:tcp:external");
+    until("it is not ready", || ready(&nodes[0]).0 == 503);
+    nodes[0].ctl(&["listeners", "start", "mqtt:tcp:external"]).ok();
+    are_healthy(&nodes);
+}
+
+#[test]
 fn a_node_whose_disk_hangs_sends_new_clients_to_the_others() {
     let mut nodes = cluster(1);
     let mut node = Node::new();

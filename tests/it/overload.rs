@@ -58,6 +58,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     }
     assert_eq!(refused, 3, "a publish is refused before 200 MB are kept");
     assert!(counter(&node, "overload.refused") >= 3);
+    crate::drops::names(&node, "messages_refused/memory", "new");
     // Connected clients are served, except for QoS 0. New clients are refused as the server is busy.
     good.ping();
     new.publish_with("q0", "x", 0, false, vec![]);
@@ -111,6 +112,7 @@ fn messages_from_peers_evict_the_client_with_the_most_waiting_bytes() {
     }
     assert!(counter(short, "overload.clients") > 0, "150 MB do not end the client that they are kept for");
     assert!(short.ctl(&["clients", "show", "greedy"]).fails().contains("Not Found"));
+    crate::drops::names(short, "messages_dropped/evicted", "greedy");
     assert!(resident(short).1 <= LIMIT, "{} bytes", resident(short).1);
     until("there is room again", || {
         matches!(
@@ -118,4 +120,19 @@ fn messages_from_peers_evict_the_client_with_the_most_waiting_bytes() {
             Packet::Connack { present: true, code: 0, .. }
         )
     });
+}
+
+#[test]
+fn a_consumer_takes_a_queue_that_has_filled_its_node_to_another_one() {
+    let nodes = crate::node::cluster_with(2, small);
+    nodes[0].connect("device").expiry(3600).open().subscribe("t", 1).ping();
+    let (mut publisher, payload) = (nodes[0].client("publisher"), "x".repeat(50_000));
+    let mut taken = 0;
+    while resident(&nodes[0]).0 < LIMIT / 100 * 75 {
+        publisher.publish("t", &payload, 1);
+        taken += 1;
+    }
+    let mut client = nodes[1].connect("device").expiry(3600).open();
+    assert!(client.present);
+    (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
 }

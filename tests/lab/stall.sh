@@ -20,13 +20,22 @@ until_ok 10 routed s1 small s3
 
 head -c 1000000 /dev/zero >"$DIR/large"
 stalled=$(pid s3)
-publishers=()
-for _ in 1 2 3 4; do client s1 pub -t large -f "$DIR/large" --repeat 30 & publishers+=($!); done
-until_ok 20 test -s "$DIR/sink"
-kill -STOP "$stalled"
-sleep 1
-kill -CONT "$stalled"
-wait "${publishers[@]}"
+received() { wc -l <"$DIR/sink"; }
+has_received() { (($(received) > $1)); }
+# A node keeps at least 16 MB of the log for the others. On a busy machine less may pass during one stall.
+for _ in 1 2 3 4; do
+	publishers=() before=$(received)
+	for _ in 1 2 3 4; do client s1 pub -t large -f "$DIR/large" --repeat 30 & publishers+=($!); done
+	until_ok 20 has_received "$before"
+	kill -STOP "$stalled"
+	before=$(received)
+	sleep 1
+	passed=$(($(received) - before))
+	kill -CONT "$stalled"
+	wait "${publishers[@]}"
+	echo "$passed MB have passed during the stall"
+	((passed < 30)) || break
+done
 
 client s1 pub -t small -m after
 wait $device

@@ -48,6 +48,7 @@ reasons! {
     Evicted = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
     NodeLost = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
     InDoubt = "messages_dropped/in_doubt", "of QoS 2 dropped with a member of a shared group that may have got them";
+    NodeStopped = "messages_dropped/node_stopped", "dropped from memory, as this node has stopped or changed its cluster";
     // A node stands in place of the client, see `DropReason::names_nodes`.
     NodeQueueFull = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
     NodeGone = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";

@@ -300,6 +300,11 @@ pub trait Effects {
     /// order as long as the peer is up.
     fn send_handoff(&mut self, peer: Place, client: &str, bytes: &[u8]);
 
+    /// The same for the bytes of a whole session, which the driver may copy piece by piece.
+    fn send_session(&mut self, peer: Place, client: &str, session: crate::Parcel) {
+        self.send_handoff(peer, client, &session.to_vec());
+    }
+
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If it has to reach the disk
     /// first, [`crate::Shard::stored`] is called with the ticket. Returns the stamp of the write; `None`: the message is refused.
     fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>);

@@ -127,6 +127,12 @@ pub fn has_picks(bytes: &[u8]) -> bool {
     parse(bytes).is_some_and(|frame| frame.has_picks())
 }
 
+/// True if the message of a frame goes to other members of its groups when its node is lost.
+pub fn is_regrouped(bytes: &[u8]) -> bool {
+    let is_qos1 = |message| mqtt::message::decode(message).is_ok_and(|m| m.qos == mqtt::QoS::AtLeastOnce);
+    parse(bytes).is_some_and(|frame| frame.has_picks() && is_qos1(frame.message))
+}
+
 impl<'a> Frame<'a> {
     /// True if members of groups were picked.
     pub(crate) fn has_picks(&self) -> bool {

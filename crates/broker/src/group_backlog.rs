@@ -13,6 +13,8 @@ pub(crate) const BYTES_MAX: usize = 32 << 20;
 const OVERHEAD_BYTES: usize = 48;
 /// Milliseconds between two searches for members.
 const CHECK_MS: u64 = 50;
+/// Messages by which the queue of a group shrinks at each search that finds a member. All at once would overflow the member's queue.
+const PORTION: usize = 250;
 
 /// The waiting messages of one shard.
 #[derive(Default)]
@@ -24,10 +26,12 @@ pub(crate) struct GroupBacklog {
 }
 
 /// The messages of one group.
-pub(crate) struct Waiting {
-    /// The place of the member that was picked last.
-    pub(crate) place: Place,
-    pub(crate) messages: VecDeque<Message>,
+struct Waiting {
+    /// The last peer at which a member was picked.
+    place: Place,
+    messages: VecDeque<Message>,
+    /// The number of messages at the last search, and at the one before.
+    lengths: [usize; 2],
     bytes: usize,
 }
 
@@ -47,9 +51,11 @@ impl GroupBacklog {
 
     /// Adds a message whose member was picked at `place`.
     pub(crate) fn push(&mut self, key: &str, place: Place, message: Message) {
-        let new = || Waiting { place, messages: VecDeque::new(), bytes: 0 };
+        let new = || Waiting { place, messages: VecDeque::new(), lengths: [0; 2], bytes: 0 };
         let waiting = self.groups.entry(key.to_owned()).or_insert_with(new);
-        waiting.place = place;
+        if place.is_peer() {
+            waiting.place = place;
+        }
         waiting.bytes += size(&message);
         self.bytes += size(&message);
         waiting.messages.push_back(message);
@@ -76,16 +82,27 @@ impl GroupBacklog {
         Some(place)
     }
 
-    /// Takes all messages of a group.
-    pub(crate) fn take(&mut self, key: &str) -> Option<Waiting> {
-        let waiting = self.groups.remove(key)?;
-        self.bytes -= waiting.bytes;
-        Some(waiting)
+    /// Takes the oldest messages of a group, with its place: all, or a portion and as many as have come since the last search.
+    pub(crate) fn take(&mut self, key: &str, takes_all: bool) -> Option<(Place, Vec<Message>)> {
+        let waiting = self.groups.get_mut(key)?;
+        let left = if takes_all { 0 } else { waiting.lengths[1].saturating_sub(PORTION) };
+        let messages: Vec<Message> =
+            waiting.messages.drain(..waiting.messages.len().saturating_sub(left)).collect();
+        let (bytes, place) = (messages.iter().map(size).sum::<usize>(), waiting.place);
+        (waiting.bytes, waiting.lengths[0]) = (waiting.bytes - bytes, waiting.messages.len());
+        self.bytes -= bytes;
+        if waiting.messages.is_empty() {
+            self.groups.remove(key);
+        }
+        Some((place, messages))
     }
 
     /// Begins a search for members. Returns the keys of all groups.
     pub(crate) fn begin_check(&mut self, now: Now) -> Vec<String> {
         self.check_at = now.plus(CHECK_MS);
+        for waiting in self.groups.values_mut() {
+            waiting.lengths = [waiting.messages.len(), waiting.lengths[0]];
+        }
         self.keys().cloned().collect()
     }
 

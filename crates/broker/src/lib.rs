@@ -20,6 +20,7 @@ mod lookup;
 mod mailbox;
 mod migration;
 mod newcomer;
+mod parcel;
 mod pending;
 mod permissions;
 mod publication_marks;
@@ -48,9 +49,10 @@ pub use drops::{DropReason, Drops, Tally};
 pub use effects::{
     Cause, Effects, Event, Extent, InterestChange, Passing, Pressure, Profile, Step, Ticket, Wait,
 };
-pub use frame::has_picks as frame_has_picks;
+pub use frame::{has_picks as frame_has_picks, is_regrouped as frame_is_regrouped};
 pub use migration::handoff_client_id;
 pub use newcomer::{ConnInfo, acceptable, fill_mountpoint};
+pub use parcel::Parcel;
 pub use session_log::{LogEntry, StoredSession, StoredSessions};
 pub use settings::Settings;
 pub use shard::{Input, Shard, ShardConfig, assigned_client_id, check_filter};

@@ -9,6 +9,7 @@ use crate::client::{Arriving, ArrivingStep, Fetching, SessionRequest};
 use crate::effects::Effects;
 use crate::frame::{Publication, Reader, put_bytes, put_text};
 use crate::mailbox::{QueuedMessage, Replay};
+use crate::parcel::Parcel;
 use crate::routes::Place;
 use crate::subscription::Options;
 
@@ -45,31 +46,43 @@ pub(crate) struct MovingSession {
 }
 
 impl MovingSession {
-    pub(crate) fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+    /// The session as [`HandoffMessage::Give`].
+    pub(crate) fn give(&self, client: &str, request: u64) -> Parcel {
+        let mut parcel = Parcel::from(HandoffMessage::Give(Some(&[])).encode(client, request));
+        let start = parcel.size();
+        self.encode(&mut parcel);
+        let length = (parcel.size() - start) as u32;
+        parcel.own[start - size_of::<u32>()..start].copy_from_slice(&length.to_be_bytes());
+        parcel
+    }
+
+    fn encode(&self, parcel: &mut Parcel) {
+        let out = &mut parcel.own;
+        out.push(VERSION);
         out.extend_from_slice(&self.created_at.to_be_bytes());
         out.extend_from_slice(&self.expiry_secs.to_be_bytes());
         out.extend_from_slice(&(self.subscriptions.len() as u32).to_be_bytes());
         for (filter, options) in &self.subscriptions {
-            put_text(&mut out, filter);
+            put_text(out, filter);
             out.extend_from_slice(&options.to_be_bytes());
         }
-        encode_messages(&mut out, &self.messages);
-        put_bytes(&mut out, &self.inflight);
+        encode_messages(parcel, &self.messages);
+        let out = &mut parcel.own;
+        put_bytes(out, &self.inflight);
         match &self.will {
             None => out.push(0),
             Some((message, delay)) => {
                 out.push(1);
-                put_bytes(&mut out, message.as_bytes());
+                put_bytes(out, message.as_bytes());
                 out.extend_from_slice(&delay.to_be_bytes());
             }
         }
         out.extend_from_slice(&(self.replays.len() as u32).to_be_bytes());
         for Replay { filter, options, after } in &self.replays {
-            put_text(&mut out, filter);
+            put_text(out, filter);
             out.extend_from_slice(&options.pack().to_be_bytes());
             // Empty stands for none: no topic is empty.
-            put_text(&mut out, after.as_deref().unwrap_or_default());
+            put_text(out, after.as_deref().unwrap_or_default());
         }
         out.extend_from_slice(&(self.marks.len() as u32).to_be_bytes());
         for publication in &self.marks {
@@ -80,7 +93,6 @@ impl MovingSession {
             out.extend_from_slice(&publication.0.to_be_bytes());
         }
         out.push(u8::from(self.discards_older));
-        out
     }
 
     /// `None`: these bytes are not a session.
@@ -126,13 +138,14 @@ impl MovingSession {
     }
 }
 
-fn encode_messages(out: &mut Vec<u8>, messages: &[QueuedMessage]) {
-    out.extend_from_slice(&(messages.len() as u32).to_be_bytes());
+fn encode_messages(parcel: &mut Parcel, messages: &[QueuedMessage]) {
+    parcel.own.extend_from_slice(&(messages.len() as u32).to_be_bytes());
     for queued in messages {
+        let out = &mut parcel.own;
         out.extend_from_slice(&queued.publication.0.to_be_bytes());
         out.extend_from_slice(&queued.group.to_be_bytes());
         out.extend_from_slice(&queued.options.to_be_bytes());
-        put_bytes(out, queued.message.as_bytes());
+        parcel.put_message(&queued.message);
     }
 }
 
@@ -154,21 +167,21 @@ fn decode_messages(reader: &mut Reader<'_>) -> Option<Vec<QueuedMessage>> {
 
 /// A message between the home shards of a client id on two nodes.
 #[derive(Debug)]
-pub(crate) enum HandoffMessage {
+pub(crate) enum HandoffMessage<'a> {
     /// Asks for the session of a client that has connected to the sender, with this claim. With `discard` the session shall
     /// end and not move.
     Ask { discard: bool, stamp: Stamp },
     /// Asks for the node with this key. It had asked the sender, which has given the session to the receiver.
     AskFor { key: u64, discard: bool, stamp: Stamp },
     /// The session as bytes; `None`: there is none.
-    Give(Option<Vec<u8>>),
+    Give(Option<&'a [u8]>),
     /// All nodes send messages for the session to its new node now.
     Settled,
     /// Messages that came to the old node before that.
     Late(Vec<QueuedMessage>),
 }
 
-impl HandoffMessage {
+impl HandoffMessage<'_> {
     pub(crate) fn encode(&self, client: &str, request: u64) -> Vec<u8> {
         let mut out = vec![VERSION];
         put_text(&mut out, client);
@@ -191,14 +204,16 @@ impl HandoffMessage {
             HandoffMessage::Settled => out.push(SETTLED),
             HandoffMessage::Late(messages) => {
                 out.push(LATE);
-                encode_messages(&mut out, messages);
+                let mut parcel = Parcel::from(out);
+                encode_messages(&mut parcel, messages);
+                return parcel.to_vec();
             }
         }
         out
     }
 
     /// Returns the client id, the request and the message. `None`: the bytes are malformed.
-    pub(crate) fn decode(bytes: &[u8]) -> Option<(&str, u64, HandoffMessage)> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<(&str, u64, HandoffMessage<'_>)> {
         let mut reader = Reader(bytes);
         if reader.byte()? != VERSION {
             return None;
@@ -215,7 +230,7 @@ impl HandoffMessage {
                 HandoffMessage::AskFor { discard, stamp, key: reader.u64()? }
             }
             GIVE if reader.byte()? == 0 => HandoffMessage::Give(None),
-            GIVE => HandoffMessage::Give(Some(reader.bytes()?.to_vec())),
+            GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
             _ => return None,
@@ -233,7 +248,7 @@ impl Fetching {
 }
 
 impl SessionRequest {
-    pub(crate) fn answer(self, client: &str, message: &HandoffMessage, fx: &mut impl Effects) {
+    pub(crate) fn answer(self, client: &str, message: &HandoffMessage<'_>, fx: &mut impl Effects) {
         fx.send_handoff(self.from, client, &message.encode(client, self.request));
     }
 
@@ -312,8 +327,11 @@ mod tests {
 
     #[test]
     fn a_decoded_session_equals_the_encoded_one_and_truncated_bytes_are_refused() {
-        let bytes = session().encode();
-        let back = MovingSession::decode(&bytes).unwrap();
+        let given = session().give("client", 77).to_vec();
+        let Some(("client", 77, HandoffMessage::Give(Some(bytes)))) = HandoffMessage::decode(&given) else {
+            panic!("a session is given");
+        };
+        let back = MovingSession::decode(bytes).unwrap();
         assert_eq!(format!("{back:?}"), format!("{:?}", session()));
         // The first releases end behind the marks: the list of received publications (4 + 8 bytes) and a flag are missing.
         let first_release = bytes.len() - (4 + 8 + 1);
@@ -325,13 +343,24 @@ mod tests {
     }
 
     #[test]
+    fn each_range_of_a_parcel_has_its_bytes() {
+        let mut session = session();
+        session.messages = vec![session.messages[0].clone(); 3];
+        let parcel = session.give("client", 77);
+        let all = parcel.to_vec();
+        for (start, length) in (0..all.len()).flat_map(|start| [0, 1, 7, 90].map(|length| (start, length))) {
+            assert_eq!(parcel.copy(start..start + length), all[start..all.len().min(start + length)]);
+        }
+    }
+
+    #[test]
     fn decoded_handoff_messages_equal_the_encoded_ones_and_truncated_bytes_are_refused() {
         let stamp = Stamp { time: 3, node: 4 };
         for message in [
             HandoffMessage::Ask { discard: true, stamp },
             HandoffMessage::AskFor { key: 5, discard: false, stamp },
             HandoffMessage::Give(None),
-            HandoffMessage::Give(Some(vec![1, 2])),
+            HandoffMessage::Give(Some(&[1, 2])),
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
         ] {

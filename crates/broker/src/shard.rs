@@ -101,6 +101,8 @@ pub struct Shard {
     unreported_bytes: BTreeMap<Place, usize>,
     /// The node stops, so messages of groups prefer members on other nodes.
     is_stopping: bool,
+    /// By slot, see [`Shard::spares_consumer`].
+    spared: BTreeMap<u32, publish::Spared>,
     registry: Registry,
     publications: PublicationMarks,
     dedup: MigrationDedup,
@@ -147,6 +149,7 @@ impl Shard {
             group_backlog: GroupBacklog::default(),
             unreported_bytes: BTreeMap::new(),
             is_stopping: false,
+            spared: BTreeMap::new(),
             registry: Registry::new(rng.next()),
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),

@@ -52,7 +52,7 @@ pub(crate) struct Status {
     /// The same of the last one that it has applied. Earlier versions end their status before this field or the next.
     #[serde(deserialize_with = "codec::or_default")]
     pub applied: (u64, u64),
-    /// See [`crate::Machine::RULES`].
+    /// See [`crate::Setup::rules`].
     #[serde(deserialize_with = "codec::or_default")]
     pub rules: u8,
     /// See [`crate::Shortage`].

@@ -47,6 +47,9 @@ pub struct Setup {
     /// Bytes of entries after which a checkpoint is written, unless it would be larger. At most as many are kept in memory for replicas
     /// that are down.
     pub log_bytes: usize,
+    /// The latest version of the machine's rules that this node knows, counted from 0. Each entry names the latest one that all
+    /// replicas know.
+    pub rules: u8,
     /// Of the host, at the time 0 of [`Now::at`].
     pub uptime: Uptime,
 }
@@ -76,10 +79,12 @@ pub struct Group<M: Machine, T> {
     heir_since: Option<u64>,
     /// The term of a leader whose log contradicts this one, and since when.
     contradicted: Option<(u64, u64)>,
-    /// See [`Group::set_may_found_alone`].
-    may_found_alone: bool,
+    /// See [`Group::set_may_found`].
+    may_found: bool,
     room: Room,
     measured: Option<Measured>,
+    /// At the last tick.
+    lacked_disk: bool,
     marks: Marks,
     is_stopping: bool,
     /// The last status that was sent, and when.
@@ -112,9 +117,10 @@ impl<M: Machine, T> Group<M, T> {
             incoming: None,
             heir_since: None,
             contradicted: None,
-            may_found_alone: true,
+            may_found: true,
             room: Room::default(),
             measured: None,
+            lacked_disk: false,
             marks: Marks::default(),
             is_stopping: false,
             told: None,
@@ -345,7 +351,7 @@ impl<M: Machine, T> Group<M, T> {
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), Engine::last),
             applied: self.engine.as_ref().map_or((0, 0), Engine::last_applied),
-            rules: M::RULES,
+            rules: self.setup.rules,
             lacks_disk: self.lacks_disk(),
             lacks_memory: self.lacks_memory(),
             regard: None,

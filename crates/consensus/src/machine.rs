@@ -14,7 +14,7 @@ pub struct Position {
     pub own: Option<NodeKey>,
     /// This process has written the entry. The same holds for it.
     pub is_author: bool,
-    /// The version of the rules by which all replicas apply this entry, see [`Machine::RULES`].
+    /// The version of the rules by which all replicas apply this entry, see [`crate::Setup::rules`].
     pub rules: u8,
 }
 
@@ -29,8 +29,6 @@ pub struct Size {
 
 /// A deterministic state: the same entries give the same state, also if an image takes the place of the first ones.
 pub trait Machine {
-    /// The latest version of the rules, counted from 0. Each entry names the latest one that all replicas know.
-    const RULES: u8;
     /// The state at one moment, in pieces of about 256 KiB. The machine goes on while they are taken.
     type Image: Iterator<Item = Vec<u8>>;
     /// A state that is being put together from such pieces.

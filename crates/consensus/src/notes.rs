@@ -37,7 +37,7 @@ pub(crate) struct Progress {
     pub replica: ReplicaId,
     /// The highest entry that the replica has ever applied. It has been on its disk.
     pub applied: u64,
-    /// See [`crate::Machine::RULES`].
+    /// See [`crate::Setup::rules`].
     pub rules: u8,
 }
 

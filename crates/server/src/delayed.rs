@@ -1,6 +1,7 @@
 //! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
 //! they are due. `broker` recognises the topics.
 
+use std::collections::VecDeque;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -23,6 +24,8 @@ use platform::disk::{Callback, Change, Disk, Write};
 const BATCH_MAX: usize = 256;
 /// Most bytes of a batch, up to one message more.
 const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Bytes of due messages that wait for room in the replicated sessions. Beyond them all delayed messages wait.
+const HELD_BYTES_MAX: usize = 8 << 20;
 /// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
 /// and the peers have to report their subscriptions.
 const SETTLE: Duration = Duration::from_secs(2);
@@ -66,6 +69,12 @@ pub struct Delayed {
 struct Batch {
     keys: Vec<Key>,
     messages: Vec<Message>,
+}
+
+impl Batch {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.keys) + self.messages.iter().map(|message| message.as_bytes().len()).sum::<usize>()
+    }
 }
 
 impl Delayed {
@@ -251,8 +260,23 @@ impl Delayed {
 /// message was published: if the node ends in between, the message is published twice, but none is lost.
 pub async fn publish(delayed: Arc<Delayed>, shard: ShardHandle, access_control: Arc<AccessControl>) {
     tokio::time::sleep(SETTLE).await;
+    // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
+    let mut held: VecDeque<Batch> = VecDeque::new();
     loop {
-        delayed.wait().await;
+        while let Some(Batch { keys, messages }) = held.front_mut()
+            && let Some(logged) = publish_batch(&shard, messages.clone()).await
+        {
+            remove_when(logged, &delayed, std::mem::take(keys)).await;
+            held.pop_front();
+        }
+        if held.is_empty() {
+            delayed.wait().await;
+        } else if held.iter().map(Batch::bytes).sum::<usize>() >= HELD_BYTES_MAX {
+            tokio::time::sleep(RETRY_AFTER).await;
+            continue;
+        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
+            continue;
+        }
         let reader = Arc::clone(&delayed);
         // A slow disk must not block this thread, which serves the links to the peers.
         let taken = tokio::task::spawn_blocking(move || reader.take_due(Clock::epoch())).await;
@@ -270,21 +294,35 @@ pub async fn publish(delayed: Arc<Delayed>, shard: ShardHandle, access_control: 
             continue;
         }
         messages.retain(|message| !is_banned(&access_control, message));
+        let mut refused = Vec::new();
         let logged = loop {
+            let is_behind = !held.is_empty() || !refused.is_empty();
+            let sort = |reply| ShardCommand::SortOutRefused { messages, is_behind, reply };
+            let Ok((for_log, others)) = shard.ask(sort).await else { return };
+            refused.extend(for_log);
+            messages = others;
             match publish_batch(&shard, messages.clone()).await {
                 Some(logged) => break logged,
                 None => tokio::time::sleep(RETRY_AFTER).await,
             }
         };
-        // Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
-        let delayed = Arc::clone(&delayed);
-        let removal = tokio::task::spawn_local(async move {
-            if logged.await.is_ok() {
-                delayed.remove(&keys).await;
-            }
-        });
-        let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
+        if refused.is_empty() {
+            remove_when(logged, &delayed, keys).await;
+        } else {
+            held.push_back(Batch { keys, messages: refused });
+        }
     }
+}
+
+/// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
+async fn remove_when(logged: oneshot::Receiver<()>, delayed: &Arc<Delayed>, keys: Vec<Key>) {
+    let delayed = Arc::clone(delayed);
+    let removal = tokio::task::spawn_local(async move {
+        if logged.await.is_ok() {
+            delayed.remove(&keys).await;
+        }
+    });
+    let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
 }
 
 /// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.

@@ -1,5 +1,6 @@
 //! Alarms about the disk: it refuses records, it hangs, it has lost some, or the record store was damaged.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
@@ -14,17 +15,29 @@ use platform::disk::Disk;
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// Checks in a row at which the disk thread has not answered, until the disk counts as stuck.
 const STUCK_CHECKS: u32 = 3;
+/// Checks in a row without a failed write that end its alarm. A full disk takes a small record now and then.
+const WRITTEN_CHECKS: u32 = 3;
+/// With fewer free bytes a failed sync says nothing about the device.
+const FULL_BYTES: u64 = 16 << 20;
 
 /// Activates and deactivates the alarms for as long as it is polled.
-pub async fn watch(store: Store, disk: Disk, control: ControlHandle) {
-    let unanswered = Arc::default();
+pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: ControlHandle) {
+    let (unanswered, mut written) = (Arc::default(), 0);
     loop {
         check_progress(&disk, &unanswered, &control);
         for damage in store.take_damage() {
             let details = json!({ "files": damage.files, "backup": damage.backup });
             control.activate("store_damaged", details, describe(&damage));
         }
-        if let Some(error) = disk.take_sync_error() {
+        let mut write_error = disk.write_error();
+        let is_full =
+            || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
+        let mut sync_error = disk.take_sync_error();
+        if sync_error.take_if(|_| is_full()).is_some() {
+            write_error.get_or_insert_with(|| "No space left on device".into());
+        }
+        written = if write_error.is_some() { 0 } else { WRITTEN_CHECKS.min(written + 1) };
+        if let Some(error) = sync_error {
             let message = format!(
                 "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that \
                  loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
@@ -32,7 +45,7 @@ pub async fn watch(store: Store, disk: Disk, control: ControlHandle) {
             );
             control.activate("disk_sync_failed", json!({ "error": error }), message);
         }
-        match disk.write_error() {
+        match write_error {
             Some(error) => {
                 let message = format!(
                     "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no \
@@ -40,7 +53,8 @@ pub async fn watch(store: Store, disk: Disk, control: ControlHandle) {
                 );
                 control.activate("disk_write_failed", json!({ "error": error }), message);
             }
-            None => control.deactivate("disk_write_failed"),
+            None if written == WRITTEN_CHECKS => control.deactivate("disk_write_failed"),
+            None => {}
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }

@@ -54,28 +54,47 @@ pub async fn watch(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: Cont
     let mut episodes = Episodes::default();
     loop {
         tokio::time::sleep(COLLECT_EVERY).await;
-        let mut drops = std::mem::take(&mut *node.pending.lock());
-        for shard in &shards {
-            drops.merge(&shard.ask(ShardCommand::TakeDrops).await.unwrap_or_default());
-        }
-        let now = Instant::now();
-        for (reason, tally) in drops.iter() {
-            *node.totals.lock().entry(reason).or_default() += tally.total();
-            let all = episodes.add(reason, tally, now);
-            let (list, name) = if reason.names_nodes() { ("nodes", "node") } else { ("clients", "clientid") };
-            let worst: Vec<_> =
-                all.worst().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
-            let details = json!({ "reason": reason.word(), "count": all.total(), list: worst });
-            control.update_alarm(reason.alarm(), details, sentence(reason, all));
-        }
+        let now = episodes.collect(&node, &shards, &control).await;
         episodes.expire(now).into_iter().for_each(|reason| control.deactivate(reason.alarm()));
     }
+}
+
+/// Writes what a stop has dropped into the log and the history of alarms.
+pub async fn report_last(node: &NodeDrops, shards: &[ShardHandle], control: &ControlHandle) {
+    shards.iter().for_each(|shard| shard.tell(ShardCommand::Abandon));
+    let mut episodes = Episodes::default();
+    episodes.collect(node, shards, control).await;
+    episodes.0.keys().for_each(|reason| control.deactivate(reason.alarm()));
 }
 
 #[derive(Default)]
 struct Episodes(BTreeMap<DropReason, Episode>);
 
 impl Episodes {
+    /// Takes the drops since the last call, and updates their alarms. Returns the time.
+    async fn collect(
+        &mut self,
+        node: &NodeDrops,
+        shards: &[ShardHandle],
+        control: &ControlHandle,
+    ) -> Instant {
+        let mut drops = std::mem::take(&mut *node.pending.lock());
+        for shard in shards {
+            drops.merge(&shard.ask(ShardCommand::TakeDrops).await.unwrap_or_default());
+        }
+        let now = Instant::now();
+        for (reason, tally) in drops.iter() {
+            *node.totals.lock().entry(reason).or_default() += tally.total();
+            let all = self.add(reason, tally, now);
+            let (list, name) = if reason.names_nodes() { ("nodes", "node") } else { ("clients", "clientid") };
+            let worst: Vec<_> =
+                all.worst().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();
+            let details = json!({ "reason": reason.word(), "count": all.total(), list: worst });
+            control.update_alarm(reason.alarm(), details, sentence(reason, all));
+        }
+        now
+    }
+
     /// Returns the messages of the whole episode.
     fn add(&mut self, reason: DropReason, tally: &Tally, now: Instant) -> &Tally {
         let begin =

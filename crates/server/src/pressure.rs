@@ -37,6 +37,9 @@ const EVICT_PAUSE: Duration = Duration::from_millis(100);
 /// Interval at which all threads return freed memory to the system while memory is short. Memory that another thread has freed
 /// returns to the allocator of its owner only when the owner collects it.
 const RELEASE_PAUSE: Duration = Duration::from_millis(500);
+/// Time without evictions after a piece of a large session has come. Until its pieces are freed the session takes twice its size, and
+/// the client that is about to empty it would be the victim.
+const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
 /// Most clients that one check evicts.
 const EVICTED_AT_ONCE: usize = 16;
 /// Clients are evicted only if all of them together hold at least this part of the excess: one in so many bytes.
@@ -76,6 +79,7 @@ pub struct Gauge {
     /// The limit of the setting comes first. Empty if there is no limit.
     meters: Vec<Meter>,
     step: AtomicU8,
+    arrival_at: parking_lot::Mutex<Option<std::time::Instant>>,
 }
 
 impl Gauge {
@@ -98,9 +102,14 @@ impl Gauge {
                 of_group(SHARE).or_else(of_host).into_iter().collect()
             }
         };
-        let gauge = Gauge { meters, step: AtomicU8::new(0) };
+        let gauge = Gauge { meters, step: AtomicU8::new(0), arrival_at: None.into() };
         gauge.check(host::memory().0);
         gauge
+    }
+
+    /// A piece of a session has come from another node.
+    pub fn note_arrival(&self) {
+        *self.arrival_at.lock() = Some(std::time::Instant::now());
     }
 
     /// Returns the meter to report: that of the setting, unless only the other one is near its limit.
@@ -185,7 +194,8 @@ pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: Control
             is_eviction_useless &= now == Pressure::Evict;
             report(used, limit, before, now, &control);
         }
-        if now == Pressure::Evict && evicted_at.elapsed() >= EVICT_PAUSE {
+        let is_arriving = || gauge.arrival_at.lock().is_some_and(|at| at.elapsed() < ARRIVAL_PAUSE);
+        if now == Pressure::Evict && !is_arriving() && evicted_at.elapsed() >= EVICT_PAUSE {
             let bytes = used.saturating_sub(limit / 100 * (STEPS[3].1 - HYSTERESIS));
             let was_useful = evict(&shards, bytes).await;
             if !was_useful && !std::mem::replace(&mut is_eviction_useless, true) {

@@ -28,6 +28,7 @@ pub static ROWS: &[Row] = &[
     row("sessions_not_founded", Unavailable, "the replication of persistent sessions has not begun"),
     row("high_memory_usage", RefusesClients, "memory is short"),
     row("listener_closed", RefusesClients, "a listener could not open"),
+    row("listener_stopped", RefusesClients, "a listener is stopped"),
     row("listener_full", RefusesClients, "a listener has reached max_connections"),
     row("sessions_memory_full", RefusesMessages, "the memory for persistent sessions is full"),
     row("sessions_disk_full", RefusesMessages, "the disk is nearly full"),

@@ -93,7 +93,8 @@ pub struct Host {
     settings: broker::Settings,
     is_wanted: bool,
     voters: usize,
-    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, or if an operator has said that there is none.
+    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
+    /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,
     /// The time of the next turn.
     pub wake_at: Option<u64>,
@@ -115,7 +116,7 @@ impl Host {
             early: Vec::new(),
             settings,
             is_wanted: is_wanted(all),
-            discovery: all.cluster.discovery.is_automatic().then_some(discovery),
+            discovery: (all.cluster.discovery.is_automatic() && is_wanted(all)).then_some(discovery),
             voters: all.broker.session_replicas,
             wake_at: None,
             alarms: Alarms::default(),
@@ -153,6 +154,7 @@ impl Host {
                 is_wanted,
                 voters,
                 log_bytes: LOG_BYTES,
+                rules: Sessions::RULES,
             };
             Replica::new(setup, recovery, &self.settings, now)
         };
@@ -169,7 +171,7 @@ impl Host {
     pub fn look_around(&mut self, memory: &Gauge) {
         let Some((replica, _)) = &mut self.running else { return };
         replica.set_room(Room { backlog_max: memory.replicated_queues_max(), ..self.journal.state().room });
-        replica.set_may_found_alone(self.discovery.as_ref().is_none_or(|handle| handle.has_heard_all()));
+        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.has_heard_all()));
     }
 
     /// A node that has served without a log is in its cluster already.

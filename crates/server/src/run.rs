@@ -148,7 +148,12 @@ impl RunningNode {
             spawn_local(operator.clone().keep_traces()),
             spawn_local(operator.clone().keep_measured()),
             spawn_local(crate::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(crate::disk_alarms::watch(store, disk.disk(), handle.clone())),
+            spawn_local(crate::disk_alarms::watch(
+                store,
+                disk.disk(),
+                settings.node.data_dir.clone(),
+                handle.clone(),
+            )),
             spawn_local(crate::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
             spawn_local(crate::connection_alarms::watch(
                 settings,
@@ -308,6 +313,7 @@ impl RunningNode {
         drain(&self.shards).await;
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
+        crate::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
 
         stop::waits_for("other nodes to take over the replicated sessions");
         hand_over::before_stop(&self.shards, began).await;

@@ -44,6 +44,8 @@ enum Event {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Subscribing,
+    /// Clients publish with QoS 1 only and have no wills, as the switch to `quorum` may repeat a message and ends connections.
+    Switching,
     Chaos,
     Healing,
     Recovery,
@@ -94,12 +96,13 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         has_bursts: seed >= crate::QUORUM_BURSTS,
         is_traced,
     };
-    (0..count).for_each(|host| world.start(host));
-    world.run_until("the group is founded", World::is_healthy);
-    world.add_devices();
-    world.run_until("all clients have subscribed", |world| {
-        world.devices.iter().all(|device| device.has_subscribed)
-    });
+    if seed >= crate::QUORUM_STORIES && seed % 4 == 3 {
+        world.switch_to_quorum();
+    } else {
+        (0..count).for_each(|host| world.start(host));
+        world.run_until("the group is founded", World::is_healthy);
+        world.add_devices();
+    }
     world.phase = Phase::Chaos;
     if seed >= crate::QUORUM_STORIES {
         (0..STORIES).for_each(|_| world.story());

@@ -40,7 +40,7 @@ fn the_unsent_qos_2_messages_of_a_member_go_to_another_when_its_node_dies() {
 
 #[test]
 fn the_messages_of_a_member_that_has_unsubscribed_go_to_another_when_it_disconnects() {
-    for (expiry, is_other_persistent) in [(600, true), (1, true), (1, false)] {
+    for (expiry, is_other_persistent) in [(600, true), (600, false), (1, true), (1, false)] {
         let node = &quorum(1)[0];
         let mut member = busy(node, expiry, 1);
         publish_with_qos(node, 1);

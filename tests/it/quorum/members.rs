@@ -51,6 +51,22 @@ fn force_leave_of_a_dead_majority_lets_the_survivor_go_on_and_says_what_may_be_l
 }
 
 #[test]
+fn the_sessions_go_on_when_a_majority_that_was_cleaned_away_is_replaced() {
+    let mut nodes = quorum_with(3, |node| node.set("cluster.autoclean", "2s"));
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes[1..].iter_mut().for_each(Node::kill);
+    nodes[0].sees(&[&nodes[0]], &[]);
+    for n in 1..3 {
+        std::fs::remove_dir_all(nodes[n].root.join("data")).expect("removed");
+        nodes[n].start();
+        nodes[n].join(&nodes[0]);
+    }
+    is_healthy(&nodes);
+    gets(&nodes[1], &mut resumed(&nodes[2], "device"), 1..=3);
+}
+
+#[test]
 fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away() {
     let mut nodes = quorum_with(4, |node| node.set("cluster.autoclean", "3s"));
     assert_eq!(replica(&nodes[3])["role"], "learner");

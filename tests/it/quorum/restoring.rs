@@ -113,6 +113,37 @@ fn a_new_node_acknowledges_nothing_while_its_seeds_are_silent() {
 }
 
 #[test]
+fn two_new_nodes_acknowledge_nothing_while_a_seed_is_silent() {
+    let seed = &quorum(1)[0];
+    let nodes = [beside_silent(seed), beside_silent(seed)];
+    nodes[1].join(&nodes[0]);
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[]);
+    for node in &nodes {
+        assert_eq!(node.client("later").publish_with("t", "refused", 1, false, vec![]), 0x97);
+    }
+    nodes[1].ctl(&["durable", "found"]).has("begins the replicated sessions");
+    is_healthy(&nodes);
+    seed.signal("CONT");
+}
+
+#[test]
+fn a_voter_that_has_lost_its_list_of_members_acknowledges_nothing_while_its_seeds_are_silent() {
+    let mut nodes = quorum(2);
+    absent(&nodes[0], "device", "t", 1);
+    nodes[0].signal("STOP");
+    nodes[1].kill();
+    for file in ["cluster.state", "cluster.copy"] {
+        fs::write(nodes[1].root.join("data").join(file), "garbage").expect("written");
+    }
+    nodes[1].set("cluster.discovery", "static");
+    nodes[1].set("cluster.static.seeds", &nodes[0].name);
+    nodes[1].start();
+    assert_eq!(nodes[1].client("early").publish_with("t", "refused", 1, false, vec![]), 0x97);
+    until("an alarm says why", || has_alarm(&nodes[1], "sessions_not_founded"));
+    nodes[0].signal("CONT");
+}
+
+#[test]
 fn an_operator_lets_a_new_node_begin_without_its_seeds() {
     let seed = &quorum(1)[0];
     seed.ctl(&["durable", "found"]).has("Ignore.");

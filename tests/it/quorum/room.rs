@@ -13,7 +13,10 @@ fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
 
 #[test]
 fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_in() {
-    let mut nodes = quorum_with(2, |node| node.set("zone.external.max_mqueue_len", "0"));
+    let mut nodes = quorum_with(2, |node| {
+        node.set("zone.external.max_mqueue_len", "0");
+        crate::delayed::switch_on(node);
+    });
     // The publisher's node has no limit.
     nodes[1].stop();
     nodes[1].set("node.max_memory", "160MB");
@@ -28,6 +31,11 @@ fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_
         let alarms = nodes[0].ctl(&["alarms", "list"]).out;
         alarms.contains("sessions_memory_full") && alarms.contains(&nodes[1].name)
     });
+    let mut live = nodes[0].client("live");
+    live.subscribe("live", 1);
+    publisher.publish("$delayed/1/t", "held", 1);
+    publisher.publish("$delayed/2/live", "passes", 1);
+    assert_eq!(live.message().text(), "passes");
 
     // Now the queue alone is above the limit.
     nodes[1].stop();
@@ -36,7 +44,14 @@ fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_
     assert_eq!(nodes[1].connect("stranger").expiry(600).refused(), 0x89);
     let mut client = connect(&nodes[1]);
     assert!(client.present);
-    (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+    // A refusal would end a connection of 3.1.1, again and again.
+    let first = client.message();
+    client.publish("status", "back", 1);
+    assert_eq!(first.payload.len(), payload.len());
+    (1..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+    let mut last = [(); 2].map(|()| client.message().text());
+    last.sort();
+    assert_eq!(last, ["back", "held"]);
     until("messages are taken again", || publisher.publish_with("t", "next", 1, false, vec![]) == 0);
 }
 
@@ -51,12 +66,17 @@ fn a_node_that_is_short_of_memory_admits_the_consumer_of_a_queue_in_memory() {
     absent(&node, "idle", "other", 1);
     let (mut publisher, payload) = (node.client("publisher"), "x".repeat(100_000));
     let mut taken = 0;
-    until("memory is short", || {
-        (0..5).for_each(|_| publisher.publish("t", &payload, 1));
-        taken += 5;
-        has_alarm(&node, "high_memory_usage")
+    until("memory is full", || {
+        let more =
+            (0..5).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count();
+        taken += more;
+        more < 5
     });
     assert_eq!(node.connect("idle").expiry(600).refused(), 0x89);
-    let mut client = resumed(&node, "device");
-    (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+    // The node stops reading other clients of 3.1.1 that publish.
+    let mut client = node.connect("device").level(Level::V311).keep().open();
+    for _ in 0..taken {
+        client.publish("status", "busy", 1);
+        assert_eq!(client.message().payload.len(), payload.len());
+    }
 }

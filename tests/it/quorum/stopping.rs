@@ -6,6 +6,7 @@ use super::*;
 fn stop_together(nodes: &mut [Node]) {
     nodes.iter().for_each(|node| node.signal("TERM"));
     nodes.iter_mut().for_each(|node| until("the node has stopped", || !node.runs()));
+    nodes.iter_mut().for_each(Node::kill);
 }
 
 #[test]
@@ -40,6 +41,21 @@ fn two_of_three_nodes_stop_at_once() {
     stop_together(&mut nodes[1..]);
     publish(&nodes[0], 1..=3);
     gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+}
+
+#[test]
+fn after_all_nodes_have_stopped_at_once_any_two_are_a_quorum() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "device", "t", 1);
+    for number in 1..=3 {
+        stop_together(&mut nodes);
+        nodes.rotate_left(1);
+        nodes[..2].iter_mut().for_each(|node| _ = node.start());
+        publish(&nodes[0], number..=number);
+        nodes[2].start();
+        is_healthy(&nodes);
+    }
+    gets(&nodes[0], &mut resumed(&nodes[2], "device"), 1..=3);
 }
 
 #[test]

@@ -59,7 +59,7 @@ fn adopt(call: &mut Call<'_>) -> Outcome {
                 "The nodes have no quorum: see `emqx_ctl durable status`.".into()
             }
             Adoption { left, .. } => format!(
-                "Not replicated: {}. A session with more than 16 MB of messages moves when its client has taken some.",
+                "Not replicated: {}. A session moves only if its unacknowledged messages and its largest queued one have at most 12 MB.",
                 counted(*left, "session")
             ),
         };
@@ -81,10 +81,14 @@ pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
     let nodes: Gathered<NodeDurable> = call.api.gather("/api/v4/durable_sessions").ok()?;
     let best = most_informed(&nodes.items)
         .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
+    let others: Vec<&str> =
+        best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
+    let next = match others.join(", ") {
+        none if none.is_empty() => "had no quorum, and go on now".to_owned(),
+        others => format!("have no quorum. They go on when each of these nodes is back or removed: {others}"),
+    };
     Some(format!(
-        "\nPersistent sessions have no quorum. They go on when each of these nodes is back or removed: {}.\n\
-         Acknowledged messages and subscriptions that only removed nodes had are lost.",
-        best.unheard.join(", ")
+        "\nPersistent sessions {next}.\nAcknowledged messages and subscriptions that only removed nodes had are lost."
     ))
 }
 

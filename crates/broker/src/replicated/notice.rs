@@ -42,6 +42,8 @@ pub(crate) enum Notice {
     },
     /// A message of an ended session, for a shared group that the log knows only by its tag.
     Stray(Item),
+    /// The same of an absent client that has left the group. It keeps such messages unless the group has a member.
+    Left(Arc<str>, Item),
 }
 
 /// The session of a connection, with all messages that the connection has to have.

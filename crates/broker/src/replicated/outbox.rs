@@ -102,6 +102,8 @@ pub(crate) struct Outbox {
     /// By the serial number of the [`Address`].
     pub unopened: BTreeMap<u64, Unopened>,
     batch: Batch,
+    /// Earlier batches that the driver has not taken yet.
+    closed: VecDeque<Batch>,
     /// The number of the last batch with requests.
     last: u64,
     /// The batch has a request that does not wait for others.
@@ -279,18 +281,13 @@ impl Outbox {
     }
 
     pub fn take_batch(&mut self, shard: u16, now: Now) -> Option<Batch> {
+        if let Some(batch) = self.closed.pop_front() {
+            return Some(Batch { shard, ..batch });
+        }
         self.flush_staged();
         let Batch { requests, probes, refused, .. } = &mut self.batch;
         if self.is_urgent || (!requests.is_empty() && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now) {
-            (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
-            self.sizes.push_back(requests.len() + OVERHEAD_BYTES);
-            self.bytes += requests.len() + OVERHEAD_BYTES;
-            // The next batch is likely to be as large, and should not be copied while it grows.
-            let next = Batch {
-                requests: Vec::with_capacity((2 * requests.len()).min(512 << 10)),
-                ..Batch::default()
-            };
-            return Some(Batch { shard, number: self.last, ..std::mem::replace(&mut self.batch, next) });
+            return Some(Batch { shard, ..self.next() });
         }
         let has_any = !probes.is_empty() || !refused.is_empty();
         has_any.then(|| Batch {
@@ -299,6 +296,22 @@ impl Outbox {
             refused: std::mem::take(refused),
             ..Batch::default()
         })
+    }
+
+    /// Later requests go into another batch. One has to follow, so that the driver comes for both.
+    pub fn close_batch(&mut self) {
+        let batch = self.next();
+        self.closed.push_back(batch);
+    }
+
+    fn next(&mut self) -> Batch {
+        let bytes = self.batch.requests.len();
+        (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
+        self.sizes.push_back(bytes + OVERHEAD_BYTES);
+        self.bytes += bytes + OVERHEAD_BYTES;
+        // The next batch is likely to be as large, and should not be copied while it grows.
+        let next = Batch { requests: Vec::with_capacity((2 * bytes).min(512 << 10)), ..Batch::default() };
+        Batch { number: self.last, ..std::mem::replace(&mut self.batch, next) }
     }
 
     pub fn is_confirmed(&self, batch: u64) -> bool {

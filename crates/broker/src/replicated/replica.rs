@@ -125,9 +125,9 @@ impl Replica {
         self.group.set_room(room);
     }
 
-    /// See [`Group::set_may_found_alone`].
-    pub fn set_may_found_alone(&mut self, may_found_alone: bool) {
-        self.group.set_may_found_alone(may_found_alone);
+    /// See [`Group::set_may_found`].
+    pub fn set_may_found(&mut self, may_found: bool) {
+        self.group.set_may_found(may_found);
     }
 
     /// Asks for replicated sessions although the settings do not.

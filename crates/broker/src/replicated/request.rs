@@ -74,6 +74,7 @@ pub(crate) enum Change<'a> {
     /// The client has sent PUBREL.
     Released(u16),
     Subscribe(Subscription),
+    /// For a group that an absent client has left before, it says that the group has members to take its messages.
     Unsubscribe(&'a str),
     /// A retained message for a new subscription, unless the queue has a newer one from the position `since` on.
     Retained {

@@ -1,5 +1,5 @@
 //! The replicated machine. Its state depends on the log alone: not on settings, clocks or the order of a hash table. A change of what
-//! a request does needs a new version of the rules: [`Machine::RULES`].
+//! a request does needs a new version of the rules: [`Sessions::RULES`].
 
 mod contents;
 mod groups;
@@ -69,6 +69,9 @@ pub struct Sessions {
 }
 
 impl Sessions {
+    /// The latest version of the rules, for [`consensus::Setup::rules`].
+    pub const RULES: u8 = RULES_GROUPS;
+
     /// No sessions, on a node with so many shards. `seed` decides how client ids and filters are hashed.
     pub fn new(shards: usize, seed: u64) -> Sessions {
         Sessions {
@@ -163,8 +166,9 @@ impl Sessions {
             Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
             Change::Unsubscribe(filter) => {
+                let is_repeated = self.table[slot].subscriptions.iter().all(|own| *own.filter != *filter);
                 self.set_subscription(slot, filter, None);
-                self.give_back_left(slot);
+                self.give_back_left(slot, is_repeated.then_some(filter));
             }
             Change::Retained { message, options, since } => {
                 self.queue_retained(slot, message.0, options, since)
@@ -255,7 +259,6 @@ impl Sessions {
 }
 
 impl Machine for Sessions {
-    const RULES: u8 = RULES_GROUPS;
     type Image = Image;
     type Loader = Loader;
 

@@ -213,6 +213,9 @@ impl Shard {
             self.stop_client(*slot, now, fx);
         }
         for slot in slots {
+            if self.clients.get(slot).is_some_and(|client| !client.is_stored) {
+                self.report_abandoned(slot);
+            }
             let Some(client) = self.clients.get(slot) else { continue };
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
             match client.state {
@@ -232,8 +235,19 @@ impl Shard {
         for slot in self.clients.slots() {
             self.stop_client(slot, now, fx);
             if self.clients.contains(slot) {
+                self.report_abandoned(slot);
                 self.end_session(slot, now, fx);
             }
+        }
+    }
+
+    /// Reports the messages that end with a session. Those of shared groups go to other members.
+    fn report_abandoned(&mut self, slot: u32) {
+        let client = &self.clients[slot];
+        if let State::Disconnected(kept) = &client.state {
+            let all = client.mailbox.len() + kept.inflight.messages().count();
+            let own = all.saturating_sub(client.group_messages().len());
+            self.dropped(slot, crate::DropReason::NodeStopped, own as u64);
         }
     }
 

@@ -3,12 +3,15 @@
 //! 1. The log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
 //! 2. When all nodes send its messages to the log, and the earlier ones are here, the log gets the rest of the session.
 
+use std::collections::BTreeMap;
+
 use mqtt::session::Entry;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use crate::client::{Adopting, State};
+use crate::client::{Adopting, Client, State};
 use crate::effects::{Cause, Effects};
+use crate::mailbox::QueuedMessage;
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::replicated::notice::Mode;
 use crate::replicated::outbox::Then;
@@ -17,8 +20,10 @@ use crate::subscription::Options;
 
 /// Slots that are looked at in one sweep: 10,000 a second.
 const SLOTS_A_SWEEP: u32 = 500;
-/// A session with more bytes of messages waits until its client has taken some: it moves in one request.
-const BYTES_MAX: usize = 16 << 20;
+/// Bytes of queued messages after which a request ends.
+const PART_BYTES: usize = 4 << 20;
+/// Bytes by which a request may exceed that: the window moves with the first one, and no message is split.
+const EXCESS_BYTES_MAX: usize = 12 << 20;
 /// Milliseconds after which the log has all messages that the mailbox has too.
 const SETTLE_MS: u64 = 100;
 
@@ -49,7 +54,7 @@ impl Shard {
                 continue;
             };
             let is_contested = client.arriving.is_some() || self.registry.owner(&client.id).is_some();
-            if client.is_here() && !is_contested && client.kept_bytes() <= BYTES_MAX {
+            if client.is_here() && !is_contested && fits_requests(client) {
                 self.prepare(slot, now, fx);
             } else {
                 self.outbox.has_unadopted |= !matches!(client.state, State::Attaching(_));
@@ -104,18 +109,27 @@ impl Shard {
         let (will, subscriptions) = (self.will_for_log(slot, now), self.subscriptions_for_log(slot));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let State::Adopting(adopting) = &client.state else { return };
-        if self.outbox.is_full() || client.kept_bytes() > BYTES_MAX {
+        if self.outbox.is_full() || !fits_requests(client) {
             return self.give_up_adopting(slot, adopting.serial, now, fx);
         }
-        let inflight = &adopting.kept.inflight;
-        let waiting = client.mailbox.iter().map(|m| (0, Some(Body(m.message.clone())), m.options, m.group));
-        self.outbox.request(&Request::Adopt(Box::new(Adopted {
-            terms: client.terms(&mut buffer),
-            subscriptions,
-            will,
-            awaiting_rel: inflight.awaiting_rel().to_vec(),
-            messages: inflight.entries().map(sent).chain(waiting).collect(),
-        })));
+        let (inflight, terms) = (&adopting.kept.inflight, client.terms(&mut buffer));
+        let (awaiting_rel, messages) =
+            (inflight.awaiting_rel().to_vec(), inflight.entries().map(sent).collect());
+        let mut first =
+            Some(Adopted { terms, subscriptions: subscriptions.clone(), will, awaiting_rel, messages });
+        // Adopted messages go between the window and those that wait, so the last ones come first.
+        for part in parts(&client.mailbox.iter().collect::<Vec<_>>()).into_iter().rev() {
+            let mut adopted = first.take().unwrap_or_else(|| {
+                self.outbox.close_batch();
+                let (subscriptions, (will, awaiting_rel, messages)) =
+                    (subscriptions.clone(), Default::default());
+                Adopted { terms, subscriptions, will, awaiting_rel, messages }
+            });
+            adopted
+                .messages
+                .extend(part.iter().map(|m| (0, Some(Body(m.message.clone())), m.options, m.group)));
+            self.outbox.request(&Request::Adopt(Box::new(adopted)));
+        }
         self.outbox.last_adoption = self.outbox.next_batch();
         let client = self.leave_to_log(slot, now, fx);
         let State::Adopting(adopting) = client.state else { return };
@@ -145,6 +159,28 @@ impl Shard {
             self.session_requested(&id, request, now, fx);
         }
     }
+}
+
+fn fits_requests(client: &Client) -> bool {
+    let largest = client.mailbox.iter().map(|queued| queued.message.as_bytes().len()).max();
+    client.kept_bytes() - client.mailbox.bytes() + largest.unwrap_or(0) <= EXCESS_BYTES_MAX
+}
+
+/// Splits a queue into at least one part. Equal messages stay together, as the log would take one for a copy of the other.
+fn parts<'a>(queue: &'a [&'a QueuedMessage]) -> Vec<&'a [&'a QueuedMessage]> {
+    let last: BTreeMap<&[u8], usize> =
+        queue.iter().map(|queued| queued.message.as_bytes()).zip(0..).collect();
+    let (mut parts, mut start, mut bytes, mut end) = (Vec::new(), 0, 0, 0);
+    for (n, queued) in queue.iter().enumerate() {
+        if bytes >= PART_BYTES && n > end {
+            parts.push(&queue[start..n]);
+            (start, bytes) = (n, 0);
+        }
+        bytes += queued.message.as_bytes().len();
+        end = end.max(last[queued.message.as_bytes()]);
+    }
+    parts.push(&queue[start..]);
+    parts
 }
 
 fn sent(entry: &Entry) -> (u16, Option<Body>, u32, u32) {

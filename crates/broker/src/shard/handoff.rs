@@ -268,8 +268,8 @@ impl Shard {
     }
 
     fn give(&self, slot: u32, request: SessionRequest, fx: &mut impl Effects) {
-        let session = self.snapshot(slot, fx.epoch()).encode();
-        request.answer(&self.clients[slot].id, &HandoffMessage::Give(Some(session)), fx);
+        let id = &self.clients[slot].id;
+        fx.send_session(request.from, id, self.snapshot(slot, fx.epoch()).give(id, request.request));
     }
 
     /// A third node asks for a session that is still on its way here. It gets the session later, unless another node has the
@@ -356,7 +356,7 @@ impl Shard {
         slot: u32,
         from: Place,
         request: u64,
-        session: Option<Vec<u8>>,
+        session: Option<&[u8]>,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -382,7 +382,7 @@ impl Shard {
         let (waiting, next) = (fetching.waiting.take(), fetching.next.take());
         let (id, stamp) = (Arc::clone(&client.id), client.stamp);
         let session = session.and_then(|bytes| {
-            let session = MovingSession::decode(&bytes);
+            let session = MovingSession::decode(bytes);
             self.stats.frames_bad += u64::from(session.is_none());
             session
         });
@@ -602,6 +602,10 @@ impl Shard {
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
         self.dedup.end(slot, seen, now);
         self.enqueue_all(slot, late.into_iter().chain(held), fx);
+        if arriving.resubscribed {
+            // The old node was still picked for the groups that the client has left meanwhile.
+            self.give_back_left_groups(slot, fx);
+        }
         self.pump(slot, fx);
         self.clients.arm(slot);
         if let Some(request) = arriving.next {

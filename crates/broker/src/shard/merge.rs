@@ -65,11 +65,11 @@ impl Shard {
         slot: u32,
         from: Place,
         request: u64,
-        older: Option<Vec<u8>>,
+        older: Option<&[u8]>,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let Some(older) = older.and_then(|bytes| MovingSession::decode(&bytes)) else {
+        let Some(older) = older.and_then(MovingSession::decode) else {
             return self.finish_arrival(slot, Vec::new(), now, fx);
         };
         let Some(arriving) = &mut self.clients[slot].arriving else { return };

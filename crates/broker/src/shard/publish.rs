@@ -17,7 +17,39 @@ use crate::effects::{Effects, Event, Passing, Pressure, Profile, Step, Ticket, W
 use crate::pending::Pending;
 use crate::targets::{RouteCache, Targets};
 
+/// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
+pub(super) const SPARED_MAX: u8 = 32;
+
+/// A connection that has published in spite of a shortage of memory.
+pub(super) struct Spared {
+    serial: u64,
+    /// Messages that had been sent to it by then, and those that it may still publish.
+    sent: u64,
+    left: u64,
+}
+
 impl Shard {
+    /// Before 5.0 a PUBLISH cannot be refused, so the driver stops reading when memory is short. Behind it may be the acknowledgements
+    /// that would free the memory. Returns true if a consumer may publish all the same: a few messages, and one for each that it takes.
+    #[cold]
+    pub fn spares_consumer(&mut self, conn: ConnId) -> bool {
+        let Some(slot) = self.clients.at(conn) else { return false };
+        let client = &self.clients[slot];
+        if !matches!(&client.state, State::Connected { session, .. } if session.inflight() > 0) {
+            return false;
+        }
+        let (serial, sent, most) =
+            (client.serial, client.info.counts.messages_out().total(), SPARED_MAX.into());
+        let spared = self.spared.entry(slot).or_insert(Spared { serial, sent, left: most });
+        let left = if spared.serial == serial {
+            (spared.left + sent.saturating_sub(spared.sent)).min(most)
+        } else {
+            most
+        };
+        *spared = Spared { serial, sent, left: left.saturating_sub(1) };
+        left > 0
+    }
+
     /// Publishes the message of a client. Returns how many bytes behind the packet were handled with it.
     pub(super) fn publish_from(
         &mut self,

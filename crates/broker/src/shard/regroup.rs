@@ -58,11 +58,15 @@ impl Shard {
     /// Gives a message that waited for a member of a shared group to another member, as that one's session has gone. Returns
     /// false if the group has gone too.
     pub(super) fn give_back_to_group(&mut self, queued: &QueuedMessage, fx: &mut impl Effects) -> bool {
-        let group = self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter));
+        let group = self.group_key(queued, fx);
         if let Some(key) = &group {
             self.give_to_another(key, &queued.message, HOPS_MAX, fx);
         }
         group.is_some()
+    }
+
+    pub(super) fn group_key(&self, queued: &QueuedMessage, fx: &impl Effects) -> Option<String> {
+        self.group_of(queued, fx).map(|group| shared_key(&group.name, &group.filter))
     }
 
     /// The group from which a message of QoS 1 or 2 came, if it has members. The tag finds it, as the session may have left it.
@@ -132,8 +136,8 @@ impl Shard {
         }
     }
 
-    /// Keeps a new message for a group if the picked member is out of reach, or if it must not overtake earlier messages that wait for
-    /// the same place. Returns false if it can go to the member.
+    /// Keeps a new message for a group if the picked member is out of reach, or if it must not overtake earlier messages that wait
+    /// there. Returns false if it can go to the member.
     #[cold]
     pub(super) fn waits_for_group(
         &mut self,
@@ -143,7 +147,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let (key, place) = (shared_key(&group.name, &group.filter), member.place);
-        let is_behind = place.is_peer() && !place.is_log() && self.group_backlog.contains(&key);
+        let is_behind = self.group_backlog.contains(&key) && !place.is_log();
         let waits = message.qos > QoS::AtMostOnce && (member.is_absent || is_behind);
         if waits {
             self.keep_for_group(&key, place, message.to_message(), fx);
@@ -179,11 +183,14 @@ impl Shard {
             if !has_member && fx.interest().is_cut() {
                 continue;
             }
-            let Some(waiting) = self.group_backlog.take(&key) else { continue };
+            let Some((place, messages)) = self.group_backlog.take(&key, self.is_stopping || !has_member)
+            else {
+                continue;
+            };
             if has_member {
-                waiting.messages.iter().for_each(|message| self.give_to_another(&key, message, HOPS_MAX, fx));
-            } else if waiting.place.is_peer() {
-                fx.dropped_for(waiting.place, DropReason::NodeGone, waiting.messages.len() as u64);
+                messages.iter().for_each(|message| self.give_to_another(&key, message, HOPS_MAX, fx));
+            } else if place.is_peer() {
+                fx.dropped_for(place, DropReason::NodeGone, messages.len() as u64);
             }
         }
     }
@@ -191,6 +198,14 @@ impl Shard {
     /// True if messages of groups are about to go to other members. A stopping node waits for that.
     pub fn is_regrouping(&self, fx: &impl Effects) -> bool {
         self.group_backlog.keys().any(|key| self.has_reachable_member(key, fx))
+    }
+
+    /// Reports the messages that still wait for groups when the node has stopped.
+    pub fn abandon_group_backlog(&mut self) {
+        for key in self.group_backlog.keys().cloned().collect::<Vec<_>>() {
+            let count = self.group_backlog.take(&key, true).map_or(0, |(_, messages)| messages.len());
+            self.drops.add(&key, DropReason::NodeStopped, count as u64);
+        }
     }
 
     fn has_reachable_member(&self, key: &str, fx: &impl Effects) -> bool {

@@ -6,6 +6,7 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::session::{AckTicket, Burst, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
+use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
 use crate::client::{Client, ConnId, State};
 use crate::drops::DropReason;
@@ -22,9 +23,6 @@ use crate::replicated::{Batch, Notices};
 use crate::routes::Place;
 use crate::subscription::Subscription;
 use crate::targets::Targets;
-
-/// Messages that a connection may publish in spite of a shortage, see [`spares`].
-const SPARED_MAX: u8 = 32;
 
 /// The side of the driver.
 impl Shard {
@@ -75,10 +73,14 @@ impl Shard {
                 }
                 Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
                 Notice::Orphan { key, message, hops } => self.give_to_another(&key, &message, hops, fx),
-                Notice::Stray(Item { message, options, group, .. }) => {
-                    if let Some(message) = message {
-                        let publication = Publication::default();
-                        self.give_back_to_group(&QueuedMessage { publication, message, options, group }, fx);
+                Notice::Stray(item) => {
+                    if let Some(queued) = item.into_queued() {
+                        self.give_back_to_group(&queued, fx);
+                    }
+                }
+                Notice::Left(id, item) => {
+                    if let Some(key) = item.into_queued().and_then(|queued| self.group_key(&queued, fx)) {
+                        self.outbox.request(&request::Request::Absent(&id, Change::Unsubscribe(&key)));
                     }
                 }
             }
@@ -102,14 +104,16 @@ impl Shard {
         !self.outbox.is_crowded()
     }
 
-    /// True if one of these messages of the node itself is for replicated sessions, and disk or memory is short.
-    pub fn log_refuses(&mut self, messages: &[Message], fx: &impl Effects) -> bool {
-        let mut targets = Targets::default();
-        let is_for_log = |message: MessageRef<'_>| {
-            self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
-            message.qos > QoS::AtMostOnce && targets.has_log
-        };
-        self.outbox.is_short && messages.iter().map(Message::view).any(is_for_log)
+    /// True if disk or memory is short, so that the replicated sessions take no messages.
+    pub fn is_log_short(&self) -> bool {
+        self.outbox.is_short
+    }
+
+    /// True if the replicated sessions have to keep a message.
+    pub fn is_for_log(&self, message: &Message, fx: &impl Effects) -> bool {
+        let (mut targets, view) = (Targets::default(), message.view());
+        self.subscriptions.look_up(&mut targets, view.topic, fx.interest());
+        view.qos > QoS::AtMostOnce && targets.has_log
     }
 
     /// The number of connections that wait for the log, and the longest wait in milliseconds.
@@ -432,6 +436,13 @@ impl Shard {
 fn spares(session: &Session, attachment: Option<&mut Attachment>) -> bool {
     let is_consuming = !session.version().is_v5() && session.inflight() > 0;
     attachment.filter(|own| is_consuming && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
+}
+
+impl Item {
+    fn into_queued(self) -> Option<QueuedMessage> {
+        let Item { position, message, options, group } = self;
+        Some(QueuedMessage { publication: Publication(position), message: message?, options, group })
+    }
 }
 
 /// The publisher of a client's message, unless its replicated session notes the packet identifier.

@@ -45,20 +45,22 @@ impl<M: Machine, T> Group<M, T> {
         self.out.push(Effect::Event(why));
     }
 
-    /// Sets whether a node without other members may begin a log. It may not while its cluster could be out of reach.
-    pub fn set_may_found_alone(&mut self, may_found_alone: bool) {
-        self.may_found_alone = may_found_alone;
+    /// Sets whether this node may begin a log. It may not while its cluster could be out of reach, also if other new nodes are with it.
+    pub fn set_may_found(&mut self, may_found: bool) {
+        self.may_found = may_found;
     }
 
-    /// True while [`Group::set_may_found_alone`] keeps this node without a log.
-    pub fn is_held_back(&self) -> bool {
-        !self.may_found_alone && self.engine.is_none() && self.peers.members().next().is_none()
+    /// True while [`Group::set_may_found`] keeps this node without a log, or with one whose members it has forgotten.
+    pub fn is_held_back(&self, now: Now) -> bool {
+        let had_others = |engine: &Engine| engine.log().replicas.all().any(|id| id.node() != self.setup.node);
+        let has_lost_members = self.peers.is_empty() && self.engine.as_ref().is_some_and(had_others);
+        !self.may_found && (!self.exists(now) || has_lost_members)
     }
 
     pub(super) fn found_if_due(&mut self, now: Now) {
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
-            if is_first && !self.is_held_back() && self.unheard(now).is_empty() && !self.is_superseded(now) {
+            if is_first && self.may_found && self.unheard(now).is_empty() && !self.is_superseded(now) {
                 self.clock = Clock::new(0, 0, now);
                 self.found(1, 0, now);
                 self.out.push(Effect::Event(Event::Founded));
@@ -77,7 +79,8 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
     fn inherits(&self, engine: &Engine, now: Now) -> Option<Vec<NodeKey>> {
-        if engine.leader().is_some() || self.is_superseded(now) || !self.unheard(now).is_empty() {
+        let must_wait = self.is_superseded(now) || self.is_held_back(now) || !self.unheard(now).is_empty();
+        if engine.leader().is_some() || must_wait {
             return None;
         }
         // A damaged log may lack the entries that made others voters, and a node that was cleaned away may be one of them.

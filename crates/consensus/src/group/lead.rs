@@ -102,7 +102,7 @@ impl<M: Machine, T> Group<M, T> {
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
         // A member that has no replica yet may get one before this entry is applied.
         let known = self.peers.members().map(|node| self.heard.of(node).map_or(0, |heard| heard.rules));
-        let rules = known.fold(M::RULES, u8::min);
+        let rules = known.fold(self.setup.rules, u8::min);
         codec::put(&mut entry, &(&head, Proposal::naming(rules)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();

@@ -57,9 +57,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if most nodes say that they have no replica, and none says otherwise.
     pub fn is_unfounded(&self, now: Now) -> bool {
-        !self.exists(now)
-            && !self.is_held_back()
-            && self.peers.statuses(now.at).count() >= self.unheard(now).len()
+        !self.exists(now) && self.may_found && self.peers.statuses(now.at).count() >= self.unheard(now).len()
     }
 
     /// True once this node has applied everything that was committed before its start.
@@ -112,7 +110,7 @@ impl<M: Machine, T> Group<M, T> {
             snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes()),
             is_stuck: self.journal.is_stuck(now.at),
             journal_bytes: self.journal.bytes(),
-            is_held_back: self.is_held_back(),
+            is_held_back: self.is_held_back(now),
             shortage: self.shortage(now),
             ..Report::default()
         };

@@ -69,7 +69,9 @@ impl<M: Machine, T> Group<M, T> {
 
     pub(super) fn lacks_disk(&self) -> bool {
         let written = if self.checkpoint.is_under_way() { self.journal.image_bytes } else { 0 };
-        self.room.disk_free < self.room.disk_reserve + self.image_bytes_max().saturating_sub(written)
+        // Without the margin the next estimate would end the shortage, and its alarm would come and go.
+        let margin = if self.lacked_disk { self.room.disk_reserve / 4 } else { 0 };
+        self.room.disk_free < self.room.disk_reserve + margin + self.image_bytes_max().saturating_sub(written)
     }
 
     pub(super) fn lacks_memory(&self) -> bool {
@@ -89,6 +91,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Walks through the state now and then, but only while its size decides anything.
     pub(super) fn measure(&mut self, now: Now) {
+        self.lacked_disk = self.lacks_disk();
         let Room { disk_free, disk_reserve, backlog_max } = self.room;
         if disk_free >= 2 * (disk_reserve + self.journal.bytes()) && backlog_max.is_none() {
             self.measured = None;

@@ -217,6 +217,9 @@ export const cluster = {
   "Less than a tenth of the disk with the node's data is free, and less than 5 GB.":
     "节点数据所在磁盘的可用空间不足十分之一，且少于 5 GB。",
   "Free some space: old logs, backups and traces first.": "请释放磁盘空间，优先清理旧日志、备份和追踪文件。",
+  "A listener is stopped": "监听器已停止",
+  "An operator has stopped it, so it takes no new clients.": "运维人员停止了它，因此它不再接受新客户端。",
+  "Start it again, or clear this alarm if the listener is not needed.": "重新启动它；如果不需要该监听器，请清除此告警。",
   "A listener is full": "监听器已满",
   "It has reached max_connections and refuses new clients.": "它已达到 max_connections，拒绝新的客户端。",
   "Raise the limit, or add a node.": "请提高限制，或增加节点。",

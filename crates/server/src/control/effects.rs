@@ -62,6 +62,7 @@ pub struct NodeFx {
     pub(super) exclusive: ExclusiveFilters,
     pub(super) sys_filters: SysFilters,
     pub(super) handoffs: HandoffQueue,
+    memory: Arc<crate::pressure::Gauge>,
     pub(super) syncs: PendingSyncs,
     /// Callers on this node that wait for the outcome of a command.
     pub(super) commands: HashMap<CommandId, Reply<Outcome>>,
@@ -108,6 +109,7 @@ impl NodeFx {
             exclusive: ExclusiveFilters::default(),
             sys_filters: SysFilters::new(shared.is_sys_wanted.clone()),
             handoffs: HandoffQueue::default(),
+            memory: shared.memory.clone(),
             syncs: PendingSyncs::default(),
             commands: HashMap::new(),
             requests: HashMap::new(),
@@ -296,6 +298,9 @@ impl Effects for NodeFx {
         }
         if kind == CAST_MOVES {
             return self.holders.peer_moves(body);
+        }
+        if kind == super::wire_ids::CAST_HANDOFF_PIECE {
+            self.memory.note_arrival();
         }
         if let Some(bytes) = self.handoffs.receive(from, kind, body)
             && let Some(client) = broker::handoff_client_id(&bytes)

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use broker::Parcel;
 use cluster::{Cause, Node, NodeId};
 
 use super::wire_ids::{CAST_HANDOFF, CAST_HANDOFF_PIECE};
@@ -22,7 +23,7 @@ pub(super) struct HandoffQueue {
 
 #[derive(Default)]
 struct Outgoing {
-    messages: VecDeque<Vec<u8>>,
+    messages: VecDeque<Parcel>,
     /// Bytes of all messages.
     bytes: usize,
     /// Bytes of the first message that are sent.
@@ -31,16 +32,16 @@ struct Outgoing {
 
 impl HandoffQueue {
     /// Queues a message for a peer.
-    pub(super) fn push(&mut self, peer: NodeId, message: Vec<u8>) {
+    pub(super) fn push(&mut self, peer: NodeId, message: Parcel) {
         let outgoing = self.outgoing.entry(peer).or_default();
-        if outgoing.bytes + message.len() > WAITING_MAX {
+        if outgoing.bytes + message.size() > WAITING_MAX {
             tracing::warn!(
-                %peer, bytes = message.len(),
+                %peer, bytes = message.size(),
                 "a session cannot move to another node: the queue for that node is full"
             );
             return;
         }
-        outgoing.bytes += message.len();
+        outgoing.bytes += message.size();
         outgoing.messages.push_back(message);
     }
 
@@ -53,8 +54,8 @@ impl HandoffQueue {
     pub(super) fn send(&mut self, node: &mut Node) {
         self.outgoing.retain(|peer, outgoing| {
             while let Some(message) = outgoing.messages.front() {
-                let rest = &message[outgoing.sent..];
-                let (piece, is_last) = (&rest[..rest.len().min(PIECE_BYTES)], rest.len() <= PIECE_BYTES);
+                let end = outgoing.sent + PIECE_BYTES;
+                let (piece, is_last) = (&message.copy(outgoing.sent..end)[..], message.size() <= end);
                 let sent = if is_last && outgoing.sent == 0 {
                     node.cast_bulk(*peer, CAST_HANDOFF, piece)
                 } else {
@@ -62,7 +63,7 @@ impl HandoffQueue {
                 };
                 match sent {
                     Ok(()) if is_last => {
-                        outgoing.bytes -= message.len();
+                        outgoing.bytes -= message.size();
                         outgoing.sent = 0;
                         outgoing.messages.pop_front();
                     }

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use cluster::NodeId;
 use cluster::bus::handshake::Peer;
-use cluster::member::State;
+use cluster::member::{Member, State};
 use consensus::{NodeKey, Standing};
 
 use super::Control;
@@ -43,6 +43,12 @@ impl Control {
             return;
         }
         let identity = self.node.identity();
+        // A node that joins under the name of a stopped member replaces it. For the log that holds after autoclean too.
+        let has_successor = |old: &Member| {
+            self.node
+                .member_records()
+                .any(|new| new.name == old.name && new.state != State::Cleaned && new.stamp > old.stamp)
+        };
         let others =
             self.node.member_records().filter(|member| member.id != identity.id).map(|member| Other {
                 key: NodeKey::of(member.id.0),
@@ -50,8 +56,8 @@ impl Control {
                 standing: match member.state {
                     State::Member if self.node.is_running(member.id) => Standing::Running,
                     State::Member => Standing::Down,
-                    State::Cleaned => Standing::Absent,
-                    State::Left | State::ForcedOut | State::Replaced => Standing::Gone,
+                    State::Cleaned if !has_successor(member) => Standing::Absent,
+                    State::Cleaned | State::Left | State::ForcedOut | State::Replaced => Standing::Gone,
                 },
                 place: self.fx.peers.get_mut(member.id).map(|peer| peer.place),
                 is_old: member.state == State::Member && old.contains(&member.id),

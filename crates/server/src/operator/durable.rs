@@ -14,6 +14,7 @@ use crate::shard::message::ShardCommand;
 pub(super) enum DurableQuestion {
     DurableSessions,
     AdoptSessions,
+    FoundSessions,
 }
 
 impl Question for DurableQuestion {
@@ -23,6 +24,9 @@ impl Question for DurableQuestion {
             DurableQuestion::AdoptSessions => {
                 let left = replica::hand_over::adopt_all(&node.shards).await;
                 json!((left, node.stored_sessions().await.replica.is_some_and(|replica| replica.has_quorum)))
+            }
+            DurableQuestion::FoundSessions => {
+                json!(replica::ask(&node.shards, ReplicaMessage::Found).await == Some(true))
             }
         }
     }
@@ -65,6 +69,7 @@ impl DurableSessions for Operator {
     }
 
     async fn found_sessions(&self) -> bool {
-        replica::ask(&self.shards, ReplicaMessage::Found).await == Some(true)
+        let answers = self.gather::<bool>(Scope::Cluster, DurableQuestion::FoundSessions).await;
+        answers.is_ok_and(|answers| answers.items.iter().any(|(_, was_waiting)| *was_waiting))
     }
 }

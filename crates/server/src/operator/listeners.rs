@@ -109,6 +109,18 @@ impl Operator {
         if faults != before {
             self.control.tell(AlarmCommand::ListenerFaults(faults));
         }
+        if let Ok(listener) = &changed {
+            let alarm = format!("listener_stopped/{identifier}");
+            // No load balancer sends clients to the internal listener.
+            if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
+                let message = format!(
+                    "An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it"
+                );
+                self.control.activate(&alarm, json!({ "listener": identifier }), message);
+            } else {
+                self.control.deactivate(&alarm);
+            }
+        }
         changed.map(|listener| listener_json(&listener, change != ListenerChange::Stop))
     }
 }

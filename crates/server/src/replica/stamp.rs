@@ -35,3 +35,36 @@ fn text(stamp: &Path, journal: &Path) -> io::Result<String> {
     };
     Ok(format!("{} {}\n", created(stamp)?, created(journal)?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The times of files have steps of some milliseconds.
+    fn renew_later(journal: &Path) {
+        let read = || fs::read_to_string(journal.with_extension("stamp")).ok();
+        let before = read();
+        while read() == before {
+            renew(journal).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_backup_is_recognised_however_it_is_put_back() {
+        let data = tempfile::tempdir().unwrap();
+        let journal = data.path().join("replica");
+        let (stamp, beside) = (journal.with_extension("stamp"), data.path().join("beside"));
+        fs::create_dir(&journal).unwrap();
+        assert!(!is_copy(&journal), "no stamp");
+        let as_rsync = |saved: &str| fs::write(&beside, saved).and_then(|()| fs::rename(&beside, &stamp));
+        let in_place = |saved: &str| fs::write(&stamp, saved);
+        for restore in [&as_rsync as &dyn Fn(&str) -> io::Result<()>, &in_place] {
+            renew_later(&journal);
+            let saved = fs::read_to_string(&stamp).unwrap();
+            renew_later(&journal);
+            assert!(!is_copy(&journal));
+            restore(&saved).unwrap();
+            assert!(is_copy(&journal));
+        }
+    }
+}

@@ -115,9 +115,9 @@ impl Host {
         let Some((replica, view)) = &self.running else { return Vec::new() };
         let group = replica.figures(now).unwrap_or_default().group;
         if group.is_held_back {
-            let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data, and its cluster may be \
-                           out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is the first node of a new cluster, \
-                           start another one or run `emqx_ctl durable found`";
+            let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
+                           out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
+                           these nodes or run `emqx_ctl durable found`";
             return vec![(NOT_FOUNDED, message.to_owned())];
         }
         let shortage = group.shortage.map_or((DISK_FULL, None), |shortage| {

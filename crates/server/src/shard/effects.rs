@@ -177,9 +177,18 @@ impl ShardEffects {
 
     /// Returns whether there is no room for a PUBLISH, so that its connection must be paused. If memory is short, 5.0 clients get
     /// a reason code instead. If the disk is behind, all wait, as nobody knows for how long.
-    pub(super) fn must_hold(&mut self, version: Version, publish: &Frame<'_>) -> bool {
+    pub(super) fn must_hold(
+        &mut self,
+        version: Version,
+        publish: &Frame<'_>,
+        is_spared: impl FnOnce() -> bool,
+    ) -> bool {
         let (is_acknowledged, is_retained) = (publish.flags & 6 != 0, publish.flags & 1 != 0);
-        if version != Version::V5 && is_acknowledged && self.shared.memory.pressure() >= Pressure::Refuse {
+        if version != Version::V5
+            && is_acknowledged
+            && self.shared.memory.pressure() >= Pressure::Refuse
+            && !is_spared()
+        {
             self.traffic.paused += 1;
             return true;
         }
@@ -437,7 +446,11 @@ impl Effects for ShardEffects {
     }
 
     fn send_handoff(&mut self, peer: Place, _client: &str, bytes: &[u8]) {
-        self.notes.push(Note::Handoff { peer, bytes: bytes.to_vec() });
+        self.notes.push(Note::Handoff { peer, bytes: bytes.to_vec().into() });
+    }
+
+    fn send_session(&mut self, peer: Place, _client: &str, session: broker::Parcel) {
+        self.notes.push(Note::Handoff { peer, bytes: session });
     }
 
     fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {

@@ -185,6 +185,8 @@ pub enum ShardCommand {
     DurableSessions(Reply<StoredSessions>),
     /// See [`broker::Shard::adopt_all`].
     AdoptAll(Reply<usize>),
+    /// The node stops, so messages that still wait for other nodes count as dropped.
+    Abandon,
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
     /// Publishes a message of the node itself.
@@ -192,6 +194,9 @@ pub enum ShardCommand {
     /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled
     /// when replicated sessions have them. For shard 0.
     PublishAll { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
+    /// for these sessions are. For shard 0.
+    SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// The shared groups that have members with replicated sessions. For shard 0.
     ReplicatedGroups(Reply<Vec<Arc<str>>>),
     /// Figures for the metrics.
@@ -299,7 +304,7 @@ pub enum Note {
     /// This node claims a client id, or releases it.
     Claim { client: Arc<str>, stamp: Option<Stamp> },
     /// A handoff message for the home shard of a client id at a peer.
-    Handoff { peer: Place, bytes: Vec<u8> },
+    Handoff { peer: Place, bytes: broker::Parcel },
     /// Asks for [`ShardMessage::RoutesIn`] once all earlier notes are in force.
     Routes { extent: Extent, ticket: Ticket },
     /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.

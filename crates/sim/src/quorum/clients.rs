@@ -23,7 +23,7 @@ enum Kind {
 pub(super) struct Device {
     client: Client,
     kind: Kind,
-    pub has_subscribed: bool,
+    has_subscribed: bool,
 }
 
 impl World {
@@ -36,11 +36,15 @@ impl World {
             self.devices.push(Device { client, kind, has_subscribed: is_mortal });
             self.after(1..50, Event::Act(n));
         }
+        self.run_until("all clients have subscribed", |world| {
+            world.devices.iter().all(|device| device.has_subscribed)
+        });
     }
 
     pub(super) fn act(&mut self, n: usize) {
         self.after(1..400, Event::Act(n));
         let (device, is_chaos) = (&self.devices[n], self.phase == Phase::Chaos);
+        let has_traffic = is_chaos || self.phase == Phase::Switching;
         let is_wanted = match device.kind {
             Kind::Mortal => is_chaos,
             // It reads when the faults are over, so its wills outlast them in its queue.
@@ -53,16 +57,16 @@ impl World {
             }
             return;
         };
-        if !is_wanted || (is_chaos && self.rng.random_ratio(1, 12)) {
+        if !is_wanted || (has_traffic && self.rng.random_ratio(1, 12)) {
             // The node may notice long after the client is back.
             let delay = if is_wanted && self.rng.random() { 3_000 } else { 1 };
             self.after(CLIENT_MS..CLIENT_MS + delay, Event::Input(conn.host, Input::Close(conn.attempt)));
             self.devices[n].client.conn = None;
-        } else if is_chaos && conn.accepted && n < PUBLISHERS {
+        } else if has_traffic && conn.accepted && n < PUBLISHERS {
             let room = PENDING_MAX - device.client.pending.len();
             let mut bytes = Vec::new();
             for _ in 0..self.rng.random_range(0..=room.min(3)) {
-                let qos = if self.rng.random() { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
+                let qos = if self.rng.random() || !is_chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
                 let (message, topic) = self.history.publish(n, qos);
                 self.trace(format_args!("c{n} publishes {message} to {topic}"));
                 bytes.extend(self.devices[n].client.publish(

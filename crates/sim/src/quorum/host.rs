@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker::replicated::{Figures, Output, Replica, Sessions};
 use broker::routes::Change;
-use broker::{ConnId, Settings};
+use broker::{ConnId, SessionDurability, Settings};
 use consensus::{Effect, NodeKey, Recovery, Setup, Standing, Uptime};
 use mqtt::{Epoch, Now, Version};
 use rand::RngExt;
@@ -48,6 +48,9 @@ pub(super) struct Host {
     pub process: Option<Process>,
     /// An operator keeps it down.
     pub is_retired: bool,
+    /// The setting and the release of its next process.
+    pub durability: SessionDurability,
+    pub rules: u8,
     run: u64,
     /// Its wall clock at the time 0.
     pub epoch: u64,
@@ -70,6 +73,8 @@ impl Host {
             disk,
             process: None,
             is_retired: false,
+            durability: SessionDurability::Quorum,
+            rules: Sessions::RULES,
             run: 0,
             epoch: 1 << 40,
             paused_until: 0,
@@ -113,10 +118,11 @@ impl World {
         (host.run, host.paused_until) = (host.run + 1, 0);
         let log_bytes = [2_000, 20_000, 1 << 20][self.rng.random_range(0..3)];
         let uptime = Uptime { boot: 1 + seed % 2, ms: 0 };
+        let (is_wanted, rules) = (host.durability == SessionDurability::Quorum, host.rules);
         let setup =
-            Setup { node: host.key, run: host.run, seed, is_wanted: true, voters: 3, log_bytes, uptime };
+            Setup { node: host.key, run: host.run, seed, is_wanted, voters: 3, log_bytes, rules, uptime };
         let replica = Replica::new(setup, recovery, &Settings::default(), host.clock(self.now));
-        host.process = Some(Process::new(replica, seed));
+        host.process = Some(Process::new(replica, host.durability, seed));
         self.take(n, Input::View);
         self.input(n, Input::Wake);
         self.update_views(1..300);

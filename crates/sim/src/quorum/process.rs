@@ -33,12 +33,12 @@ pub(super) struct Io {
 }
 
 impl Process {
-    pub fn new(replica: Replica, seed: u64) -> Process {
+    pub fn new(replica: Replica, session_durability: SessionDurability, seed: u64) -> Process {
         let settings = Settings { registry: false, retains: false, ..Settings::default() };
         let config =
             ShardConfig { place: Place::shard(0), node_key: 1, seed, settings, access: Box::new(AllowAll) };
         let zone = Zone {
-            session_durability: SessionDurability::Quorum,
+            session_durability,
             session_quorum_wait: std::time::Duration::from_millis(1_000 + seed % 2_000),
             max_mqueue_len: None,
             max_inflight: Some(4),

@@ -1,12 +1,14 @@
 //! Operator stories: procedures of the manual, one at a time and under traffic. Each begins with a whole group and checks what it
 //! promises; the history checks the messages.
 
+use broker::SessionDurability;
+use broker::replicated::Sessions;
 use consensus::{NodeKey, Room};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
-use super::World;
 use super::host::{Disk, Input};
+use super::{Phase, World};
 
 /// Milliseconds after which the nodes that run have noticed a change.
 const NOTICE_MS: u64 = 3_000;
@@ -18,7 +20,7 @@ impl World {
         });
         let mut order: Vec<usize> = (0..self.hosts.len()).collect();
         order.shuffle(&mut self.rng);
-        let story = self.rng.random_range(0..6);
+        let story = self.rng.random_range(0..7);
         self.trace(format_args!("story {story} with {order:?}"));
         self.history.counts.faults += 1;
         match (story, &order[..]) {
@@ -27,9 +29,55 @@ impl World {
             (2, &[restored, behind, current]) => self.restore_backup(restored, behind, current),
             (3, _) => self.restart_with_wrong_clock(order[0]),
             (4, _) => self.stall(order[0]),
+            (5, _) => self.downgrade_and_upgrade(&order),
             _ => self.run_short(order[0]),
         }
         (0..self.hosts.len()).for_each(|n| self.start(n));
+    }
+
+    /// Begins a run with one node that has its sessions in memory. They move into the log, and then the other nodes come.
+    pub(super) fn switch_to_quorum(&mut self) {
+        let others = self.hosts.split_off(1);
+        self.hosts[0].durability = SessionDurability::Memory;
+        self.start(0);
+        self.add_devices();
+        self.phase = Phase::Switching;
+        let pause = self.rng.random_range(500..5_000);
+        self.run_for(pause);
+        let deadline = self.now + NOTICE_MS;
+        while self.adopt_all(0) > 0 {
+            assert!(self.now < deadline, "all sessions move into the log");
+            self.run_for(20);
+        }
+        self.hosts[0].durability = SessionDurability::Quorum;
+        self.kill(0);
+        self.start(0);
+        self.hosts.extend(others);
+        (1..self.hosts.len()).for_each(|n| self.start(n));
+    }
+
+    /// Returns the number of sessions that are still in memory.
+    fn adopt_all(&mut self, n: usize) -> usize {
+        let process = self.hosts[n].process.as_mut().expect("the node runs");
+        process.replica.want();
+        let left = process.shard.adopt_all();
+        self.input(n, Input::Wake);
+        left
+    }
+
+    /// Two rolling restarts: to the release with the first rules, and back.
+    fn downgrade_and_upgrade(&mut self, order: &[usize]) {
+        for rules in [0, Sessions::RULES] {
+            for &n in order {
+                self.hosts[n].rules = rules;
+                self.hosts[n].is_retired = true;
+                self.stop(n);
+                self.await_stop(&[n]);
+                self.hosts[n].is_retired = false;
+                self.start(n);
+                self.run_until("the node is back", World::is_healthy);
+            }
+        }
     }
 
     fn scale_down(&mut self, order: &[usize]) {

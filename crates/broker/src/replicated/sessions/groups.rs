@@ -36,17 +36,29 @@ impl Sessions {
     }
 
     /// Passes on the messages of groups that a session without a connection has left. They would wait for it until it ends.
-    pub(super) fn give_back_left(&mut self, slot: u32) {
+    /// `with_members`: the key of a group in which a shard has found members without replicated sessions.
+    pub(super) fn give_back_left(&mut self, slot: u32, with_members: Option<&str>) {
         let session = &self.table[slot];
-        if session.is_attached() || session.queue.items.iter().all(|item| item.group == 0) {
+        let has_any = session.queue.items.iter().any(|item| item.group != 0);
+        if session.is_attached() || !has_any || self.at.rules < RULES_GROUPS {
             return;
         }
         let own: Vec<u32> = session.subscriptions.iter().map(|s| tag_of(&s.filter)).collect();
-        let (sent, mut keys) = (self.sent_qos2(session), BTreeMap::new());
-        let left =
-            session.queue.items.iter().filter(|item| is_owed(item, sent) && !own.contains(&item.group));
-        let left: Vec<(Arc<str>, Item)> =
-            left.filter_map(|item| Some((self.former_group(item.group, &mut keys)?, item.clone()))).collect();
+        let mut keys = with_members.into_iter().map(|key| (tag_of(key), Some(key.into()))).collect();
+        let (sent, mut left, mut unknown) = (self.sent_qos2(session), Vec::new(), BTreeMap::new());
+        for item in session.queue.items.iter().filter(|i| is_owed(i, sent) && !own.contains(&i.group)) {
+            match self.former_group(item.group, &mut keys) {
+                Some(key) => left.push((key, item.clone())),
+                None if item.message.is_some() => {
+                    _ = unknown.entry(item.group).or_insert_with(|| item.clone())
+                }
+                None => {}
+            }
+        }
+        if self.at.is_author {
+            let id: Arc<str> = Arc::from(&*session.id);
+            unknown.into_values().for_each(|item| self.tell(0, Notice::Left(id.clone(), item)));
+        }
         if left.is_empty() {
             return;
         }

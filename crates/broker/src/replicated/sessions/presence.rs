@@ -100,7 +100,7 @@ impl Sessions {
             session.presence = presence;
             session.awaiting_rel.shrink_to_fit();
         });
-        self.give_back_left(slot);
+        self.give_back_left(slot, None);
         self.change_queue(slot, |queue| queue.items.shrink_to_fit());
         self.expire_session(slot);
     }

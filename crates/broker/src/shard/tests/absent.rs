@@ -128,6 +128,22 @@ fn messages_of_a_group_without_a_reachable_member_go_to_the_first_one_that_appea
 }
 
 #[test]
+fn a_backlog_comes_in_portions_that_fit_the_queue_of_a_member_and_in_order() {
+    for at in [1, 2] {
+        let (mut harness, p) = silent(&["$share/g/t"]);
+        (0..3_000).for_each(|n| harness.publish(p, "t", &n.to_string(), 1));
+        harness.wait(100);
+        let (heir, mut got) = (subscriber(&mut harness, at, "heir", &["$share/g/t"]), Vec::new());
+        for n in 3_000..3_020 {
+            harness.publish(p, "t", &n.to_string(), 1);
+            harness.wait(50);
+            got.extend(harness.read_all(heir));
+        }
+        assert!(got.into_iter().eq((0..3_020).map(|n| n.to_string())), "on node {at}");
+    }
+}
+
+#[test]
 fn qos_1_messages_picked_for_a_node_before_it_counts_as_silent_go_to_live_members() {
     let mut harness = Harness::new(2, 1);
     subscriber(&mut harness, 0, "x", &["$share/g/t"]);

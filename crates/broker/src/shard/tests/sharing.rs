@@ -346,6 +346,21 @@ fn busy_member(harness: &mut Harness, options: ConnectOptions<'_>, qos: u8, heir
 }
 
 #[test]
+fn a_member_that_unsubscribes_right_after_a_move_leaves_its_whole_queue_to_the_group() {
+    let mut harness = Harness::new(3, 1);
+    let [old] = group(&mut harness, &[(0, "x")])[..] else { panic!("one member") };
+    harness.lose(old);
+    let p = harness.connect(2, "p", V5);
+    (0..100).for_each(|n| harness.publish(p, "t/1", &n.to_string(), 1));
+    let heir = group(&mut harness, &[(2, "heir")])[0];
+    let new = harness.connect(1, "x", PERSISTENT);
+    harness.unsubscribe(new, "$share/g/t/#");
+    harness.lose(new);
+    harness.wait(1_000);
+    assert_eq!(harness.read_all(heir).len(), 100);
+}
+
+#[test]
 fn a_busy_member_that_unsubscribes_and_ends_takes_no_message_of_its_group_along() {
     for (qos, expected) in [(1, &["2", "3", "4", "0", "1"][..]), (2, &["2", "3", "4"])] {
         for how in

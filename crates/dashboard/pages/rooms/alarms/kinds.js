@@ -127,6 +127,12 @@ function kinds() {
       todo: t("End the other program: the listener opens by itself. Or correct the certificate, and start the listener."),
       more: listeners,
     },
+    listener_stopped: {
+      title: t("A listener is stopped"),
+      text: t("An operator has stopped it, so it takes no new clients."),
+      todo: t("Start it again, or clear this alarm if the listener is not needed."),
+      more: listeners,
+    },
     listener_full: {
       title: t("A listener is full"),
       text: t("It has reached max_connections and refuses new clients."),

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use broker::registry::Absence;
 use broker::routes::Place;
-use broker::{DropReason, Drops, frame_has_picks};
+use broker::{DropReason, Drops, frame_has_picks, frame_is_regrouped};
 use cluster::Incarnation;
 
 use super::data_lane::DataLane;
@@ -86,6 +86,12 @@ impl Lanes {
         self.dropped.recent.add(name, reason, count);
     }
 
+    /// Reports the messages that still wait for silent peers when this node has stopped.
+    pub fn abandon(&mut self) {
+        let kept: Vec<_> = self.lanes.iter().map(|(_, lane)| (lane.peer, lane.kept_messages())).collect();
+        kept.into_iter().for_each(|(peer, count)| self.count_dropped(peer, DropReason::NodeStopped, count));
+    }
+
     /// The number of those messages since the start.
     pub fn dropped(&self) -> u64 {
         self.dropped.total
@@ -98,11 +104,11 @@ impl Lanes {
 }
 
 impl DataLane {
-    /// The number of messages that wait for sessions of a silent peer. Messages of shared groups go to other members.
+    /// The number of messages that wait for sessions of a silent peer. Those of QoS 1 for shared groups go to other members.
     pub(super) fn kept_messages(&self) -> u64 {
         if self.absence != Some(Absence::OutOfReach) {
             return 0;
         }
-        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_has_picks(body)).count() as u64
+        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(body)).count() as u64
     }
 }

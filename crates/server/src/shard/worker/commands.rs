@@ -131,6 +131,13 @@ impl Worker {
             }
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
+            ShardCommand::SortOutRefused { messages, is_behind, reply } => {
+                let refuses = is_behind || shard.is_log_short();
+                answer(
+                    reply,
+                    messages.into_iter().partition(|message| refuses && shard.is_for_log(message, fx)),
+                );
+            }
             ShardCommand::Figures(reply) => {
                 let figures = ShardFigures {
                     stats: shard.stats().clone(),
@@ -175,6 +182,10 @@ impl Worker {
                 self.listeners.clear();
                 shard.drain(now, fx);
                 answer(reply, ());
+            }
+            ShardCommand::Abandon => {
+                shard.abandon_group_backlog();
+                fx.lanes.abandon();
             }
             ShardCommand::Unflushed(reply) => answer(reply, self.unflushed()),
             ShardCommand::Restore { sessions, reply } => {
@@ -240,7 +251,8 @@ impl Worker {
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
         let has_room = self.has_room()
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !self.shard.log_refuses(messages, &self.effects);
+            && !(self.shard.is_log_short()
+                && messages.iter().any(|m| self.shard.is_for_log(m, &self.effects)));
         let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),

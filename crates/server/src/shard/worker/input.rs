@@ -326,7 +326,8 @@ impl Worker {
         };
         let is_message = frame.kind == kind::PUBLISH;
         let is_unread = output.out.small_len() > UNREAD_MAX;
-        if is_unread || (is_message && self.effects.must_hold(version, &frame)) {
+        let is_spared = || self.shard.spares_consumer(ConnId(at));
+        if is_unread || (is_message && self.effects.must_hold(version, &frame, is_spared)) {
             conn.input_deferred = true;
             self.pause_reads(at, now.plus(NO_ROOM_PAUSE_MS));
             return Next::Wait;
