@@ -14,7 +14,7 @@ use crate::shard::message::ShardCommand;
 pub(super) enum DurableQuestion {
     DurableSessions,
     AdoptSessions,
-    FoundSessions,
+    FoundLog,
 }
 
 impl Question for DurableQuestion {
@@ -25,7 +25,7 @@ impl Question for DurableQuestion {
                 let left = replica::hand_over::adopt_all(&node.shards).await;
                 json!((left, node.stored_sessions().await.replica.is_some_and(|replica| replica.has_quorum)))
             }
-            DurableQuestion::FoundSessions => {
+            DurableQuestion::FoundLog => {
                 json!(replica::ask(&node.shards, ReplicaMessage::Found).await == Some(true))
             }
         }
@@ -69,7 +69,7 @@ impl DurableSessions for Operator {
     }
 
     async fn found_sessions(&self) -> bool {
-        let answers = self.gather::<bool>(Scope::Cluster, DurableQuestion::FoundSessions).await;
+        let answers = self.gather::<bool>(Scope::Cluster, DurableQuestion::FoundLog).await;
         answers.is_ok_and(|answers| answers.items.iter().any(|(_, was_waiting)| *was_waiting))
     }
 }
