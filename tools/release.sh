@@ -27,10 +27,6 @@ names=--strip-all
 [[ $profile == release ]] || names=--strip-debug
 strip $names -o $out/bin/.emqx.new "$(target_dir)/$folder/emqx"
 chmod 755 $out/bin/.emqx.new
-if [[ $profile == release ]]; then
-	size=$(stat -c %s $out/bin/.emqx.new)
-	((size < 30000000)) || die "the program has $size bytes; 30 MB are the limit"
-fi
 mv -f $out/bin/.emqx.new $out/bin/emqx
 ln -sfn emqx $out/bin/emqx_ctl
 

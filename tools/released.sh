@@ -15,7 +15,13 @@ if [[ ! -x $to/emqx/bin/emqx ]]; then
 	# With the times of the commit, cargo would take today's crates for those of the release.
 	git archive "$commit" | tar -xm -C "$to/source"
 	# With the libraries and the profile of today, the libraries that the tests have compiled can be used again.
-	cp Cargo.lock "$to/source/"
+	if grep -q '^name = "bindgen"' "$to/source/Cargo.lock"; then
+		# This release has AWS-LC's libssl, which rules out today's rustls and needs CMake and libclang.
+		unset CMAKE LIBCLANG_PATH
+		tools/setup.sh released >&2
+	else
+		cp Cargo.lock "$to/source/"
+	fi
 	sed -i '/^\[profile/,$d' "$to/source/Cargo.toml"
 	sed -n '/^\[profile\.dev/,$p' Cargo.toml >>"$to/source/Cargo.toml"
 	mkdir -p "$to/target/debug"

@@ -10,7 +10,7 @@ use crate::node::{Node, until};
 use crate::wire::bytes;
 
 /// Runs `openssl` in a folder and returns its output.
-fn openssl(folder: &Path, arguments: &str) -> String {
+pub fn openssl(folder: &Path, arguments: &str) -> String {
     let ran =
         Command::new("openssl").args(arguments.split_whitespace()).current_dir(folder).output().unwrap();
     assert!(ran.status.success(), "openssl {arguments}: {}", String::from_utf8_lossy(&ran.stderr));
@@ -18,7 +18,7 @@ fn openssl(folder: &Path, arguments: &str) -> String {
 }
 
 /// Creates a folder with a certificate authority.
-fn authority(node: &Node) -> std::path::PathBuf {
+pub fn authority(node: &Node) -> std::path::PathBuf {
     let folder = node.root.join("etc/own");
     fs::create_dir_all(&folder).unwrap();
     openssl(&folder, "req -new -x509 -days 9 -keyout ca.key -out ca.pem -nodes -subj /CN=Authority");
@@ -26,7 +26,7 @@ fn authority(node: &Node) -> std::path::PathBuf {
 }
 
 /// Creates `NAME.pem` and `NAME.key`, signed by `by`. `extensions` go into a section of their own.
-fn issue(folder: &Path, name: &str, key: &str, by: &str, options: &str, extensions: &str) {
+pub fn issue(folder: &Path, name: &str, key: &str, by: &str, options: &str, extensions: &str) {
     openssl(folder, &format!("genpkey {key} -out {name}.key"));
     openssl(folder, &format!("req -new -key {name}.key -out {name}.csr -subj /CN={name}"));
     let mut line = format!(
@@ -41,10 +41,10 @@ fn issue(folder: &Path, name: &str, key: &str, by: &str, options: &str, extensio
 
 const RSA: &str = "-algorithm RSA -pkeyopt rsa_keygen_bits:2048";
 const SHORT_RSA: &str = "-algorithm RSA -pkeyopt rsa_keygen_bits:1024";
-const EC: &str = "-algorithm EC -pkeyopt ec_paramgen_curve:P-256";
+pub const EC: &str = "-algorithm EC -pkeyopt ec_paramgen_curve:P-256";
 
 /// Connects a device with these TLS options and returns its CONNACK; empty if it is refused.
-fn answer(folder: &Path, port: u16, arguments: &str) -> Vec<u8> {
+pub fn answer(folder: &Path, port: u16, arguments: &str) -> Vec<u8> {
     let mut device = Command::new("openssl")
         .args(["s_client", "-quiet", "-connect", &format!("127.0.0.1:{port}")])
         .args(arguments.split_whitespace())
@@ -63,11 +63,14 @@ fn answer(folder: &Path, port: u16, arguments: &str) -> Vec<u8> {
     connack
 }
 
-const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
+pub const ACCEPTED: [u8; 4] = [0x20, 2, 0, 0];
+/// Options of a device for each version in each library of the node. Only OpenSSL has short records.
+pub const LIBRARIES: [&str; 4] =
+    ["-tls1_2", "-tls1_3", "-tls1_2 -maxfraglen 4096", "-tls1_3 -maxfraglen 4096"];
 /// Debian's OpenSSL refuses old versions without this.
 const ALLOW_OLD: &str = "-cipher DEFAULT@SECLEVEL=0";
 
-fn listener(node: &Node, settings: &[(&str, &str)]) {
+pub fn listener(node: &Node, settings: &[(&str, &str)]) {
     settings.iter().for_each(|(key, value)| node.set(&format!("listener.ssl.external.{key}"), value));
 }
 
@@ -97,6 +100,10 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
         ("sha-1", RSA, "-days 9 -sha1", "extendedKeyUsage=clientAuth", true),
         ("sha-1-ec", EC, "-days 9 -sha1", "", true),
         ("short-key", SHORT_RSA, days, "extendedKeyUsage=clientAuth", true),
+        ("edwards", "-algorithm ED25519", days, "", true),
+        ("p-384", "-algorithm EC -pkeyopt ec_paramgen_curve:P-384", days, "", true),
+        ("p-521", "-algorithm EC -pkeyopt ec_paramgen_curve:P-521", days, "", true),
+        ("md5", RSA, "-days 9 -md5", "", false),
         // A client proves possession of its key by a signature (RFC 8446 4.4.2.2).
         ("only-enciphers", RSA, days, "keyUsage=keyEncipherment", false),
         ("server-only", RSA, days, "extendedKeyUsage=serverAuth", false),
@@ -115,8 +122,21 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
             == ACCEPTED
     };
     for (name, .., is_accepted) in devices.into_iter().chain([("stranger", "", "", "", false)]) {
-        for version in ["-tls1_2", "-tls1_3"] {
+        for version in LIBRARIES {
             assert_eq!(outcome(name, version), is_accepted, "{name} {version}");
+        }
+    }
+    for (name, scheme) in [
+        ("version-1", "RSA+SHA1"),
+        ("version-1", "RSA+SHA512"),
+        ("version-1-ec", "ECDSA+SHA1"),
+        ("p-384", "ECDSA+SHA256"),
+    ] {
+        for library in ["", "-maxfraglen 4096"] {
+            assert!(
+                outcome(name, &format!("-tls1_2 -client_sigalgs {scheme} {library}")),
+                "{scheme} {library}"
+            );
         }
     }
     assert_eq!(answer(&folder, node.port(2), "-tls1_3"), b"", "without a certificate");
@@ -128,10 +148,13 @@ fn certificates_made_by_common_openssl_commands_are_accepted() {
     node.stop();
     node.set("node.weak_tls", "deny");
     node.start();
-    let outcome = |name| {
-        answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key {ALLOW_OLD}")) == ACCEPTED
-    };
-    assert_eq!(["version-1", "authority", "sha-1", "short-key"].map(outcome), [true, true, false, false]);
+    for library in LIBRARIES {
+        let outcome = |name| {
+            answer(&folder, node.port(2), &format!("-cert {name}.pem -key {name}.key {library} {ALLOW_OLD}"))
+                == ACCEPTED
+        };
+        assert_eq!(["version-1", "authority", "sha-1", "short-key"].map(outcome), [true, true, false, false]);
+    }
 }
 
 #[test]
@@ -157,6 +180,19 @@ fn old_tls_versions_and_suites_work_if_they_are_configured() {
         let says = format!("-tls1_2 -cipher {suite}:@SECLEVEL=0");
         assert_eq!(answer(&folder, node.port(2), &says), ACCEPTED, "{suite}");
     }
+    // rustls refuses each of these.
+    for says in [
+        "-tls1_2 -sigalgs RSA+SHA1",
+        "-groups P-521",
+        "-tls1_3 -ciphersuites TLS_AES_128_CCM_8_SHA256",
+        "-servername broker:8883",
+        "-servername a..b",
+    ] {
+        assert_eq!(answer(&folder, node.port(2), &format!("{says} {ALLOW_OLD}")), ACCEPTED, "{says}");
+    }
+    issue(&folder, "server", SHORT_RSA, "ca", "-days 9", "");
+    node.ctl(&["pem_cache", "clean", "all"]).ok();
+    assert_eq!(spoken(&node), [true; 4], "with a key that rustls cannot use");
     node.stop();
     listener(&node, &[("tls_versions", "tlsv1.1,tlsv1.2")]);
     node.start();
@@ -190,6 +226,8 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
             && !keyed(&node, "pump", "1234")
     );
     assert_eq!(answer(&folder, node.port(2), ""), b"", "nobody without a key");
+    fs::write(node.root.join("etc/psk.txt"), "pump:1234\nfan:5\n").unwrap();
+    until("a new key counts", || keyed(&node, "fan", "35"));
     node.stop();
     // With other suites in addition, clients with and without a key can connect.
     listener(&node, &[("ciphers", "ECDHE-ECDSA-AES128-GCM-SHA256,TLS_AES_128_GCM_SHA256")]);
@@ -326,8 +364,7 @@ fn a_listener_without_usable_certificates_stays_closed_and_the_others_serve() {
     fs::copy(folder.join("other.key"), node.root.join("etc/certs/key.pem")).unwrap();
     node.ctl(&["listeners", "start", "mqtt:wss:external"]).has("key.pem: it is not the key of").fails();
     fs::copy(folder.join("server.key"), node.root.join("etc/certs/key.pem")).unwrap();
-    node.ctl(&["listeners", "start", "mqtt:wss:external"]).ok();
-    assert!(!closed());
+    until("it opens by itself", || !closed());
     until("the alarm is over", || node.console().contains("Alarm listener_closed is deactivated"));
     node.stop();
     // If no listener can open, the node does not start.

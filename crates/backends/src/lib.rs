@@ -7,6 +7,7 @@ mod connection;
 mod http;
 mod jwt;
 mod ldap;
+#[cfg(feature = "mongo")]
 mod mongo;
 mod mysql;
 pub mod password_hash;
@@ -44,6 +45,11 @@ fn open_one(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
         BackEndSettings::Http(settings) => Arc::new(http::WebService::new(settings)?),
         BackEndSettings::Jwt(settings) => Arc::new(jwt::Tokens::new(settings)?),
         BackEndSettings::Ldap(settings) => Arc::new(ldap::Ldap::new(settings)?),
+        #[cfg(not(feature = "mongo"))]
+        BackEndSettings::Mongo(_) => {
+            return Err("this build has no driver for MongoDB; that of `make release` has".into());
+        }
+        #[cfg(feature = "mongo")]
         BackEndSettings::Mongo(settings) => Arc::new(mongo::Mongo::new(settings)?),
         BackEndSettings::Mysql(settings) => Arc::new(mysql::open(settings)?),
         BackEndSettings::Pgsql(settings) => Arc::new(pgsql::open(settings)?),

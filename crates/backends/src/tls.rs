@@ -1,6 +1,6 @@
 //! TLS to the servers of back ends.
 //!
-//! AWS-LC's libssl checks the certificates, not `webpki`: the guides of many servers create certificates without a subject
+//! OpenSSL checks the certificates, not `webpki`: the guides of many servers create certificates without a subject
 //! alternative name, of version 1, or signed by themselves, and `webpki` refuses all of these.
 
 use std::path::{Path, PathBuf};

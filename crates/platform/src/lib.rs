@@ -5,6 +5,7 @@ pub mod background;
 mod clock;
 pub mod disk;
 pub mod double_buffer;
+pub mod file_versions;
 pub mod histogram;
 pub mod inbox;
 pub mod random;

@@ -52,9 +52,7 @@ fn message(user: &str, end: u64, due: usize) -> String {
             "The certificate for connections between nodes {verb}: {end}. Replace the files that node.ssl_dist_optfile names"
         );
     }
-    let remedy =
-        if user.starts_with("https:") { "restart the node" } else { "run `emqx_ctl pem_cache clean all`" };
-    format!("The certificate of {user} {verb}: {end}. Replace its files, then {remedy}")
+    format!("The certificate of {user} {verb}: {end}. Replace its files")
 }
 
 #[cfg(test)]

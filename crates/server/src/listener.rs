@@ -120,7 +120,7 @@ impl Listener {
         };
         let layers = Layers { tls, web: self.web.clone() };
         match self.proxy_timeout {
-            None => Stream::new(socket, layers),
+            None => Ok(Stream::new(socket, layers)),
             Some(_) => Ok(Stream::behind_proxy(socket, layers)),
         }
     }

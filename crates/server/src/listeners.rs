@@ -24,6 +24,7 @@ use crate::shard::rate_limit::{RateLimits, TokenBucket};
 use crate::tls::TlsError;
 use crate::tls::client_auth::{ClientAuth, RevocationLists};
 use crate::tls::listener::{ListenerTls, OcspStapling, ServerTls};
+use crate::tls::watch::WatchedFiles;
 use crate::websocket::{Origins, WebRules};
 use config::{ListenAddress, Protocol, Settings, Zone};
 
@@ -40,6 +41,8 @@ struct Entry {
     listener: Arc<Listener>,
     /// The TLS settings, for reloading the certificates.
     tls: Option<ListenerTls>,
+    /// The files of `tls`, as they were at the start.
+    files: Option<WatchedFiles>,
     /// The port of a QUIC listener, which has no sockets in the shards.
     quic: Option<quic::Port>,
     state: Mutex<State>,
@@ -106,7 +109,7 @@ impl Listeners {
             let until = if is_port_taken {
                 "It opens when the port is free"
             } else {
-                "It stays closed until `emqx_ctl listeners restart` finds better files"
+                "It opens when the files are valid"
             };
             tracing::error!("{fault}. {until}");
         }
@@ -167,6 +170,40 @@ impl Listeners {
                 control.tell(AlarmCommand::ListenerFaults(self.faults()));
             }
             tokio::time::sleep(RETRY_EVERY).await;
+        }
+    }
+
+    /// Reloads the certificates, keys and lists of each listener when their files change, for as long as it is polled.
+    pub async fn watch_files(self: Arc<Self>, shards: Vec<ShardHandle>, control: ControlHandle) {
+        let mut watches = tokio::task::JoinSet::new();
+        for (at, entry) in self.all.iter().enumerate() {
+            let Some(mut files) = entry.files.clone() else { continue };
+            let (listeners, shards, control) = (self.clone(), shards.clone(), control.clone());
+            watches.spawn_local(async move {
+                loop {
+                    files.changed().await;
+                    listeners.use_changed_files(&listeners.all[at], &shards).await;
+                    control.tell(AlarmCommand::ListenerFaults(listeners.faults()));
+                }
+            });
+        }
+        watches.join_all().await;
+    }
+
+    async fn use_changed_files(&self, entry: &Entry, shards: &[ShardHandle]) {
+        let _changing = self.changing.lock().await;
+        let listener = entry.listener.id.as_str();
+        let has_fault = entry.fault.lock().is_some();
+        let outcome = if has_fault {
+            entry.reopen(self.quic.as_ref(), shards).await
+        } else {
+            entry.read_certificates().await.map_err(NotChanged::Failed)
+        };
+        match outcome {
+            Err(NotChanged::Failed(why)) => {
+                tracing::warn!(listener, why, "changed TLS files cannot be used, and nothing changes")
+            }
+            _ => tracing::info!(listener, "changed TLS files are in use"),
         }
     }
 
@@ -320,6 +357,7 @@ impl Entry {
             let (listener, ciphers) = (from.full_name(), unknown.join(", "));
             tracing::warn!(listener, ciphers, "cipher suites that are not spoken here are left out");
         }
+        let files = tls.as_ref().map(|tls| WatchedFiles::new(tls.files()));
         let mut fault = None;
         let config = match tls.as_ref().map(|tls| tls.config(from.protocol == Protocol::Quic)).transpose() {
             Ok(config) => config.map(Arc::new),
@@ -356,6 +394,7 @@ impl Entry {
         Ok(Entry {
             listener: Arc::new(listener),
             tls,
+            files,
             quic,
             state,
             fault: Mutex::new(fault),
@@ -596,15 +635,13 @@ fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Result<Listen
             }),
         }),
     };
-    let stapled =
-        from.stapling.as_ref().zip(from.certificates.first()).map(|(how, (certfile, _))| OcspStapling {
-            certfile: certfile.clone(),
-            issuer: how.issuer.clone(),
-            url: how.url.clone(),
-            every: how.every,
-            limit: how.limit,
-            response: Arc::default(),
-        });
+    let stapled = from.stapling.as_ref().filter(|_| !from.certificates.is_empty()).map(|how| OcspStapling {
+        issuer: how.issuer.clone(),
+        url: how.url.clone(),
+        every: how.every,
+        limit: how.limit,
+        staple: Arc::default(),
+    });
     let quic = protocol == Protocol::Quic;
     Ok(ListenerTls {
         stapled,

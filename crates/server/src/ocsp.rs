@@ -1,41 +1,58 @@
 //! OCSP stapling (RFC 6960): the authority's response about a listener's certificate is fetched regularly and sent along with the
 //! certificate, so that clients need not ask. If a fetch fails, the previous response stays until it expires.
 
-use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
-use sha1::{Digest, Sha1};
-use x509_parser::asn1_rs::Any;
-use x509_parser::prelude::{FromDer, X509Certificate};
+use openssl::asn1::{Asn1GeneralizedTimeRef, Asn1Time};
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::ocsp::{OcspBasicResponse, OcspCertId, OcspCertStatus, OcspFlag, OcspRequest, OcspResponse};
+use openssl::stack::Stack;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyFlags;
+use openssl::x509::{X509, X509VerifyResult};
 
-use crate::tls::listener::{OcspResponse, OcspStapling};
+use crate::tls::certificates::{chain, reason};
+use crate::tls::ffi;
+use crate::tls::listener::OcspStapling;
 use config::ClientTls;
 use config::value::without_login;
 use discovery::http;
 
 /// Maximum time until a failed fetch is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Seconds by which the clock of a responder may be ahead.
+const SKEW_SECONDS: u32 = 300;
+/// Lifetime of a response without `nextUpdate`.
+const OPEN_ENDED: Duration = Duration::from_secs(86_400);
 
-/// Fetches the response for one listener regularly.
+/// Fetches the response for one listener: regularly, before the last one expires, and for each new certificate.
 pub async fn refresh(stapling: OcspStapling) {
+    let mut certificates = stapling.staple.certificate.subscribe();
     loop {
-        let every = stapling.every.max(Duration::from_secs(1));
-        let wait = match fetch(&stapling).await {
-            Ok(()) => every,
+        let certificate = certificates.borrow_and_update().clone();
+        let wait = match fetch(&stapling, certificate).await {
+            Ok(lifetime) => lifetime / 2,
             Err(why) => {
                 let (url, _) = without_login(&stapling.url);
                 tracing::warn!(url, why, "the state of a certificate cannot be had");
-                every.min(RETRY_MAX)
+                RETRY_MAX
             }
         };
-        tokio::time::sleep(wait).await;
+        let wait = wait.min(stapling.every).max(Duration::from_secs(1));
+        let _ = tokio::time::timeout(wait, certificates.changed()).await;
     }
 }
 
-async fn fetch(stapling: &OcspStapling) -> Result<(), String> {
-    let (certificate, request) = request(&stapling.certfile, &stapling.issuer)?;
+/// Fetches and keeps a response. Returns the time until it expires.
+async fn fetch(stapling: &OcspStapling, certificate: Option<X509>) -> Result<Duration, String> {
+    let certificate = certificate.ok_or("the listener has no usable certificate")?;
+    let issuers = chain(&stapling.issuer).map_err(|why| why.to_string())?;
+    let issuer = issuers.into_iter().find(|it| it.issued(&certificate) == X509VerifyResult::OK);
+    let issuer = issuer
+        .ok_or_else(|| format!("{} is not the issuer of the certificate", stapling.issuer.display()))?;
+    let query = Query { certificate, issuer };
+    let request = query.request().map_err(|why| reason(&why))?;
     let client = http::client(stapling.url.starts_with("https:"), &ClientTls::default())?;
     let post =
         client.post(&stapling.url).header("content-type", "application/ocsp-request").timeout(stapling.limit);
@@ -44,83 +61,65 @@ async fn fetch(stapling: &OcspStapling) -> Result<(), String> {
         return Err(format!("the answer is {}", answer.status()));
     }
     let response = http::body(answer).await?;
-    if !is_successful(&response) {
-        return Err("the responder has no answer to that certificate".into());
-    }
-    *stapling.response.lock() = Some(OcspResponse { certificate: certificate.to_vec(), der: response });
-    Ok(())
+    let lifetime = query.check(&response)?;
+    stapling.staple.keep(query.certificate, response, SystemTime::now() + lifetime);
+    Ok(lifetime)
 }
 
-/// Returns the certificate and the OCSP request for it (RFC 6960 §4.1.1). The issuer is identified by SHA-1 hashes, which all
-/// responders understand.
-fn request(certfile: &Path, issuer: &Path) -> Result<(CertificateDer<'static>, Vec<u8>), String> {
-    let read = |path: &Path| {
-        CertificateDer::from_pem_file(path).map_err(|why| format!("cannot use {}: {why}", path.display()))
-    };
-    let (certificate, issuer_der) = (read(certfile)?, read(issuer)?);
-    let parsed = |der, path: &Path| {
-        X509Certificate::from_der(der)
-            .map(|(_, it)| it)
-            .map_err(|_| format!("{} holds no certificate", path.display()))
-    };
-    let (own, issued_by) = (parsed(&certificate, certfile)?, parsed(&issuer_der, issuer)?);
-    if own.issuer() != issued_by.subject() {
-        return Err(format!("{} is not the issuer of {}", issuer.display(), certfile.display()));
-    }
-    const SHA1: &[u8] = &[0x30, 0x09, 0x06, 0x05, 0x2b, 0x0e, 0x03, 0x02, 0x1a, 0x05, 0x00];
-    let id = [
-        SHA1.to_vec(),
-        der(OCTETS, &Sha1::digest(own.issuer().as_raw())),
-        der(OCTETS, &Sha1::digest(&issued_by.public_key().subject_public_key.data)),
-        der(INTEGER, own.raw_serial()),
-    ];
-    // One request, in a list, in a TBSRequest, in an unsigned OCSPRequest.
-    let request = [SEQUENCE; 4].iter().fold(der(SEQUENCE, &id.concat()), |inner, tag| der(*tag, &inner));
-    Ok((certificate, request))
+struct Query {
+    certificate: X509,
+    issuer: X509,
 }
 
-const INTEGER: u8 = 0x02;
-const OCTETS: u8 = 0x04;
-const SEQUENCE: u8 = 0x30;
+impl Query {
+    /// The issuer is identified by SHA-1 hashes, which all responders understand.
+    fn id(&self) -> Result<OcspCertId, ErrorStack> {
+        OcspCertId::from_cert(MessageDigest::sha1(), &self.certificate, &self.issuer)
+    }
 
-/// Encodes a DER value with tag and length.
-fn der(tag: u8, content: &[u8]) -> Vec<u8> {
-    let mut out = vec![tag];
-    match u8::try_from(content.len()) {
-        Ok(short) if short < 0x80 => out.push(short),
-        _ => {
-            let length = content.len().to_be_bytes();
-            let length = &length[length.iter().take_while(|byte| **byte == 0).count()..];
-            out.push(0x80 | length.len() as u8);
-            out.extend(length);
+    fn request(&self) -> Result<Vec<u8>, ErrorStack> {
+        let mut request = OcspRequest::new()?;
+        request.add_id(self.id()?)?;
+        request.to_der()
+    }
+
+    /// Checks a response as a client would (RFC 6960 §3.2), and returns the time until it expires.
+    fn check(&self, der: &[u8]) -> Result<Duration, String> {
+        let response = OcspResponse::from_der(der).map_err(|_| "the answer is no OCSP response")?;
+        let refused =
+            |_| format!("the responder refuses the request with status {}", response.status().as_raw());
+        let response = response.basic().map_err(refused)?;
+        self.verify(&response)
+            .map_err(|why| format!("the issuer has not signed the response: {}", reason(&why)))?;
+        let id = self.id().map_err(|why| reason(&why))?;
+        let found = response.find_status(&id).ok_or("the response is about another certificate")?;
+        if found.status == OcspCertStatus::UNKNOWN {
+            return Err("the responder does not know the certificate".into());
         }
+        found
+            .check_validity(SKEW_SECONDS, None)
+            .map_err(|why| format!("the response is not current: {}", reason(&why)))?;
+        let lifetime =
+            found.next_update().map_or(Some(OPEN_ENDED), time_until).ok_or("the response has expired")?;
+        // This response is stapled too. The last good one would hide the revocation from clients.
+        if found.status == OcspCertStatus::REVOKED {
+            tracing::error!("the authority has revoked the certificate of a listener");
+        }
+        Ok(lifetime)
     }
-    out.extend(content);
-    out
+
+    /// Verifies that the signer is the issuer, or a responder that the issuer has named.
+    fn verify(&self, response: &OcspBasicResponse) -> Result<(), ErrorStack> {
+        let (mut store, mut known) = (X509StoreBuilder::new()?, Stack::new()?);
+        store.add_cert(self.issuer.clone())?;
+        store.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+        known.push(self.issuer.clone())?;
+        response.verify(&known, &store.build(), OcspFlag::TRUST_OTHER | OcspFlag::NO_EXPLICIT)
+    }
 }
 
-/// Returns whether this is a successful response (RFC 6960 §4.2.1). Clients check its signature and content.
-fn is_successful(answer: &[u8]) -> bool {
-    let Ok((_, whole)) = Any::from_der(answer) else { return false };
-    matches!(Any::from_der(whole.data), Ok((rest, status)) if status.data == [0] && !rest.is_empty())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn der_lengths_have_the_shortest_form() {
-        assert_eq!(der(OCTETS, &[7; 127])[..2], [OCTETS, 127]);
-        assert_eq!(der(OCTETS, &[7; 128])[..3], [OCTETS, 0x81, 128]);
-        assert_eq!(der(OCTETS, &[7; 300])[..4], [OCTETS, 0x82, 1, 44]);
-    }
-
-    #[test]
-    fn only_a_successful_response_is_stapled() {
-        assert!(!is_successful(b"") && !is_successful(b"<html>"));
-        // The status "unauthorized", and a success without a response.
-        assert!(!is_successful(&[0x30, 3, 0x0a, 1, 6]) && !is_successful(&[0x30, 3, 0x0a, 1, 0]));
-        assert!(is_successful(&[0x30, 5, 0x0a, 1, 0, 0xa0, 0]));
-    }
+/// Returns `None` for the past. The current second counts as over.
+fn time_until(time: &Asn1GeneralizedTimeRef) -> Option<Duration> {
+    let left = Asn1Time::days_from_now(0).and_then(|now| now.diff(ffi::comparable(time))).ok()?;
+    u64::try_from(i64::from(left.days) * 86_400 + i64::from(left.secs) - 1).ok().map(Duration::from_secs)
 }

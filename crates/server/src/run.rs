@@ -270,6 +270,8 @@ impl RunningNode {
         listeners.open(&self.shards, ready);
         let opening = listeners.clone().open_when_free(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(opening));
+        let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
+        self.background.push(spawn_local(watching));
         if settings.modules.delayed {
             let Shared { delayed, access_control, .. } = &*self.shared;
             let publishing =

@@ -5,10 +5,9 @@ use std::io::{self, IoSlice, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
-use openssl::ssl::SslContext;
-
 use crate::proxy::{self, ProxyInfo};
 use crate::socket::Socket;
+use crate::tls::listener::StreamTls;
 use crate::tls::weak::Weaknesses;
 use crate::websocket::{Forwarded, WebRules, WebStream};
 use crate::wire::Wire;
@@ -30,7 +29,7 @@ pub enum Stream {
 /// Protocols between the socket and MQTT.
 #[derive(Clone, Default)]
 pub struct Layers {
-    pub tls: Option<SslContext>,
+    pub tls: Option<Arc<StreamTls>>,
     pub web: Option<Arc<WebRules>>,
 }
 
@@ -43,15 +42,15 @@ pub struct AwaitingProxy {
 
 impl Stream {
     /// Creates the stream of an accepted connection.
-    pub fn new(socket: Socket, layers: Layers) -> io::Result<Stream> {
+    pub fn new(socket: Socket, layers: Layers) -> Stream {
         let wire = match layers.tls {
             None => Wire::plain(socket),
-            Some(context) => Wire::client(socket, &context)?,
+            Some(config) => Wire::client(socket, config),
         };
-        Ok(match layers.web {
+        match layers.web {
             None => Stream::Wire(wire),
             Some(rules) => Stream::Web(Box::new(WebStream::new(wire, rules))),
-        })
+        }
     }
 
     /// Creates a stream that begins with a PROXY header.
@@ -67,7 +66,7 @@ impl Stream {
         let Some(socket) = &mut waiting.socket else { return Err(io::ErrorKind::NotConnected.into()) };
         let info = waiting.header.read(socket)?;
         if let Some(socket) = waiting.socket.take() {
-            *self = Stream::new(socket, std::mem::take(&mut waiting.layers))?;
+            *self = Stream::new(socket, std::mem::take(&mut waiting.layers));
         }
         Ok(Some(info))
     }

@@ -1,16 +1,17 @@
 //! TLS of clients, and of links between nodes on non-blocking sockets.
 
-mod certificates;
+pub mod certificates;
 pub mod client;
 pub mod client_auth;
-mod context;
-mod encrypted;
-mod ffi;
+pub mod ffi;
 pub mod link;
 pub mod listener;
+mod openssl_config;
 pub mod psk;
-mod quic;
+mod rustls_config;
+mod rustls_verifier;
 mod suites;
+pub mod watch;
 pub mod weak;
 
 pub use discovery::tls::{TlsError, TlsFiles, client, install_provider, server};

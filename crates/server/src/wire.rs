@@ -4,13 +4,13 @@ use std::io::{self, IoSlice, Read, Write};
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
-use openssl::ssl::SslContextRef;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
 use crate::socket::Socket;
 use crate::tls::client::ClientTls;
 use crate::tls::link::LinkTls;
+use crate::tls::listener::StreamTls;
 
 /// A non-blocking socket with or without TLS. Its methods return `WouldBlock` instead of waiting.
 pub enum Wire {
@@ -27,9 +27,9 @@ impl Wire {
         Wire::Plain(socket.into())
     }
 
-    /// Creates the server side of TLS with a client. Reads and writes perform the handshake.
-    pub fn client(socket: Socket, context: &SslContextRef) -> io::Result<Wire> {
-        Ok(Wire::Client(Box::new(ClientTls::accept(socket, context)?)))
+    /// Creates the server side of TLS with a client. Reads perform the handshake.
+    pub fn client(socket: Socket, config: Arc<StreamTls>) -> Wire {
+        Wire::Client(Box::new(ClientTls::accept(socket, config)))
     }
 
     /// Creates the server side of a link.
@@ -101,8 +101,7 @@ impl Wire {
     pub fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
         match self {
             Wire::Plain(socket) => retry(|| socket.read(buffer)),
-            // AWS-LC itself ends a connection with many empty records.
-            Wire::Client(tls) => tls.read(buffer),
+            Wire::Client(tls) => tls.read_within(buffer, empty_records_max),
             Wire::Link(tls) => tls.read_within(buffer, empty_records_max),
         }
     }

@@ -4,9 +4,10 @@ use std::path::Path;
 
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey, Private};
+use openssl::provider::Provider;
 use openssl::x509::{X509, X509KeyUsage, X509VerifyResult};
 
-use super::{TlsError, encrypted, ffi};
+use super::{TlsError, ffi};
 use config::text_file;
 
 /// A certificate of a listener with its chain and key. The certificate itself comes first in the chain.
@@ -56,7 +57,7 @@ impl ServerCertificate {
 }
 
 /// Adds missing intermediate certificates to a chain, if `authorities` has them. Roots are left out, as clients have them.
-fn complete(chain: &mut Vec<X509>, authorities: &[X509]) {
+pub(super) fn complete(chain: &mut Vec<X509>, authorities: &[X509]) {
     let issued = |issuer: &X509, subject: &X509| issuer.issued(subject) == X509VerifyResult::OK;
     while let Some(last) = chain.last() {
         let next = authorities.iter().find(|it| issued(it, last) && !issued(it, it));
@@ -82,14 +83,17 @@ pub fn chain(path: &Path) -> Result<Vec<X509>, TlsError> {
 fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
     let text = read_pem(path)?;
     let mut is_encrypted = false;
-    let key = PKey::private_key_from_pem_callback(text.as_bytes(), |room| {
-        is_encrypted = true;
-        let password = password.unwrap_or_default().as_bytes();
-        let Some(room) = room.get_mut(..password.len()) else { return Ok(0) };
-        room.copy_from_slice(password);
-        Ok(password.len())
-    });
-    let key = key.or_else(|why| decrypt_pkcs8(&text, password).unwrap_or(Err(why)));
+    let mut read = || {
+        PKey::private_key_from_pem_callback(text.as_bytes(), |room| {
+            is_encrypted = true;
+            let password = password.unwrap_or_default().as_bytes();
+            let Some(room) = room.get_mut(..password.len()) else { return Ok(0) };
+            room.copy_from_slice(password);
+            Ok(password.len())
+        })
+    };
+    // Old guides encrypt keys with DES or RC2.
+    let key = read().or_else(|_| Provider::try_load(None, "legacy", true).and_then(|_legacy| read()));
     key.map_err(|why| {
         let cause = match (is_encrypted, password) {
             (true, None) => "the key is encrypted; set key_password".to_owned(),
@@ -99,16 +103,6 @@ fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
         };
         TlsError::File { path: path.to_owned(), cause }
     })
-}
-
-/// Decrypts a key with an algorithm that the library does not support. Returns `None` if it is another algorithm or the password
-/// is wrong.
-fn decrypt_pkcs8(text: &str, password: Option<&str>) -> Option<Result<PKey<Private>, ErrorStack>> {
-    let block = x509_parser::pem::Pem::iter_from_buffer(text.as_bytes())
-        .filter_map(Result::ok)
-        .find(|block| block.label == "ENCRYPTED PRIVATE KEY")?;
-    let key = encrypted::decrypt(&block.contents, password?.as_bytes())?.ok()?;
-    Some(PKey::private_key_from_pkcs8(&key))
 }
 
 /// Reads a PEM file.
@@ -148,6 +142,7 @@ mod tests {
             "pkcs8 -topk8 -v2 aes128 -passout pass:secret",
             "pkcs8 -topk8 -v2 aes-192-cbc -v2prf hmacWithSHA512 -passout pass:secret",
             "pkcs8 -topk8 -v2 des3 -passout pass:secret",
+            "ec -provider legacy -provider default -des -passout pass:secret",
             "ec -aes256 -passout pass:secret",
             "ec -des3 -passout pass:secret",
         ] {

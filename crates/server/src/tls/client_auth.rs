@@ -1,24 +1,27 @@
-//! Rules for the certificates of clients, the same for TLS and QUIC.
+//! Rules for the certificates of clients, the same in handshakes of rustls and of OpenSSL.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use openssl::error::ErrorStack;
-use openssl::stack::{Stack, StackRef};
+use openssl::nid::Nid;
+use openssl::stack::Stack;
 use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
-use openssl::x509::{X509, X509Crl, X509PurposeId, X509Ref, X509StoreContext};
+use openssl::x509::{
+    CrlStatus, X509, X509Crl, X509KeyUsage, X509PurposeId, X509Ref, X509StoreContext, X509StoreContextRef,
+};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::certificates::{chain, reason};
+use super::certificates::{chain, complete, reason};
 use super::weak::Weaknesses;
 use super::{TlsError, ffi};
 
-/// CertificateRules for client certificates.
+/// Rules for client certificates.
 #[derive(Clone, Debug, Default)]
 pub struct ClientAuth {
     /// Certificates of the authorities, PEM.
@@ -69,14 +72,21 @@ pub struct Verifier {
     pub authorities: Vec<X509>,
     /// Checks chains: signatures, dates, depth, revocation.
     pub store: X509Store,
-    pub rules: CertificateRules,
+    pub rules: ClientAuth,
+    lists: Vec<X509Crl>,
 }
 
-/// Additional rules for the client's own certificate.
-#[derive(Clone, Debug)]
-pub struct CertificateRules {
-    usages: Vec<String>,
-    refuse_weak: bool,
+/// The reason why a certificate is refused.
+pub struct Refusal {
+    /// One of OpenSSL's `X509_V_ERR_…`.
+    pub code: i32,
+    pub text: &'static str,
+}
+
+impl From<&'static str> for Refusal {
+    fn from(text: &'static str) -> Refusal {
+        Refusal { code: openssl_sys::X509_V_ERR_APPLICATION_VERIFICATION, text }
+    }
 }
 
 impl ClientAuth {
@@ -87,22 +97,20 @@ impl ClientAuth {
         for authority in &authorities {
             store.add_cert(authority.clone()).map_err(broken)?;
         }
-        // Every certificate of the file is trusted, not only roots. `CertificateRules` checks the purpose.
+        // Every certificate of the file is trusted, not only roots. `Verifier::check` checks the purpose.
         let mut flags = X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::TRUSTED_FIRST;
-        if let Some(revoked) = &self.revoked {
-            // If the issuer of a certificate has no list, the certificate is refused.
-            flags |= X509VerifyFlags::CRL_CHECK;
-            for list in revoked.lists()? {
-                ffi::add_revocation_list(&mut store, &list).map_err(broken)?;
-            }
+        // If the issuer of the client's own certificate has no current list, the certificate is refused.
+        flags.set(X509VerifyFlags::CRL_CHECK, self.revoked.is_some());
+        let lists = self.revoked.as_ref().map(RevocationLists::lists).transpose()?.unwrap_or_default();
+        for list in &lists {
+            ffi::add_revocation_list(&mut store, list).map_err(broken)?;
         }
         let mut param = X509VerifyParam::new().map_err(broken)?;
         param.set_flags(flags).map_err(broken)?;
         param.set_purpose(X509PurposeId::ANY).map_err(broken)?;
         param.set_depth(i32::try_from(self.depth).unwrap_or(i32::MAX));
         store.set_param(&param).map_err(broken)?;
-        let rules = CertificateRules { usages: self.usages.clone(), refuse_weak: self.refuse_weak };
-        Ok(Verifier { authorities, store: store.build(), rules })
+        Ok(Verifier { authorities, store: store.build(), rules: self.clone(), lists })
     }
 
     fn authorities(&self) -> Result<Vec<X509>, TlsError> {
@@ -119,49 +127,77 @@ impl ClientAuth {
 }
 
 impl Verifier {
-    /// Checks a certificate with its chain, for QUIC, whose handshake the library does not perform.
-    pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), String> {
-        let mut chain = Stack::new().map_err(|why| reason(&why))?;
-        for other in others {
-            chain.push(other).map_err(|why| reason(&why))?;
-        }
-        let mut context = X509StoreContext::new().map_err(|why| reason(&why))?;
-        let outcome = context.init(&self.store, own, &chain, |context| {
-            if !context.verify_cert()? {
-                return Ok(Err(context.error().error_string().to_owned()));
-            }
-            Ok(self.rules.check(own, context.chain()).map_err(str::to_owned))
-        });
-        outcome.map_err(|why| reason(&why))?
+    /// Checks a certificate with its chain, outside of a handshake of OpenSSL.
+    pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), Refusal> {
+        let run = || {
+            let mut chain = Stack::new()?;
+            others.into_iter().try_for_each(|other| chain.push(other))?;
+            X509StoreContext::new()?.init(&self.store, own, &chain, |context| {
+                if context.verify_cert()? {
+                    return Ok(self.check(context));
+                }
+                Ok(Err(Refusal { code: context.error().as_raw(), text: context.error().error_string() }))
+            })
+        };
+        run().unwrap_or_else(|_| Err("the certificate cannot be checked".into()))
     }
-}
 
-impl CertificateRules {
-    /// Checks a client's own certificate after its chain was found valid.
-    pub fn check(&self, own: &X509Ref, chain: Option<&StackRef<X509>>) -> Result<(), &'static str> {
-        if !self.is_made_for_all(own) {
-            return Err("the certificate is made for something else");
+    /// Applies the listener's own rules to a path that the library has found valid.
+    pub fn check(&self, verified: &X509StoreContextRef) -> Result<(), Refusal> {
+        let path: Vec<X509> = verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect();
+        // Nobody checks the signature on the trusted certificate itself, so it may be weak.
+        let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
+            return Err("there is no certificate".into());
+        };
+        // A client proves possession of its key by a signature (RFC 8446 §4.4.2.2).
+        let may_sign = own.key_usage().is_none_or(|usage| usage.contains(X509KeyUsage::DIGITAL_SIGNATURE));
+        if !may_sign || !self.is_made_for_all(own) {
+            return Err("the certificate is made for something else".into());
         }
-        // The signature of the authority itself is not checked by anyone, so it may be weak.
-        let signed = chain.iter().flat_map(|chain| chain.iter().take(chain.len().saturating_sub(1)));
-        if self.refuse_weak
-            && signed.map(Weaknesses::of_certificate).any(|weak| weak != Weaknesses::default())
-        {
-            return Err("the certificate is signed with SHA-1 or has a short key");
+        let hash =
+            |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
+        if signed.iter().any(|it| matches!(hash(it), Some(Nid::MD2 | Nid::MD4 | Nid::MD5))) {
+            return Err("the certificate is signed with MD5, which can be forged".into());
+        }
+        let is_strong = |it: &X509| {
+            it.to_der().is_ok_and(|der| Weaknesses::of_certificate(&der) == Weaknesses::default())
+        };
+        if self.rules.refuse_weak && !signed.iter().all(is_strong) {
+            return Err("the certificate is signed with SHA-1 or has a short key".into());
+        }
+        if self.has_revoked_authority(path) {
+            return Err(Refusal {
+                code: openssl_sys::X509_V_ERR_CERT_REVOKED,
+                text: "an authority is revoked",
+            });
         }
         Ok(())
+    }
+
+    /// Looks up the authorities of a path in the lists (RFC 5280 §6.1.3). `CRL_CHECK_ALL` would demand a list of the root, which
+    /// many installations lack, and would stop at the first authority that is in `cacertfile`.
+    fn has_revoked_authority(&self, mut path: Vec<X509>) -> bool {
+        if self.lists.is_empty() {
+            return false;
+        }
+        complete(&mut path, &self.authorities);
+        let is_revoked =
+            |it| self.lists.iter().any(|list| matches!(list.get_by_cert(it), CrlStatus::Revoked(_)));
+        path.iter().skip(1).any(is_revoked)
     }
 
     /// Returns whether a certificate may be used by clients and has all required usages. A certificate without an extended key
     /// usage fits any purpose, but not a listener that requires usages.
     fn is_made_for_all(&self, certificate: &X509Ref) -> bool {
         let Ok(der) = certificate.to_der() else { return false };
-        let Ok((_, certificate)) = X509Certificate::from_der(&der) else { return self.usages.is_empty() };
-        let Ok(Some(usage)) = certificate.extended_key_usage() else { return self.usages.is_empty() };
+        let Ok((_, certificate)) = X509Certificate::from_der(&der) else {
+            return self.rules.usages.is_empty();
+        };
+        let Ok(Some(usage)) = certificate.extended_key_usage() else { return self.rules.usages.is_empty() };
         let usage = usage.value;
         let is_for_clients = usage.client_auth || usage.any;
         is_for_clients
-            && self.usages.iter().all(|oid| match oid.as_str() {
+            && self.rules.usages.iter().all(|oid| match oid.as_str() {
                 "1.3.6.1.5.5.7.3.1" => usage.server_auth,
                 "1.3.6.1.5.5.7.3.2" => usage.client_auth,
                 "1.3.6.1.5.5.7.3.3" => usage.code_signing,

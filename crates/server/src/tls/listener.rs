@@ -2,17 +2,22 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use openssl::ssl::SslContext;
+use openssl::x509::{X509, X509Ref};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::certificates::{ServerCertificate, chain};
 use super::client_auth::{ClientAuth, Verifier};
 use super::psk::Keys;
 use super::suites::Suites;
-use super::{TlsError, context, quic};
+use super::{TlsError, openssl_config, rustls_config};
 use config::{Psk, Secret};
+
+/// Maximum cached sessions in each library, for clients without session tickets.
+pub(super) const SESSIONS_MAX: u16 = 1024;
 
 /// TLS settings of a listener. The files are read each time a configuration is made.
 #[derive(Clone, Debug, Default)]
@@ -45,9 +50,7 @@ pub struct ListenerTls {
 /// Settings of OCSP stapling, and the last response.
 #[derive(Clone, Debug)]
 pub struct OcspStapling {
-    /// The first certificate of the listener.
-    pub certfile: PathBuf,
-    /// Certificate of its issuer.
+    /// Certificate of the issuer of the listener's first certificate.
     pub issuer: PathBuf,
     /// Address of the OCSP responder.
     pub url: String,
@@ -55,30 +58,56 @@ pub struct OcspStapling {
     pub every: Duration,
     /// Time for a request.
     pub limit: Duration,
-    /// The last response.
-    pub response: Arc<Mutex<Option<OcspResponse>>>,
+    pub staple: Arc<Staple>,
 }
 
-/// An OCSP response for a certificate.
-#[derive(Clone, Debug)]
-pub struct OcspResponse {
-    /// The certificate in DER. The listener may have another one by now.
-    pub certificate: Vec<u8>,
-    pub der: Vec<u8>,
+/// The certificate that needs an OCSP response, and the last response.
+#[derive(Debug, Default)]
+pub struct Staple {
+    pub certificate: watch::Sender<Option<X509>>,
+    response: Mutex<Option<OcspResponse>>,
+}
+
+#[derive(Debug)]
+struct OcspResponse {
+    /// The listener may have another one by now.
+    certificate: X509,
+    der: Vec<u8>,
+    expires_at: SystemTime,
+}
+
+impl Staple {
+    pub fn keep(&self, certificate: X509, der: Vec<u8>, expires_at: SystemTime) {
+        *self.response.lock() = Some(OcspResponse { certificate, der, expires_at });
+    }
+
+    /// Returns the response if it is about this certificate and has not expired.
+    pub fn response_for(&self, certificate: &X509Ref) -> Option<Vec<u8>> {
+        let response = self.response.lock();
+        let fits = |it: &&OcspResponse| it.certificate == *certificate && SystemTime::now() < it.expires_at;
+        response.as_ref().filter(fits).map(|it| it.der.clone())
+    }
 }
 
 /// TLS configuration for new clients.
 pub enum ServerTls {
     /// For TCP and WebSocket.
-    Stream(SslContext),
+    Stream(Arc<StreamTls>),
     /// For QUIC, which uses TLS 1.3 of rustls.
     Quic(Arc<rustls::ServerConfig>),
+}
+
+/// The same settings in both libraries (docs/adr/0028).
+pub struct StreamTls {
+    /// `None` if the settings or the keys leave rustls no clients.
+    pub rustls: Option<Arc<rustls::ServerConfig>>,
+    pub openssl: SslContext,
 }
 
 /// Contents of the files that the settings name.
 pub(super) struct Files {
     pub own: Vec<ServerCertificate>,
-    pub verifier: Option<Verifier>,
+    pub verifier: Option<Arc<Verifier>>,
     pub keys: Option<Keys>,
 }
 
@@ -88,10 +117,40 @@ impl ListenerTls {
         // Check the settings first: an operator cannot repair them by replacing files.
         let suites = Suites::new(self)?;
         let files = self.read()?;
-        if is_quic {
-            return quic::config(self, &suites, files).map(ServerTls::Quic);
+        let first = files.own.first().map(|own| own.chain[0].clone());
+        let rustls = rustls_config::new(self, &suites, &files);
+        let config = if is_quic {
+            let mut config = rustls?;
+            config.alpn_protocols = vec![crate::quic::ALPN.into()];
+            ServerTls::Quic(Arc::new(config))
+        } else {
+            // rustls would show a certificate to a device that offers a pre-shared key.
+            let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
+            ServerTls::Stream(Arc::new(StreamTls {
+                rustls,
+                openssl: openssl_config::new(self, &suites, files)?,
+            }))
+        };
+        if let Some(stapled) = &self.stapled {
+            stapled.staple.certificate.send_replace(first);
         }
-        context::new(self, &suites, files).map(ServerTls::Stream)
+        Ok(config)
+    }
+
+    /// Returns all files that the settings name.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let own = self.certificates.iter().flat_map(|(certfile, keyfile)| [certfile, keyfile]);
+        own.chain(&self.cacertfile)
+            .chain(self.client_auth.as_ref().and_then(|rules| rules.revoked.as_ref()?.file.as_ref()))
+            .chain(self.psk.as_ref().map(|psk| &psk.file))
+            .chain(self.stapled.as_ref().map(|stapled| &stapled.issuer))
+            .cloned()
+            .collect()
+    }
+
+    /// A resumed session would skip the check of the client's certificate, which may have expired or been revoked.
+    pub(super) fn resumes_sessions(&self) -> bool {
+        self.resumption && self.client_auth.is_none()
     }
 
     fn read(&self) -> Result<Files, TlsError> {
@@ -104,7 +163,7 @@ impl ListenerTls {
             .map(|(cert, key)| ServerCertificate::read(cert, key, password, &authorities));
         Ok(Files {
             own: own.collect::<Result<_, _>>()?,
-            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?,
+            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
             keys: self.psk.as_ref().map(Keys::read).transpose()?,
         })
     }
@@ -112,6 +171,23 @@ impl ListenerTls {
     /// Returns the names in `ciphers` that are no supported cipher suite.
     pub fn unknown_ciphers(&self) -> Vec<&str> {
         let psk = self.psk.iter().flat_map(|psk| &psk.ciphers);
-        self.ciphers.iter().chain(psk).map(String::as_str).filter(|name| !Suites::is_known(name)).collect()
+        let mut is_known = Suites::known();
+        self.ciphers.iter().chain(psk).map(String::as_str).filter(|name| !is_known(name)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_stapled_until_it_expires() {
+        let made = rcgen::generate_simple_self_signed(["a".to_owned()]).expect("a certificate");
+        let certificate = X509::from_der(made.cert.der()).expect("DER");
+        let (staple, hour) = (Staple::default(), Duration::from_secs(3600));
+        staple.keep(certificate.clone(), vec![1], SystemTime::now() + hour);
+        assert_eq!(staple.response_for(&certificate), Some(vec![1]));
+        staple.keep(certificate.clone(), vec![2], SystemTime::now() - hour);
+        assert_eq!(staple.response_for(&certificate), None);
     }
 }

@@ -7,7 +7,7 @@ use super::TlsError;
 use config::Psk;
 use config::text_file;
 
-/// Maximum length of a key in AWS-LC.
+/// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 256;
 
 /// Keys by identity.

@@ -1,10 +1,11 @@
 //! Protocol versions and cipher suites by their names in the configuration.
 
 use openssl::ssl::{SslContext, SslContextBuilder, SslMethod, SslVersion};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
+use super::TlsError;
 use super::certificates::reason;
 use super::listener::ListenerTls;
-use super::{TlsError, ffi};
 
 /// All versions, the newest first.
 const VERSIONS: [(&str, SslVersion); 4] = [
@@ -15,17 +16,26 @@ const VERSIONS: [(&str, SslVersion); 4] = [
 ];
 const USUAL: [&str; 2] = ["tlsv1.2", "tlsv1.3"];
 /// The cipher suites of TLS 1.3.
-const SUITES_13: [&str; 3] =
-    ["TLS_AES_256_GCM_SHA384", "TLS_AES_128_GCM_SHA256", "TLS_CHACHA20_POLY1305_SHA256"];
+const SUITES_13: [&str; 5] = [
+    "TLS_AES_256_GCM_SHA384",
+    "TLS_AES_128_GCM_SHA256",
+    "TLS_CHACHA20_POLY1305_SHA256",
+    "TLS_AES_128_CCM_SHA256",
+    "TLS_AES_128_CCM_8_SHA256",
+];
+/// The suites up to TLS 1.2 if none are configured, as a rule of OpenSSL.
+const USUAL_SUITES: &str = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES";
+/// Suites that the library has, but that are broken or need parameters which a listener lacks.
+const NEVER: &str = "!aNULL:!RC4:!kDHE:!kDHEPSK:!SRP";
 
 /// The versions and cipher suites of a listener.
 #[derive(Debug)]
 pub struct Suites {
     /// Names from [`VERSIONS`], the newest first. They are contiguous, as the library only knows ranges.
     versions: Vec<&'static str>,
-    /// Cipher suites up to TLS 1.2, in order of preference; empty: the library's defaults.
+    /// Cipher suites up to TLS 1.2, in order of preference; empty: [`USUAL_SUITES`].
     older: Vec<String>,
-    /// Cipher suites of TLS 1.3; empty: all.
+    /// Cipher suites of TLS 1.3; empty: all but CCM.
     newer: Vec<String>,
 }
 
@@ -49,8 +59,9 @@ impl Suites {
         if tls.refuse_weak {
             versions.retain(|word| USUAL.contains(word));
         }
-        let known = |names: &[String]| -> Vec<String> {
-            names.iter().filter(|name| Suites::is_known(name)).cloned().collect()
+        let mut is_known = Suites::known();
+        let mut known = |names: &[String]| -> Vec<String> {
+            names.iter().filter(|name| is_known(name)).cloned().collect()
         };
         let (newer, mut older): (Vec<_>, Vec<_>) =
             known(&tls.ciphers).into_iter().partition(|name| SUITES_13.contains(&name.as_str()));
@@ -91,22 +102,36 @@ impl Suites {
         Ok(Suites { versions, older, newer })
     }
 
-    /// Returns whether a name stands for one supported cipher suite.
-    pub fn is_known(name: &str) -> bool {
-        // OpenSSL also accepts rules such as `ALL` or `!RSA`.
-        let is_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
-            && name.contains(['-', '_'])
-            && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        let takes = |name| {
-            let context = SslContext::builder(SslMethod::tls_server());
-            context.is_ok_and(|mut context| context.set_cipher_list(name).is_ok())
-        };
-        is_name && (SUITES_13.contains(&name) || takes(name))
+    /// Returns a test whether a name stands for one supported cipher suite.
+    pub fn known() -> impl FnMut(&str) -> bool {
+        let mut context = SslContext::builder(SslMethod::tls_server());
+        move |name| {
+            // OpenSSL also accepts rules such as `ALL` or `!RSA`.
+            let is_name = name.starts_with(|first: char| first.is_ascii_alphanumeric())
+                && name.contains(['-', '_'])
+                && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+            let takes =
+                |context: &mut SslContextBuilder| context.set_cipher_list(&format!("{name}:{NEVER}")).is_ok();
+            is_name && (SUITES_13.contains(&name) || context.as_mut().is_ok_and(takes))
+        }
     }
 
-    /// Returns whether a cipher suite of TLS 1.3 is enabled.
-    pub fn speaks_13(&self, name: &str) -> bool {
-        self.newer.is_empty() || self.newer.iter().any(|it| it == name)
+    /// Returns the enabled ones of these suites, in order of preference.
+    pub fn among(&self, suites: &[SupportedCipherSuite]) -> Vec<SupportedCipherSuite> {
+        let rank = |suite: &SupportedCipherSuite| {
+            let iana = suite.suite().as_str()?.replace("TLS13_", "TLS_");
+            let enabled = if suite.tls13().is_some() { &self.newer } else { &self.older };
+            let is_it = |name: &String| *name == iana || name == openssl::ssl::cipher_name(&iana);
+            if enabled.is_empty() { Some(0) } else { enabled.iter().position(is_it) }
+        };
+        let mut enabled: Vec<_> = suites.iter().copied().filter(|suite| rank(suite).is_some()).collect();
+        enabled.sort_by_cached_key(rank);
+        enabled
+    }
+
+    pub fn versions_of_rustls(&self) -> Vec<&'static SupportedProtocolVersion> {
+        let all = [("tlsv1.3", &rustls::version::TLS13), ("tlsv1.2", &rustls::version::TLS12)];
+        all.into_iter().filter(|(word, _)| self.versions.contains(word)).map(|(_, it)| it).collect()
     }
 
     pub fn set(&self, context: &mut SslContextBuilder) -> Result<(), TlsError> {
@@ -116,11 +141,10 @@ impl Suites {
         let mut set = || {
             context.set_min_proto_version(lowest)?;
             context.set_max_proto_version(highest)?;
-            if !self.older.is_empty() {
-                context.set_cipher_list(&self.older.join(":"))?;
-            }
+            let older = self.older.join(":");
+            context.set_cipher_list(if older.is_empty() { USUAL_SUITES } else { &older })?;
             if !self.newer.is_empty() {
-                ffi::set_suites_13(context, &self.newer.join(":"))?;
+                context.set_ciphersuites(&self.newer.join(":"))?;
             }
             Ok(())
         };
@@ -141,13 +165,15 @@ mod tests {
             "ECDHE-ECDSA-CHACHA20-POLY1305",
             "AES128-SHA",
             "PSK-AES128-CBC-SHA",
+            "PSK-AES128-CCM8",
+            "DES-CBC3-SHA",
         ] {
-            assert!(Suites::is_known(name), "{name}");
+            assert!(Suites::known()(name), "{name}");
         }
         for name in
             ["", "ALL", "HIGH", "!RSA", "-ALL", "+AES128-SHA", "NO-SUCH-SUITE", "AES128-SHA:ALL", "@STRENGTH"]
         {
-            assert!(!Suites::is_known(name), "{name}");
+            assert!(!Suites::known()(name), "{name}");
         }
     }
 

@@ -2,13 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use openssl::nid::Nid;
-use openssl::pkey::Id;
-use openssl::ssl::{SslRef, SslVersion};
-use openssl::x509::X509Ref;
+use x509_parser::oid_registry::{OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA, OID_SIG_DSA_WITH_SHA1, Oid};
+use x509_parser::public_key::PublicKey;
 
 /// Minimum length of an RSA key that is not weak.
-const RSA_BITS: u32 = 2048;
+const RSA_BITS: usize = 2048;
+const ECDSA_WITH_SHA1: Oid<'static> = x509_parser::der_parser::oid!(1.2.840.10045.4.1);
 const DAY_MS: u64 = 86_400_000;
 
 /// The outdated parts of a client's TLS.
@@ -23,24 +22,17 @@ pub struct Weaknesses {
 }
 
 impl Weaknesses {
-    /// Checks a connection after its handshake.
-    pub fn of(ssl: &SslRef) -> Weaknesses {
-        let version = matches!(ssl.version2(), Some(SslVersion::TLS1 | SslVersion::TLS1_1));
-        let certificate = ssl.peer_certificate();
-        Weaknesses {
-            version,
-            ..certificate.map_or_else(Weaknesses::default, |it| Weaknesses::of_certificate(&it))
-        }
-    }
-
-    pub fn of_certificate(certificate: &X509Ref) -> Weaknesses {
-        let by = certificate.signature_algorithm().object().nid();
-        let sha1 = [Nid::SHA1WITHRSAENCRYPTION, Nid::ECDSA_WITH_SHA1, Nid::DSAWITHSHA1, Nid::SHA1WITHRSA];
-        let key = certificate.public_key();
+    /// Checks a certificate in DER. Shards call this, and OpenSSL's parser would take them many times as long.
+    pub fn of_certificate(der: &[u8]) -> Weaknesses {
+        let Ok((_, certificate)) = x509_parser::parse_x509_certificate(der) else {
+            return Weaknesses::default();
+        };
+        let sha1 = [OID_PKCS1_SHA1WITHRSA, OID_SHA1_WITH_RSA, OID_SIG_DSA_WITH_SHA1, ECDSA_WITH_SHA1];
+        let bits = |modulus: &[u8]| 8 * modulus.iter().skip_while(|byte| **byte == 0).count();
         Weaknesses {
             version: false,
-            signature: sha1.contains(&by),
-            key: key.is_ok_and(|key| key.id() == Id::RSA && key.bits() < RSA_BITS),
+            signature: sha1.contains(&certificate.signature_algorithm.algorithm),
+            key: matches!(certificate.public_key().parsed(), Ok(PublicKey::RSA(key)) if bits(key.modulus) < RSA_BITS),
         }
     }
 

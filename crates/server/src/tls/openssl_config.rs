@@ -1,5 +1,6 @@
-//! The TLS configuration of listeners for TCP and WebSocket, with AWS-LC: see docs/adr/0008.
+//! The configuration of OpenSSL for a listener, for the clients that rustls cannot serve: see docs/adr/0028.
 
+use std::ffi::CStr;
 use std::sync::Arc;
 
 use openssl::error::ErrorStack;
@@ -11,38 +12,23 @@ use openssl::x509::X509VerifyResult;
 
 use super::certificates::{ServerCertificate, reason};
 use super::client_auth::Verifier;
-use super::listener::{Files, ListenerTls};
+use super::listener::{Files, ListenerTls, SESSIONS_MAX};
 use super::psk::Keys;
 use super::suites::Suites;
 use super::{TlsError, ffi};
 
-/// Maximum cached sessions, for clients without session tickets.
-const SESSIONS_MAX: i32 = 1024;
-
-/// Signature schemes for clients (RFC 8446 §4.2.3), in order of preference.
-const SIGNATURES: [u16; 12] = [
-    0x0403, // ecdsa_secp256r1_sha256
-    0x0807, // ed25519
-    0x0804, // rsa_pss_rsae_sha256
-    0x0401, // rsa_pkcs1_sha256
-    0x0503, // ecdsa_secp384r1_sha384
-    0x0805, // rsa_pss_rsae_sha384
-    0x0501, // rsa_pkcs1_sha384
-    0x0603, // ecdsa_secp521r1_sha512
-    0x0806, // rsa_pss_rsae_sha512
-    0x0601, // rsa_pkcs1_sha512
-    0x0203, // ecdsa_sha1
-    0x0201, // rsa_pkcs1_sha1
-];
-/// The first so many of them are not outdated.
-const STRONG_SIGNATURES: usize = 10;
+/// Signature schemes for clients with `node.weak_tls = deny`.
+const STRONG_SIGNATURES: &CStr = c"ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha256:rsa_pkcs1_sha256:\
+    ecdsa_secp384r1_sha384:rsa_pss_rsae_sha384:rsa_pkcs1_sha384:ecdsa_secp521r1_sha512:rsa_pss_rsae_sha512:rsa_pkcs1_sha512";
+/// Groups for the key exchange. The library's own list has finite fields too, whose cost a stranger could impose on the node.
+const GROUPS: &str = "X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024:X25519:P-256:P-384:P-521";
 
 /// The common input of all contexts of a listener.
 struct Parts<'a> {
     tls: &'a ListenerTls,
     suites: &'a Suites,
     own: Vec<ServerCertificate>,
-    verifier: Option<Verifier>,
+    verifier: Option<Arc<Verifier>>,
     keys: Option<Arc<Keys>>,
 }
 
@@ -78,8 +64,11 @@ impl Parts<'_> {
 
     fn set(&self, context: &mut SslContextBuilder, at: usize) -> Result<(), ErrorStack> {
         let Parts { tls, .. } = self;
-        context.set_mode(SslMode::ACCEPT_MOVING_WRITE_BUFFER);
-        context.set_read_ahead(true);
+        // The settings and `Verifier` decide what is too old. Higher levels refuse TLS 1.0, SHA-1 and short keys.
+        context.set_security_level(0);
+        context.set_mode(SslMode::RELEASE_BUFFERS | SslMode::NO_AUTO_CHAIN | SslMode::AUTO_RETRY);
+        context.set_options(SslOptions::NO_RENEGOTIATION | SslOptions::DONT_INSERT_EMPTY_FRAGMENTS);
+        context.set_groups_list(GROUPS)?;
         if let Some(own) = self.own.get(at) {
             show(context, own)?;
             // Add a certificate of the other key type for the same host, as old clients may know only RSA.
@@ -90,19 +79,19 @@ impl Parts<'_> {
         if tls.prefers_own_order || tls.psk.is_some() {
             context.set_options(SslOptions::CIPHER_SERVER_PREFERENCE);
         }
-        // A resumed session would skip the check of the client's certificate, which may have expired or been revoked.
-        if tls.resumption && self.verifier.is_none() {
+        if tls.resumes_sessions() {
             context.set_session_cache_mode(SslSessionCacheMode::SERVER);
-            context.set_session_cache_size(SESSIONS_MAX);
+            context.set_session_cache_size(SESSIONS_MAX.into());
         } else {
             context.set_session_cache_mode(SslSessionCacheMode::OFF);
             context.set_options(SslOptions::NO_TICKET);
         }
-        let signatures = if tls.refuse_weak { STRONG_SIGNATURES } else { SIGNATURES.len() };
-        ffi::set_client_signatures(context, &SIGNATURES[..signatures])?;
-        ffi::agree_to_short_records(context)?;
+        context.set_num_tickets(tls.resumes_sessions().into())?;
+        if tls.refuse_weak {
+            ffi::set_client_signatures(context, STRONG_SIGNATURES)?;
+        }
         if let Some(verifier) = &self.verifier {
-            self.verify(context, verifier)?;
+            verify(context, verifier.clone())?;
         }
         if let Some(keys) = self.keys.clone() {
             context.set_psk_server_callback(move |_, identity, room| {
@@ -110,46 +99,41 @@ impl Parts<'_> {
             });
         }
         if let Some(stapled) = &tls.stapled {
-            let last_response = stapled.response.clone();
+            let staple = stapled.staple.clone();
             context.set_status_callback(move |ssl| {
-                let shown = ssl.certificate().and_then(|it| it.to_der().ok());
-                let response = last_response.lock().clone();
-                let response = response.filter(|it| Some(&it.certificate) == shown.as_ref());
-                let Some(response) = response else { return Ok(false) };
-                ffi::staple(ssl, &response.der).map(|()| true)
+                let response = ssl.certificate().and_then(|shown| staple.response_for(shown));
+                response.map_or(Ok(false), |response| ssl.set_ocsp_status(&response).map(|()| true))
             })?;
         }
         Ok(())
     }
+}
 
-    fn verify(&self, context: &mut SslContextBuilder, verifier: &Verifier) -> Result<(), ErrorStack> {
-        let required = self.tls.client_auth.as_ref().is_some_and(|rules| rules.required);
-        let mode = if required { SslVerifyMode::FAIL_IF_NO_PEER_CERT } else { SslVerifyMode::empty() };
-        for authority in &verifier.authorities {
-            context.add_client_ca(authority)?;
-        }
-        context.set_cert_store(ffi::share(&verifier.store));
-        let rules = verifier.rules.clone();
-        context.set_verify_callback(SslVerifyMode::PEER | mode, move |is_good, seen| {
-            // The library checks the client's own certificate last, at depth 0.
-            if !is_good || seen.error_depth() > 0 {
-                return is_good;
-            }
-            let Some(own) = seen.current_cert() else { return false };
-            let fits = rules.check(own, seen.chain()).is_ok();
-            if !fits {
-                seen.set_error(X509VerifyResult::APPLICATION_VERIFICATION);
-            }
-            fits
-        });
-        Ok(())
+fn verify(context: &mut SslContextBuilder, verifier: Arc<Verifier>) -> Result<(), ErrorStack> {
+    let mut mode = SslVerifyMode::PEER;
+    mode.set(SslVerifyMode::FAIL_IF_NO_PEER_CERT, verifier.rules.required);
+    for authority in &verifier.authorities {
+        context.add_client_ca(authority)?;
     }
+    context.set_cert_store(ffi::share(&verifier.store));
+    context.set_verify_callback(mode, move |is_good, seen| {
+        // The library checks the client's own certificate last, at depth 0.
+        if !is_good || seen.error_depth() > 0 {
+            return is_good;
+        }
+        let fits = verifier.check(seen).is_ok();
+        if !fits {
+            seen.set_error(X509VerifyResult::APPLICATION_VERIFICATION);
+        }
+        fits
+    });
+    Ok(())
 }
 
 fn show(context: &mut SslContextBuilder, own: &ServerCertificate) -> Result<(), ErrorStack> {
     context.set_certificate(&own.chain[0])?;
     context.set_private_key(&own.key)?;
-    own.chain[1..].iter().try_for_each(|it| context.add_extra_chain_cert(it.clone()))
+    own.chain[1..].iter().try_for_each(|it| ffi::add_to_chain(context, it))
 }
 
 fn broken(why: ErrorStack) -> TlsError {
