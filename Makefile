@@ -70,11 +70,12 @@ stories: ## the procedures of docs/operate on real nodes under traffic; ONLY="a 
 	@tools/setup.sh lab
 	@tools/test.sh stories $(ONLY)
 
-check: ## format, lints, licences, layout; writes nothing
+check: ## format, lints, licences, advisories, layout; writes nothing
 	@tools/setup.sh check
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
 	$(CARGO) deny --locked check licenses bans sources
+	@tools/advisories.sh
 	$(CARGO) test --locked -q -p flockmq-mqtt --test conformance
 	@tools/pages.sh check
 	@tools/tidy.sh

@@ -7,15 +7,16 @@
 say() { echo "== $*"; }
 die() { echo "${0##*/}: $*" >&2; exit 1; }
 
-# quiet MESSAGE CMD... : prints the command's output only if it fails, followed by the message.
+# quiet MESSAGE CMD... : prints the command's output only if it fails, followed by the message and the first error in that output.
 quiet() {
-	local message=$1 out
+	local message=$1 out cause
 	shift
 	out=$(mktemp)
 	if ! "$@" >"$out" 2>&1 </dev/null; then
 		tail -n 30 "$out" >&2
+		cause=$(grep -m 1 -iE '^(E:|error|critical|npm err)' "$out" || tail -n 1 "$out")
 		rm -f "$out"
-		die "$message; is the network there?"
+		die "$message: $cause"
 	fi
 	rm -f "$out"
 }

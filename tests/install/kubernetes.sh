@@ -3,12 +3,12 @@
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 tools=$TARGET_DIR/kubernetes chart=deploy/helm/emqx
-[[ -x $tools/helm/helm ]] || skip "needs Helm: tools/setup.sh install"
+[[ -x $tools/bin/helm ]] || skip "needs Helm: tools/setup.sh install"
 export K8S_DIR=$TARGET_DIR/lab/k8s$$ DNS_DIR=$TARGET_DIR/lab/dns$$ IN=svc K8S_PORT=443 PYTHONPATH=$tools/python
 lab 4
 trap 'rc=$?; for s in k8s dns; do tests/lab/$s.sh down >/dev/null 2>&1 || true; done; set +e; (exit $rc); end_lab' EXIT
 
-helm() { "$tools/helm/helm" "$@"; }
+helm() { "$tools/bin/helm" "$@"; }
 # valid FILE : checks manifests against the oldest and the newest schema.
 valid() {
 	local version
@@ -29,7 +29,7 @@ echo "-- the chart"
 helm lint --strict --quiet $chart
 [[ $(sed -n 's/^appVersion: //p' $chart/Chart.yaml) == $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ]] || fail "appVersion in Chart.yaml is not the version in Cargo.toml"
 helm template emqx $chart | diff deploy/kubernetes/emqx.yaml - || fail "run: helm template emqx $chart >deploy/kubernetes/emqx.yaml"
-"$tools/kubectl/kubectl" kustomize deploy/kubernetes >"$DIR/manifests.yaml"
+"$tools/bin/kubectl" kustomize deploy/kubernetes >"$DIR/manifests.yaml"
 valid "$DIR/manifests.yaml"
 
 echo "-- the values of a user of EMQ X 4.4"
@@ -137,7 +137,8 @@ run() {
 in_pod() {
 	local first
 	first=$(pgrep -P "${runs[$1]}") || { echo "the container of $1 does not run: $(tail -n 3 "$DIR/$1.log")"; return 1; }
-	nsenter -t "$first" -m -n -u -p "$DIR/pods/$1/$2" "${@:3}"
+	# A volume of the pod may hide the folder of the script.
+	nsenter -t "$first" -m -n -u -p sh -c "$(cat "$DIR/pods/$1/$2" || echo false)" "$2" "${@:3}"
 }
 # end POD... : deletes the pods, but not their claims.
 end() {

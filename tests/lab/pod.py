@@ -12,7 +12,9 @@ from pathlib import Path
 
 import yaml
 
-DIR, POD, ADDRESS = Path(sys.argv[1]), *sys.argv[2:]
+# The mounts on /tmp, /opt and /run may hide the path of DIR, but not the working directory.
+os.chdir(sys.argv[1])
+DIR, POD, ADDRESS = Path(), *sys.argv[2:]
 objects = {(o["kind"], o["metadata"]["name"]): o for o in yaml.safe_load_all((DIR / "manifests.yaml").read_text()) if o}
 stateful = next(o for o in objects.values() if o["kind"] == "StatefulSet")["spec"]
 spec = stateful["template"]["spec"]
@@ -44,7 +46,7 @@ def volume(name):
 
 
 def mount(*words):
-    subprocess.run(["mount", *map(str, words)], check=True)
+    subprocess.run(["mount", "--no-canonicalize", *map(str, words)], check=True)
 
 
 for source in container["envFrom"]:
