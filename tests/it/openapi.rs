@@ -59,6 +59,7 @@ GET vm
 GET emqx_prometheus
 GET emqx_prometheus?type=prometheus
 GET monitor
+GET monitor/history
 GET nodes/OTHER/monitor
 GET clients?_limit=1
 GET clients/c1
@@ -111,6 +112,7 @@ GET nodes/OTHER/modules
 GET nodes/OTHER/plugins
 GET settings
 GET nodes/OTHER/settings
+GET nodes/OTHER/settings/pending
 GET alarms
 GET alarms/activated
 GET nodes/SELF/alarms

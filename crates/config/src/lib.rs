@@ -30,7 +30,7 @@ mod zone;
 
 pub use check::node_name;
 pub use input::{EPMD_PORT, Environment};
-pub use listing::ListedSetting;
+pub use listing::{EditedSetting, ListedSetting};
 pub use load::{load, locate_node};
 pub use log_level::Level;
 pub use problem::{Origin, Problem, Problems};

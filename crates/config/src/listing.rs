@@ -1,5 +1,7 @@
 //! The settings as operators see them: each with its value, its default and its place.
 
+use std::collections::BTreeSet;
+
 use super::problem::Origin;
 use super::rows::{GROUPS, declared};
 use super::table::{Effect, Row};
@@ -22,6 +24,13 @@ pub struct ListedSetting {
     pub description: String,
 }
 
+/// A setting whose value in the files differs from the one in use. Secrets are hidden.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EditedSetting {
+    pub in_use: ListedSetting,
+    pub in_files: ListedSetting,
+}
+
 impl Values {
     /// Returns the keys that are set, and those with an effect that are not, sorted. Secrets are hidden.
     pub fn listed(&self) -> Vec<ListedSetting> {
@@ -37,6 +46,45 @@ impl Values {
         all.sort_by(|a, b| a.key.cmp(&b.key));
         all.dedup_by(|a, b| a.key == b.key);
         all
+    }
+
+    /// Returns true if the value is not the one that a node has with the shipped files.
+    pub fn is_changed(&self, key: &str) -> bool {
+        let Some((_, row)) = declared(key) else { return false };
+        let shipped = row.shipped_lines().find(|(name, _)| *name == key).map(|(_, value)| value);
+        // A zone without a line takes the value of `mqtt.…`, so there the default may be a change too.
+        let is_added = shipped.is_none() && row.key.contains('$');
+        is_added || (!self.is_as_shipped(key) && self.or_default(key, row) != shipped.or(row.default))
+    }
+
+    /// Returns the settings with an effect that have another value in `files`, sorted.
+    pub fn edited(&self, files: &Values) -> Vec<EditedSetting> {
+        let keys: BTreeSet<&str> = self.iter().chain(files.iter()).map(|(key, _)| key).collect();
+        let edited = |key: &str| {
+            let (_, row) = declared(key).filter(|(_, row)| row.effect == Effect::Works)?;
+            // A variable wins over the files, and does not change while the node runs.
+            let is_variable = matches!(self.entry(key), Some((_, Origin::Variable(_))));
+            // The line names the file of a secret; its content is no edit of the line.
+            let is_same_file =
+                self.secret_files.get(key).is_some_and(|file| files.secret_files.get(key) == Some(file));
+            if is_variable || is_same_file || self.or_default(key, row) == files.or_default(key, row) {
+                return None;
+            }
+            let of = |values: &Values| {
+                listed(
+                    key,
+                    row,
+                    values.or_default(key, row),
+                    values.entry(key).map(|(_, origin)| origin.clone()),
+                )
+            };
+            Some(EditedSetting { in_use: of(self), in_files: of(files) })
+        };
+        keys.into_iter().filter_map(edited).collect()
+    }
+
+    fn or_default(&self, key: &str, row: &Row) -> Option<&str> {
+        self.entry(key).map(|(value, _)| value).or(row.default)
     }
 }
 

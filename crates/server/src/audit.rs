@@ -156,6 +156,7 @@ mod tests {
             path: "/api/v4/clients/c1".into(),
             status: 200,
             code: Some(0),
+            details: None,
         }
     }
 

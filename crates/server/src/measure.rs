@@ -36,6 +36,16 @@ pub struct Slow {
     pub timespan: u64,
     /// The time of the last late message, in milliseconds since 1970.
     pub at: u64,
+    /// True for the one topic that stands for its client.
+    is_first: bool,
+}
+
+impl Slow {
+    /// A full list keeps the highest ranks. The first topic of each client outranks all further ones, so that one client with many
+    /// topics does not hide the other clients.
+    pub fn rank(&self) -> (bool, u64) {
+        (self.is_first, self.timespan)
+    }
 }
 
 /// The measurements of one shard.
@@ -138,14 +148,21 @@ impl Measures {
             let oldest = now.0.saturating_sub(rules.expire_interval.as_millis() as u64);
             self.slow.retain(|_, slow| slow.at >= oldest);
         }
+        let is_first = match self.slow.values_mut().find(|slow| slow.is_first && *slow.client == *client) {
+            // The slower topic stands for the client.
+            Some(first) if first.timespan < timespan => std::mem::take(&mut first.is_first),
+            first => first.is_none(),
+        };
         if self.slow.len() >= rules.top_k_num {
-            let fastest = self.slow.iter().min_by_key(|(_, slow)| slow.timespan);
-            let Some((key, _)) = fastest.filter(|(_, slow)| slow.timespan < timespan) else { return };
+            let lowest = self.slow.iter().min_by_key(|(_, slow)| slow.rank());
+            let Some((key, _)) = lowest.filter(|(_, slow)| slow.rank() < (is_first, timespan)) else {
+                return;
+            };
             let key = *key;
             self.slow.remove(&key);
         }
         let (client, topic) = (client.into(), self.current.topic.as_str().into());
-        self.slow.insert(key, Slow { client, topic, timespan, at: now.0 });
+        self.slow.insert(key, Slow { client, topic, timespan, at: now.0, is_first });
     }
 
     /// Returns the counts of all measured topics.
@@ -233,6 +250,20 @@ mod tests {
         assert_eq!(deliver("a", 900), "b 700, a 900");
         assert_eq!(deliver("c", 800), "c 800, a 900");
         assert_eq!(deliver("d", 400_000), "d 400000");
+    }
+
+    #[test]
+    fn one_client_with_many_topics_does_not_hide_another() {
+        let mut measures = Measures::new(measuring(&[], true), None);
+        for (client, topic, now) in
+            [("a", "1", 900), ("a", "2", 910), ("b", "1", 600), ("a", "3", 930), ("a", "4", 920)]
+        {
+            measures.acknowledged(client, &message(topic, QoS::AtLeastOnce, 0), Epoch(now));
+        }
+        let mut slow: Vec<_> =
+            measures.slow(Epoch(930)).into_iter().map(|slow| (slow.client, slow.timespan)).collect();
+        slow.sort();
+        assert_eq!(slow, [("a".into(), 930), ("b".into(), 600)]);
     }
 
     #[test]

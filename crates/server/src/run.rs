@@ -147,6 +147,7 @@ impl RunningNode {
             )),
             spawn_local(operator.clone().keep_traces()),
             spawn_local(operator.clone().keep_measured()),
+            spawn_local(operator.clone().copy_peer_hours()),
             spawn_local(crate::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
             spawn_local(crate::disk_alarms::watch(
                 store,

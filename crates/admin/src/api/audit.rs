@@ -1,4 +1,4 @@
-//! The audit: the changes that operators have requested, with their results. It has neither bodies nor secrets.
+//! The audit: the changes that operators have requested, with their results. It has no secrets and no payloads.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use axum::response::Response;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 use super::answer::Answer;
 use super::endpoint::{Endpoint, endpoint_table};
@@ -20,6 +20,14 @@ use crate::ctl::plain;
 
 /// Longest text in an entry, in characters.
 const CHARS_MAX: usize = 512;
+
+/// Bytes of [`Details`] after which the further items of a list are only counted.
+const DETAILS_BYTES_MAX: usize = 4_096;
+
+/// The fields of requests that the audit keeps. All others are left out, so a new field cannot bring a secret into it.
+const FIELDS: &str = "as who clientid username ip_address app_id name node filename type topic topics action access qos retain \
+                      retained role status enabled expired until start_at end_at seconds interval level dry_run reason tags \
+                      conn_bytes_in conn_messages_in conn_messages_routing";
 
 pub(super) fn endpoints<N: Audit>() -> Vec<Endpoint<N>> {
     endpoint_table! {
@@ -53,6 +61,56 @@ pub struct Change {
     pub status: u16,
     /// `code` in the answer. It is 0 if the change was made.
     pub code: Option<u16>,
+    /// Missing if the path says it all, or if the request was refused before its body was read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Details>,
+}
+
+/// The subject of a change, such as who was banned.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Details {
+    /// Fields of the request, or of each item if its body is a list.
+    pub items: Vec<Map<String, Value>>,
+    /// Number of items of a long list that are left out.
+    pub omitted: usize,
+}
+
+impl Details {
+    pub(super) fn of(request: &Request) -> Option<Details> {
+        let given = match request.body().ok()? {
+            Value::Array(items) => items,
+            one => vec![one],
+        };
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        for item in &given {
+            if bytes >= DETAILS_BYTES_MAX {
+                break;
+            }
+            let field = |name: &str| Some((name.to_owned(), kept(item.get(name)?)?));
+            let fields: Map<String, Value> = FIELDS.split(' ').filter_map(field).collect();
+            bytes += serde_json::json!(fields).to_string().len();
+            items.push(fields);
+        }
+        let omitted = given.len() - items.len();
+        (omitted > 0 || items.iter().any(|fields| !fields.is_empty())).then_some(Details { items, omitted })
+    }
+}
+
+/// Returns a value as the audit keeps it. Objects are left out, as their fields are unknown.
+fn kept(value: &Value) -> Option<Value> {
+    match value {
+        Value::Bool(_) | Value::Number(_) => Some(value.clone()),
+        Value::String(given) => Some(text(given).into()),
+        Value::Array(all) if all.iter().all(|one| one.is_number() || one.is_string()) => {
+            Some(text(&value.to_string()).into())
+        }
+        _ => None,
+    }
+}
+
+/// Cuts a text from a request, and escapes its control characters.
+fn text(given: &str) -> String {
+    plain(&given.chars().take(CHARS_MAX).collect::<String>())
 }
 
 /// The sender of a request.
@@ -79,11 +137,10 @@ pub(crate) async fn record<N: super::Node>(
     struct Coded {
         code: Value,
     }
-    let (parts, body) = answer.into_parts();
+    let (mut parts, body) = answer.into_parts();
     // The answers of this API are complete in memory, so this waits for nothing.
     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
     let code = serde_json::from_slice::<Coded>(&body).ok().and_then(|coded| coded.code.as_u64());
-    let text = |text: &str| plain(&text.chars().take(CHARS_MAX).collect::<String>());
     let change = Change {
         at: Clock::epoch().0,
         node: node.name(),
@@ -93,6 +150,7 @@ pub(crate) async fn record<N: super::Node>(
         path: text(path),
         status: parts.status.as_u16(),
         code: code.and_then(|code| u16::try_from(code).ok()),
+        details: parts.extensions.remove(),
     };
     node.record_change(change).await;
     Response::from_parts(parts, Body::from(body))

@@ -131,6 +131,29 @@ pub struct ClientCounts {
     pub mailbox_len: u64,
     pub heap_size: u64,
     pub reductions: u64,
+    /// Missing if nothing was denied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acl_denied: Option<Denials>,
+}
+
+/// The publishes and subscriptions that the ACL has denied to a client since it connected.
+#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Denials {
+    pub publish: u64,
+    pub subscribe: u64,
+    pub last_action: DeniedAction,
+    /// The first 256 characters of the topic or filter.
+    pub last_topic: String,
+    /// Milliseconds since 1970.
+    pub last_at: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum DeniedAction {
+    #[default]
+    Publish,
+    Subscribe,
 }
 
 /// A client as JSON. Each instant appears twice: as text, like in 4.4, and exactly.

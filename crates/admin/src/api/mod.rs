@@ -216,15 +216,23 @@ async fn respond<N: Node>(handler: Handler<N>, node: Arc<N>, http: HttpRequest) 
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
     let is_delete =
         http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
-    match Request::read(http, node.name(), node.row_limit()).await {
-        Err(_) if is_classic => (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
-        Err(response) => response,
-        Ok(request) => match silent::noting(handler(node, request)).await {
-            Ok(answer) if is_classic => answer.into_classic(),
-            Err(refusal) if is_classic => refusal.into_classic(is_delete),
-            answer => answer.into_response(),
-        },
+    let is_change = audit::is_change(http.method(), http.uri().path());
+    let request = match Request::read(http, node.name(), node.row_limit()).await {
+        Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
+        Err(response) => return response,
+        Ok(request) => request,
+    };
+    let details = if is_change { audit::Details::of(&request) } else { None };
+    let mut response = match silent::noting(handler(node, request)).await {
+        Ok(answer) if is_classic => answer.into_classic(),
+        Err(refusal) if is_classic => refusal.into_classic(is_delete),
+        answer => answer.into_response(),
+    };
+    // The layer that writes the audit knows the account, but does not see the body.
+    if let Some(details) = details {
+        response.extensions_mut().insert(details);
     }
+    response
 }
 
 async fn no_such_path() -> Response {

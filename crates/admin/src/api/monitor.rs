@@ -16,6 +16,7 @@ pub(super) fn endpoints<N: Monitor>() -> Vec<Endpoint<N>> {
     endpoint_table! {
         GET "/api/v4/monitor" monitor, "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps." -> Gathered<NodeMonitor> where ["since"];
         GET "/api/v4/nodes/{node}/monitor" monitor, "Returns the same for one node." -> Gathered<NodeMonitor> where ["since"];
+        GET "/api/v4/monitor/history" history, "Returns the same with the steps that this node has kept of members that are down, removed or restarted." -> Gathered<NodeMonitor> where ["since"];
     }
 }
 
@@ -23,6 +24,9 @@ pub trait Monitor: Send + Sync + 'static {
     /// The steps of each node that ended after `since`, in milliseconds since 1970.
     fn monitor(&self, scope: Scope, since: u64)
     -> impl Future<Output = Result<Gathered<NodeMonitor>>> + Send;
+
+    /// The same for all nodes that were members in the last hour.
+    fn load_history(&self, since: u64) -> impl Future<Output = Result<Gathered<NodeMonitor>>> + Send;
 }
 
 /// The load of one node.
@@ -43,6 +47,10 @@ async fn monitor<N: Monitor>(node: Arc<N>, request: Request) -> Result<Answer> {
     Answer::gathered(&node.monitor(request.scope(), since).await?)
 }
 
+async fn history<N: Monitor>(node: Arc<N>, request: Request) -> Result<Answer> {
+    Answer::gathered(&node.load_history(request.number("since")?.unwrap_or(0)).await?)
+}
+
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -51,6 +59,10 @@ mod tests {
     use crate::api::fake::{FakeNode, Server, check_endpoints};
 
     impl Monitor for FakeNode {
+        async fn load_history(&self, since: u64) -> Result<Gathered<NodeMonitor>> {
+            self.monitor(Scope::Cluster, since).await
+        }
+
         async fn monitor(&self, scope: Scope, since: u64) -> Result<Gathered<NodeMonitor>> {
             let series = [("cpu".into(), vec![None, Some(1.5)])].into();
             let node = NodeMonitor { node: self.own_name(), step: 10_000, end: since + 20_000, series };

@@ -67,6 +67,7 @@ impl Request {
             |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
         let Path(path) =
             Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+        let path = with_dots(path, parts.uri.path());
         let Query(query) =
             Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
         let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
@@ -173,6 +174,17 @@ impl Request {
         fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
         Ok(Value::Object(fields))
     }
+}
+
+/// Reads the segments `=.` and `=..` as the names `.` and `..`, which browsers remove from a path even if they are encoded. The name
+/// `=.` itself is written `%3D.`.
+fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap<String, String> {
+    for name in parameters.values_mut() {
+        if matches!(name.as_str(), "=." | "=..") && raw_path.split('/').any(|segment| segment == name) {
+            name.remove(0);
+        }
+    }
+    parameters
 }
 
 /// Reads one item of a list in a body.

@@ -15,12 +15,16 @@ pub(super) fn endpoints<N: Settings>() -> Vec<Endpoint<N>> {
     endpoint_table! {
         GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and places. Secrets are ******." -> Vec<SettingJson>;
         GET "/api/v4/nodes/{node}/settings" settings, "Lists the settings of one node." -> Vec<SettingJson>;
+        GET "/api/v4/nodes/{node}/settings/pending" pending, "Reads the configuration files of one node, and lists the edits that are not in effect yet." -> PendingSettings;
     }
 }
 
 pub trait Settings: Send + Sync + 'static {
     /// The settings of a node, sorted by name.
     fn settings(&self, scope: Scope) -> impl Future<Output = Result<Vec<SettingJson>>> + Send;
+
+    /// The differences between the files of a node and the settings that it uses.
+    fn pending_settings(&self, scope: Scope) -> impl Future<Output = Result<PendingSettings>> + Send;
 }
 
 /// A setting.
@@ -36,6 +40,33 @@ pub struct SettingJson {
     /// False for settings that are accepted and ignored.
     pub has_effect: bool,
     pub description: String,
+    /// True if the shipped files give another value. An older node does not say.
+    pub is_changed: Option<bool>,
+    /// The plugin whose file has the setting.
+    pub plugin: Option<String>,
+}
+
+/// Edits of the configuration files that are not in effect.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PendingSettings {
+    pub edits: Vec<PendingSetting>,
+    /// Places of errors with which the node would not start; then there are no `edits`. `emqx check_conf` has their texts, which may
+    /// quote a secret.
+    pub errors: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct PendingSetting {
+    pub name: String,
+    pub in_use: Option<String>,
+    pub in_files: Option<String>,
+    /// `etc/emqx.conf:123`, or `default` if the line was removed.
+    pub source: String,
+    pub plugin: Option<String>,
+}
+
+async fn pending<N: Settings>(node: Arc<N>, request: Request) -> Result<Answer> {
+    Answer::data(&node.pending_settings(request.one_node()).await?)
 }
 
 async fn settings<N: Settings>(node: Arc<N>, request: Request) -> Result<Answer> {
@@ -58,7 +89,13 @@ mod tests {
                 source: "etc/emqx.conf:7".into(),
                 has_effect: true,
                 description: "Maximum size of a packet.".into(),
+                is_changed: Some(true),
+                plugin: None,
             }])
+        }
+
+        async fn pending_settings(&self, _: Scope) -> Result<PendingSettings> {
+            Ok(PendingSettings::default())
         }
     }
 

@@ -20,7 +20,7 @@ impl Question for AuditQuestion {
         let AuditQuestion::Changes = self;
         let mut bytes = 0;
         let fits = |change: &Change| {
-            bytes += change.path.len() + change.account.len() + change.from.len() + 200;
+            bytes += json!(change).to_string().len() + 1;
             bytes < ANSWER_BYTES_MAX
         };
         json!(node.audit.latest().into_iter().take_while(fits).collect::<Vec<_>>())

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admin::api::clients::{Client, ClientCounts, ClientFilter, Clients};
+use admin::api::clients::{Client, ClientCounts, ClientFilter, Clients, Denials};
 use admin::api::{ClientQuery, FilteredClient, Listing, Page, Result, Scope};
 use broker::ClientFacts;
 use serde::{Deserialize, Serialize};
@@ -80,7 +80,7 @@ impl Operator {
             .await
             .into_iter()
             .flatten()
-            .map(|(info, traffic)| client(&self.name, info, traffic))
+            .map(|(info, traffic, denials)| client(&self.name, info, traffic, denials))
             .collect();
         clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
         clients
@@ -109,7 +109,7 @@ fn filtered<'a>(client: &ClientFacts<'a>) -> FilteredClient<'a> {
     }
 }
 
-fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic) -> Client {
+fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {
     let (received, sent) = (info.messages_in, info.messages_out);
     let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) =
         (received.by_qos, sent.by_qos);
@@ -160,6 +160,7 @@ fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic) -> Clien
             send_dropped_expired: sent.dropped.expired,
             send_dropped_queue_full: sent.dropped.queue_full,
             send_dropped_too_large: sent.dropped.too_large,
+            acl_denied: denials,
             ..ClientCounts::default()
         },
     }

@@ -190,7 +190,7 @@ impl Operator {
             return None;
         }
         let mut all: Vec<Slow> = self.ask_all(ShardCommand::Slow).await.into_iter().flatten().collect();
-        all.sort_by_key(|slow| std::cmp::Reverse(slow.timespan));
+        all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
         let json = |slow: Slow| SlowSubscription {
             clientid: slow.client.into(),
             node: self.name.clone(),

@@ -73,7 +73,7 @@ use crate::shard::message::{Reply, ShardCommand, ShardHandle, home};
 use crate::transfer::Transfer;
 use accounts::FirstAccounts;
 use measured::Measurements;
-use monitor::LastHour;
+use monitor::{LastHour, PeerHours};
 use traces::OpenTraces;
 
 /// The part of its life that a node is in.
@@ -133,6 +133,9 @@ pub struct Operator {
     traces: tokio::sync::Mutex<OpenTraces>,
     /// Directory of the files of traces on all nodes.
     trace_dir: PathBuf,
+    peer_hours: parking_lot::Mutex<PeerHours>,
+    /// Root of the installation.
+    root: PathBuf,
     /// Highest value of each gauge since the start.
     peaks: parking_lot::Mutex<BTreeMap<&'static str, u64>>,
     last_hour: parking_lot::Mutex<LastHour>,
@@ -187,6 +190,8 @@ impl Operator {
             log_to: settings.log.to,
             log_file: settings.log.dir.join(&settings.log.file),
             traces: tokio::sync::Mutex::default(),
+            peer_hours: parking_lot::Mutex::default(),
+            root: settings.root.clone(),
             trace_dir: settings.node.data_dir.join("trace"),
             peaks: parking_lot::Mutex::default(),
             settings: settings.values.clone(),

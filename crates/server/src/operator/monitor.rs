@@ -1,7 +1,8 @@
-//! The load of this node in the last hour, in a ring of steps.
+//! The load of this node in the last hour, in a ring of steps, and copies of the rings of its peers (ADR 0032).
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use admin::api::monitor::{Monitor, NodeMonitor};
 use admin::api::{Gathered, Result, Scope};
@@ -20,6 +21,8 @@ pub const STEP: Duration = Duration::from_secs(10);
 const STEP_MS: u64 = STEP.as_millis() as u64;
 /// Steps of an hour.
 const STEPS_MAX: usize = 360;
+/// Peers whose steps are kept, former ones included.
+const PEERS_MAX: usize = 128;
 
 /// The figures of a step.
 const SERIES: [&str; 10] = [
@@ -46,6 +49,10 @@ pub(super) struct LastHour {
     /// The counters at that time.
     totals: Totals,
 }
+
+/// The steps of the peers, each with the time of its last answer. They outlive a peer, so that its crash does not change the past.
+#[derive(Default)]
+pub(super) struct PeerHours(BTreeMap<String, (LastHour, Instant)>);
 
 /// Counters since the start of the node.
 #[derive(Default)]
@@ -74,15 +81,62 @@ impl Monitor for Operator {
         let Gathered { items, silent } = self.gather(scope, MonitorQuestion::Monitor(since)).await?;
         Ok(Gathered { items: items.into_iter().map(|(_, monitor)| monitor).collect(), silent })
     }
+
+    async fn load_history(&self, since: u64) -> Result<Gathered<NodeMonitor>> {
+        let Gathered { items, silent } = self.monitor(Scope::Cluster, 0).await?;
+        let own = self.last_hour.lock().after(since, &self.name);
+        let mut peers = self.peer_hours.lock();
+        for monitor in items.iter().filter(|monitor| monitor.node != self.name) {
+            peers.add(monitor, Instant::now());
+        }
+        let copies = peers.0.iter().map(|(node, (hour, _))| hour.after(since, node));
+        Ok(Gathered { items: std::iter::once(own).chain(copies).collect(), silent })
+    }
 }
 
 impl Operator {
+    /// Copies the new steps of each running peer, once in each [`STEP`].
+    pub async fn copy_peer_hours(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(STEP).await;
+            self.peer_hours.lock().expire(Instant::now());
+            for peer in self.nodes_in(Scope::Cluster).await.into_iter().filter(|node| *node != self.name) {
+                let since = self.peer_hours.lock().0.get(&peer).map_or(0, |(hour, _)| hour.end);
+                // A peer that does not answer is asked for the same steps in the next round.
+                let Ok(answer) = self.monitor(Scope::Node(peer), since).await else { continue };
+                for monitor in &answer.items {
+                    self.peer_hours.lock().add(monitor, Instant::now());
+                }
+            }
+        }
+    }
+
     /// Ends a step, and updates the highest values of the gauges. To be called each [`STEP`].
     pub async fn end_step(&self) {
         let figures = self.figures().await;
         figures.metrics(&mut self.peaks.lock());
         let processor = host::process_time();
         self.last_hour.lock().push(&figures, processor, Clock::epoch().0);
+    }
+}
+
+impl PeerHours {
+    fn add(&mut self, monitor: &NodeMonitor, now: Instant) {
+        let length = monitor.series.values().next().map_or(0, Vec::len) as u64;
+        let start = monitor.end.saturating_sub(length * STEP_MS);
+        let (hour, answered) =
+            self.0.entry(monitor.node.clone()).or_insert_with(|| (LastHour::new(start), now));
+        hour.append(monitor);
+        *answered = now;
+        if self.0.len() > PEERS_MAX
+            && let Some(oldest) = self.0.iter().min_by_key(|(_, (_, at))| *at).map(|(node, _)| node.clone())
+        {
+            self.0.remove(&oldest);
+        }
+    }
+
+    fn expire(&mut self, now: Instant) {
+        self.0.retain(|_, (_, answered)| now.duration_since(*answered) < STEP * STEPS_MAX as u32);
     }
 }
 
@@ -131,6 +185,23 @@ impl LastHour {
         self.totals = Totals { processor, counts, delivery: figures.latency.clone() };
     }
 
+    /// Appends the steps of a peer's answer that this copy lacks. The time in which the peer was down has no values.
+    fn append(&mut self, monitor: &NodeMonitor) {
+        // An answer may be overtaken by the next one. A larger difference means that the peer's clock was set back.
+        if self.end.checked_sub(monitor.end).is_some_and(|behind| behind < 2 * STEP_MS) {
+            return;
+        }
+        let newer = monitor.end.saturating_sub(self.end).saturating_add(STEP_MS / 2) / STEP_MS;
+        for age in (0..newer.min(STEPS_MAX as u64) as usize).rev() {
+            let value = |name: &str| *monitor.series.get(name)?.iter().nth_back(age)?;
+            if self.steps.len() == STEPS_MAX {
+                self.steps.pop_front();
+            }
+            self.steps.push_back(SERIES.map(|name| value(name).unwrap_or(f64::NAN)));
+        }
+        self.end = monitor.end;
+    }
+
     /// Returns the steps that ended after `since`. Their ends may differ from multiples of [`STEP`] by a little.
     fn after(&self, since: u64, node: &str) -> NodeMonitor {
         let newer = (self.end.saturating_sub(since) + STEP_MS / 2) / STEP_MS;
@@ -172,6 +243,30 @@ mod tests {
         for (since, count) in [(1_020_000, 3), (1_020_100, 3), (1_050_100, 0), (u64::MAX, 0)] {
             assert_eq!(hour.after(since, "e@h").series["cpu"].len(), count, "{since}");
         }
+    }
+
+    #[test]
+    fn the_steps_of_a_peer_outlive_it_for_an_hour() {
+        let (mut peers, now) = (PeerHours::default(), Instant::now());
+        let answer = |node: &str, end, values: &[f64]| {
+            let series = [("cpu".to_owned(), values.iter().copied().map(Some).collect())].into();
+            NodeMonitor { node: node.to_owned(), step: STEP_MS, end, series }
+        };
+        peers.add(&answer("e@h", 120_000, &[1.0, 2.0]), now);
+        peers.add(&answer("e@h", 130_010, &[1.0, 2.0, 3.0]), now);
+        peers.add(&answer("e@h", 120_000, &[2.0]), now);
+        peers.add(&answer("e@h", 130_010, &[]), now);
+        // The peer has restarted.
+        peers.add(&answer("e@h", 162_000, &[4.0]), now);
+        let copy = peers.0["e@h"].0.after(0, "e@h");
+        assert_eq!(copy.series["cpu"], [Some(1.0), Some(2.0), Some(3.0), None, None, Some(4.0)]);
+        peers.add(&answer("e@h", u64::MAX, &[]), now);
+        assert_eq!(peers.0["e@h"].0.steps.len(), STEPS_MAX);
+        (0..PEERS_MAX).for_each(|n| peers.add(&answer(&n.to_string(), 0, &[]), now + STEP));
+        peers.expire(now + STEP * 360);
+        assert!(peers.0.len() == PEERS_MAX && !peers.0.contains_key("e@h"));
+        peers.expire(now + STEP * 361);
+        assert!(peers.0.is_empty());
     }
 
     #[test]

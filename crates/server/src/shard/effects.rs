@@ -16,6 +16,7 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
 
 use super::Shared;
+use super::denials::DenialTable;
 use super::disconnects::{self, BadPacket};
 use super::history::{History, PastEvent, What};
 use super::lanes::Lanes;
@@ -85,6 +86,7 @@ pub struct ShardEffects {
     pub(super) drops: Drops,
     pub(super) latency: LatencyMeter,
     pub(super) history: History,
+    pub(super) denials: DenialTable,
 }
 
 impl ShardEffects {
@@ -95,6 +97,7 @@ impl ShardEffects {
         lanes: Lanes,
     ) -> ShardEffects {
         let batches = siblings.iter().map(|_| Vec::new()).collect();
+        let denials = DenialTable::new(siblings.len());
         let history = History::new(siblings.len());
         ShardEffects {
             shared,
@@ -119,6 +122,7 @@ impl ShardEffects {
             drops: Drops::default(),
             latency: LatencyMeter::new(),
             history,
+            denials,
         }
     }
 
@@ -497,7 +501,10 @@ impl Effects for ShardEffects {
 
     fn event(&mut self, event: Event<'_>) {
         let (client, cause) = match event {
-            Event::Connected { client } => (client, None),
+            Event::Connected { client } => {
+                self.denials.forget(client.id());
+                (client, None)
+            }
             Event::Disconnected { client, cause } => {
                 disconnects::client_ended(&client.identity(), cause, self.bad_packet.take());
                 (client, Some(cause))
@@ -509,6 +516,7 @@ impl Effects for ShardEffects {
                 return disconnects::client_refused(&who, reason);
             }
             Event::Denied { client, conn, operation, topic } => {
+                self.denials.note(client.id(), operation, topic, self.epoch.0);
                 let operation = if operation.is_publish() { "publish" } else { "subscribe" };
                 tracing::warn!(
                     clientid = client.id(),

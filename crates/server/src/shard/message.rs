@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use admin::api::clients::Denials;
 use admin::api::durable::{ReplicaStatus, StoredSessions};
 use broker::access::{CachedAnswer, Grant};
 use broker::registry::Absence;
@@ -147,8 +148,8 @@ pub enum ShardCommand {
     TakeDrops(Reply<broker::Drops>),
     /// Numbers of connections, sessions and subscriptions.
     Gauges(Reply<Gauges>),
-    /// Facts about those clients that are here, and what went over their sockets.
-    Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic)>> },
+    /// Facts about those clients that are here, the traffic of their sockets, and their denials.
+    Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
     /// The login of a client: facts that came with it, and the client as back ends for rights see it.
     Login { client: String, reply: Reply<KnownLogin> },
     /// The latest events of a client id, the oldest first.

@@ -5,6 +5,7 @@ mod authentication;
 mod coalescing;
 mod conn;
 mod connect_packet;
+mod denials;
 mod disconnects;
 mod effects;
 pub mod flapping;

@@ -53,7 +53,8 @@ impl Worker {
                 let with_traffic = clients.map(|client| {
                     let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
                     let socket = conn.and_then(|conn| conn.stream.socket());
-                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default())
+                    let denials = fx.denials.of(&client.client_id);
+                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default(), denials)
                 });
                 answer(reply, with_traffic.collect());
             }
