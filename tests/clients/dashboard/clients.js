@@ -1,0 +1,105 @@
+// Finding, judging and changing clients.
+import assert from "node:assert/strict";
+import { a, act, b, card, click, connect, fill, get, heading, inChinese, mayConnect, ODD, open, page, row, send, shows, showsChinese, step, until } from "./browser.js";
+
+await step("clients with odd names are shown as text, opened and disconnected", async () => {
+  const bystander = await connect(a, "bystander");
+  const hidden = { "evil\u202egnp.exe": "evil<U+202E>gnp.exe", "a\u2067b\u200bc": "a<U+2067>b<U+200B>c" };
+  for (const id of [ODD, "..", ".", "=..", ...Object.keys(hidden)]) {
+    const client = await connect(b, id);
+    await client.subscribeAsync("building/\u202d7/#");
+    await open("clients");
+    await page.getByRole("link", { name: hidden[id] ?? id, exact: true }).click();
+    await heading(hidden[id] ?? id).waitFor();
+    await shows("building/<U+202D>7/#");
+    await until(async () => (await page.title()) === `${hidden[id] ?? id} · FlockMQ`);
+    await act("Disconnect");
+    await until(() => !client.connected);
+  }
+  assert.ok(bystander.connected);
+});
+
+await step("a search follows the cluster without reloading", async () => {
+  const worker = await connect(b, "worker", { username: "night-shift" });
+  await connect(a, "other");
+  await open("clients");
+  await fill({ text: "night" }, page);
+  await shows("User name (1)", "1 found");
+  await row("worker").waitFor();
+  await worker.endAsync();
+  await row("worker").waitFor({ state: "detached" });
+});
+
+await step("a client is subscribed, unsubscribed and banned on its page", async () => {
+  const lamp = await connect(b, "lamp");
+  await open("clients/lamp");
+  await act("Subscribe", page, { topic: "lamp/#", qos: ["1"] });
+  await lamp.publishAsync("lamp/1", "on");
+  await until(() => lamp.got.includes("lamp/1 on"));
+  await act("Unsubscribe");
+  assert.deepEqual(await get("subscriptions/lamp"), []);
+  await act("Ban");
+  await until(() => !lamp.connected);
+  assert.ok(!(await mayConnect(a, "lamp")));
+  await open("clients");
+  await act("Check access", page, { id: "lamp" });
+  await shows("Its client id is banned by admin", "The client is banned.");
+  await inChinese(() => showsChinese("clients/lamp", "其客户端 ID已被封禁"));
+});
+
+await step("denials are counted and explained", async () => {
+  await send("POST", "acl", { topic: "locked/#", action: "pubsub", access: "deny" });
+  await until(async () => (await get("explain?action=publish&topic=locked/1", b)).result === "deny");
+  const sensor = await connect(b, "sensor", { protocolVersion: 4 });
+  await open("clients/sensor");
+  await page.locator(".health.good").waitFor();
+  // Equal packets in a row are a burst.
+  for (let n = 0; n < 70; n++) sensor.publish("locked/0", "x");
+  for (const qos of [1, 2]) await sensor.publishAsync(`locked/${qos}`, "x", { qos });
+  await open("clients/sensor");
+  await page.locator(".health.bad", { hasText: /Denied publishes: 72\..*locked\/2/ }).waitFor();
+  await shows("Denied. A right of all clients, for locked/#.");
+  await inChinese(() => showsChinese("clients/sensor", "针对所有客户端的访问规则"));
+  await fill({ topic: "free" }, card("Check access"));
+  await shows("Allowed.");
+  await sensor.publishAsync("free", "x", { qos: 1 });
+  await open("clients/sensor");
+  await page.locator(".health.warn").waitFor();
+  await assert.rejects(sensor.subscribeAsync("locked/+"));
+  await open("clients");
+  await row("sensor").locator(".badge.bad", { hasText: "73" }).waitFor();
+  const { last_at, ...denied } = (await get("clients/sensor"))[0].acl_denied;
+  assert.deepEqual(denied, { publish: 72, subscribe: 1, last_action: "subscribe", last_topic: "locked/+" });
+  await connect(b, "sensor");
+  assert.equal((await get("clients/sensor"))[0].acl_denied, undefined);
+});
+
+await step("Try MQTT connects, subscribes and publishes", async () => {
+  const device = await connect(a, "device");
+  await device.subscribeAsync("up/#");
+  await open("try");
+  for (const version of ["5", "4"]) {
+    // The first choice is a listener of this node.
+    if (version === "4") await fill({ listener: [`ws://127.0.0.1:${b.port + 3}/devices`] }, page);
+    await fill({ clientid: "browser", version: [version] }, page);
+    await click("Connect");
+    await fill({ filter: `down/${version}`, qos: ["1"] }, card("Subscribe"));
+    await click("Subscribe");
+    await until(async () => (await get(`routes/down%2F${version}`)).length === 1);
+    const [{ node, proto_ver }] = await get("clients/browser");
+    assert.deepEqual([node, proto_ver], version === "5" ? [a.name, 5] : [b.name, 4]);
+    await device.publishAsync(`down/${version}`, `to the browser ${version}`);
+    await fill({ topic: "up/1", payload: version, qos: ["2"] }, card("Publish"));
+    await click("Publish");
+    await until(() => device.got.includes(`up/1 ${version}`));
+    await shows(`to the browser ${version}`);
+    await click("Unsubscribe");
+    await until(async () => (await get("subscriptions/browser")).length === 0);
+    await click("Disconnect");
+    await until(async () => (await get("clients/browser")).length === 0);
+  }
+  await send("POST", "banned", { as: "clientid", who: "browser" });
+  await fill({ listener: [`ws://127.0.0.1:${a.port + 3}/devices`], version: ["5"] }, page);
+  await click("Connect");
+  await shows("This client id, user name or address is banned.");
+});
