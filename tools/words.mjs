@@ -3,6 +3,8 @@
 // Usage: node tools/words.mjs
 import { readdirSync, readFileSync } from "node:fs";
 import { chinese } from "../crates/dashboard/pages/words.zh.js";
+import { descriptions } from "../crates/dashboard/pages/zh/descriptions.js";
+import { reports } from "../crates/dashboard/pages/zh/reports.js";
 
 const pages = new URL("../crates/dashboard/pages/", import.meta.url);
 const files = readdirSync(pages, { recursive: true }).filter((file) => file.endsWith(".js") && !/^vendor\b|^words\.js$/.test(file));
@@ -19,10 +21,22 @@ for (const file of files) {
   }
 }
 
-const placeholders = (text) => (text.match(/\{\w+\}/g) ?? []).sort().join(" ");
+const placeholders = (text) => (text.match(/\{\+?\w+\}/g) ?? []).sort().join(" ");
 for (const [english, translated] of Object.entries(chinese)) {
   if (!used.has(english)) faults.push(`Chinese that no page uses: ${JSON.stringify(english)}`);
   if (placeholders(english) !== placeholders(translated)) faults.push(`placeholders differ: ${JSON.stringify(english)}`);
+}
+
+for (const [english, translated] of Object.entries(reports)) {
+  if (placeholders(english) !== placeholders(translated)) faults.push(`placeholders differ: ${JSON.stringify(english)}`);
+}
+
+// The pages show a description without Chinese in English, so that is only a note.
+const reference = (name) => readFileSync(new URL(`../docs/reference/${name}.md`, import.meta.url), "utf8").split("## Settings without")[0];
+const rows = (reference("settings") + reference("rest-api")).matchAll(/^\| (?:[A-Z]+ \| )?`.* \| (.+) \|$/gm);
+for (const english of new Set([...rows].map((row) => row[1].replaceAll("\\|", "|")))) {
+  const hasPattern = Object.hasOwn(reports, english.replace(/`[^`]+`/, "`{key}`"));
+  if (!hasPattern && !Object.hasOwn(descriptions, english)) console.log(`note: zh/descriptions.js lacks ${JSON.stringify(english)}`);
 }
 
 for (const fault of faults) console.error(fault);

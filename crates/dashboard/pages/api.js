@@ -1,5 +1,6 @@
 /** Requests to the HTTP API of the node. */
 
+import { translated } from "./reported.js";
 import { store } from "./store.js";
 import { t } from "./words.js";
 
@@ -30,8 +31,6 @@ export class ApiError extends Error {
  * @returns {Promise<Answer<any>>}
  */
 export async function request(method, path, { query = {}, body, signal, hasCode = true } = {}) {
-  // Browsers leave out such parts, so that the request would be about something else, such as all retained messages.
-  if (/(^|\/)\.\.?(\/|$)/.test(path)) throw new ApiError(t("The name . or .. does not fit into an address. Use emqx_ctl."), 0);
   const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
   /** @type {Response} */
@@ -95,6 +94,8 @@ function sentence(word) {
     unsupported_version: t("The file is of a version that this node does not read."),
     failed: t("The node could not do it. Its log says why."),
     already: t("It is in that state already."),
+    already_started: t("It is in that state already."),
+    not_started: t("It is in that state already."),
     node_down: t("No node answers there. Examine the connection to it."),
     bad_cookie: t("The cookies differ. Set the same node.cookie on both nodes."),
     already_in_cluster: t("It is a member of this cluster already."),
@@ -105,11 +106,11 @@ function sentence(word) {
     node_not_in_cluster: t("There is no such member, or this node is alone."),
     "Bad Request": t("The node cannot read the request. It may be larger than 8 MB."),
   };
-  return sentences[word] ?? word;
+  return sentences[word] ?? translated(word);
 }
 
-/** Encodes a name from a user or a device as one segment of a path. @param {string} name */
-export const segment = (name) => encodeURIComponent(name);
+/** Encodes a name from a user or a device as one segment of a path. Browsers would remove `.` and `..`. @param {string} name */
+export const segment = (name) => (name === "." || name === ".." ? `=${name}` : encodeURIComponent(name));
 
 const RANKS = ["viewer", "operator", "administrator"];
 

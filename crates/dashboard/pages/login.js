@@ -1,10 +1,11 @@
 /** The login, and a new password after the first one. */
 
 import { account, request } from "./api.js";
+import { html } from "./html.js";
 import { ask, Input, note, valuesOf } from "./parts/dialog.js";
 import { Preferences } from "./parts/preferences.js";
 import { store, useStore } from "./store.js";
-import { html, useState } from "./vendor/preact.js";
+import { useState } from "./vendor/preact.js";
 import { t } from "./words.js";
 
 /** The shipped password. Everybody knows it, so that the node takes it only from its own host. */

@@ -1,13 +1,15 @@
 /** The dashboard: navigation, login and the current page. */
 
 import { account, request, roleName } from "./api.js";
+import { html } from "./html.js";
 import { KnownPassword, Login } from "./login.js";
 import { Dialogs } from "./parts/dialog.js";
 import { Preferences } from "./parts/preferences.js";
+import { translations } from "./reported.js";
 import { rooms } from "./rooms.js";
 import { href, useRoute } from "./route.js";
 import { store, useStore } from "./store.js";
-import { html, render, useEffect, useRef } from "./vendor/preact.js";
+import { render, useEffect, useRef } from "./vendor/preact.js";
 import { language, t } from "./words.js";
 
 /** True if there is room for the navigation beside the page. */
@@ -18,6 +20,7 @@ wide.set(media.matches);
 
 function Dashboard() {
   document.documentElement.lang = useStore(language);
+  useStore(translations);
   const who = useStore(account);
   useEffect(() => {
     request("GET", "auth").then(

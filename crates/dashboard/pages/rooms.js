@@ -9,6 +9,7 @@ import { Clients } from "./rooms/clients.js";
 import { Cluster } from "./rooms/cluster.js";
 import { Listeners } from "./rooms/listeners.js";
 import { Overview } from "./rooms/overview.js";
+import { Plugins } from "./rooms/plugins.js";
 import { Settings } from "./rooms/settings.js";
 import { Topics } from "./rooms/topics.js";
 import { Traces } from "./rooms/traces.js";
@@ -28,6 +29,7 @@ export const rooms = [
   { path: "cluster", title: () => t("Cluster"), page: Cluster },
   { path: "alarms", title: () => t("Alarms"), page: Alarms },
   { path: "listeners", title: () => t("Listeners"), page: Listeners },
+  { path: "plugins", title: () => t("Plugins"), page: Plugins },
   { path: "settings", title: () => t("Settings"), page: Settings },
   { path: "access", title: () => t("Access"), page: Access },
   { path: "accounts", title: () => t("Accounts"), page: Accounts },

@@ -1,9 +1,10 @@
 /** Lines over time. */
 
 import { short, time } from "../format.js";
+import { html } from "../html.js";
 import { useStore } from "../store.js";
 import { theme } from "../theme.js";
-import { html, useEffect, useRef } from "../vendor/preact.js";
+import { useEffect, useRef } from "../vendor/preact.js";
 import UPlot from "../vendor/uplot.js";
 
 /** @typedef {{ label: string, values: (number | null)[], color: string }} Line `color` is the name of a CSS variable. */

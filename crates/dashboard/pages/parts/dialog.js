@@ -1,7 +1,8 @@
 /** Questions before a change, forms for a change, and notes about its result. */
 
+import { html } from "../html.js";
 import { store, useStore } from "../store.js";
-import { html, useEffect, useRef, useState } from "../vendor/preact.js";
+import { useEffect, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**

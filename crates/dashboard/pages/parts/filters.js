@@ -1,7 +1,8 @@
 /** Fields that narrow a list. Their values are in the address, so that a link shows the same list. */
 
+import { html } from "../html.js";
 import { setQuery, useRoute } from "../route.js";
-import { html, useEffect, useRef, useState } from "../vendor/preact.js";
+import { useEffect, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { Input, valuesOf } from "./dialog.js";
 
@@ -17,8 +18,11 @@ export const QOS = { 0: "0", 1: "1", 2: "2" };
 /** The choices of a filter: none is the first one. @param {Record<string, string>} labels */
 export const anyOf = (labels) => [{ value: "", label: t("any") }, ...choices(labels)];
 
-/** @param {{ fields: import("./dialog.js").Field[], more?: import("./dialog.js").Field[] }} props `more` is shown on demand. */
-export function Filters({ fields, more = [] }) {
+/**
+ * @param {{ fields: import("./dialog.js").Field[], more?: import("./dialog.js").Field[], defaults?: Record<string, string> }} props
+ *   `more` is shown on demand. `defaults` are the values of fields that the address does not have.
+ */
+export function Filters({ fields, more = [], defaults = {} }) {
   const { query } = useRoute();
   const form = useRef(/** @type {HTMLFormElement | null} */ (null));
   const timer = useRef(0);
@@ -35,10 +39,10 @@ export function Filters({ fields, more = [] }) {
   useEffect(() => {
     const inputs = /** @type {NodeListOf<HTMLInputElement | HTMLSelectElement>} */ (form.current?.querySelectorAll("[name]"));
     for (const input of inputs) {
-      if (input !== document.activeElement) input.value = query[input.name] ?? "";
+      if (input !== document.activeElement) input.value = query[input.name] ?? defaults[input.name] ?? "";
       if (input instanceof HTMLSelectElement && input.selectedIndex < 0) input.selectedIndex = 0;
     }
-  }, [query]);
+  }, [query, JSON.stringify(defaults)]);
   const inputs = (/** @type {import("./dialog.js").Field[]} */ some) =>
     some.map((field) => html`<${Input} key=${field.name} field=${field} />`);
   const submit = (/** @type {Event} */ event) => {

@@ -1,8 +1,9 @@
 /** Long lists: the server filters them and cuts them into pages. Filters and page are in the address. */
 
 import { useAnswer } from "../answer.js";
+import { html } from "../html.js";
 import { setQuery, useRoute } from "../route.js";
-import { html, useState } from "../vendor/preact.js";
+import { useState } from "../vendor/preact.js";
 import { Filters } from "./filters.js";
 import { Silent, State } from "./page.js";
 import { Pager, Table } from "./table.js";

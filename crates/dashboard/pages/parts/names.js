@@ -1,7 +1,7 @@
 /** Names that devices gave. */
 
+import { html } from "../html.js";
 import { href } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /** A topic or a topic filter. @param {string} topic */

@@ -1,6 +1,7 @@
 /** The frame of a page, and its simple parts. */
 
-import { html, useEffect } from "../vendor/preact.js";
+import { html, visible } from "../html.js";
+import { useEffect } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
@@ -9,7 +10,7 @@ import { t } from "../words.js";
  */
 export function Page({ title, actions, children }) {
   useEffect(() => {
-    document.title = `${title} · FlockMQ`;
+    document.title = `${visible(title)} · FlockMQ`;
   }, [title]);
   return html`
     <header class="page-head">

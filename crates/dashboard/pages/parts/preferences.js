@@ -1,8 +1,8 @@
 /** Buttons for colours and language. */
 
+import { html } from "../html.js";
 import { useStore } from "../store.js";
 import { theme } from "../theme.js";
-import { html } from "../vendor/preact.js";
 import { language, t } from "../words.js";
 
 const THEMES = { auto: "◐", dark: "☾", light: "☀" };

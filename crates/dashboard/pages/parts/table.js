@@ -1,7 +1,8 @@
 /** Tables. On narrow screens each row is a card. */
 
 import { number } from "../format.js";
-import { html, useState } from "../vendor/preact.js";
+import { html } from "../html.js";
+import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**

@@ -3,6 +3,7 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { time } from "../format.js";
+import { html } from "../html.js";
 import { askBan } from "../parts/ban.js";
 import { ask, note } from "../parts/dialog.js";
 import { anyOf, choices, Filters } from "../parts/filters.js";
@@ -10,7 +11,6 @@ import { ROWS, Rows } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Badge, Card, Page, Tabs } from "../parts/page.js";
 import { href, useRoute } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
@@ -124,7 +124,12 @@ function Rights() {
       title: t("Add a right"),
       fields: [
         { name: "holder", label: t("For"), type: "select", choices: choices(holders), value: of },
-        { name: "name", label: t("Client id or user name"), value: name, note: t("Empty for everybody.") },
+        {
+          name: "name",
+          label: t("Client id or user name"),
+          value: hasName ? name : "",
+          note: t("Needed unless the right is for everybody."),
+        },
         {
           name: "topic",
           label: t("Topic filter"),
@@ -136,6 +141,9 @@ function Rights() {
       ],
       yes: t("Add"),
       action: async ({ holder, name, topic, action, access }) => {
+        if (holder === "$all" && name)
+          throw new Error(t("A right for everybody has no name. Remove the name, or choose one client id or one user."));
+        if (holder !== "$all" && !name) throw new Error(t("Enter the client id or user name, or choose everybody."));
         await request("POST", "acl", { body: { ...(holder !== "$all" && { [holder]: name }), topic, action, access } });
         note(t("The right is in effect."));
         found.reload();

@@ -3,6 +3,7 @@
 import { useAnswer } from "../answer.js";
 import { account, may, request, roleName, segment } from "../api.js";
 import { time } from "../format.js";
+import { html } from "../html.js";
 import { askPassword } from "../login.js";
 import { ask, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
@@ -11,14 +12,14 @@ import { Badge, Card, Page, State, Tabs } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { href } from "../route.js";
 import { useStore } from "../store.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
  * @typedef {"viewer" | "operator" | "administrator"} Role
  * @typedef {{ username: string, tags: string, role: Role }} User
  * @typedef {{ app_id: string, name: string, desc: string, status: boolean, expired: number | "undefined", role: Role }} Application
- * @typedef {{ at: number, node: string, account: string, from: string, method: string, path: string, status: number, code: number | null }} Change
+ * @typedef {{ at: number, node: string, account: string, from: string, method: string, path: string, status: number, code: number | null,
+ *   details?: { items: Record<string, unknown>[], omitted: number } }} Change
  */
 
 /** @param {{ parts: string[] }} props */
@@ -132,7 +133,7 @@ function Applications() {
     roleField(role),
     { name: "name", label: t("Name"), value: name },
     { name: "desc", label: t("Description"), value: desc },
-    { name: "end", label: t("Last day"), type: "date", value: dayOf(expired), note: t("Empty: no end.") },
+    { name: "end", label: t("Expires"), type: "date", value: dayOf(expired), note: t("Empty: no end.") },
   ];
   const add = () =>
     ask({
@@ -181,7 +182,7 @@ function Applications() {
     { title: t("Id"), cell: (one) => html`<b>${one.app_id}</b><br /><small>${one.name}</small>`, by: (one) => one.app_id },
     { title: t("Description"), cell: (one) => one.desc || "–" },
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
-    { title: t("Last day"), cell: (one) => (typeof one.expired === "number" ? time(one.expired * 1000) : t("no end")) },
+    { title: t("Expires"), cell: (one) => (typeof one.expired === "number" ? time(one.expired * 1000) : t("no end")) },
     { title: t("State"), cell: stateOf },
     {
       title: "",
@@ -240,12 +241,40 @@ function showSecret(id, secret) {
   });
 }
 
+/** The path with its names decoded. @param {Change} change */
+function pathOf({ path }) {
+  const short = path.replace("/api/v4/", "");
+  try {
+    return decodeURIComponent(short);
+  } catch {
+    return short;
+  }
+}
+
+/** One line for each item of the request. @param {Change} change */
+function detailsOf({ details, path }) {
+  if (!details) return "–";
+  const field = (/** @type {[string, unknown]} */ [name, value]) => {
+    const isTime = (name === "until" || name === "expired") && typeof value === "number" && Math.abs(value) < 1e12;
+    return value !== "" && html`<small>${name}</small> <b>${isTime ? time(value * 1000) : String(value)}</b>${" "}`;
+  };
+  const lines = details.items.map((item) => {
+    const isForAll = path === "/api/v4/acl" && !("clientid" in item || "username" in item);
+    return html`<div>${isForAll && html`<b>${t("everybody")}</b>${" "}`}${Object.entries(item).map(field)}</div>`;
+  });
+  const all = html`${lines}${details.omitted > 0 && t("and {n} more", { n: details.omitted })}`;
+  return lines.length > 3
+    ? html`<details><summary>${t("{n} values", { n: lines.length + details.omitted })}</summary>${all}</details>`
+    : all;
+}
+
 function Audit() {
   /** @type {import("../parts/table.js").Column<Change>[]} */
   const columns = [
     { title: t("Time"), cell: (one) => time(one.at) },
     { title: t("Account"), cell: (one) => html`<b>${one.account}</b><br /><small>${one.from}</small>` },
-    { title: t("Request"), cell: (one) => html`<span class="code">${one.method} ${one.path.replace("/api/v4/", "")}</span>` },
+    { title: t("Request"), cell: (one) => html`<span class="code">${one.method} ${pathOf(one)}</span>` },
+    { title: t("Details"), cell: detailsOf },
     {
       title: t("Result"),
       cell: ({ status, code }) =>

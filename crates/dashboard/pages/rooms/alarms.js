@@ -3,12 +3,13 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { duration, number, time } from "../format.js";
+import { html } from "../html.js";
 import { ask } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
 import { Card, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { translated } from "../reported.js";
 import { href, useRoute } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { alarmsOf, groupsOf, kindOf, messageOf } from "./alarms/kinds.js";
 
@@ -80,7 +81,9 @@ function detailsOf({ name, details }) {
     if (Array.isArray(value)) return value.map(textOf).join(", ");
     return value && typeof value === "object" ? Object.values(value).map(textOf).join(": ") : String(value);
   };
-  const figures = Object.entries(details ?? {}).map(([key, value]) => `${key} ${textOf(value)}`);
+  const figures = Object.entries(details ?? {}).map(
+    ([key, value]) => `${key} ${key === "reason" ? translated(textOf(value)) : textOf(value)}`,
+  );
   return [name.split("/").slice(1).join("/"), ...figures].filter(Boolean).join(" · ");
 }
 

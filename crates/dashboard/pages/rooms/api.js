@@ -3,13 +3,15 @@
 import { useAnswer } from "../answer.js";
 import { segment } from "../api.js";
 import { bytes, number } from "../format.js";
+import { html } from "../html.js";
 import { Input, valuesOf } from "../parts/dialog.js";
 import { Filters } from "../parts/filters.js";
 import { Badge, Card, Page, State } from "../parts/page.js";
 import { indented } from "../parts/payload.js";
 import { Table } from "../parts/table.js";
+import { reported, translated } from "../reported.js";
 import { href, useRoute } from "../route.js";
-import { html, useEffect, useRef, useState } from "../vendor/preact.js";
+import { useEffect, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /** @typedef {{ path: string, method: string, descr: string }} Endpoint */
@@ -42,14 +44,14 @@ export function Api({ parts: [path] }) {
 function Endpoints({ all }) {
   const words = (useRoute().query.text ?? "").toLowerCase().split(/\s+/);
   const rows = all?.filter(({ method, path, descr }) => {
-    const text = `${method} /api/v4${path} ${descr}`.toLowerCase();
+    const text = `${method} /api/v4${path} ${descr} ${translated(descr)}`.toLowerCase();
     return words.every((word) => text.includes(word));
   });
   /** @type {import("../parts/table.js").Column<Endpoint>[]} */
   const columns = [
     { title: t("Method"), cell: (one) => html`<${Badge}>${one.method}<//>`, by: (one) => one.method },
     { title: t("Path"), cell: (one) => html`<span class="code">/api/v4${one.path}</span>`, by: (one) => one.path },
-    { title: t("Description"), cell: (one) => one.descr },
+    { title: t("Description"), cell: (one) => reported(one.descr) },
     {
       title: "",
       cell: ({ method, path }) =>
@@ -77,7 +79,7 @@ function Try({ endpoint: { path, descr } }) {
   return html`
     <${Page} title=${`GET /api/v4${path}`} actions=${html`<a class="button" href=${href(["api"])}>${t("All paths")}</a>`}>
       <${Card}>
-        <p>${descr}</p>
+        <p>${reported(descr)}</p>
         <form class="filters" ref=${form} onSubmit=${send}>
           ${names.map((name) => html`<${Input} field=${{ name, label: name, required: true, value: name === "node" ? "self" : "" }} />`)}
           <${Input} field=${{ name: "query", label: t("Query"), value: "_limit=20" }} />

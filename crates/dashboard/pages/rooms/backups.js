@@ -3,10 +3,11 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { bytes, number } from "../format.js";
+import { html } from "../html.js";
 import { ask, change, note } from "../parts/dialog.js";
 import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
-import { html, useRef } from "../vendor/preact.js";
+import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**

@@ -3,6 +3,7 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { duration, number, time } from "../format.js";
+import { html } from "../html.js";
 import { askBan } from "../parts/ban.js";
 import { Chart } from "../parts/chart.js";
 import { ask, note } from "../parts/dialog.js";
@@ -11,8 +12,9 @@ import { ROWS, Rows } from "../parts/list.js";
 import { topicText } from "../parts/names.js";
 import { Badge, Card, Facts, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { translated } from "../reported.js";
 import { href } from "../route.js";
-import { html, useEffect, useState } from "../vendor/preact.js";
+import { useEffect, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { follow } from "./follow.js";
 import { startTrace } from "./log-traces.js";
@@ -44,7 +46,7 @@ export function ClientPage({ id }) {
         <${State} of=${past} />
         <${History} events=${past.data} silent=${past.meta?.silent} />
       <//>
-      ${found.data && html`<${Why} id=${id} isKnown=${client !== undefined} />`}
+      ${found.data && html`<${Why} id=${id} isKnown=${client !== undefined} denied=${client?.acl_denied} />`}
     <//>
   `;
 }
@@ -56,8 +58,17 @@ function Health({ client, last, silent = [] }) {
     return html`<p class="health warn" role="status">${unknown}</p>`;
   }
   const [kind, text] = client ? healthOf(client) : ["bad", t("No node has a connection or a session of this client.")];
-  const why = !client?.connected && last?.reason ? t("Last reason: {reason}", { reason: last.reason }) : "";
-  return html`<p class="health ${kind}" role="status">${text} ${why}</p>`;
+  const why = !client?.connected && last?.reason ? t("Last reason: {reason}", { reason: translated(last.reason) }) : "";
+  if (!client?.acl_denied) return html`<p class="health ${kind}" role="status">${text} ${why}</p>`;
+  const { publish, subscribe, last_topic, last_at } = client.acl_denied;
+  const isAllDenied = (publish > 0 && publish >= client.recv_msg) || (subscribe > 0 && client.subscriptions_cnt === 0);
+  const denied = t("Denied publishes: {publish}. Denied subscriptions: {subscribe}. The last one was {topic}, at {time}.", {
+    publish: number(publish),
+    subscribe: number(subscribe),
+    topic: last_topic,
+    time: time(last_at),
+  });
+  return html`<p class="health ${isAllDenied || kind === "bad" ? "bad" : "warn"}" role="status">${denied} ${text} ${why}</p>`;
 }
 
 /** @param {Client} client @returns {["good" | "warn" | "bad", string]} */
@@ -73,8 +84,8 @@ function healthOf(client) {
     return ["bad", t("Disconnected since {since}. Messages that wait in its session on {node}: {waiting}.", about)];
   }
   const isFull = client.max_mqueue > 0 && client.mqueue_len >= client.max_mqueue;
-  if (isFull) return ["bad", t("Connected, but its queue is full and drops messages. Sent, not acknowledged: {sent}.", about)];
-  if (client.mqueue_len) return ["warn", t("Connected, but messages wait: {waiting}. Sent, not acknowledged: {sent}.", about)];
+  if (isFull) return ["bad", t("Connected, but its queue is full and drops messages. In flight: {sent}.", about)];
+  if (client.mqueue_len) return ["warn", t("Connected, but messages wait: {waiting}. In flight: {sent}.", about)];
   if (client.mqueue_dropped) return ["warn", t("Connected. Messages that its queue dropped: {dropped}.", about)];
   return ["good", t("Connected to {node} since {since}.", about)];
 }
@@ -143,8 +154,8 @@ function Session({ client }) {
         : t("{time} after the connection ends", { time: duration(expiry * 1000) });
   const limits = [
     [t("Queue"), client.mqueue_len, client.max_mqueue],
-    [t("Sent, not acknowledged"), client.inflight, client.max_inflight],
-    [t("Received, not released"), client.awaiting_rel, client.max_awaiting_rel],
+    [t("In flight"), client.inflight, client.max_inflight],
+    [t("Awaiting PUBREL"), client.awaiting_rel, client.max_awaiting_rel],
     [t("Subscriptions"), client.subscriptions_cnt, client.max_subscriptions],
   ];
   return html`
@@ -198,6 +209,7 @@ function Traffic({ client }) {
     <${Card} title=${t("Messages")} note=${t("since it connected")} wide>
       <${Facts} rows=${[
         [t("From the client"), number(client.recv_msg)],
+        [t("Denied"), number(client.acl_denied?.publish ?? 0)],
         [t("To the client"), number(client.send_msg)],
         [t("Dropped by its queue"), number(client.mqueue_dropped)],
       ]} />
@@ -263,7 +275,7 @@ function History({ events, silent }) {
   const columns = [
     { title: t("Time"), cell: (one) => time(one.at) },
     { title: t("Event"), cell: (one) => html`<${Badge} kind=${kinds[one.event]}>${words[one.event]}<//>` },
-    { title: t("Reason"), cell: (one) => one.reason || "–" },
+    { title: t("Reason"), cell: (one) => translated(one.reason || "–") },
     { title: t("Node"), cell: (one) => one.node },
     { title: t("Address"), cell: (one) => one.ip_address },
   ];

@@ -3,12 +3,13 @@
 import { useAnswer } from "../answer.js";
 import { may } from "../api.js";
 import { number, time } from "../format.js";
+import { html } from "../html.js";
 import { ask } from "../parts/dialog.js";
 import { anyOf, Filters } from "../parts/filters.js";
 import { ROWS, Rows } from "../parts/list.js";
 import { Badge, Page, Tabs } from "../parts/page.js";
 import { href, setQuery, useRoute } from "../route.js";
-import { html, useRef } from "../vendor/preact.js";
+import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { ClientPage, given, kick, kickWord } from "./client.js";
 
@@ -17,7 +18,8 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  *   connected: boolean, created_at_ms: number, connected_at_ms: number, disconnected_at_ms?: number, clean_start: boolean,
  *   keepalive: number, expiry_interval: number, zone: string, mountpoint: string, subscriptions_cnt: number, max_subscriptions: number,
  *   inflight: number, max_inflight: number, mqueue_len: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
- *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number }} Client
+ *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials }} Client
+ * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_at: number }} Denials
  * @typedef {import("../answer.js").Live<Client[]>} Answer
  */
 
@@ -138,6 +140,12 @@ function Found({ found, text, onPage }) {
     },
     { title: t("Waiting"), isNumber: true, cell: (one) => number(one.mqueue_len) },
     { title: t("Dropped"), isNumber: true, cell: (one) => number(one.mqueue_dropped) },
+    {
+      title: t("Denied"),
+      isNumber: true,
+      cell: ({ acl_denied: denied }) =>
+        denied ? html`<${Badge} kind="bad">${number(denied.publish + denied.subscribe)}<//>` : "0",
+    },
   ];
   if (may("operator")) {
     columns.push({

@@ -3,10 +3,12 @@
 import { useAnswer } from "../answer.js";
 import { may } from "../api.js";
 import { bytes, duration, number, time } from "../format.js";
+import { html } from "../html.js";
 import { nodeNames } from "../parts/names.js";
 import { Badge, Card, Facts, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
-import { html, useState } from "../vendor/preact.js";
+import { reported } from "../reported.js";
+import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { Doctor } from "./cluster/doctor.js";
 import { DurableSessions } from "./cluster/durable.js";
@@ -68,7 +70,7 @@ function Health({ members, problems }) {
       ? t("Connections to {names} have problems.", { names })
       : running.length === 1
         ? t("This node is alone.")
-        : t("All {n} nodes see one another.", { n: number(running.length) });
+        : t("All {n} nodes are connected.", { n: number(running.length) });
   const kind = colourOf(members) ?? (problems.length ? "warn" : "good");
   return html`<p class="health ${kind}" role="status">${text} ${sentencesOf(members)}</p>`;
 }
@@ -85,7 +87,7 @@ function Problems({ problems }) {
     { title: t("Seen by"), cell: (one) => nodeNames(one.by) },
     { title: t("Since"), cell: (one) => one.since && `${time(one.since)} (${duration(Date.now() - one.since)})` },
     { title: t("Waiting"), isNumber: true, cell: (one) => bytes(one.waiting) },
-    { title: t("Reason"), cell: (one) => one.error ?? "–" },
+    { title: t("Reason"), cell: (one) => reported(one.error ?? "–") },
   ];
   return html`<${Table} caption=${t("Connections with problems")} rows=${problems} columns=${columns} />`;
 }
@@ -150,7 +152,7 @@ function Events() {
       title: t("Event"),
       cell: (one) => html`<${Badge} kind=${KINDS[one.event] ?? "plain"}>${eventName(one.event)}<//>`,
     },
-    { title: t("Description"), cell: (one) => one.text },
+    { title: t("Description"), cell: (one) => reported(one.text) },
   ];
   return html`
     <${Card} title=${t("Last events")} note=${t("as this node saw them")} actions=${more} wide>
@@ -178,7 +180,7 @@ function DiscoveryCard() {
   /** @type {import("../parts/table.js").Column<Candidate>[]} */
   const columns = [
     { title: t("Found"), cell: (one) => html`<b>${one.node}</b>` },
-    { title: t("Result"), cell: (one) => one.outcome },
+    { title: t("Result"), cell: (one) => reported(one.outcome) },
   ];
   return html`
     <${Card} title=${t("Automatic discovery")} actions=${button}>
@@ -201,7 +203,7 @@ function DiscoveryCard() {
         />`
       }
       ${answer && html`<${Table} caption=${t("Nodes that were found")} rows=${answer.candidates} columns=${columns} empty=${t("No other node was found.")} />`}
-      ${answer?.remarks.map((remark) => html`<p class="message">${remark}</p>`)}
+      ${answer?.remarks.map((remark) => html`<p class="message">${reported(remark)}</p>`)}
     <//>
   `;
 }

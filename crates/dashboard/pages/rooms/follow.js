@@ -3,13 +3,15 @@
 import { useAnswer } from "../answer.js";
 import { may, request } from "../api.js";
 import { bytes, number, time } from "../format.js";
+import { html } from "../html.js";
 import { ask, change } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
 import { Pages } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Badge, Card, Facts, Page, Silent, State } from "../parts/page.js";
+import { translated } from "../reported.js";
 import { href } from "../route.js";
-import { html, useState } from "../vendor/preact.js";
+import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
@@ -187,5 +189,7 @@ export function FollowedMessage({ id }) {
 /** @param {{ step: Step }} props */
 const StepText = ({ step }) => html`
   <${Badge} kind=${ENDS[/** @type {keyof typeof ENDS} */ (step.step)]}>${nameOf(step.step)}<//>
-  ${" "}${step.text.split(/(\s+)/).map((word) => (word === step.client ? clientLink(word) : word))}
+  ${" "}${translated(step.text)
+    .split(/(\s+)/)
+    .map((word) => (word === step.client ? clientLink(word) : word))}
 `;

@@ -3,12 +3,12 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { number } from "../format.js";
+import { html } from "../html.js";
 import { ask, change } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
 import { Badge, Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { useRoute } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { Certificates } from "./listeners/certificates.js";
 

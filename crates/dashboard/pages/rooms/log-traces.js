@@ -3,12 +3,13 @@
 import { useAnswer } from "../answer.js";
 import { may, request } from "../api.js";
 import { bytes, time } from "../format.js";
+import { html } from "../html.js";
 import { ask, change, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
 import { Badge, Page, Silent, State } from "../parts/page.js";
 import { Pager, Table } from "../parts/table.js";
 import { href, setQuery, useRoute } from "../route.js";
-import { html, useEffect, useRef, useState } from "../vendor/preact.js";
+import { useEffect, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**

@@ -3,17 +3,18 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { duration, number, short, time } from "../format.js";
+import { html } from "../html.js";
 import { ask, change } from "../parts/dialog.js";
 import { Pages } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
  * @typedef {{ topic: string, metrics: Record<string, number> }} Metrics
  * @typedef {{ clientid: string, node: string, topic: string, timespan: number, last_update_time: number }} Slow
+ * @typedef {Slow & { others: Slow[] }} SlowClient The slowest topic of a client, and its other ones.
  */
 
 /**
@@ -73,14 +74,35 @@ export function TopicMetrics() {
   `;
 }
 
+/** @param {Slow[]} all The slowest first. */
+function byClient(all) {
+  /** @type {Map<string, SlowClient>} */
+  const clients = new Map();
+  for (const one of all) {
+    const known = clients.get(one.clientid);
+    if (known) known.others.push(one);
+    else clients.set(one.clientid, { ...one, others: [] });
+  }
+  return [...clients.values()];
+}
+
+/** @param {SlowClient} client */
+const topicsOf = ({ topic, others }) =>
+  others.length === 0
+    ? topicText(topic)
+    : html`<details>
+        <summary>${topicText(topic)} ${t("and {n} more", { n: number(others.length) })}</summary>
+        ${others.map((one) => html`<div>${topicText(one.topic)} <small>${duration(one.timespan)}</small></div>`)}
+      </details>`;
+
 export function SlowSubscriptions() {
   /** @type {import("../answer.js").Live<Slow[]>} */
   const found = useAnswer("slow_subscriptions");
   const clear = () => change(request("DELETE", "slow_subscriptions").then(found.reload), t("The list is empty."));
-  /** @type {import("../parts/table.js").Column<Slow>[]} */
+  /** @type {import("../parts/table.js").Column<SlowClient>[]} */
   const columns = [
     { title: t("Client id"), cell: (one) => clientLink(one.clientid) },
-    { title: t("Topic"), cell: (one) => topicText(one.topic) },
+    { title: t("Topic"), cell: topicsOf },
     { title: t("Time to delivery"), isNumber: true, cell: (one) => duration(one.timespan) },
     { title: t("Node"), cell: (one) => one.node },
     { title: t("Last seen"), cell: (one) => time(one.last_update_time) },
@@ -89,6 +111,6 @@ export function SlowSubscriptions() {
     <div class="actions">${may("operator") && Boolean(found.data?.length) && html`<button onClick=${clear}>${t("Clear the list")}</button>`}</div>
     <${ModuleState} module="emqx_mod_slow_subs" of=${found} />
     <${Silent} silent=${found.meta?.silent} />
-    ${found.data && html`<${Pages} caption=${t("Slow subscriptions")} rows=${found.data} columns=${columns} silent=${found.meta?.silent} empty=${t("No subscription is slow.")} />`}
+    ${found.data && html`<${Pages} caption=${t("Slow subscriptions")} rows=${byClient(found.data)} columns=${columns} silent=${found.meta?.silent} empty=${t("No subscription is slow.")} />`}
   `;
 }

@@ -2,12 +2,13 @@
 
 import { useAnswer } from "../answer.js";
 import { bytes, duration, number, short, time } from "../format.js";
+import { html } from "../html.js";
 import { Chart } from "../parts/chart.js";
 import { nodeNames } from "../parts/names.js";
 import { Badge, Card, Figure, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { href } from "../route.js";
-import { html, useMemo } from "../vendor/preact.js";
+import { useMemo } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { groupsOf, messageOf } from "./alarms/kinds.js";
 import { colourOf, sentencesOf, silentOf, useMembers } from "./cluster/problems.js";
@@ -25,7 +26,7 @@ export function Overview() {
   const members = useMembers();
   const stats = useAnswer("stats");
   const alarms = useAnswer("alarms/activated");
-  const monitor = useAnswer("monitor", {}, { every: 10_000 });
+  const monitor = useAnswer("monitor/history", {}, { every: 10_000 });
   const groups = groupsOf(/** @type {NodeAlarms[]} */ (alarms.data ?? []));
   const history = useMemo(() => sumOf(/** @type {Monitor[] | undefined} */ (monitor.data)), [monitor.data]);
   return html`
@@ -84,12 +85,15 @@ function Alarms({ alarms }) {
 function Figures({ history }) {
   const now = (/** @type {string} */ name) => history.series[name]?.at(-1);
   const dropped = now("dropped") ?? 0;
+  const causes =
+    dropped > 0 &&
+    html`· <a href=${href(["alarms"])}>${t("Alarms")}</a> · <a href=${href(["clients"], { _gte_mqueue_dropped: 1 })}>${t("Clients")}</a>`;
   return html`
     <div class="figures">
       <${Figure} label=${t("Connected clients")} value=${number(now("connections"))} />
       <${Figure} label=${t("Messages in")} value=${short(now("received"))} note=${t("per second")} />
       <${Figure} label=${t("Messages out")} value=${short(now("sent"))} note=${t("per second")} />
-      <${Figure} label=${t("Dropped")} value=${short(dropped)} note=${t("per second")} kind=${dropped > 0 ? "warn" : ""} />
+      <${Figure} label=${t("Dropped")} value=${short(dropped)} note=${html`${t("per second")} ${causes}`} kind=${dropped > 0 ? "warn" : ""} />
     </div>
   `;
 }
@@ -103,7 +107,7 @@ function History({ history: { times, series }, isPartial }) {
   });
   const latency = (/** @type {number | null} */ value) => (value === null ? "–" : duration(value));
   return html`
-    <${Card} title=${t("Last hour")} note=${isPartial ? t("the nodes that have answered") : t("all nodes")} wide>
+    <${Card} title=${t("Last hour")} note=${isPartial ? t("silent nodes until their last answer") : t("all nodes")} wide>
       <div class="charts">
         <${Chart} title=${t("Messages per second")} times=${times} lines=${[line("received", t("in")), line("sent", t("out"), "--two")]} />
         <${Chart} title=${t("Connected clients")} times=${times} lines=${[line("connections", t("clients"))]} />
@@ -153,7 +157,7 @@ function Nodes({ nodes, stats = [] }) {
         },
         { title: t("Clients"), isNumber: true, cell: ifRunning((node) => number(node.live_connections)) },
         { title: t("Memory"), cell: ifRunning(memory) },
-        { title: t("Load"), isNumber: true, cell: ifRunning((node) => node.load1) },
+        { title: t("Load average"), isNumber: true, cell: ifRunning((node) => node.load1) },
         { title: t("Version"), cell: ifRunning((node) => node.version) },
         { title: t("Uptime"), cell: ifRunning((node) => uptimeOf(node.uptime)) },
       ]}
@@ -168,7 +172,8 @@ function sumOf(nodes) {
   // The newest step that all nodes have; the last steps of a node that hangs are empty.
   const latest = Math.max(...nodes.map((one) => one.end));
   const end = Math.min(...nodes.map((one) => one.end).filter((one) => one > latest - 2 * step));
-  const length = Math.max(...nodes.map((one) => one.series.connections.length));
+  const spans = nodes.map((one) => one.series.connections.length - Math.round((one.end - end) / step));
+  const length = Math.min(Math.max(...spans), UNITS.hour / step);
   const times = Array.from({ length }, (_, index) => end - (length - 1 - index) * step);
   /** @type {Past["series"]} */
   const series = {};

@@ -3,13 +3,14 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { bytes, number, time } from "../format.js";
+import { html } from "../html.js";
 import { ask, note } from "../parts/dialog.js";
 import { List } from "../parts/list.js";
 import { clientLink } from "../parts/names.js";
 import { Card, Facts, Page, State } from "../parts/page.js";
 import { formOf, forms, payloadText } from "../parts/payload.js";
 import { href } from "../route.js";
-import { html, useMemo, useState } from "../vendor/preact.js";
+import { useMemo, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**

@@ -3,14 +3,15 @@
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { bytes, number, time } from "../format.js";
+import { html } from "../html.js";
 import { ask, note } from "../parts/dialog.js";
 import { anyOf, QOS } from "../parts/filters.js";
 import { List } from "../parts/list.js";
-import { clientLink, topicText } from "../parts/names.js";
+import { clientLink, nodeNames, topicText } from "../parts/names.js";
 import { Badge, Page, Tabs } from "../parts/page.js";
 import { href, useRoute } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { pluginsOf } from "./plugins.js";
 import { RetainedMessage, RetainedTopics } from "./retained.js";
 
 /**
@@ -75,13 +76,11 @@ function Routes() {
     { title: t("Node with subscribers"), cell: (one) => one.node },
   ];
   return html`<${List} path=${query.filter ? `routes/${segment(query.filter)}` : "routes"} caption=${t("Routes")} columns=${() => columns}
-    fields=${[{ name: "filter", label: t("Topic filter") }]} empty=${t("No node has subscribers for it.")} />`;
+    queryOf=${() => ({})} fields=${[{ name: "filter", label: t("Topic filter") }]} empty=${t("No node has subscribers for it.")} />`;
 }
 
 function DelayedMessages() {
-  /** @type {import("../answer.js").Live<{ name: string, active: boolean }[]>} */
-  const modules = useAnswer("modules", {}, { every: 0 });
-  const isOff = modules.data?.some((one) => one.name === "emqx_mod_delayed" && !one.active);
+  const off = pluginsOf(useAnswer("modules", {}, { every: 0 }), "modules").get("emqx_mod_delayed")?.off ?? [];
   const remove = (/** @type {Delayed} */ one, /** @type {() => void} */ reload) =>
     ask({
       title: t("Delete the message?"),
@@ -111,9 +110,14 @@ function DelayedMessages() {
       : []),
   ];
   return html`
-    ${isOff && html`<p class="message warn">${t("This node delays no messages: the module emqx_mod_delayed is off. Switch it on in data/loaded_modules.")}</p>`}
+    ${
+      off.length > 0 &&
+      html`<p class="message warn">
+        ${t("No message is delayed on {nodes}: the module emqx_mod_delayed is not loaded.", { nodes: nodeNames(off) })} <a href=${href(["plugins"])}>${t("Plugins")}</a>
+      </p>`
+    }
     <${List} path="delayed" caption=${t("Delayed messages")} columns=${columns} id=${(/** @type {Delayed} */ one) => one.id}
-      empty=${t("No message waits for its time.")} />
+      empty=${t("There is no delayed message.")} />
   `;
 }
 

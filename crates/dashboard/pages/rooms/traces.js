@@ -1,8 +1,8 @@
 /** Traces: what becomes of messages, and what clients send. */
 
+import { html } from "../html.js";
 import { Page, Tabs } from "../parts/page.js";
 import { href } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { FollowedMessage, FollowedMessages } from "./follow.js";
 import { LogFile, LogTraces } from "./log-traces.js";

@@ -2,16 +2,17 @@
 
 import { useAnswer } from "../answer.js";
 import { bytes, number, time } from "../format.js";
+import { html } from "../html.js";
 import * as mqtt from "../mqtt.js";
 import { Input, valuesOf } from "../parts/dialog.js";
 import { Badge, Card, Page, State } from "../parts/page.js";
 import { forms, payloadText } from "../parts/payload.js";
 import { href } from "../route.js";
 import { useStore } from "../store.js";
-import { html, useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
+import { useEffect, useMemo, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
-/** @typedef {{ protocol: string, listen_on: string, running: boolean }} Listener */
+/** @typedef {{ identifier: string, listen_on: string, running: boolean }} Listener */
 
 /** Values of the connection form, except the password. @type {Record<string, string>} */
 let last = { clientid: `dashboard-${Math.random().toString(36).slice(2, 8)}` };
@@ -48,7 +49,8 @@ const qos = () => ({
 function Connection() {
   const { state, text } = useStore(mqtt.connection);
   const listeners = useAnswer("listeners", {}, { every: 0 });
-  const addresses = useMemo(() => addressesOf(listeners.data ?? []), [listeners.data]);
+  const settings = useAnswer("settings", {}, { every: 0 });
+  const addresses = useMemo(() => addressesOf(listeners.data ?? [], settings.data ?? []), [listeners.data, settings.data]);
   const field = (/** @type {string} */ name, /** @type {string} */ label, more = {}) =>
     html`<${Input} field=${{ name, label, value: last[name], ...more }} />`;
   const submit = async (/** @type {Record<string, string>} */ values) => {
@@ -71,7 +73,7 @@ function Connection() {
       <//>
     `;
   }
-  if (!listeners.data) return html`<${State} of=${listeners} />`;
+  if (!listeners.data || !settings.data) return html`<${State} of=${listeners.data ? settings : listeners} />`;
   return html`
     <${Card} title=${t("Connection")}>
       <${Form} action=${submit} yes=${state === "opening" ? t("Connecting…") : t("Connect")} isBusy=${state === "opening"} error=${text}>
@@ -110,23 +112,34 @@ const noListener = () =>
     ? t("No listener for wss is open. From this page the browser opens only encrypted connections.")
     : t("No listener for WebSocket is open.");
 
-/** Addresses of the listeners for browsers. The same port on several nodes is one address. @param {{ node: string, listeners: Listener[] }[]} nodes */
-function addressesOf(nodes) {
+/**
+ * Addresses of the listeners for browsers. The same port on several nodes is one address.
+ * @param {{ node: string, listeners: Listener[] }[]} nodes
+ * @param {{ name: string, value: string | null }[]} settings Those of this node.
+ */
+function addressesOf(nodes, settings) {
+  const setting = (/** @type {string} */ name) => settings.find((one) => one.name === name)?.value;
   const schemes = location.protocol === "https:" ? ["wss"] : ["ws", "wss"];
   /** @type {Map<string, string[]>} */
   const found = new Map();
   for (const { node, listeners } of nodes) {
-    for (const { protocol, listen_on, running } of listeners) {
-      const scheme = protocol.replace("mqtt:", "");
-      if (!running || !schemes.includes(scheme)) continue;
-      const url = `${scheme}://${location.hostname}:${listen_on.split(":").at(-1)}/mqtt`;
-      found.set(url, [...(found.get(url) ?? []), node]);
+    for (const { identifier, listen_on, running } of listeners) {
+      const [, scheme, name] = identifier.split(":");
+      const [, bound, port] = listen_on.match(/^(?:([^/]*):)?(\d+)$/) ?? [];
+      if (!running || !port || !schemes.includes(scheme)) continue;
+      // A listener on one interface may be out of reach under the name of the dashboard.
+      const others = bound && !/^(0\.0\.0\.0|\[?::\]?)$/.test(bound) ? [bound] : [];
+      for (const host of new Set([location.hostname, ...others])) {
+        const url = `${scheme}://${host}:${port}${setting(`listener.${scheme}.${name}.mqtt_path`) ?? "/mqtt"}`;
+        found.set(url, [...(found.get(url) ?? []), node]);
+      }
     }
   }
   const where = (/** @type {string[]} */ names) => (names.length === 1 ? names[0] : t("{n} nodes", { n: number(names.length) }));
-  return [...found]
-    .map(([url, names]) => ({ value: url, label: `${url} · ${where(names)}` }))
-    .sort((a, b) => a.label.length - b.label.length);
+  // The browser reaches this node for certain, and may not trust the certificate of wss.
+  const rank = (/** @type {[string, string[]]} */ [url, names]) =>
+    (names.includes(setting("node.name") ?? "") ? 0 : 2) + Number(url.startsWith("wss"));
+  return [...found].sort((a, b) => rank(a) - rank(b)).map(([url, names]) => ({ value: url, label: `${url} · ${where(names)}` }));
 }
 
 /** @param {Record<string, string>} values */

@@ -1,11 +1,12 @@
 /** Why can't it? Asks the node how it would decide about a client, and shows each step. */
 
 import { useAnswer } from "../answer.js";
+import { html } from "../html.js";
 import { choices, Filters, QOS } from "../parts/filters.js";
 import { Badge, Card, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { translated } from "../reported.js";
 import { useRoute } from "../route.js";
-import { html } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
@@ -15,10 +16,14 @@ import { t } from "../words.js";
 
 /**
  * The question is in the address, so that it can be sent to a colleague. A client that no node knows needs a user name and an address.
- * @param {{ id: string, isKnown: boolean }} props
+ * Without a question it explains the last denial.
+ * @param {{ id: string, isKnown: boolean, denied?: import("./clients.js").Denials }} props
  */
-export function Why({ id, isKnown }) {
-  const { query } = useRoute();
+export function Why({ id, isKnown, denied }) {
+  const asked = useRoute().query;
+  /** @type {Record<string, string>} */
+  const defaults = denied && !asked.action ? { action: denied.last_action, topic: denied.last_topic } : {};
+  const query = { ...defaults, ...asked };
   const action = query.action || "connect";
   const { username, ip_address, topic, qos, retain } = query;
   const isAsked = action === "connect" || Boolean(topic);
@@ -40,7 +45,7 @@ export function Why({ id, isKnown }) {
   const fields = [...names, ...(isKnown ? [] : ["username", "ip_address"])].map((name) => all[name]);
   return html`
     <${Card} title=${t("Check access")} note=${t("Nothing is sent or changed.")} wide>
-      <${Filters} fields=${fields} />
+      <${Filters} fields=${fields} defaults=${defaults} />
       ${isAsked ? html`<${State} of=${answer} />` : html`<p class="message">${t("Enter a topic.")}</p>`}
       ${isAsked && answer.data && html`<${Result} answer=${answer.data} />`}
     <//>
@@ -53,12 +58,12 @@ function Result({ answer: { result, reason, steps } }) {
   const kinds = /** @type {const} */ ({ allow: "good", deny: "bad", ignore: "plain" });
   /** @type {import("../parts/table.js").Column<Step>[]} */
   const columns = [
-    { title: t("Step"), cell: (step) => step.source },
+    { title: t("Step"), cell: (step) => translated(step.source) },
     { title: t("Result"), cell: (step) => html`<${Badge} kind=${kinds[step.result]}>${words[step.result]}<//>` },
-    { title: t("Rule"), cell: (step) => step.text },
+    { title: t("Rule"), cell: (step) => translated(step.text) },
   ];
   return html`
-    <p class="message ${kinds[result]}" role="status"><b>${result === "allow" ? t("Allowed.") : t("Denied.")}</b> ${reason}</p>
+    <p class="message ${kinds[result]}" role="status"><b>${result === "allow" ? t("Allowed.") : t("Denied.")}</b> ${translated(reason)}</p>
     <${Table} caption=${t("Steps of the decision")} columns=${columns} rows=${steps} />
   `;
 }

@@ -38,7 +38,6 @@ export const clients = {
   "Add a right": "添加访问规则",
   For: "对象",
   "Client id or user name": "客户端 ID 或用户名",
-  "Empty for everybody.": "对所有人生效时留空。",
   "%u stands for the user name, %c for the client id.": "%u 代表用户名，%c 代表客户端 ID。",
   Action: "动作",
   Permission: "权限",
@@ -80,7 +79,6 @@ export const clients = {
   "This user is logged out at once and cannot log in any more.": "该用户会立即退出，并且无法再登录。",
   "{username} is removed.": "{username} 已移除。",
   "Users of the dashboard": "Dashboard 用户",
-  "Last day": "有效期至",
   "Empty: no end.": "留空表示永久有效。",
   "Add an application": "添加应用",
   "Programs use the HTTP API with the id and the secret of an application.": "程序使用应用的 ID 和密钥调用 HTTP API。",
@@ -110,9 +108,9 @@ export const clients = {
   "Last reason: {reason}": "最近原因：{reason}",
   "Disconnected since {since}. Messages that wait in its session on {node}: {waiting}.":
     "自 {since} 起断开。{node} 上的会话中有 {waiting} 条待发送的消息。",
-  "Connected, but its queue is full and drops messages. Sent, not acknowledged: {sent}.":
+  "Connected, but its queue is full and drops messages. In flight: {sent}.":
     "已连接，但队列已满，正在丢弃消息。已发送但未确认：{sent} 条。",
-  "Connected, but messages wait: {waiting}. Sent, not acknowledged: {sent}.":
+  "Connected, but messages wait: {waiting}. In flight: {sent}.":
     "已连接，但有 {waiting} 条消息待发送。已发送但未确认：{sent} 条。",
   "Connected. Messages that its queue dropped: {dropped}.": "已连接。队列已丢弃 {dropped} 条消息。",
   "Connected to {node} since {since}.": "自 {since} 起连接到 {node}。",
@@ -129,8 +127,8 @@ export const clients = {
   forever: "永久",
   "{time} after the connection ends": "连接断开后 {time}",
   Queue: "消息队列",
-  "Sent, not acknowledged": "已发送，未确认",
-  "Received, not released": "已接收，未释放",
+  "In flight": "飞行窗口",
+  "Awaiting PUBREL": "已接收，未释放",
   Session: "会话",
   Address: "地址",
   "Keep-alive": "心跳间隔",
@@ -180,4 +178,12 @@ export const clients = {
   "Allowed.": "允许。",
   "Denied.": "拒绝。",
   "Steps of the decision": "判定步骤",
+  "Needed unless the right is for everybody.": "除非规则适用于所有人，否则必填。",
+  "A right for everybody has no name. Remove the name, or choose one client id or one user.":
+    "适用于所有人的规则不能指定名称。请删除名称，或改选单个客户端 ID 或用户。",
+  "Enter the client id or user name, or choose everybody.": "请输入客户端 ID 或用户名，或选择所有人。",
+  Details: "详情",
+  Denied: "被拒绝",
+  "Denied publishes: {publish}. Denied subscriptions: {subscribe}. The last one was {topic}, at {time}.":
+    "发布被拒绝 {publish} 次，订阅被拒绝 {subscribe} 次。最近一次是 {topic}，时间 {time}。",
 };

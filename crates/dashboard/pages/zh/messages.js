@@ -128,9 +128,7 @@ export const messages = {
   "The message of {publisher} to {topic} will never be published.": "{publisher} 发往 {topic} 的消息将不会发布。",
   "The message is deleted.": "消息已删除。",
   "Delayed messages": "延迟消息",
-  "This node delays no messages: the module emqx_mod_delayed is off. Switch it on in data/loaded_modules.":
-    "本节点不支持延迟消息：模块 emqx_mod_delayed 未启用。请在 data/loaded_modules 中启用。",
-  "No message waits for its time.": "没有等待发布的延迟消息。",
+  "There is no delayed message.": "没有等待发布的延迟消息。",
   "any member": "随机成员",
   "the members in turn": "成员轮流",
   "one member until it leaves": "固定成员，直到其离开",
@@ -167,4 +165,6 @@ export const messages = {
   Pause: "暂停",
   "the last 500, newest first": "最近 500 条，最新的在前",
   sent: "已发送",
+  "No message is delayed on {nodes}: the module emqx_mod_delayed is not loaded.":
+    "{nodes} 不会延迟消息：模块 emqx_mod_delayed 未加载。",
 };

@@ -1,7 +1,6 @@
 /** Chinese of the navigation, the login, errors, and words of several pages. */
 
 export const shared = {
-  "The name . or .. does not fit into an address. Use emqx_ctl.": "名称 . 或 .. 不能用在地址中。请使用 emqx_ctl。",
   "The node does not answer.": "节点没有响应。",
   "A password has 8 to 64 characters, of two kinds out of letters, digits and signs.":
     "密码长度为 8 到 64 个字符，至少包含字母、数字和符号中的两种。",

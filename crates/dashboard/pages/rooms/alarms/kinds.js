@@ -1,5 +1,6 @@
 /** The kinds of alarms: their meaning, and what to do. */
 
+import { reported } from "../../reported.js";
 import { t } from "../../words.js";
 
 /**
@@ -172,7 +173,7 @@ function kinds() {
       todo: t("Find the program that uses it, or add memory."),
     },
     high_cpu_usage: {
-      title: t("The processors are busy"),
+      title: t("High CPU usage"),
       text: t("For a minute they worked more than os_mon.cpu_high_watermark allows, for all programs together."),
       todo: t("Find the program that uses them. If it is FlockMQ, add a node or processors."),
     },
@@ -237,4 +238,4 @@ export function groupsOf(nodes, node) {
 }
 
 /** Some messages repeat all details as JSON. @param {Alarm} alarm */
-export const messageOf = ({ message }) => message.replace(/: \{.*\}$/s, "");
+export const messageOf = ({ message }) => reported(message.replace(/: \{.*\}$/s, ""));

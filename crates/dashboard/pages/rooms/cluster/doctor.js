@@ -1,10 +1,12 @@
 /** Examines the connections of this node, and says what to do. */
 
 import { request } from "../../api.js";
+import { html } from "../../html.js";
 import { valuesOf } from "../../parts/dialog.js";
 import { Card } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { html, useState } from "../../vendor/preact.js";
+import { reported, translated } from "../../reported.js";
+import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /** @typedef {{ node: string, check: string, result: "ok" | "wrong" | "skipped", found: string, advice: string }} Finding */
@@ -48,14 +50,14 @@ function Findings({ findings }) {
   /** @type {import("../../parts/table.js").Column<Finding>[]} */
   const columns = [
     { title: t("Node"), cell: (one) => one.node },
-    { title: t("Check"), cell: (one) => one.check },
-    { title: t("Result"), cell: (one) => one.found },
+    { title: t("Check"), cell: (one) => translated(one.check) },
+    { title: t("Result"), cell: (one) => reported(one.found) },
   ];
   return html`
     ${wrong.length === 0 && html`<p class="message good">${t("All {n} checks are fine.", { n: fine.length })}</p>`}
     ${wrong.map(
       (one) =>
-        html`<div class="message bad"><h3>${one.node}: ${one.check}</h3><p>${one.found}</p><p><b>${one.advice}</b></p></div>`,
+        html`<div class="message bad"><h3>${one.node}: ${translated(one.check)}</h3><p>${reported(one.found)}</p><p><b>${reported(one.advice)}</b></p></div>`,
     )}
     <details>
       <summary>${t("Show the checks that are fine: {n}", { n: fine.length })}</summary>

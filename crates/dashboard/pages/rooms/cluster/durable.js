@@ -2,9 +2,9 @@
 
 import { useAnswer } from "../../answer.js";
 import { bytes, duration, number } from "../../format.js";
+import { html } from "../../html.js";
 import { Badge, Card, Silent } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /**

@@ -1,7 +1,8 @@
 /** The connections between all nodes as a matrix. */
 
 import { bytes, duration, number } from "../../format.js";
-import { html } from "../../vendor/preact.js";
+import { html } from "../../html.js";
+import { translated } from "../../reported.js";
 import { t } from "../../words.js";
 
 /**
@@ -73,7 +74,7 @@ function Cell({ from, to, isAsked, link }) {
   if (!link) return html`<td title=${isAsked ? "" : t("No answer from {nodes}", { nodes: from })}>?</td>`;
   const kind = isWell(link) ? "good" : link.state === "connected" ? "warn" : "bad";
   const since = link.since ? duration(Date.now() - link.since) : "–";
-  const title = `${from} → ${to}: ${stateName(link.state)}, ${since}${link.error ? `. ${link.error}` : ""}`;
+  const title = `${from} → ${to}: ${stateName(link.state)}, ${since}${link.error ? `. ${translated(link.error)}` : ""}`;
   const text = link.state !== "connected" ? stateName(link.state) : number(link.round_trip_ms);
   return html`<td class=${kind} title=${title}><b>${text}</b><small>${bytes(link.waiting_bytes)}</small></td>`;
 }

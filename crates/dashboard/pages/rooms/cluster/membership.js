@@ -2,9 +2,9 @@
 
 import { request, segment } from "../../api.js";
 import { number } from "../../format.js";
+import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
 import { Facts } from "../../parts/page.js";
-import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /** @typedef {{ clients: number, sessions: number, delayed: number, retained?: number }} Loss Members keep retained messages of one that leaves. */

@@ -1,10 +1,11 @@
 /** The problems of all members: the same list as in `cluster status --json` and `cluster doctor`. */
 
 import { useAnswer } from "../../answer.js";
+import { html } from "../../html.js";
 import { nodeNames } from "../../parts/names.js";
 import { Badge, Card } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { html } from "../../vendor/preact.js";
+import { reported } from "../../reported.js";
 import { t } from "../../words.js";
 import { kindOf } from "../alarms/kinds.js";
 
@@ -59,7 +60,7 @@ export function ProblemsCard({ members }) {
       title: t("State"),
       cell: (one) => html`<${Badge} kind=${one.impact === "at_risk" ? "warn" : "bad"}>${impactName(one.impact)}<//>`,
     },
-    { title: t("Description"), cell: (one) => one.message },
+    { title: t("Description"), cell: (one) => reported(one.message) },
     { title: t("Node"), cell: (one) => nodeNames(one.nodes) },
   ];
   return html`

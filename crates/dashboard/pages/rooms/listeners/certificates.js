@@ -2,12 +2,12 @@
 
 import { may, request } from "../../api.js";
 import { duration, time } from "../../format.js";
+import { html } from "../../html.js";
 import { useNodes } from "../../nodes.js";
 import { change } from "../../parts/dialog.js";
 import { nodeNames } from "../../parts/names.js";
 import { Badge, Card, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /**

@@ -2,10 +2,10 @@
 
 import { useAnswer } from "../../answer.js";
 import { may, request, segment } from "../../api.js";
+import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
 import { choices } from "../../parts/filters.js";
 import { Card, Facts, State } from "../../parts/page.js";
-import { html } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /** @typedef {{ primary_level: string, handlers: { id: string, level: string, destination: string }[] }} LogState */

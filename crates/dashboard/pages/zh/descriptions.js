@@ -1,0 +1,729 @@
+// biome-ignore-all lint/suspicious/noTemplateCurlyInString: The settings for LDAP have such placeholders.
+/** Chinese of the descriptions of settings and API paths, in the order of docs/reference. */
+
+export const descriptions = {
+  "Name of the cluster. Discovery by mcast and etcd finds only nodes with the same name. Nodes that are joined by hand may have different names.":
+    "集群名称。mcast 和 etcd 只发现同名集群的节点。手动加入的节点可以使用不同的集群名称。",
+  "Method by which nodes find one another: manual, static, mcast, dns, etcd or k8s. With manual, a node joins only by `emqx_ctl cluster join`.":
+    "节点发现方式：manual、static、mcast、dns、etcd 或 k8s。manual 时只能用 `emqx_ctl cluster join` 加入。",
+  "Time after which the cluster forgets a member that is down. The member can come back with its data. Without this line absent members are kept forever.":
+    "成员宕机多久后被集群清除。该成员仍可带着数据回来。未设置时永久保留缺席的成员。",
+  "Joins the sides of a network partition when it ends. off: they stay apart until `emqx_ctl cluster heal`.":
+    "网络分区结束后自动合并。off：保持分离，直到执行 `emqx_ctl cluster heal`。",
+  "Maximum time that the first round of an automatic discovery delays the answers to clients.":
+    "第一轮自动发现最多推迟多久才响应客户端。",
+  "Full names of the nodes to join, separated by commas.": "要加入的节点全名，以逗号分隔。",
+  "Multicast group.": "组播地址。",
+  "UDP ports in order of preference, separated by commas. The node uses the first free one.":
+    "按优先顺序排列的 UDP 端口，以逗号分隔。使用第一个空闲端口。",
+  "Address of the interface on which the node joins the group.": "加入组播所用网卡的地址。",
+  "Maximum number of routers that a datagram may cross; 255 is no limit.": "数据报最多经过的路由器数；255 表示不限。",
+  "Delivers the datagrams to nodes on the same host too.": "数据报也发给同一主机上的节点。",
+  "DNS name whose records list the nodes.": "其记录列出各节点的 DNS 名称。",
+  "Transport between nodes: TCP over IPv4, TCP over IPv6, or TLS. All nodes of a cluster need the same.":
+    "节点间的传输方式：IPv4 TCP、IPv6 TCP 或 TLS。集群内必须一致。",
+  "Part before `@` of the node names that are made from the records.": "由记录生成的节点名中 `@` 之前的部分。",
+  "Type of the DNS records.": "DNS 记录类型。",
+  "URLs of the etcd servers, separated by commas.": "etcd 服务器的 URL，以逗号分隔。",
+  "Directory in etcd for the entries of the cluster.": "集群条目在 etcd 中的目录。",
+  "Time after which etcd deletes the entry of a node that is down.": "节点宕机多久后 etcd 删除其条目。",
+  "Version of the etcd API. auto: v3 if the server has it, otherwise v2.": "etcd API 版本。auto：服务器支持时用 v3，否则用 v2。",
+  "User name for etcd. Without this line the login in the URL of a server counts: `http://NAME:PASSWORD@HOST:2379`.":
+    "etcd 用户名。未设置时使用服务器 URL 中的凭据：`http://NAME:PASSWORD@HOST:2379`。",
+  "Password for etcd.": "etcd 密码。",
+  "File of the private key for TLS with etcd.": "与 etcd 建立 TLS 所用的私钥文件。",
+  "File of the certificate for TLS with etcd.": "与 etcd 建立 TLS 所用的证书文件。",
+  "File of the CA certificates that verify the certificate of etcd.": "用于验证 etcd 证书的 CA 证书文件。",
+  "URL of the Kubernetes API server.": "Kubernetes API 服务器的 URL。",
+  "Service whose endpoints are the nodes.": "以各节点为端点的 Service。",
+  "Source of the host part of the node names: the address, the address with dashes and `suffix`, or the host name of the pod with `suffix`.":
+    "节点名中主机部分的来源：地址、以短横线连接的地址加 `suffix`，或 Pod 主机名加 `suffix`。",
+  "Part before `@` of the node names.": "节点名中 `@` 之前的部分。",
+  "Namespace of the service.": "Service 的命名空间。",
+  "Suffix of a dns or hostname address, such as `pod.cluster.local`.": "dns 或 hostname 地址的后缀，如 `pod.cluster.local`。",
+  "Name of this node, `Name@Host`. Host is an address or a host name that the other nodes can reach. The name cannot change while the node is a member of a cluster.":
+    "本节点名称 `Name@Host`。Host 是其他节点可访问的地址或主机名。节点属于集群期间不能改名。",
+  "File of Erlang terms that names the certificates for TLS between nodes.": "指定节点间 TLS 证书的 Erlang 项式文件。",
+  "Secret that the nodes of a cluster share. Nodes never send it; they prove that they know it.":
+    "集群节点共享的密钥。节点从不发送它，只证明自己知道它。",
+  "Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.":
+    "额外接受的 cookie，以逗号分隔。用于逐个节点更换 cookie。",
+  "Directory of all data that must survive a restart.": "重启后须保留的数据所在的目录。",
+  "Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its control group.":
+    "节点内存上限：一个大小，off 表示不限。未设置时为主机或 cgroup 内存的 80 %。",
+  "A thread that hears from more than 8,000 clients in a second sleeps for up to 0.2 ms between its turns. That saves processor time, and delays messages by as much. Choose `off` if such a delay matters.":
+    "每秒收到超过 8,000 个客户端数据的线程，在两轮处理之间最多休眠 0.2 ms。这样节省 CPU，但消息也相应延迟。若在意此延迟请选 `off`。",
+  "Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of system calls ends processes that try.":
+    "系统允许时，用 io_uring 在一次系统调用中读写多个客户端。若系统调用过滤器会因此终止进程，请选 `off`。",
+  "Outdated TLS of clients: versions below 1.2, certificates signed with SHA-1, RSA keys below 2,048 bits. `allow` logs a warning for each kind once a day and names a client.":
+    "客户端的过时 TLS：低于 1.2 的版本、SHA-1 签名的证书、不足 2,048 位的 RSA 密钥。`allow` 每天对每类记录一次警告并指出一个客户端。",
+  "Number of threads that serve clients; 0 is one for each core.": "服务客户端的线程数；0 表示每核一个。",
+  "Interval of the backups in `data/backup`, such as `1d`.": "备份到 `data/backup` 的间隔，如 `1d`。",
+  "Number of these backups that are kept.": "保留的定时备份数量。",
+  "Address on which this node listens for its peers.": "本节点监听其他节点的地址。",
+  "First port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的起始端口。",
+  "Last port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的结束端口。",
+  "Destination of the log. A node in the background (`emqx start`) has no console and writes to files.":
+    "日志输出位置。后台节点（`emqx start`）没有控制台，写入文件。",
+  "Least severe level that is logged. `emqx_ctl log set-level` changes it at run time.":
+    "记录的最低日志级别。可用 `emqx_ctl log set-level` 在运行时修改。",
+  "Directory of the log files.": "日志目录。",
+  "Name of the log file. Rotation appends `.1`, `.2` and so on.": "日志文件名。轮转时追加 `.1`、`.2` 等。",
+  "Maximum length of the text of an event, in characters; -1 is no limit. Each field of an event has at most 1,024 characters.":
+    "单条日志文本的最大字符数；-1 表示不限。每个字段最多 1,024 个字符。",
+  "Format of a line: text, or one JSON object.": "每行的格式：文本或一个 JSON 对象。",
+  "Starts a new log file when the current one is full.": "当前日志文件写满后新建文件。",
+  "Size at which a log file is full.": "单个日志文件的大小上限。",
+  "Number of log files that are kept.": "保留的日志文件数量。",
+  "File with the changes by operators, below `log.dir`; `off` for none. `log.rotation.size` and `log.rotation.count` limit it too.":
+    "`log.dir` 下的审计日志文件；`off` 表示不写。同样受 `log.rotation.size` 和 `log.rotation.count` 限制。",
+  "Additional file for events of this level and of more severe ones, such as `log.error.file = error.log`.":
+    "该级别及更严重日志的额外文件，如 `log.error.file = error.log`。",
+  "Maximum number of events that wait to be written. Further events are dropped and counted.":
+    "等待写入的日志条数上限。超出的被丢弃并计数。",
+  "Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.":
+    "认证时优先询问的后端，以逗号分隔：`http`、`jwt`、`ldap`、`mnesia`（内置用户）、`mongo`、`mysql`、`pgsql`、`redis`。其余按启用顺序排在后面。",
+  "The same for rights to publish and subscribe, with `file` for the rules of `acl_file`. These come last otherwise.":
+    "发布和订阅授权的后端顺序，`file` 表示 `acl_file` 的规则，未列出时它排在最后。",
+  "Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no opinion, as in 4.4, and `allow_anonymous` may let everybody in.":
+    "后端故障时的处理：`deny` 拒绝未被其他后端接受的客户端。`ignore` 与 4.4 一样忽略该后端，`allow_anonymous` 可能因此放行所有人。",
+  "File of access rules.": "访问规则文件。",
+  "Caches the decisions of the access rules for each client.": "为每个客户端缓存访问规则的判定。",
+  "Time after which a cached decision expires.": "缓存判定的有效期。",
+  "Maximum number of cached decisions for each client.": "每个客户端缓存的判定数上限。",
+  "`COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if `enable_flapping_detect` is on in its zone.":
+    "`COUNT, TIME, BAN TIME`：Zone 开启 `enable_flapping_detect` 时，在 TIME 内连接 COUNT 次的客户端被封禁 BAN TIME。",
+  "Accepts clients that no login method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password.":
+    "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。",
+  "Answer to a publish or subscribe that no access rule matches.": "没有访问规则匹配时对发布或订阅的判定。",
+  "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.":
+    "报文被访问规则拒绝时的动作：忽略报文或断开客户端。",
+  "Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always refused.":
+    "客户端可发送的最大报文字节数；0 和 `256MB` 表示不限。超过 64 KiB 的 CONNECT 总是被拒绝。",
+  "Maximum length of a client id, in characters.": "客户端 ID 的最大字符数。",
+  "Maximum number of levels in a topic or filter; 0 is no limit.": "主题或过滤器的最大层级数；0 表示不限。",
+  "Highest QoS with which a client may publish.": "客户端发布可用的最高 QoS。",
+  "Largest topic alias that a client may use; 0 forbids topic aliases.": "客户端可用的最大主题别名；0 表示禁用。",
+  "Allows clients to publish retained messages.": "允许客户端发布保留消息。",
+  "Allows subscriptions with wildcards.": "允许通配符订阅。",
+  "Allows shared subscriptions (`$share/…`, `$queue/…`).": "允许共享订阅（`$share/…`、`$queue/…`）。",
+  "Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is acknowledged when it is there.":
+    "持久会话的存放位置：内存（`memory`）；同时存于本节点磁盘（`local`），崩溃后可恢复；或集群的多个磁盘（`quorum`），节点丢失后仍在。消息存入该处后才被确认。",
+  "Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its connection ends without the answer, so that it tries again.":
+    "会话尚未落盘时客户端等待响应的时间。超时后以 0x97 拒绝，或不响应而断开连接，使其重试。",
+  "Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.":
+    "允许排他订阅（`$exclusive/…`）：集群中同一时间只有一个客户端能订阅该过滤器。",
+  "Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.":
+    "不把客户端自己的消息投递给它，同 MQTT 5.0 的 No Local。",
+  "Refuses names, topics and filters with characters that MQTT advises against, such as control characters.":
+    "拒绝含有 MQTT 不建议字符（如控制字符）的名称、主题和过滤器。",
+  "Response information for MQTT 5.0 clients that request it.": "提供给请求它的 MQTT 5.0 客户端的响应信息。",
+  "Checks the access rules for the clients of this zone.": "对此 Zone 的客户端检查访问规则。",
+  "Refuses banned clients.": "拒绝被封禁的客户端。",
+  "Bans clients that connect too often (`flapping_detect_policy`).": "封禁连接过于频繁的客户端（`flapping_detect_policy`）。",
+  "Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.":
+    "忽略用户名和密码：仅由 `allow_anonymous` 决定是否接受此 Zone 的客户端。",
+  "The only systems that are asked whether a client of this zone may connect, in this order, with the names of `auth_order`. Without a name all are asked.":
+    "此 Zone 认证时只按此顺序询问这些系统，名称同 `auth_order`。留空则询问全部。",
+  "The same for rights to publish and subscribe, with the names of `acl_order`.":
+    "此 Zone 的发布和订阅授权只询问这些系统，名称同 `acl_order`。",
+  "Uses the user name as client id.": "用用户名作为客户端 ID。",
+  "Maximum time until a new connection has sent its CONNECT.": "新连接发送 CONNECT 的时限。",
+  "Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.": "替代 MQTT 5.0 客户端所请求值的保活秒数。",
+  "A connection is closed after 2 × this factor × its keep-alive without a packet.":
+    "连接在 2 × 此系数 × 保活时间内没有报文则被关闭。",
+  "Maximum number of subscriptions of a client; 0 is no limit.": "每个客户端的最大订阅数；0 表示不限。",
+  "Delivers a message with the higher QoS of message and subscription.": "按消息和订阅中较高的 QoS 投递。",
+  "Maximum number of unacknowledged QoS 1 and 2 messages to a client; 0 is no limit. A higher number is faster over networks with a long delay; with a lower one less is repeated after a reconnect.":
+    "发给一个客户端而未确认的 QoS 1、2 消息上限；0 表示不限。值大则在高延迟网络中更快，值小则重连后重发更少。",
+  "Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.":
+    "一个客户端等待 PUBREL 的 QoS 2 消息上限；0 表示不限。",
+  "Time after which a QoS 2 message no longer waits for its PUBREL.": "QoS 2 消息等待 PUBREL 的时限。",
+  "Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection.":
+    "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。",
+  "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
+    "离线或慢速客户端的队列长度上限；0 表示不限。",
+  "Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered first.":
+    "队列中主题的优先级，如 `topic/1=10,topic/2=8`。优先级高的先投递。",
+  "Place of topics without a priority: before or after all others.": "未设优先级的主题排在最前还是最后。",
+  "Queues QoS 0 messages too.": "QoS 0 消息也进入队列。",
+  "`MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.":
+    "`MESSAGES|SIZE`，如 `10000|64MB`：积压的消息数或字节数超限时，客户端失去连接和会话；0 表示不限。`default`：只受 `max_mqueue_len` 和节点内存限制。",
+  "Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.":
+    "客户端所有主题的前缀；`%c` 表示客户端 ID，`%u` 表示用户名。",
+  "Maximum number of messages that a client may publish in a time, such as `10,1m`.":
+    "客户端在一段时间内可发布的消息数，如 `10,1m`。",
+  "Maximum number of messages that a connection may send in a time, such as `100,10s`.":
+    "连接在一段时间内可发送的消息数，如 `100,10s`。",
+  "Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.":
+    "连接在一段时间内可发送的字节数，如 `100KB,10s`。",
+  "Maximum number of messages of a connection that are routed in a time, such as `100,10s`.":
+    "单个连接在一段时间内被路由的消息上限，如 `100,10s`。",
+  "Maximum number of messages of all connections together that are routed in a time, such as `100,10s`.":
+    "所有连接在一段时间内被路由的消息总上限，如 `100,10s`。",
+  "Activates the alarm `conn_congestion/CLIENTID/USERNAME` when a client reads more slowly than it gets messages.":
+    "客户端读取跟不上消息速度时，触发告警 `conn_congestion/CLIENTID/USERNAME`。",
+  "Time without congestion after which that alarm ends.": "拥塞消失多久后告警结束。",
+  "Address of a listener for MQTT over TCP: a port, an address with a port, or the absolute path of a Unix socket.":
+    "MQTT TCP 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
+  "Maximum number of clients that are connected through this listener.": "此监听器的最大连接数。",
+  "Maximum number of clients that connect per second.": "每秒最大新建连接数。",
+  "Zone of the clients of this listener.": "此监听器的客户端所属的 Zone。",
+  "Rule for the source addresses of connections: `allow all`, `deny 10.0.0.0/8`. The first matching rule counts, in the order of their numbers. An address without a matching rule is accepted.":
+    "来源地址规则：`allow all`、`deny 10.0.0.0/8`。按编号顺序，第一条匹配的生效。没有规则匹配则接受。",
+  "Reads the client's address from the PROXY protocol header of a load balancer, version 1 or 2.":
+    "从负载均衡器的 PROXY 协议头（版本 1 或 2）读取客户端地址。",
+  "Maximum time until that header is complete; 3 s without this line.": "接收完整协议头的时限；未设置时为 3 秒。",
+  "Takes the user name from the common name of the client certificate, which a load balancer sends by PROXY protocol version 2.":
+    "用负载均衡器经 PROXY 协议版本 2 传来的客户端证书 CN 作为用户名。",
+  "Takes the client id from the common name of the client certificate, which a load balancer sends by PROXY protocol version 2.":
+    "用负载均衡器经 PROXY 协议版本 2 传来的客户端证书 CN 作为客户端 ID。",
+  "Maximum number of connections that wait to be accepted.": "等待接受的连接数上限。",
+  "Maximum time that a client may read nothing while data waits for it.": "有数据待发时，客户端不读取的最长时间。",
+  "Closes a client that exceeds `send_timeout`.": "关闭超过 `send_timeout` 的客户端。",
+  "Receive buffer of the kernel for each socket.": "每个套接字的内核接收缓冲区。",
+  "Send buffer of the kernel for each socket.": "每个套接字的内核发送缓冲区。",
+  "Sends small packets at once (TCP_NODELAY).": "立即发送小报文（TCP_NODELAY）。",
+  "Address of a listener for MQTT over TLS: a port, an address with a port, or the absolute path of a Unix socket.":
+    "MQTT TLS 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
+  "Versions of TLS, separated by commas: tlsv1.3, tlsv1.2, tlsv1.1, tlsv1. Without this line: the first two. If the list has a gap, the versions below it are off.":
+    "TLS 版本，以逗号分隔：tlsv1.3、tlsv1.2、tlsv1.1、tlsv1。未设置时为前两个。列表不连续时，缺口以下的版本不启用。",
+  "Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (`DHE-…`, `ECDH-…`, CCM, RC4) are skipped and logged. If none is left, the node does not start.":
+    "密码套件的 OpenSSL 名称，以逗号分隔。不支持的（`DHE-…`、`ECDH-…`、CCM、RC4）被跳过并记入日志。若无一可用，节点不会启动。",
+  "Cipher suites for pre-shared keys (`psk.file.path`), such as `PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA`. They limit the listener to TLS 1.2 and older. Without `ciphers` it accepts only clients with such a key.":
+    "预共享密钥（`psk.file.path`）的密码套件，如 `PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA`。监听器因此限于 TLS 1.2 及以下。未设 `ciphers` 时只接受持有此类密钥的客户端。",
+  "Maximum time for the TLS handshake.": "TLS 握手时限。",
+  "Maximum number of intermediate certificates in the chain of a client.": "客户端证书链中的中间证书数上限。",
+  "Password of an encrypted private key.": "加密私钥的密码。",
+  "File of the private key. Several files are separated by commas, one for each certificate and in the same order.":
+    "私钥文件。多个文件以逗号分隔，与证书按顺序一一对应。",
+  "File of the certificate and its chain. Several files are separated by commas: a client that sends a server name (SNI) gets the first certificate for that name, every other client the first one.":
+    "证书及证书链文件。多个文件以逗号分隔：发送 SNI 的客户端得到第一张匹配的证书，其他客户端得到第一张。",
+  "File of the CA certificates that verify client certificates.": "用于验证客户端证书的 CA 证书文件。",
+  "`verify_peer` asks clients for a certificate and verifies it, `verify_none` does not.":
+    "`verify_peer` 请求并验证客户端证书，`verify_none` 不请求。",
+  "Trusted certificates of `cacertfile`: the last one (`true`, `cacert_from_cacertfile`) or the last two (`two_cacerts_from_cacertfile`). Without this line all of them are trusted, roots or not.":
+    "`cacertfile` 中受信任的证书：最后一张（`true`、`cacert_from_cacertfile`）或最后两张（`two_cacerts_from_cacertfile`）。未设置时全部信任，无论是否为根证书。",
+  "Extended key usages that a client certificate must have, separated by commas: `clientAuth`, `serverAuth`, … or `OID:1.2.3`.":
+    "客户端证书必须具有的扩展密钥用途，以逗号分隔：`clientAuth`、`serverAuth` 等，或 `OID:1.2.3`。",
+  "Refuses clients without a certificate, if `verify` is `verify_peer`.": "`verify` 为 `verify_peer` 时，拒绝没有证书的客户端。",
+  "Allows clients to resume TLS sessions.": "允许客户端恢复 TLS 会话。",
+  "Prefers cipher suites in the order of `ciphers`, not of the client.": "按 `ciphers` 而非客户端的顺序选择密码套件。",
+  "Takes the user name from the client certificate, not from the CONNECT: its common name (`cn`), its distinguished name (`dn`), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).":
+    "用户名取自客户端证书而非 CONNECT：通用名（`cn`）、专有名称（`dn`）、整张证书的 base64（`crt`、`pem`）或其十六进制 MD5（`md5`）。",
+  "Takes the client id from the client certificate, not from the CONNECT; the values are those of `peer_cert_as_username`.":
+    "客户端 ID 取自客户端证书而非 CONNECT；取值同 `peer_cert_as_username`。",
+  "Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and one of the two settings above.":
+    "仅凭证书接受客户端，无需密码。需要 `verify = verify_peer`，以及 `peer_cert_as_username` 或 `peer_cert_as_clientid`。",
+  "Staples the OCSP status of the server certificate to the handshake.": "在握手中装订服务器证书的 OCSP 状态。",
+  "URL of the OCSP responder.": "OCSP 响应器的 URL。",
+  "File of the certificate of the issuer.": "颁发者的证书文件。",
+  "Interval between requests to the OCSP responder.": "请求 OCSP 响应器的间隔。",
+  "Maximum time for an answer of the OCSP responder.": "OCSP 响应器的响应时限。",
+  "Looks up client certificates in revocation lists (CRL). A client is refused if its issuer has no list.":
+    "在吊销列表（CRL）中检查客户端证书。颁发者没有列表时拒绝客户端。",
+  "URLs of revocation lists, separated by commas. The node fetches them by HTTP when it starts and then every `crl_cache_refresh_interval`.":
+    "吊销列表的 URL，以逗号分隔。节点在启动时及每隔 `crl_cache_refresh_interval` 通过 HTTP 获取。",
+  "File of revocation lists, PEM or DER. A client is refused if its certificate is revoked or its issuer has no list there. EMQ X does not have this setting.":
+    "吊销列表文件，PEM 或 DER。证书已吊销或其中没有颁发者的列表时拒绝客户端。EMQ X 没有此配置。",
+  "Maximum time to fetch a revocation list.": "获取吊销列表的时限。",
+  "Interval at which revocation lists are fetched.": "获取吊销列表的间隔。",
+  "Address of a listener for MQTT over QUIC: a UDP port, or an address with a port. A client opens one bidirectional stream and speaks MQTT on it; the ALPN is `mqtt`.":
+    "MQTT QUIC 监听器的地址：UDP 端口，或地址加端口。客户端打开一个双向流传输 MQTT；ALPN 为 `mqtt`。",
+  "Cipher suites by their OpenSSL names, separated by commas. Unsupported ones (no forward secrecy, CBC, CCM) are skipped and logged. If none is left, the node does not start.":
+    "密码套件的 OpenSSL 名称，以逗号分隔。不支持的（无前向保密、CBC、CCM）被跳过并记入日志。若无一可用，节点不会启动。",
+  "Password of an encrypted private key (PKCS #8, AES).": "加密私钥（PKCS #8、AES）的密码。",
+  "Address of a listener for MQTT over WebSocket: a port, an address with a port, or the absolute path of a Unix socket.":
+    "MQTT WebSocket 监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
+  "Path in the URL of the WebSocket.": "WebSocket URL 中的路径。",
+  "Refuses clients that name no subprotocol.": "拒绝未指定子协议的客户端。",
+  "Accepted subprotocols, separated by commas.": "接受的子协议，以逗号分隔。",
+  "HTTP header with the client's address from a proxy; the first address counts. Clients can forge it: let them connect through the proxy only, or choose a name that they do not know. Ignored if `proxy_protocol` is on.":
+    "代理传递客户端地址的 HTTP 头；取第一个地址。客户端可以伪造它：请只允许经代理连接，或选用客户端不知道的名称。开启 `proxy_protocol` 时忽略。",
+  "HTTP header with the client's port from a proxy, under the same conditions.":
+    "代理传递客户端端口的 HTTP 头，条件与地址头相同。",
+  "Maximum time that a connection may be silent before its CONNECT.": "连接在 CONNECT 之前可静默的最长时间。",
+  "Maximum size of a WebSocket frame in bytes. Without this line and with 0: 16 MiB.":
+    "WebSocket 帧的最大字节数。未设置或为 0 时是 16 MiB。",
+  "Checks the Origin header of browsers.": "检查浏览器的 Origin 头。",
+  "Accepts clients without an Origin header.": "接受没有 Origin 头的客户端。",
+  "Accepted origins, separated by commas.": "接受的来源，以逗号分隔。",
+  "Address of a listener for MQTT over WebSocket with TLS: a port, an address with a port, or the absolute path of a Unix socket.":
+    "MQTT WebSocket（TLS）监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
+  "File that lists the modules and whether they are on.": "记录各模块是否启用的文件。",
+  "QoS of the `$SYS` messages about clients that connect and disconnect.": "客户端上下线 `$SYS` 消息的 QoS。",
+  "Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on in `modules.loaded_file`.":
+    "每个节点的延迟消息（`$delayed/SECONDS/TOPIC`）上限；0 表示不限。须在 `modules.loaded_file` 中启用 `emqx_mod_delayed`。",
+  "Time of a message above which its subscription is listed as slow. `emqx_mod_slow_subs` must be on.":
+    "消息耗时超过此值，其订阅即列为慢订阅。须启用 `emqx_mod_slow_subs`。",
+  "Time after which a subscription that is no longer slow leaves the list.": "订阅不再慢之后多久移出列表。",
+  "Maximum number of slow subscriptions that a node lists, up to 1,000.": "每个节点列出的慢订阅数上限，最多 1,000。",
+  "Time that is measured, from the arrival of a message at the broker. internal: until it is sent to the client. whole, response: with QoS 1 and 2 until the client acknowledges it.":
+    "从消息到达 Broker 起的计时范围。internal：到发给客户端为止。whole、response：QoS 1、2 到客户端确认为止。",
+  "Directory of the configuration files of the plugins.": "插件配置文件的目录。",
+  "File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.":
+    "记录各插件是否启用的文件。其中没有 `emqx_retainer` 时不保留消息。",
+  "Interval at which the topics under `$SYS` are published.": "发布 `$SYS` 主题的间隔。",
+  "Interval at which uptime and time of day are published under `$SYS`.": "在 `$SYS` 下发布运行时长和当前时间的间隔。",
+  "Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this node only.":
+    "在所有节点上查找客户端 ID，使客户端从任一节点都能找到会话。off：只在本节点查找。",
+  "Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.":
+    "`mqtt.session_durability = quorum` 时参与投票的节点数（集群足够大时）。须过半运行：3 个可容忍丢失 1 个，5 个可容忍 2 个。其他节点保存副本但不投票。",
+  "Choice of the member of a shared group that gets a message.": "共享组中选择接收成员的策略。",
+  "`broker.shared_subscription_strategy` for one group.": "单个组的 `broker.shared_subscription_strategy`。",
+  "Sends a QoS 1 or 2 message for a shared group to a member that is connected and has room in its queue, if there is one.":
+    "共享组的 QoS 1、2 消息优先发给在线且队列未满的成员。",
+  "Publishes a client as disconnected under `$SYS` when another connection discards its session.":
+    "会话被另一连接丢弃时，在 `$SYS` 下发布客户端下线。",
+  "Publishes a client as disconnected under `$SYS` when another connection takes over its session.":
+    "会话被另一连接接管时，在 `$SYS` 下发布客户端下线。",
+  "Interval at which the use of the processors is checked.": "检查 CPU 使用率的间隔。",
+  "Use of the processors at which the alarm `high_cpu_usage` begins.": "触发告警 `high_cpu_usage` 的 CPU 使用率。",
+  "Use of the processors at which the alarm `high_cpu_usage` ends.": "解除告警 `high_cpu_usage` 的 CPU 使用率。",
+  "Interval at which the memory of the host, or of the container if it has a limit, is checked.":
+    "检查主机内存（容器有限额时为容器内存）的间隔。",
+  "Use of this memory above which the alarm `high_system_memory_usage` is active.":
+    "触发告警 `high_system_memory_usage` 的内存使用率。",
+  "Reports of the beginning and the end of an alarm: `log`, `publish` (under `$SYS/brokers/NODE/alarms/`) or both.":
+    "告警开始和结束的通知方式：`log`、`publish`（在 `$SYS/brokers/NODE/alarms/` 下）或两者。",
+  "Maximum number of past alarms that a node keeps.": "每个节点保留的历史告警数上限。",
+  "Time for which past alarms are kept.": "历史告警的保留时间。",
+  "URL of a receiver that takes the OpenTelemetry protocol over HTTP, `http://127.0.0.1:4318`. Without it nothing is sent.":
+    "通过 HTTP 接收 OpenTelemetry 协议的 URL，如 `http://127.0.0.1:4318`。未设置时不发送。",
+  "Headers of each request, `Authorization=Bearer TOKEN,NAME=VALUE`. They are not shown anywhere.":
+    "每个请求的头，如 `Authorization=Bearer TOKEN,NAME=VALUE`。不会在任何地方显示。",
+  "Time between two requests.": "两次请求的间隔。",
+  "Sends the metrics of `GET /metrics`.": "发送 `GET /metrics` 的指标。",
+  "Sends the messages that an operator follows, as spans.": "把被跟踪的消息作为 span 发送。",
+  "URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.":
+    "认证请求的 URL，`http` 或 `https`。未设置时不发起认证请求。",
+  "Method of this request: `post` sends the parameters in the body, `get` behind the path.":
+    "此请求的方法：`post` 把参数放在请求体中，`get` 放在路径之后。",
+  "Header of this request. The first `_` of its name stands for `-`. With `post`, `content_type` selects the form of the body: `application/x-www-form-urlencoded`, which counts without a line, or `application/json`.":
+    "此请求的头。名称中的第一个 `_` 表示 `-`。使用 `post` 时，`content_type` 决定请求体格式：`application/x-www-form-urlencoded`（默认）或 `application/json`。",
+  "Parameters of this request, as `name=value,name=value`. These values are replaced: `%u` user name, `%c` client id, `%P` password, `%a` address of the client, `%p` port of the listener, `%r` protocol, `%C` common name and `%d` subject of its certificate, `%m` mountpoint.":
+    "此请求的参数，形如 `name=value,name=value`。占位符：`%u` 用户名，`%c` 客户端 ID，`%P` 密码，`%a` 客户端地址，`%p` 监听端口，`%r` 协议，`%C` 证书 CN，`%d` 证书主体，`%m` 挂载点。",
+  "URL that is asked whether a client that may connect is a superuser. Without it there are none.":
+    "查询已通过认证的客户端是否为超级用户的 URL。未设置时没有超级用户。",
+  "Method of this request.": "此请求的方法。",
+  "Header of this request.": "此请求的头。",
+  "Parameters of this request, as for `auth_req`.": "此请求的参数，同 `auth_req`。",
+  "URL that is asked whether a client may publish or subscribe. Without it, nobody is asked.":
+    "发布和订阅授权请求的 URL。未设置时不询问。",
+  "Parameters of this request, as for `auth_req`, without a password. `%A` is 1 for subscribing and 2 for publishing, `%t` is the topic or the filter, `%Q` the QoS and `%R` the retain flag, 0 or 1.":
+    "此请求的参数，同 `auth_req`，但没有密码。`%A` 订阅为 1、发布为 2，`%t` 是主题或过滤器，`%Q` 是 QoS，`%R` 是保留标志（0 或 1）。",
+  "Time limit for an answer. A number without a unit is in milliseconds.": "响应时限。不带单位时为毫秒。",
+  "Time limit for a new connection.": "建立连接的时限。",
+  "Most connections for each of the three requests. They stay open. Each has one request at a time.":
+    "三种请求各自的最大连接数。连接保持打开，每个同时只处理一个请求。",
+  "Certificates of the authorities that may vouch for the service. Without a file, those of the system count.":
+    "用于验证服务的 CA 证书。未设置时使用系统证书。",
+  "Certificate of the node, if the service wants one.": "节点的证书，服务要求时使用。",
+  "Private key of this certificate.": "此证书的私钥。",
+  "`true`: the certificate of the service is checked. Otherwise anybody between the node and the service can read all passwords.":
+    "`true`：验证服务的证书。否则中间人可以读取所有密码。",
+  "Name that the certificate must have, if it is not the one in the URL. `disable`: any name.":
+    "证书须包含的名称（与 URL 不同时）。`disable`：任意名称。",
+  "Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows the shipped one: it does not count beside a public key or a key set.":
+    "HS256、HS384 或 HS512 令牌的密钥。出厂密钥人人皆知：设置了公钥或密钥集时它不生效。",
+  "URL of a key set (JWKS). Tokens that name one of its keys (`kid`) are checked with that key.":
+    "密钥集（JWKS）的 URL。令牌用其 `kid` 指定的密钥验证。",
+  "Time after which the node fetches the key set again. It also does so when a token names an unknown key.":
+    "重新获取密钥集的间隔。令牌指定未知密钥时也会获取。",
+  "Field of the CONNECT packet with the token: `password` or `username`.": "CONNECT 中携带令牌的字段：`password` 或 `username`。",
+  "File with the public key of tokens that are signed with RSA (at least 2,048 bits) or with ECDSA, in PEM format.":
+    "RSA（至少 2,048 位）或 ECDSA 令牌的公钥文件，PEM 格式。",
+  "`on`: a token must have the claims of the lines `auth.jwt.verify_claims.NAME`.":
+    "`on`：令牌必须具有 `auth.jwt.verify_claims.NAME` 指定的声明。",
+  "Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id.":
+    "此声明必须具有的值。`%u` 是用户名，`%c` 是客户端 ID。",
+  "Claim with the rights of the client: an object with lists of topic filters, `pub`, `sub` and `all`.":
+    "携带客户端权限的声明：含主题过滤器列表 `pub`、`sub` 和 `all` 的对象。",
+  "Addresses of the directory servers, separated by commas. The first that answers is used.":
+    "目录服务器地址，以逗号分隔。使用第一个有响应的。",
+  "Port of all servers. With `ssl = true` it is usually 636.": "所有服务器的端口。`ssl = true` 时通常为 636。",
+  "Most connections for `bind_as_user`. One more carries all searches.":
+    "`bind_as_user` 的最大连接数。另有一个连接承担所有搜索。",
+  "Account that searches for the clients. It needs the right to read their password hashes, except with `bind_as_user`.":
+    "搜索客户端所用的账号。除非使用 `bind_as_user`，它须有权读取密码哈希。",
+  "Password of this account.": "此账号的密码。",
+  "Time for an answer.": "响应时限。",
+  "`true`: TLS from the first byte (`ldaps`). STARTTLS is not available.":
+    "`true`：从第一个字节起使用 TLS（`ldaps`）。不支持 STARTTLS。",
+  "Certificate of the node, if the servers want one.": "节点的证书，服务器要求时使用。",
+  "Certificates of the authorities that may vouch for the servers. Without a file, those of the system count.":
+    "用于验证服务器的 CA 证书。未设置时使用系统证书。",
+  "`verify_peer`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read all passwords.":
+    "`verify_peer`：验证服务器证书。否则中间人可以读取所有密码。",
+  "Name that the certificates must have, if it is not that of the server's address. `disable`: any name.":
+    "证书须包含的名称（与服务器地址不同时）。`disable`：任意名称。",
+  "Entry above the clients.": "客户端条目的上级条目。",
+  "Object class of the clients' entries, unless there are `auth.ldap.filters`.":
+    "客户端条目的对象类，未设置 `auth.ldap.filters` 时使用。",
+  "Entry at which the search for a client begins; entries below are found too. `${user}` is the user name, and `${username_attr}` and `${device_dn}` are these settings.":
+    "搜索客户端的起始条目，包含其下级。`${user}` 是用户名，`${username_attr}` 和 `${device_dn}` 是对应的配置。",
+  "Attribute that a client's entry must have with the value of the same number. The numbers are sorted as text: 10 comes before 2.":
+    "客户端条目须具有的属性，其值由同编号的配置给出。编号按文本排序：10 在 2 之前。",
+  "Value of this attribute, with the placeholders of `auth.ldap.custom_base_dn`.":
+    "此属性的值，占位符同 `auth.ldap.custom_base_dn`。",
+  "Joins the filters up to this one with the next. The last one has no such line.":
+    "把此前的过滤条件与下一个连接起来。最后一个不设此项。",
+  "`true`: the directory checks the password, by a bind as the client. `false`: the node compares it with the hash in the entry.":
+    "`true`：以客户端身份绑定，由目录验证密码。`false`：节点与条目中的哈希比较。",
+  "Attribute with the user name.": "存放用户名的属性。",
+  "Attribute with the password hash.": "存放密码哈希的属性。",
+  "Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there and restart the node before the import.":
+    "`emqx_ctl users import` 从 EMQ X 4.4 导入的密码所用的哈希。请设为原值，并在导入前重启节点。",
+  "Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id` in a second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen hash.":
+    "在本节点设置的用户和客户端 ID 密码所用的哈希。启动后每核每秒约验证 30 个 `argon2id`，或数千个 `sha256`。后者只适合长的随机密码：其他密码可从泄露的哈希猜出。",
+  "Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has a password already.":
+    "内置用户的客户端 ID。节点启动或离开集群时创建，除非它已有密码。",
+  "Password for this client id.": "此客户端 ID 的密码。",
+  "Name of a built-in user. The node creates the user when it starts or has left a cluster, unless a user has this name already.":
+    "内置用户的名称。节点启动或离开集群时创建，除非已有同名用户。",
+  "Password of this user.": "此用户的密码。",
+  "Arrangement of the servers: `single`, `rs` for a replica set, `sharded` for routers of a sharded cluster. `unknown` finds out.":
+    "部署方式：`single`、副本集 `rs`、分片集群路由 `sharded`。`unknown` 自动识别。",
+  "`true`: `auth.mongo.server` is the name of a cluster. Its SRV records name the servers, and its TXT record may set options.":
+    "`true`：`auth.mongo.server` 是集群名称，其 SRV 记录列出服务器，TXT 记录可设置选项。",
+  "Name of the replica set.": "副本集名称。",
+  "Address of the server, or several, separated by commas.": "服务器地址，多个以逗号分隔。",
+  "Most connections to each server.": "到每台服务器的最大连接数。",
+  "Name of the node's user.": "节点使用的用户名。",
+  "Password of the node's user.": "节点所用用户的密码。",
+  "Database with the collections.": "集合所在的数据库。",
+  "Database with the node's user. Without a line: `admin`.": "节点所用用户所在的数据库。未设置时为 `admin`。",
+  "`on` or `true`: the connections use TLS.": "`on` 或 `true`：连接使用 TLS。",
+  "Private key of the node's certificate. It must be in the file of the certificate, so this line is the same or is not there.":
+    "节点证书的私钥。它必须在证书文件中，因此此项与证书相同或不设置。",
+  "Certificate of the node with its private key, if the servers want one.": "节点的证书及私钥，服务器要求时使用。",
+  "Certificates of the authorities that may vouch for the servers, besides those of the system.":
+    "系统证书之外，用于验证服务器的 CA 证书。",
+  "`true`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read the hashes.":
+    "`true`：验证服务器证书。否则中间人可以读取哈希。",
+  "`disable`: the certificates may have any name. Otherwise it must be that of the server's address.":
+    "`disable`：证书可为任意名称。否则须与服务器地址一致。",
+  "`slave_ok`: secondary servers of a replica set are asked first.": "`slave_ok`：优先查询副本集的从节点。",
+  "Time for an answer. Without a line: 5 seconds.": "响应时限。未设置时为 5 秒。",
+  "Collection with the clients' passwords.": "存放客户端密码的集合。",
+  "Field with the password hash, or `password,salt` for two fields.": "存放密码哈希的字段，两个字段时写作 `password,salt`。",
+  "Form of the stored passwords, as in `auth.redis.password_hash`.": "密码的存储形式，同 `auth.redis.password_hash`。",
+  "Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u` user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. Without a line, no client is asked about.":
+    "客户端文档须匹配的字段，如 `username=%u, clientid=%c`。值为文本或占位符：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。未设置时不查询。",
+  "Collection with the superusers.": "存放超级用户的集合。",
+  "Field that is `true` for a superuser.": "超级用户取值为 `true` 的字段。",
+  "Fields that the document must have, as for passwords. Without a line nobody is a superuser.":
+    "文档须匹配的字段，写法同密码查询。未设置时没有超级用户。",
+  "Collection with the rights: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.":
+    "存放权限的集合：字段 `publish`、`subscribe` 和 `pubsub` 是主题过滤器列表。",
+  "Fields that a document with rights must have, as for passwords. Without a line nobody is asked about rights.":
+    "权限文档须匹配的字段，写法同密码查询。未设置时不查询权限。",
+  "More selectors: the rights of all documents count that fit one of them.": "更多选择器：匹配其中任一个的文档的权限都生效。",
+  "Address of the server. Of several, separated by commas, the first that answers is used.":
+    "服务器地址。多个以逗号分隔，使用第一个有响应的。",
+  "Most connections to the server. Each answers one question at a time.": "到服务器的最大连接数。每个连接同时只处理一个查询。",
+  "Account of the node in the database. It needs to read the tables of the queries, and nothing else.":
+    "节点的数据库账号。只需要读取所查询的表。",
+  "Name of the database.": "数据库名称。",
+  "Time limit for an answer, such as `5s`.": "响应时限，如 `5s`。",
+  "`on`: the connections are encrypted. A server without TLS is refused.": "`on`：加密连接。拒绝不支持 TLS 的服务器。",
+  "Certificates of the authorities that may vouch for the server. Without a file, those of the system count.":
+    "用于验证服务器的 CA 证书。未设置时使用系统证书。",
+  "Certificate of the node, if the server wants one.": "节点的证书，服务器要求时使用。",
+  "`true`: the certificate of the server is checked. Otherwise anybody between the node and the server can pass for the server.":
+    "`true`：验证服务器证书。否则中间人可以冒充服务器。",
+  "Name that the certificate must have, if it is not that of the server's address. `disable`: any name.":
+    "证书须包含的名称（与服务器地址不同时）。`disable`：任意名称。",
+  "Query for the column `password` of a client, and perhaps `salt`. A client without a row is unknown. Its names are `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always with the quotes.":
+    "查询客户端的 `password` 列及可选的 `salt` 列。没有结果行表示未知客户端。占位符须带引号：`'%u'`（用户名）、`'%c'`（客户端 ID）、`'%a'`（地址）、`'%C'` 和 `'%d'`（证书 CN 和主体）。",
+  "Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`.":
+    "哈希的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`，加盐写作 `salt,sha256` 或 `sha256,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
+  "Query that returns the integer 1 for a superuser, who may do everything.": "对超级用户返回整数 1 的查询。超级用户不受限制。",
+  "Query for the rights of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain, may follow. The last row that fits decides. Without the query the database is not asked about rights.":
+    "查询客户端权限：列 allow、ipaddr、username、clientid、access 和 topic，其后可加 qos 和 retain。最后一条匹配的行生效。未设置时不查询权限。",
+  "Address of the server, or of a proxy such as PgBouncer. Of several, separated by commas, the first that answers is used.":
+    "服务器或 PgBouncer 等代理的地址。多个以逗号分隔，使用第一个有响应的。",
+  "Name of the database. Without it, the name of the user.": "数据库名称。未设置时同用户名。",
+  "Private key of the node, if the server wants a certificate.": "节点的私钥，服务器要求证书时使用。",
+  "Certificate for this key.": "此私钥对应的证书。",
+  "Query for the password hash of a client, and the salt in a second column. A client without a row is unknown. Its names are `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always with the quotes.":
+    "查询客户端的密码哈希，第二列为盐。没有结果行表示未知客户端。占位符须带引号：`'%u'`（用户名）、`'%c'`（客户端 ID）、`'%a'`（地址）、`'%C'` 和 `'%d'`（证书 CN 和主体）。",
+  "Query that returns the boolean `true` for a superuser, who may do everything.":
+    "对超级用户返回布尔值 `true` 的查询。超级用户不受限制。",
+  "Arrangement of the servers: `single`, `sentinel` for a master that sentinels name, or `cluster`.":
+    "部署方式：`single`、由哨兵指定主节点的 `sentinel`，或 `cluster`。",
+  "Address of the server, or a list of sentinels or of nodes of the cluster, separated by commas. The first that answers is used.":
+    "服务器地址，或以逗号分隔的哨兵或集群节点。使用第一个有响应的。",
+  "With `type = sentinel`: the sentinels' name of the master.": "`type = sentinel` 时，主节点在哨兵中的名称。",
+  "Number of the database. A cluster has only database 0.": "数据库编号。集群只有数据库 0。",
+  "Name of the node's user in Redis 6 or later. Without it the password is that of the default user.":
+    "节点在 Redis 6 及以上的用户名。未设置时使用默认用户。",
+  "Password of the servers. It is not sent to sentinels.": "服务器密码。不会发给哨兵。",
+  "`on`: all connections use TLS, also those to sentinels.": "`on`：所有连接都使用 TLS，包括到哨兵的连接。",
+  "Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no client is asked about.":
+    "返回客户端密码哈希（或哈希与盐的列表）的命令。占位符可在词中任意位置：`%u` 用户名，`%c` 客户端 ID，`%C` 证书 CN，`%d` 证书主体。未设置时不查询。",
+  "Form of the stored passwords: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`; `salt,` in front or `,salt` behind it if there is one; or `pbkdf2,MAC,ROUNDS,BYTES`.":
+    "密码的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`；有盐时前加 `salt,` 或后加 `,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
+  "Command that returns `1` for a superuser. A list, as from `HMGET`, makes none.":
+    "对超级用户返回 `1` 的命令。返回列表（如 `HMGET`）不算。",
+  "Command that returns the rights of a client: topic filters, each with 1 (subscribe), 2 (publish) or 3 (both).":
+    "返回客户端权限的命令：主题过滤器及 1（订阅）、2（发布）或 3（两者）。",
+  "URL of a push gateway to which the node sends its metrics while the plugin `emqx_prometheus` is on. Without this line it sends none.":
+    "启用插件 `emqx_prometheus` 时推送指标的 Pushgateway URL。未设置时不推送。",
+  "Time between two pushes, in milliseconds.": "推送间隔，单位毫秒。",
+  "File of pre-shared keys for the listeners with `psk_ciphers`, one `IDENTITY:KEY` per line. The key is the text itself.":
+    "设有 `psk_ciphers` 的监听器所用的预共享密钥文件，每行一个 `IDENTITY:KEY`。密钥即文本本身。",
+  "Separator between identity and key.": "身份与密钥之间的分隔符。",
+  "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.":
+    "保留消息数上限；0 表示不限。达到上限后，新主题的消息不再保留。",
+  "Largest payload that is retained; 0 is no limit.": "可保留的最大载荷；0 表示不限。",
+  "Lifetime of a retained message that has no expiry interval of its own; 0 is forever.":
+    "自身没有过期时间的保留消息的有效期；0 表示永久。",
+  "Does not deliver the empty message that clears a retained message.": "不投递用于清除保留消息的空消息。",
+  "Items of a list if the request has no `_limit`. A request gets up to 10,000 items, or this number if it is larger.":
+    "请求没有 `_limit` 时列表的条数。每次请求最多 10,000 条，此值更大时以此值为准。",
+  "File with applications, a line `id:secret` for each. They are created at each start, with these secrets.":
+    "应用文件，每行一个 `id:secret`。每次启动时按这些密钥创建。",
+  "Application that can log in to the HTTP API while no application has this id.":
+    "没有同 ID 的应用时，可登录 HTTP API 的默认应用。",
+  "Secret of that application. `public` counts only for requests from this host.": "默认应用的密钥。`public` 只对本机请求有效。",
+  "Secret of new applications that name none. Without it they get a random one.":
+    "新应用未指定密钥时使用的密钥。未设置时随机生成。",
+  "Address of the HTTP API. Without it the API is only on the Unix socket in the data directory.":
+    "HTTP API 的地址。未设置时 API 只在数据目录的 Unix 套接字上提供。",
+  "Maximum number of connections.": "最大连接数。",
+  "Time for which a client may take no data. The dashboard has the same limit.":
+    "客户端不读取数据的最长时间。Dashboard 使用相同的限制。",
+  "Listens on IPv6 too, if the address is only a port.": "地址只有端口时，同时监听 IPv6。",
+  "Address of the HTTP API over TLS.": "HTTP API 的 TLS 地址。",
+  "Maximum number of connections over TLS.": "TLS 的最大连接数。",
+  "Time for which a client may take no data, over TLS. The dashboard has the same limit.":
+    "TLS 客户端不读取数据的最长时间。Dashboard 使用相同的限制。",
+  "File of the private key.": "私钥文件。",
+  "File of the certificate and its chain.": "证书及证书链文件。",
+  "File of the authorities for client certificates.": "用于验证客户端证书的 CA 文件。",
+  "`verify_peer` requests a certificate from clients and checks it.": "`verify_peer` 请求并验证客户端证书。",
+  "Refuses clients without a certificate.": "拒绝没有证书的客户端。",
+  "Versions of TLS: `tlsv1.3`, `tlsv1.2`. Without it both.": "TLS 版本：`tlsv1.3`、`tlsv1.2`。未设置时两者都启用。",
+  "User who can log in while no user has this name.": "没有同名用户时可登录的默认用户。",
+  "Password of that user. `public` counts only for requests from this host.": "默认用户的密码。`public` 只对本机请求有效。",
+  "Address of the dashboard, with the HTTP API for its users.": "Dashboard 及其用户的 HTTP API 的地址。",
+  "Address of the dashboard over TLS.": "Dashboard 的 TLS 地址。",
+  "Lists all paths.": "列出所有路径。",
+  "Returns the OpenAPI document of these paths.": "返回这些路径的 OpenAPI 文档。",
+  "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503.":
+    "以文本返回节点是否运行：监听器开启后为 200，否则为 503。",
+  "Lists version and uptime of all running nodes.": "列出所有运行中节点的版本和运行时长。",
+  "Returns version and uptime of one node.": "返回指定节点的版本和运行时长。",
+  "Lists load, memory and connections of all members. Stopped members have only a name.":
+    "列出所有成员的负载、内存和连接数。已停止的成员只有名称。",
+  "Returns load, memory and connections of one node.": "返回指定节点的负载、内存和连接数。",
+  "Lists the gauges of all running nodes.": "列出所有运行中节点的状态统计。",
+  "Returns the gauges of one node.": "返回指定节点的状态统计。",
+  "Lists the counters of all running nodes.": "列出所有运行中节点的计数器。",
+  "Returns the counters of one node.": "返回指定节点的计数器。",
+  "Returns the resources that the node's process uses.": "返回节点进程占用的资源。",
+  "Tells a load balancer whether the node should get new clients: 200 or 503, and its problems as text. With `?ignore=cluster` a node that only waits for other members is ready.":
+    "告知负载均衡器节点是否应接收新客户端：200 或 503，并以文本列出问题。带 `?ignore=cluster` 时，仅在等待其他成员的节点视为就绪。",
+  "Returns all metrics of this node as text for Prometheus.": "以 Prometheus 文本返回本节点的所有指标。",
+  "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON.":
+    "返回本节点的指标：`type=prometheus` 为文本，`type=json`（默认）为 JSON。",
+  "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps.":
+    "返回所有运行中节点最近一小时的负载，每 10 秒一个点。`since`（毫秒时间戳）排除更早的点。",
+  "Returns the same for one node.": "同上，针对指定节点。",
+  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped).":
+    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。",
+  "Finds a client on any node.": "在所有节点上查找客户端。",
+  "Lists the clients of one user name.": "列出某用户名的客户端。",
+  "Lists the clients of one node, with the same filters.": "列出指定节点的客户端，过滤条件相同。",
+  "Finds a client on one node.": "在指定节点上查找客户端。",
+  "Lists the clients of one user name on one node.": "列出指定节点上某用户名的客户端。",
+  "Disconnects a client and deletes its session, on any node.": "断开任一节点上的客户端并删除其会话。",
+  "Disconnects a client and deletes its session, on one node.": "断开指定节点上的客户端并删除其会话。",
+  "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first.":
+    "列出某客户端 ID 在所有节点上最近的连接、断开和拒绝，最新的在前。",
+  "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk.":
+    "显示各运行节点磁盘上的会话数、副本状态，以及是否有客户端在等待磁盘。",
+  "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress.":
+    "让所有节点在重启前复制全部持久会话，不论配置如何。重复调用可查看进度。",
+  "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent.":
+    "让新节点在部分种子节点无响应时，仍为新集群启动会话复制。",
+  "Limits the bytes and messages that a connected client may send. Fields: conn_bytes_in (100KB,10s), conn_messages_in (100,10s).":
+    "限制在线客户端可发送的字节数和消息数。字段：conn_bytes_in (100KB,10s)、conn_messages_in (100,10s)。",
+  "Gives a client the rate limits of its listener again.": "恢复客户端所在监听器的速率限制。",
+  "Limits the messages of a connected client that the node passes on. Fields: conn_messages_routing (100,1s).":
+    "限制节点为在线客户端转发的消息数。字段：conn_messages_routing (100,1s)。",
+  "Gives a client the quota of its listener again.": "恢复客户端所在监听器的配额。",
+  "Changes the keep-alive of a connected client. Fields: interval (seconds; 0 is no limit).":
+    "修改在线客户端的保活时间。字段：interval（秒；0 表示不限）。",
+  "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches).":
+    "列出集群的订阅。过滤：clientid、topic、share（组名）、qos、_match_topic（过滤器能匹配的主题）。",
+  "Lists the subscriptions of one client.": "列出某客户端的订阅。",
+  "Lists the subscriptions of one node, with the same filters.": "列出指定节点的订阅，过滤条件相同。",
+  "Lists the subscriptions of one client on one node.": "列出指定节点上某客户端的订阅。",
+  "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos.":
+    "为客户端订阅。字段：clientid、topic 或 topics (以逗号分隔)、qos。",
+  "Unsubscribes a client. Fields: clientid, topic or topics.": "为客户端取消订阅。字段：clientid、topic 或 topics。",
+  "Subscribes the clients of a list.": "批量订阅。",
+  "Unsubscribes the clients of a list.": "批量取消订阅。",
+  "Lists the topic filters and the nodes that have subscribers for them.": "列出主题过滤器及有其订阅者的节点。",
+  "Lists the nodes that have subscribers for one topic filter.": "列出有某主题过滤器订阅者的节点。",
+  "Lists the shared groups of the cluster with their members, at most 1,000 on each node.":
+    "列出集群的共享组及其成员，每个节点最多 1,000 个。",
+  "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties.":
+    "发布消息。字段：topic 或 topics (以逗号分隔)、payload、encoding (plain、base64)、qos、retain、clientid、properties、user_properties。",
+  "Publishes the messages of a list.": "批量发布消息。",
+  "Lists the listeners of all running nodes.": "列出所有运行中节点的监听器。",
+  "Lists the listeners of one node.": "列出指定节点的监听器。",
+  "Restarts a listener on all running nodes.": "在所有运行中节点上重启监听器。",
+  "Opens a stopped listener.": "开启已停止的监听器。",
+  "Closes a listener. Its clients stay connected.": "关闭监听器。客户端保持连接。",
+  "Reloads the certificates of a listener and reopens it. Its clients stay connected.":
+    "重新加载监听器的证书并重新开启。客户端保持连接。",
+  "Reloads the certificates of the listeners on all nodes. Clients stay connected.":
+    "在所有节点上重新加载监听器证书。客户端保持连接。",
+  "Reloads the certificates of the listeners on one node. Clients stay connected.":
+    "在指定节点上重新加载监听器证书。客户端保持连接。",
+  "Lists the certificates in use on this node, with their ends.": "列出本节点使用的证书及到期时间。",
+  "Lists the certificates in use on one node.": "列出指定节点使用的证书。",
+  "Returns the number of retained messages.": "返回保留消息的数量。",
+  "Lists the topics of the retained messages. `_match_topic` is a filter that they match.":
+    "列出保留消息的主题。`_match_topic` 是须匹配的过滤器。",
+  "Returns a retained message, with its payload as base64.": "返回一条保留消息，载荷为 base64。",
+  "Deletes all retained messages.": "删除所有保留消息。",
+  "Deletes the retained messages that match a topic filter.": "删除匹配主题过滤器的保留消息。",
+  "Lists the delayed messages of all running nodes, on each node the next one first.":
+    "列出所有运行中节点的延迟消息，各节点最先到期的在前。",
+  "Deletes a delayed message before it is published.": "删除尚未发布的延迟消息。",
+  "Lists the bans.": "列出封禁。",
+  "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason.":
+    "封禁客户端 ID、用户名或地址，并结束其会话。字段：as (clientid、username、peerhost)、who、until、by、reason。",
+  "Removes a ban.": "解除封禁。",
+  "Lists the client ids that have a password. Filter: _like_clientid.": "列出设有密码的客户端 ID。过滤：_like_clientid。",
+  "Returns one client id that has a password.": "返回一个设有密码的客户端 ID。",
+  "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them.":
+    "为客户端 ID 添加密码。字段：clientid、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",
+  "Changes the password of a client id. Fields: password.": "修改客户端 ID 的密码。字段：password。",
+  "Removes the password of a client id.": "删除客户端 ID 的密码。",
+  "Lists the users. Filter: _like_username.": "列出用户。过滤：_like_username。",
+  "Returns one user.": "返回一个用户。",
+  "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them.":
+    "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",
+  "Changes the password of a user. Fields: password.": "修改用户密码。字段：password。",
+  "Removes a user.": "删除用户。",
+  "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username.":
+    "列出通过命令添加的访问规则。过滤：clientid、username、topic、action、access、_like_clientid、_like_username。",
+  "Lists the rights of client ids (clientid), of users (username) or of everybody ($all).":
+    "列出客户端 ID（clientid）、用户（username）或所有人（$all）的访问规则。",
+  "Lists the rights of one client id or user.": "列出某客户端 ID 或用户的访问规则。",
+  "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them.":
+    "添加访问规则。字段：clientid 或 username（都没有表示所有人）、topic、action（pub、sub、pubsub）、access（allow、deny），可用 qos 和 retain 限定；也可以是列表。",
+  "Removes a right of everybody.": "删除适用于所有人的访问规则。",
+  "Removes a right of a client id or user.": "删除客户端 ID 或用户的访问规则。",
+  "Clears the ACL caches on all nodes.": "清空所有节点的 ACL 缓存。",
+  "Clears the ACL caches on one node.": "清空指定节点的 ACL 缓存。",
+  "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache.":
+    "列出任一节点上某客户端的缓存判定。适用于所有主题的规则无需缓存。",
+  "Clears the ACL cache of one client, on any node.": "清空任一节点上某客户端的 ACL 缓存。",
+  "Explains whether a client may connect, publish or subscribe, with the rule that decides. Query: action (connect, publish, subscribe), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing.":
+    "说明客户端能否连接、发布或订阅，以及起决定作用的规则。参数：action（connect、publish、subscribe）、clientid、username、ip_address、topic、qos、retain。缺少的参数取自该客户端的会话。",
+  "Lists the applications that may use the HTTP API.": "列出可使用 HTTP API 的应用。",
+  "Returns one application.": "返回一个应用。",
+  "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator).":
+    "添加应用并返回其密钥。字段：app_id、name、secret、desc、status、expired、role (viewer、operator、administrator)。",
+  "Changes an application. Fields: name, desc, status, expired, role, secret.":
+    "修改应用。字段：name、desc、status、expired、role、secret。",
+  "Removes an application.": "删除应用。",
+  "Lists the users of the dashboard.": "列出 Dashboard 用户。",
+  "Adds a user of the dashboard. Fields: username, password, tags, role.":
+    "添加 Dashboard 用户。字段：username、password、tags、role。",
+  "Changes a user of the dashboard. Fields: tags, role.": "修改 Dashboard 用户。字段：tags、role。",
+  "Removes a user of the dashboard.": "删除 Dashboard 用户。",
+  "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd.":
+    "修改 Dashboard 用户的密码。字段：old_pwd、new_pwd。",
+  "Lists the measured topics with their messages on all nodes: `messages.in`, `.out`, `.qos0.in` and so on, `.dropped`, each with `.count` and `.rate` (per second).":
+    "列出被统计的主题在所有节点上的消息：`messages.in`、`.out`、`.qos0.in` 等及 `.dropped`，各有 `.count` 和 `.rate`（每秒）。",
+  "Returns the messages of one measured topic.": "返回一个主题的消息统计。",
+  "Measures a topic on all nodes. Fields: topic (without wildcards; at most 512).":
+    "在所有节点上统计一个主题。字段：topic（不含通配符；最多 512 个）。",
+  "Ends the measurement of all topics.": "停止统计所有主题。",
+  "Ends the measurement of one topic.": "停止统计一个主题。",
+  "Lists the subscriptions of all nodes that get their messages late, the slowest first. `emqx_mod_slow_subs` must be on.":
+    "列出所有节点的慢订阅，最慢的在前。须启用 `emqx_mod_slow_subs`。",
+  "Empties the list of slow subscriptions on all nodes.": "清空所有节点的慢订阅列表。",
+  "Lists the modules of all running nodes; on the Unix socket those of this node.":
+    "列出所有运行中节点的模块；经 Unix 套接字时只列本节点。",
+  "Lists the modules of one node.": "列出指定节点的模块。",
+  "Switches a module on all running nodes; on the Unix socket on this node. `change` is load, unload, or reload, which reads its files again.":
+    "在所有运行中节点上切换模块；经 Unix 套接字时只针对本节点。`change` 为 load、unload 或 reload（重新读取文件）。",
+  "Switches a module on one node.": "在指定节点上切换模块。",
+  "Lists the plugins of all running nodes; on the Unix socket those of this node.":
+    "列出所有运行中节点的插件；经 Unix 套接字时只列本节点。",
+  "Lists the plugins of one node.": "列出指定节点的插件。",
+  "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts from the next start of a node.":
+    "在所有运行中节点上切换插件；经 Unix 套接字时只针对本节点。`change` 为 load、unload 或 reload。节点下次启动时生效。",
+  "Switches a plugin on one node.": "在指定节点上切换插件。",
+  "Lists the settings of this node with their values, defaults and places. Secrets are ******.":
+    "列出本节点的配置及其值、默认值和来源。密钥显示为 ******。",
+  "Lists the settings of one node.": "列出指定节点的配置。",
+  "Returns that no usage data is sent.": "返回遥测状态：不发送使用数据。",
+  "Refuses to send usage data. Fields: enabled.": "拒绝开启使用数据的发送。字段：enabled。",
+  "Returns the usage data that EMQ X 4.4 would send. FlockMQ sends none.": "返回 EMQ X 4.4 会发送的使用数据。FlockMQ 不发送。",
+  "Lists the alarms of all running nodes; on the Unix socket the active ones of this node.":
+    "列出所有运行中节点的告警；经 Unix 套接字时只列本节点的当前告警。",
+  "Lists the active alarms of all running nodes.": "列出所有运行中节点的当前告警。",
+  "Lists the past alarms of all running nodes, the latest first.": "列出所有运行中节点的历史告警，最新的在前。",
+  "Lists the alarms of one node, first the active ones.": "列出指定节点的告警，当前告警在前。",
+  "Lists the active alarms of one node.": "列出指定节点的当前告警。",
+  "Lists the past alarms of one node, the latest first.": "列出指定节点的历史告警，最新的在前。",
+  "Deactivates an alarm. Fields: name, node (this one if it is missing).": "解除告警。字段：name、node（缺省为本节点）。",
+  "Deletes the past alarms of all running nodes.": "删除所有运行中节点的历史告警。",
+  "Deletes the past alarms of one node.": "删除指定节点的历史告警。",
+  "Returns the levels and destinations of the log.": "返回日志级别和输出位置。",
+  "Sets the primary level and the level of all destinations. Fields: level.": "设置主日志级别及所有输出的级别。字段：level。",
+  "Sets the primary level. Fields: level.": "设置主日志级别。字段：level。",
+  "Changes one destination. Fields: level or status (started, stopped).":
+    "修改一个日志输出。字段：level 或 status (started、stopped)。",
+  "Lists the traces of this node.": "列出本节点的追踪。",
+  "Writes all packets of a client, an address or a topic to a file. Fields: type (clientid, topic, ip_address), name, file, level.":
+    "把某客户端、地址或主题的所有报文写入文件。字段：type (clientid、topic、ip_address)、name、file、level。",
+  "Stops a trace. Its file remains.": "停止追踪，保留文件。",
+  "Lists the traces on all nodes, the latest start first.": "列出所有节点的追踪，最近开始的在前。",
+  "Starts a trace on all nodes. Fields: name, type (clientid, topic, ip_address), a field of that name with the subject, start_at, end_at.":
+    "在所有节点上开始追踪。字段：name、type（clientid、topic、ip_address）、与类型同名的对象字段、start_at、end_at。",
+  "Deletes all traces and their files.": "删除所有追踪及其文件。",
+  "Deletes a trace and its files.": "删除一个追踪及其文件。",
+  "Stops a trace. Its files remain.": "停止追踪，保留文件。",
+  "Returns size and time of the file on each node.": "返回各节点上文件的大小和时间。",
+  "Returns a ZIP archive with the files of all nodes.": "返回包含所有节点文件的 ZIP。",
+  "Returns a part of the file of one node. Query: node, position, bytes.":
+    "返回指定节点上文件的一部分。参数：node、position、bytes。",
+  "Returns the messages that are followed, with their steps on all nodes.": "返回被跟踪的消息及其在所有节点上的步骤。",
+  "Follows messages from now on. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600).":
+    "从现在起跟踪消息。字段：topic（过滤器）或 clientid（发布者或接收者）、seconds（默认 60，最多 600）。",
+  "Ends following messages. Those that were seen can still be read.": "停止跟踪消息。已记录的仍可读取。",
+  "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked.":
+    "列出运行中和已停止的集群成员及其问题。带 `?problems=false` 时不询问其他节点。",
+  "Joins the cluster of another node. Fields: node, dry_run.": "加入另一节点的集群。字段：node、dry_run。",
+  "Leaves the cluster.": "离开集群。",
+  "Removes another member permanently. Fields: node.": "永久移除另一成员。字段：node。",
+  "Merges the sides of a partition if autoheal is off.": "autoheal 关闭时合并网络分区。",
+  "Returns the state of automatic discovery.": "返回自动发现的状态。",
+  "Switches automatic discovery on or off. Fields: enabled.": "开启或关闭自动发现。字段：enabled。",
+  "Examines the connection to one node (`?node=`) or to all members.": "诊断到指定节点（`?node=`）或所有成员的连接。",
+  "Lists the connections of each running node to the other members, with their delays and the messages that wait.":
+    "列出各运行节点到其他成员的连接，及其延迟和积压的消息。",
+  "Lists the last 100 events of the cluster that this node has seen, the latest first.":
+    "列出本节点看到的最近 100 个集群事件，最新的在前。",
+  "Writes users, rights, bans and accounts to a file in data/backup. With ?retained=true also the retained messages.":
+    "把用户、访问规则、封禁和账号写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
+  "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
+  "Returns the text of a file of this node.": "返回本节点某文件的内容。",
+  "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",
+  "Deletes a file of this node.": "删除本节点的文件。",
+  "Imports a file. Fields: filename, node. Without them the body is the export. The answer names what was skipped.":
+    "导入文件。字段：filename、node。没有这些字段时请求体即导出内容。响应列出被跳过的条目。",
+  "Returns how far the running export or import is.": "返回当前导出或导入的进度。",
+  "Lists the latest changes by operators on all running nodes, the newest first.":
+    "列出所有运行中节点上最近的操作记录，最新的在前。",
+};
