@@ -2,17 +2,19 @@
 
 use std::fmt;
 
-use base64::Engine;
-use base64::prelude::BASE64_STANDARD;
 use login::{Account, AccountKind, Action, Ban, Kind, Restriction, Right, Role, is_name};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
 
-use crate::{Data, OldAccount, User};
+use crate::{Data, OldAccount, User, lenient};
 
 /// The key that EMQ X does not know.
 pub(crate) const OWN: &str = "flockmq";
+
+/// Lists that are imported.
+const LISTS: [&str; 7] =
+    ["auth_mnesia", "auth_username", "auth_clientid", "acl_mnesia", "blacklist", "apps", "users"];
 
 /// Lists of things without a counterpart, with their kind and the field that names one.
 const OTHERS: &[(&str, &str, &str)] = &[
@@ -29,16 +31,28 @@ pub enum ExportError {
     Version(String),
     /// A sentence.
     Invalid(String),
+    /// A sentence that names a field with an unreadable value.
+    Field(String),
 }
 
 impl fmt::Display for ExportError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             ExportError::Version(version) => write!(f, "it is of version {version}, not of 4.0 to 4.5"),
-            ExportError::Invalid(why) => f.write_str(why),
+            ExportError::Invalid(why) | ExportError::Field(why) => f.write_str(why),
         }
     }
 }
+
+/// The field because of which an entry cannot be read.
+enum Fault {
+    /// The entry has no counterpart here. The import skips it, and says so.
+    Skip(&'static str),
+    /// A time, role or status is unreadable. A default would change who has access, so the import fails.
+    Fail(&'static str),
+}
+
+type Entry<T> = Result<T, Fault>;
 
 impl Data {
     /// Reads the text of an export.
@@ -56,6 +70,9 @@ impl Data {
     /// It is not an export, or of another version.
     pub fn from_json(export: &Value) -> Result<Data, ExportError> {
         check_version(export.get("version"))?;
+        let own = &export[OWN];
+        check_lists(export, &LISTS)?;
+        check_lists(own, &["restricted_rights", "retained"])?;
         let rows = |name: &str| export.get(name).and_then(Value::as_array).into_iter().flatten();
         // Until 4.2 one setting said for all entries whether they are user names or client ids. Operators add it to the file.
         let kind_of_all = export.get("auth.mnesia.as").and_then(Value::as_str).and_then(Kind::parse);
@@ -71,42 +88,42 @@ impl Data {
 
         for row in ["auth_mnesia", "auth_username", "auth_clientid"].into_iter().flat_map(rows) {
             match user(row, kind_of_all) {
-                Some((holder, user)) => drop(data.users.insert(holder, user)),
-                None => data.invalid.push(format!("user {}", name_of(row, "login"))),
+                Ok((holder, user)) => drop(data.users.insert(holder, user)),
+                Err(fault) => data.note(fault, &format!("user {}", name_of(row, login_field(row))))?,
             }
         }
-        let own = export.get(OWN).unwrap_or(&Value::Null);
         for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
             match right(row, kind_of_all) {
-                Some((holder, right)) => data.add_right(&holder, right),
-                None => data.invalid.push(format!("right {}", name_of(row, "topic"))),
+                Ok((holder, right)) => data.add_right(&holder, right),
+                Err(fault) => data.note(fault, &format!("right {}", name_of(row, "topic")))?,
             }
         }
         for row in rows("blacklist") {
             match ban(row) {
-                Some((who, ban)) => drop(data.bans.insert(who, ban)),
-                None => data.invalid.push(format!("ban {}", row.get("who").unwrap_or(row))),
+                Ok((who, ban)) => drop(data.bans.insert(who, ban)),
+                Err(fault) => data.note(fault, &format!("ban {}", row.get("who").unwrap_or(row)))?,
             }
         }
-        for (list, kind, read) in [
-            ("apps", AccountKind::Application, application as fn(&Value) -> Option<(String, OldAccount)>),
-            ("users", AccountKind::User, dashboard_user),
+        for (list, kind, key, read) in [
+            (
+                "apps",
+                AccountKind::Application,
+                "id",
+                application as fn(&Value) -> Entry<(String, OldAccount)>,
+            ),
+            ("users", AccountKind::User, "username", dashboard_user),
         ] {
             for row in rows(list) {
-                let Some((name, mut old)) = read(row) else {
-                    data.invalid.push(format!("account {}", name_of(row, "id")));
-                    continue;
-                };
-                if let Some(role) = own["roles"][list][&name].as_str().and_then(Role::parse) {
-                    old.account.role = role;
+                match read(row).and_then(|account| with_role(account, &own["roles"][list])) {
+                    Ok((name, old)) => drop(data.accounts.insert((kind, name), old)),
+                    Err(fault) => data.note(fault, &format!("account {}", name_of(row, key)))?,
                 }
-                data.accounts.insert((kind, name), old);
             }
         }
         for row in own["retained"].as_array().into_iter().flatten() {
             match retained(row) {
-                Some(message) => data.retained.push(message),
-                None => data.invalid.push(format!("retained message {}", name_of(row, "topic"))),
+                Ok(message) => data.retained.push(message),
+                Err(fault) => data.note(fault, &format!("retained message {}", name_of(row, "topic")))?,
             }
         }
         for (list, kind, field) in OTHERS {
@@ -117,6 +134,25 @@ impl Data {
         }
         Ok(data)
     }
+
+    fn note(&mut self, fault: Fault, entry: &str) -> Result<(), ExportError> {
+        match fault {
+            Fault::Skip(field) => self.invalid.push(format!("{entry} (field {field})")),
+            Fault::Fail(field) => {
+                return Err(ExportError::Field(format!("the field {field} of the {entry} cannot be read")));
+            }
+        }
+        Ok(())
+    }
+}
+
+fn check_lists(parent: &Value, names: &[&str]) -> Result<(), ExportError> {
+    // Some encoders write an empty list as `{}`.
+    let is_list = |list: &Value| {
+        list.is_array() || list.is_null() || list.as_object().is_some_and(|list| list.is_empty())
+    };
+    let other = names.iter().find(|name| !is_list(&parent[**name]));
+    other.map_or(Ok(()), |name| Err(ExportError::Field(format!("the field {name} is no list"))))
 }
 
 /// Some editors of files write the version as a number.
@@ -138,110 +174,151 @@ fn field<'a>(row: &'a Value, name: &str) -> Option<&'a str> {
 }
 
 fn name_of(row: &Value, name: &str) -> String {
-    field(row, name).unwrap_or("without a name").to_owned()
+    words(&row[name]).unwrap_or_else(|| "without a name".to_owned())
 }
 
-fn holder(row: &Value, name: &str, kind_of_all: Option<Kind>) -> Option<(Kind, String)> {
-    let kind = field(row, "type").map_or(kind_of_all, Kind::parse)?;
-    let is_valid = matches!(kind, Kind::ClientId | Kind::Username) && is_name(name);
-    is_valid.then(|| (kind, name.to_owned()))
-}
-
-fn created_at(row: &Value) -> u64 {
-    row.get("created_at").and_then(Value::as_u64).unwrap_or_default()
-}
-
-fn user(row: &Value, kind_of_all: Option<Kind>) -> Option<((Kind, String), User)> {
-    let secret = BASE64_STANDARD.decode(field(row, "password")?).ok()?;
-    let holder = match (field(row, "username"), field(row, "clientid")) {
-        (Some(name), _) => holder(row, name, Some(Kind::Username)),
-        (_, Some(id)) => holder(row, id, Some(Kind::ClientId)),
-        _ => holder(row, field(row, "login")?, kind_of_all),
-    };
-    Some((holder?, User::new(secret, created_at(row))?))
-}
-
-fn right(row: &Value, kind_of_all: Option<Kind>) -> Option<((Kind, String), Right)> {
-    let allow = match (field(row, "access"), row.get("allow")) {
-        (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,
-        (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
-        _ => return None,
-    };
-    let action = match field(row, "action")? {
-        "pub" => Action::Pub,
-        "sub" => Action::Sub,
-        "pubsub" => Action::PubSub,
-        _ => return None,
-    };
-    let holder = match (field(row, "type"), field(row, "type_value").or_else(|| field(row, "login"))) {
-        (Some("all"), None) => (Kind::All, String::new()),
-        (_, name) => holder(row, name?, kind_of_all)?,
-    };
-    let topic = field(row, "topic").filter(|topic| is_name(topic))?.to_owned();
-    let only = Restriction::of_fields(row).ok()?;
-    Some((holder, Right { topic, action, allow, only, created_at: created_at(row) }))
-}
-
-/// `who` is an object with one field, such as `{"clientid": "x"}`. An address is a list of character codes.
-fn ban(row: &Value) -> Option<((Kind, String), Ban)> {
-    let (kind, who) = row.get("who")?.as_object()?.iter().next()?;
-    let text = |value: &Value| match value {
+/// Reads a text for people. Erlang writes some as lists of character codes, and spreadsheets make numbers of digits.
+fn words(value: &Value) -> Option<String> {
+    match value {
         Value::Array(codes) => {
             codes.iter().map(|code| u32::try_from(code.as_u64()?).ok().and_then(char::from_u32)).collect()
         }
+        Value::Number(number) => Some(number.to_string()),
         value => value.as_str().map(str::to_owned),
-    };
-    let kind = if kind == "ip_address" {
-        Kind::PeerHost
-    } else {
-        Kind::parse(kind).filter(|kind| *kind != Kind::All)?
-    };
-    let who = text(who).filter(|who| is_name(who))?;
-    let words = |name| row.get(name).and_then(text).unwrap_or_default();
-    let time = |name| row.get(name).and_then(Value::as_u64);
-    Some((
-        (kind, who),
-        Ban { by: words("by"), reason: words("reason"), at: time("at")?, until: time("until") },
-    ))
+    }
 }
 
-fn application(row: &Value) -> Option<(String, OldAccount)> {
-    let id = field(row, "id").filter(|id| is_name(id))?;
+/// Reads a name. A number is none, as it may have lost its leading zeros.
+fn name(row: &Value, key: &'static str) -> Entry<String> {
+    field(row, key).filter(|name| is_name(name)).map(str::to_owned).ok_or(Fault::Skip(key))
+}
+
+fn bytes(row: &Value, key: &'static str) -> Entry<Vec<u8>> {
+    field(row, key).and_then(lenient::base64).ok_or(Fault::Skip(key))
+}
+
+fn time(row: &Value, key: &'static str) -> Entry<Option<u64>> {
+    lenient::optional_time(&row[key]).ok_or(Fault::Fail(key))
+}
+
+fn holder(row: &Value, key: &'static str, kind_of_all: Option<Kind>) -> Entry<(Kind, String)> {
+    match field(row, "type").map_or(kind_of_all, Kind::parse) {
+        Some(kind @ (Kind::ClientId | Kind::Username)) => Ok((kind, name(row, key)?)),
+        _ => Err(Fault::Skip("type")),
+    }
+}
+
+/// The field with the name of a user.
+fn login_field(row: &Value) -> &'static str {
+    ["username", "clientid"].into_iter().find(|key| !row[*key].is_null()).unwrap_or("login")
+}
+
+fn user(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), User)> {
+    let key = login_field(row);
+    let holder = holder(row, key, Kind::parse(key).or(kind_of_all))?;
+    let user = User::new(bytes(row, "password")?, time(row, "created_at")?.unwrap_or_default());
+    Ok((holder, user.ok_or(Fault::Skip("password"))?))
+}
+
+fn right(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), Right)> {
+    let allow = match (field(row, "access"), row.get("allow")) {
+        (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
+        (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,
+        (None, Some(_)) => return Err(Fault::Skip("allow")),
+        _ => return Err(Fault::Skip("access")),
+    };
+    let action = match field(row, "action") {
+        Some("pub") => Action::Pub,
+        Some("sub") => Action::Sub,
+        Some("pubsub") => Action::PubSub,
+        _ => return Err(Fault::Skip("action")),
+    };
+    let key = ["type_value", "login"].into_iter().find(|key| !row[*key].is_null());
+    let holder = match (field(row, "type"), key) {
+        (Some("all"), None) => (Kind::All, String::new()),
+        (_, key) => holder(row, key.unwrap_or("type_value"), kind_of_all)?,
+    };
+    let only = Restriction::of_fields(row).map_err(|_| Fault::Skip("qos or retain"))?;
+    let created_at = time(row, "created_at")?.unwrap_or_default();
+    Ok((holder, Right { topic: name(row, "topic")?, action, allow, only, created_at }))
+}
+
+fn ban(row: &Value) -> Entry<((Kind, String), Ban)> {
+    let who = banned(&row["who"]).ok_or(Fault::Skip("who"))?;
+    let [by, reason] = ["by", "reason"].map(|key| words(&row[key]).unwrap_or_default());
+    let at = time(row, "at")?.ok_or(Fault::Skip("at"))?;
+    Ok((who, Ban { by, reason, at, until: time(row, "until")? }))
+}
+
+/// `who` is an object with one field, such as `{"clientid": "x"}`.
+fn banned(who: &Value) -> Option<(Kind, String)> {
+    let (kind, who) = who.as_object().filter(|fields| fields.len() == 1)?.iter().next()?;
+    let kind = if kind == "ip_address" { Kind::PeerHost } else { Kind::parse(kind)? };
+    let name = words(who).filter(|_| !who.is_number())?;
+    let is_valid = match kind {
+        Kind::ClientId | Kind::Username => is_name(&name),
+        Kind::PeerHost => name.parse::<std::net::IpAddr>().is_ok(),
+        Kind::All => false,
+    };
+    is_valid.then_some((kind, name))
+}
+
+fn application(row: &Value) -> Entry<(String, OldAccount)> {
+    let enabled = match &row["status"] {
+        Value::Bool(enabled) => *enabled,
+        status if status.is_null() || status == "undefined" || status == "false" => false,
+        // 4.4 admits an application only by the boolean, so the text "true" may mean either.
+        _ => return Err(Fault::Fail("status")),
+    };
     let account = Account {
         hash: String::new(),
         role: Role::Administrator,
-        name: field(row, "name").unwrap_or_default().to_owned(),
-        description: field(row, "desc").unwrap_or_default().to_owned(),
-        // In 4.4 only the boolean admits an application.
-        enabled: row.get("status") == Some(&Value::Bool(true)),
-        expires_at: row.get("expired").and_then(Value::as_u64),
+        name: words(&row["name"]).unwrap_or_default(),
+        description: words(&row["desc"]).unwrap_or_default(),
+        enabled,
+        expires_at: lenient::application_end(&row["expired"]).ok_or(Fault::Fail("expired"))?,
     };
-    Some((id.to_owned(), OldAccount::new(field(row, "secret")?, account)?))
+    let secret = field(row, "secret").filter(|secret| !secret.is_empty());
+    Ok((
+        name(row, "id")?,
+        secret.and_then(|secret| OldAccount::new(secret, account)).ok_or(Fault::Skip("secret"))?,
+    ))
 }
 
-fn dashboard_user(row: &Value) -> Option<(String, OldAccount)> {
-    let name = field(row, "username").filter(|name| is_name(name))?;
-    let stored = BASE64_STANDARD.decode(field(row, "password")?).ok()?;
-    Some((name.to_owned(), OldAccount::of_dashboard(&stored, field(row, "tags").unwrap_or_default())?))
+fn dashboard_user(row: &Value) -> Entry<(String, OldAccount)> {
+    let account =
+        OldAccount::of_dashboard(&bytes(row, "password")?, &words(&row["tags"]).unwrap_or_default());
+    Ok((name(row, "username")?, account.ok_or(Fault::Skip("password"))?))
 }
 
-fn retained(row: &Value) -> Option<Message> {
-    let bytes = |name| match row.get(name) {
-        None => Some(Vec::new()),
-        Some(text) => BASE64_STANDARD.decode(text.as_str()?).ok(),
-    };
-    let (payload, properties, publisher) = (bytes("payload")?, bytes("properties")?, bytes("publisher")?);
-    let number = |name| row.get(name).and_then(Value::as_u64);
-    let is_valid = !payload.is_empty() && publisher.len() <= usize::from(u16::MAX);
+fn with_role((name, mut old): (String, OldAccount), roles: &Value) -> Entry<(String, OldAccount)> {
+    if let Some(role) = roles.get(&name) {
+        old.account.role = role.as_str().and_then(Role::parse).ok_or(Fault::Fail("roles"))?;
+    }
+    Ok((name, old))
+}
+
+fn retained(row: &Value) -> Entry<Message> {
+    let optional = |key| if row.get(key).is_some() { bytes(row, key) } else { Ok(Vec::new()) };
+    let (payload, properties, publisher) =
+        (bytes(row, "payload")?, optional("properties")?, optional("publisher")?);
+    if payload.is_empty() {
+        return Err(Fault::Skip("payload"));
+    }
+    if publisher.len() > usize::from(u16::MAX) {
+        return Err(Fault::Skip("publisher"));
+    }
     let message = MessageRef {
-        topic: field(row, "topic").filter(|name| is_valid && topic::valid_name(name, None))?,
+        topic: field(row, "topic")
+            .filter(|name| topic::valid_name(name, None))
+            .ok_or(Fault::Skip("topic"))?,
         payload: &payload,
-        properties: Properties::check(&properties, on::PUBLISH).ok()?,
-        qos: QoS::from_bits(u8::try_from(number("qos")?).ok()?)?,
+        properties: Properties::check(&properties, on::PUBLISH).map_err(|_| Fault::Skip("properties"))?,
+        qos: lenient::qos(&row["qos"]).and_then(QoS::from_bits).ok_or(Fault::Skip("qos"))?,
         retain: true,
-        created: Epoch(number("created_at")?),
-        expiry: number("expiry").and_then(|seconds| u32::try_from(seconds).ok()),
+        created: Epoch(time(row, "created_at")?.ok_or(Fault::Skip("created_at"))?),
+        expiry: time(row, "expiry")?.map(u32::try_from).transpose().map_err(|_| Fault::Fail("expiry"))?,
         publisher: &publisher,
     };
-    Some(message.to_message())
+    Ok(message.to_message())
 }

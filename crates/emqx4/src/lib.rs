@@ -6,6 +6,7 @@ mod dets;
 mod disk_log;
 mod export;
 mod external_term;
+pub mod lenient;
 mod mnesia;
 mod tables;
 #[cfg(test)]

@@ -106,7 +106,11 @@ fn text(term: &Term) -> Option<String> {
 }
 
 fn time(term: &Term) -> Option<u64> {
-    if let Term::Integer(time) = term { u64::try_from(*time).ok() } else { None }
+    match term {
+        Term::Integer(time) => u64::try_from(*time).ok(),
+        // The REST API of 4.4 stores a time in the type that it gets.
+        other => crate::lenient::time(&text(other).unwrap_or_else(|| other.to_string()).into()),
+    }
 }
 
 /// `{clientid, Id}`, `{username, Name}` or `all`.

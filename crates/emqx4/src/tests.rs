@@ -277,7 +277,7 @@ fn exports_of_all_releases_are_read() {
             .allow
     );
     assert_eq!(data.others.keys().collect::<Vec<_>>(), ["rules"]);
-    assert_eq!(data.invalid, [r#"ban {"peerhost":7}"#]);
+    assert_eq!(data.invalid, [r#"ban {"peerhost":7} (field who)"#]);
     let admin =
         data.accounts[&(AccountKind::Application, "admin".to_owned())].clone().into_account().unwrap();
     assert!(passwords::verify(&admin.hash, b"x") && !admin.enabled && admin.role == Role::Administrator);

@@ -244,6 +244,7 @@ impl Transfer {
         Data::from_json(&json).map_err(|error| match error {
             ExportError::Version(version) => Failure::new("unsupported_version", format!("\"{version}\"")),
             ExportError::Invalid(why) => Failure::import(why),
+            ExportError::Field(why) => Failure::new("bad_parameter", why),
         })
     }
 }

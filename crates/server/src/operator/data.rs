@@ -132,6 +132,10 @@ impl Operator {
 
 fn refusal(failure: Failure) -> Refusal {
     let Failure { error, message } = failure;
-    let code = if error == "unsupported_version" { Code::Word } else { Code::Unnumbered };
+    let code = match error.as_str() {
+        "unsupported_version" => Code::Word,
+        "bad_parameter" => Code::BadParameter,
+        _ => Code::Unnumbered,
+    };
     Refusal::new(code, error, message)
 }
