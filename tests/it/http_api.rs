@@ -20,7 +20,7 @@ pub struct Answer {
     pub head: String,
     pub body: String,
     /// The cookie that a browser would keep.
-    cookie: String,
+    pub cookie: String,
 }
 
 impl Answer {
@@ -40,7 +40,7 @@ fn exchange(stream: impl Read + Write, login: &str, request: &str, body: &str) -
 }
 
 /// Sends a request with this header.
-fn exchange_with(mut stream: impl Read + Write, header: &str, request: &str, body: &str) -> Answer {
+pub fn exchange_with(mut stream: impl Read + Write, header: &str, request: &str, body: &str) -> Answer {
     let length = body.len();
     write!(
         stream,

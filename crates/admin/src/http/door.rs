@@ -8,7 +8,7 @@ use std::time::Instant;
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Request, State};
-use axum::http::header::{self, HeaderName, HeaderValue};
+use axum::http::header::{self, HeaderValue};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
@@ -17,13 +17,13 @@ use login::{AccountKind, Role, passwords};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
-use sha2::Digest as _;
 use tokio::sync::Semaphore;
 
-use super::guard::{Digest, Guard};
+use super::guard::{Attempt, Guard};
 use super::pages::is_page;
-use super::rate::Rate;
-use super::sessions::{self, Sessions};
+use super::rate::{FILES_MAX, REQUESTS_MAX, Rate};
+use super::sessions::DashboardSessions;
+use super::{cookie, cross_site};
 use crate::api::audit::{self, Author};
 use crate::api::{Classic, Node};
 
@@ -50,12 +50,12 @@ pub(super) struct Door<N> {
     kind: AccountKind,
     guard: Mutex<Guard>,
     /// Requests without a login.
-    rate: Mutex<Rate>,
-    sessions: Mutex<Sessions>,
+    rate: Mutex<Rate<REQUESTS_MAX>>,
+    file_rate: Mutex<Rate<FILES_MAX>>,
     /// A check needs 19 MiB and a core for milliseconds, so there is one at a time.
     checks: Semaphore,
-    /// Secret of this process for the digests of right passwords.
-    secret: [u8; 32],
+    /// Secret of this process for the digests of passwords.
+    secret: String,
 }
 
 /// Reason why nobody is let in.
@@ -84,16 +84,16 @@ struct Visitor {
     role: Role,
 }
 
-impl<N: Node> Door<N> {
+impl<N: Node + DashboardSessions> Door<N> {
     pub fn new(node: Arc<N>, kind: AccountKind) -> Door<N> {
         Door {
             node,
             kind,
             guard: Mutex::default(),
             rate: Mutex::default(),
-            sessions: Mutex::default(),
+            file_rate: Mutex::default(),
             checks: Semaphore::new(1),
-            secret: platform::random::bytes(),
+            secret: cookie::new_key(),
         }
     }
 
@@ -110,22 +110,22 @@ impl<N: Node> Door<N> {
             .account(self.kind, name)
             .filter(|account| account.is_open(platform::Clock::epoch().0 / 1_000));
         let hash = account.as_ref().map(|account| account.hash.clone()).unwrap_or_default();
-        let digest = self.digest(name, password, &hash);
-        if !self.guard.lock().is_verified(&digest) {
+        let attempt = Attempt::new(&self.secret, peer, name, password, &hash);
+        if !self.guard.lock().is_verified(&attempt) {
             let _permit = self.checks.acquire().await;
             // Requests that have waited for the permit count after those before them.
-            let pause = self.guard.lock().pause(peer, Instant::now());
+            let pause = self.guard.lock().pause(&attempt, Instant::now());
             if !pause.is_zero() {
                 return Err(Refused::Paused(pause.as_secs() + 1));
             }
             let (known, given) = (hash.clone(), password.to_owned());
             let is_right = tokio::task::spawn_blocking(move || verify(&known, &given));
             if !is_right.await.unwrap_or(false) {
-                self.guard.lock().failed(peer, Instant::now());
+                self.guard.lock().failed(&attempt, Instant::now());
                 tracing::warn!(name, from = %peer, "an operator's login failed");
                 return Err(Refused::Unknown);
             }
-            self.guard.lock().verified(digest, peer, Instant::now());
+            self.guard.lock().verified(&attempt, Instant::now());
             if passwords::is_legacy(&hash) {
                 self.node.renew_hash(self.kind, name, &hash, password).await;
             }
@@ -138,28 +138,35 @@ impl<N: Node> Door<N> {
     }
 
     /// Returns the account of a browser that has logged in.
-    fn returning(&self, headers: &HeaderMap) -> Option<Visitor> {
-        let (name, then) = self.sessions.lock().find(sessions::key(headers)?, Instant::now())?;
+    async fn returning(&self, headers: &HeaderMap) -> Option<Visitor> {
+        let key = cookie::key(headers).filter(|_| self.kind == AccountKind::User)?;
+        let name = self.node.session_user(key).await?;
         let account = self.node.account(self.kind, &name)?;
-        let is_valid = account.is_open(platform::Clock::epoch().0 / 1_000)
-            && self.digest(&name, "", &account.hash) == then;
-        is_valid.then_some(Visitor { name, role: account.role })
+        account.is_open(platform::Clock::epoch().0 / 1_000).then_some(Visitor { name, role: account.role })
     }
 
-    /// Starts the session of a browser, and returns its cookie.
-    fn start_session(&self, name: &str, headers: &HeaderMap, peer: Peer) -> String {
-        let hash = self.node.account(self.kind, name).map(|account| account.hash).unwrap_or_default();
-        let key = self.sessions.lock().start(name, self.digest(name, "", &hash), Instant::now());
-        sessions::cookie(&key, headers, peer.is_encrypted)
-    }
-
-    fn digest(&self, name: &str, password: &str, hash: &str) -> Digest {
-        let mut digest = sha2::Sha256::new_with_prefix(self.secret);
-        for part in [name, password, hash] {
-            digest.update((part.len() as u64).to_be_bytes());
-            digest.update(part);
+    /// Returns the account that makes a request.
+    async fn visitor(&self, peer: Peer, headers: &HeaderMap) -> Result<Visitor, Refused> {
+        let Some((name, password)) = credentials(headers) else {
+            return self.returning(headers).await.ok_or(Refused::Unknown);
+        };
+        // The dashboard sends no password. This one is for a proxy that has a login of its own.
+        if headers.get("x-requested-with").is_some_and(|page| page == "dashboard")
+            && let Some(visitor) = self.returning(headers).await
+        {
+            return Ok(visitor);
         }
-        digest.finalize().into()
+        self.login(&name, &password, peer.address.ip(), is_local(peer, headers)).await
+    }
+
+    /// Counts a request that needs no login. Returns `false` if there were too many from this address.
+    fn allows(&self, path: &str, address: IpAddr) -> bool {
+        let now = Instant::now();
+        if is_page(path) {
+            self.file_rate.lock().allows(address, now)
+        } else {
+            self.rate.lock().allows(address, now)
+        }
     }
 
     fn advice(&self, name: &str) -> String {
@@ -182,7 +189,7 @@ fn verify(hash: &str, password: &str) -> bool {
 }
 
 /// Admits a request whose login is right and whose account has the role for it.
-pub(super) async fn admit<N: Node>(
+pub(super) async fn admit<N: Node + DashboardSessions>(
     State(door): State<Arc<Door<N>>>,
     Extension(peer): Extension<Peer>,
     mut request: Request,
@@ -190,24 +197,16 @@ pub(super) async fn admit<N: Node>(
 ) -> Response {
     request.extensions_mut().insert(Classic(door.kind));
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
-    if is_from_another_site(request.headers()) && method != Method::GET {
-        return with_headers(
-            (StatusCode::FORBIDDEN, "Requests of other web sites are refused.").into_response(),
-        );
+    if cross_site::may_be_forged(&method, request.headers()) {
+        return with_headers((StatusCode::FORBIDDEN, cross_site::ADVICE).into_response());
     }
     if OPEN.contains(&path.as_str()) || is_page(&path) {
-        if !door.rate.lock().allows(peer.address.ip(), Instant::now()) {
+        if !door.allows(&path, peer.address.ip()) {
             return with_headers(too_many("Too many requests from this address.", 1));
         }
         return with_headers(next.run(request).await);
     }
-    let visitor = match credentials(request.headers()) {
-        Some((name, password)) => {
-            door.login(&name, &password, peer.address.ip(), is_local(peer, request.headers())).await
-        }
-        None => door.returning(request.headers()).ok_or(Refused::Unknown),
-    };
-    let visitor = match visitor {
+    let visitor = match door.visitor(peer, request.headers()).await {
         Ok(visitor) => visitor,
         Err(refused) => {
             let mut refused = refused.into_response();
@@ -248,27 +247,30 @@ pub(super) struct LoginJson {
 }
 
 /// `GET /api/v4/auth`: the account of a browser that has logged in.
-pub(super) async fn current_login<N: Node>(State(door): State<Arc<Door<N>>>, headers: HeaderMap) -> Response {
-    let visitor = door.returning(&headers);
+pub(super) async fn current_login<N: Node + DashboardSessions>(
+    State(door): State<Arc<Door<N>>>,
+    headers: HeaderMap,
+) -> Response {
+    let visitor = door.returning(&headers).await;
     let data = visitor.map(|visitor| json!({"username": visitor.name, "role": visitor.role}));
     Json(json!({"code": 0, "data": data})).into_response()
 }
 
 /// `DELETE /api/v4/auth`: ends the session of a browser.
-pub(super) async fn end_login<N: Node>(
+pub(super) async fn end_login<N: Node + DashboardSessions>(
     State(door): State<Arc<Door<N>>>,
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
 ) -> Response {
-    if let Some(key) = sessions::key(&headers) {
-        door.sessions.lock().end(key);
+    if let Some(key) = cookie::key(&headers) {
+        door.node.end_session(key).await;
     }
-    let cookie = sessions::cookie("", &headers, peer.is_encrypted);
+    let cookie = cookie::header("", &headers, peer.is_encrypted);
     ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0}))).into_response()
 }
 
 /// `POST /api/v4/auth`: checks name and password, and starts the session of a browser.
-pub(super) async fn check_login<N: Node>(
+pub(super) async fn check_login<N: Node + DashboardSessions>(
     State(door): State<Arc<Door<N>>>,
     Extension(peer): Extension<Peer>,
     headers: HeaderMap,
@@ -280,7 +282,9 @@ pub(super) async fn check_login<N: Node>(
     };
     match door.login(&given.username, &given.password, peer.address.ip(), is_local(peer, &headers)).await {
         Ok(visitor) => {
-            let cookie = door.start_session(&visitor.name, &headers, peer);
+            let key = cookie::new_key();
+            door.node.start_session(&key, &visitor.name).await;
+            let cookie = cookie::header(&key, &headers, peer.is_encrypted);
             let data = json!({"username": visitor.name, "role": visitor.role});
             ([(header::SET_COOKIE, cookie)], Json(json!({"code": 0, "data": data}))).into_response()
         }
@@ -321,8 +325,10 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     }
     match *method {
         // The doctor connects to any node that the request names.
-        Method::GET if is_about(&["apps", "users", "data", "audit", "cluster/doctor"]) => Role::Administrator,
-        Method::GET => Role::Viewer,
+        Method::GET | Method::HEAD if is_about(&["apps", "users", "data", "audit", "cluster/doctor"]) => {
+            Role::Administrator
+        }
+        Method::GET | Method::HEAD => Role::Viewer,
         _ if is_about(&OF_OPERATORS) => Role::Operator,
         _ => Role::Administrator,
     }
@@ -334,19 +340,17 @@ fn is_local(peer: Peer, headers: &HeaderMap) -> bool {
     let is_forwarded =
         ["forwarded", "x-forwarded-for", "x-real-ip", "via"].iter().any(|name| headers.contains_key(*name));
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let name = host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']']);
+    let name = without_port(host);
     let is_plain = name == "localhost" || host.parse::<IpAddr>().is_ok() || name.parse::<IpAddr>().is_ok();
-    peer.is_this_host && !is_forwarded && is_plain
+    // A proxy that adds no header shows in the origin of a page.
+    let is_page_here = cross_site::origin(headers).is_none_or(|origin| {
+        origin == host || ["localhost", "127.0.0.1", "::1"].contains(&without_port(origin))
+    });
+    peer.is_this_host && !is_forwarded && is_plain && is_page_here
 }
 
-/// True if a browser sends the request for a page of another site. Browsers add the login that they know to such requests.
-fn is_from_another_site(headers: &HeaderMap) -> bool {
-    let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
-    if let Some(site) = text(HeaderName::from_static("sec-fetch-site")) {
-        return !["same-origin", "none"].contains(&site);
-    }
-    let origin = text(header::ORIGIN).map(|origin| origin.split_once("://").map_or(origin, |(_, host)| host));
-    origin.is_some_and(|origin| Some(origin) != text(header::HOST))
+fn without_port(host: &str) -> &str {
+    host.rsplit_once(':').map_or(host, |(name, _)| name).trim_matches(['[', ']'])
 }
 
 fn credentials(headers: &HeaderMap) -> Option<(String, String)> {
@@ -382,6 +386,8 @@ fn with_headers(mut response: Response) -> Response {
 
 #[cfg(test)]
 mod tests {
+    use axum::http::HeaderName;
+
     use super::*;
 
     #[test]
@@ -418,19 +424,5 @@ mod tests {
         assert!(!is_local_with(&[("host", "localhost"), ("x-forwarded-for", "10.0.0.1")]), "a proxy");
         assert!(!is_local_with(&[("host", "evil.example:8081")]), "a name that leads here");
         assert!(!is_local(Peer { is_this_host: false, ..peer }, &HeaderMap::new()));
-    }
-
-    #[test]
-    fn requests_that_a_browser_sends_for_other_sites_are_recognised() {
-        let is_foreign = |pairs: &[(&'static str, &'static str)]| {
-            let pairs = pairs
-                .iter()
-                .map(|(name, value)| (HeaderName::from_static(name), HeaderValue::from_static(value)));
-            is_from_another_site(&pairs.collect())
-        };
-        assert!(!is_foreign(&[("host", "a:8081")]), "a program");
-        assert!(!is_foreign(&[("host", "a:8081"), ("origin", "http://a:8081")]));
-        assert!(is_foreign(&[("host", "a:8081"), ("origin", "http://evil")]));
-        assert!(is_foreign(&[("host", "a"), ("origin", "http://a"), ("sec-fetch-site", "cross-site")]));
     }
 }

@@ -3,11 +3,13 @@
 //! The endpoints are those of [`crate::api`]. Their answers have the exact form of EMQ X 4.4, because scripts depend on it.
 
 mod connections;
+mod cookie;
+mod cross_site;
 mod door;
 mod guard;
 mod pages;
 mod rate;
-mod sessions;
+pub mod sessions;
 
 use std::sync::Arc;
 
@@ -21,6 +23,7 @@ use login::AccountKind;
 
 use crate::api::{self, Node};
 use door::Door;
+use sessions::DashboardSessions;
 
 pub use connections::{Limits, serve};
 pub(crate) use door::OPEN;
@@ -46,7 +49,7 @@ pub(crate) fn has_path(kind: AccountKind, path: &str) -> bool {
 }
 
 /// The HTTP service of a port on which accounts of this kind log in.
-pub fn router<N: Node>(node: Arc<N>, kind: AccountKind) -> Router {
+pub fn router<N: Node + DashboardSessions>(node: Arc<N>, kind: AccountKind) -> Router {
     let for_users = kind == AccountKind::User;
     let door = Arc::new(Door::new(node.clone(), kind));
     let mut router = api::routes(&node, |path| has_path(kind, path));

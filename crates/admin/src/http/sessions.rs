@@ -1,127 +1,189 @@
-//! Logins of the dashboard. After its login a browser has a random key in a cookie that scripts cannot read, instead of the password.
+//! Sessions of the dashboard. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
 
 use std::collections::HashMap;
+use std::future::Future;
 use std::time::{Duration, Instant};
 
-use axum::http::header::{COOKIE, HOST, HeaderMap};
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
 
-use super::guard::Digest;
-
-/// Name of the cookie, with the port of the address in the browser: cookies do not tell nodes on one host apart.
-const COOKIE_NAME: &str = "emqx_dashboard";
 /// Time without a request after which a session ends. An open page sends requests all the time.
 const IDLE_MAX: Duration = Duration::from_secs(30 * 60);
 /// Longest time until the next login.
 const AGE_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
-/// Sessions at a time. At the limit the longest unused one ends.
+/// Interval in which a node exchanges its copy of a session that is in use.
+const EXCHANGE_EVERY: Duration = Duration::from_secs(30);
+/// Sessions at a time, with those that were logged out. At the limit the longest unused one is forgotten.
 const SESSIONS_MAX: usize = 1_024;
 
+/// A SHA-256 digest.
+pub type Digest = [u8; 32];
+
+/// Returns the digest of a list of texts.
+pub fn digest(parts: &[&str]) -> Digest {
+    use sha2::Digest as _;
+    let mut digest = sha2::Sha256::new();
+    for part in parts {
+        digest.update((part.len() as u64).to_be_bytes());
+        digest.update(part);
+    }
+    digest.finalize().into()
+}
+
+/// The sessions of the cluster, by the keys in their cookies.
+pub trait DashboardSessions: Send + Sync + 'static {
+    /// Starts a session of a user whose password was right.
+    fn start_session(&self, key: &str, name: &str) -> impl Future<Output = ()> + Send;
+
+    /// The user of an open session. The call counts as a use.
+    fn session_user(&self, key: &str) -> impl Future<Output = Option<String>> + Send;
+
+    fn end_session(&self, key: &str) -> impl Future<Output = ()> + Send;
+}
+
+/// The user of a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owner {
+    pub name: String,
+    /// Digest of the session's key and the user's credential: a new password ends the session.
+    pub proof: Digest,
+}
+
+/// A session as nodes send it. It has durations, as their clocks may differ.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct SessionCopy {
+    /// `None` after the logout.
+    owner: Option<Owner>,
+    idle_in: Duration,
+    ends_in: Duration,
+}
+
+/// The copies of one node, by the digests of their keys.
 #[derive(Default)]
-pub(super) struct Sessions {
-    sessions: HashMap<String, Session>,
+pub struct Sessions {
+    sessions: HashMap<Digest, Session>,
 }
 
 struct Session {
-    name: String,
-    /// Digest of the name and the hash of the password: a new password ends the session.
-    account: Digest,
-    started: Instant,
-    used: Instant,
+    /// `None` after the logout. The entry stays as a tombstone, for nodes that have missed the logout.
+    owner: Option<Owner>,
+    idle_at: Instant,
+    ends_at: Instant,
+    exchange_at: Instant,
 }
 
 impl Sessions {
-    /// Starts a session and returns its key.
-    pub fn start(&mut self, name: &str, account: Digest, now: Instant) -> String {
-        self.sessions.retain(|_, session| session.is_open(now));
+    pub fn start(&mut self, id: Digest, owner: Owner, now: Instant) {
+        self.merge(id, SessionCopy { owner: Some(owner), idle_in: IDLE_MAX, ends_in: AGE_MAX }, now);
+    }
+
+    /// Returns the owner of an open session, and counts a use.
+    pub fn find(&mut self, id: &Digest, now: Instant) -> Option<Owner> {
+        let session =
+            self.sessions.get_mut(id).filter(|session| now < session.idle_at.min(session.ends_at))?;
+        let owner = session.owner.clone()?;
+        session.idle_at = now + IDLE_MAX;
+        Some(owner)
+    }
+
+    pub fn end(&mut self, id: &Digest) {
+        if let Some(session) = self.sessions.get_mut(id) {
+            session.owner = None;
+        }
+    }
+
+    /// True once in each interval: the caller then exchanges the session with the other nodes.
+    pub fn take_due_exchange(&mut self, id: &Digest, now: Instant) -> bool {
+        let due = self.sessions.get_mut(id).filter(|session| session.exchange_at <= now);
+        due.map(|session| session.exchange_at = now + EXCHANGE_EVERY).is_some()
+    }
+
+    pub fn copy(&self, id: &Digest, now: Instant) -> Option<SessionCopy> {
+        self.sessions.get(id).map(|session| SessionCopy {
+            owner: session.owner.clone(),
+            idle_in: session.idle_at.saturating_duration_since(now),
+            ends_in: session.ends_at.saturating_duration_since(now),
+        })
+    }
+
+    /// Merges the copy of another node: the latest use counts, and a logout is final.
+    pub fn merge(&mut self, id: Digest, copy: SessionCopy, now: Instant) {
+        let (idle_at, ends_at) = (now + copy.idle_in.min(IDLE_MAX), now + copy.ends_in.min(AGE_MAX));
+        if let Some(session) = self.sessions.get_mut(&id) {
+            session.idle_at = session.idle_at.max(idle_at);
+            session.owner.take_if(|_| copy.owner.is_none());
+            return;
+        }
         if self.sessions.len() >= SESSIONS_MAX {
-            let oldest =
-                self.sessions.iter().min_by_key(|(_, session)| session.used).map(|(key, _)| key.clone());
+            let oldest = self.sessions.iter().min_by_key(|(_, session)| session.idle_at).map(|(id, _)| *id);
             oldest.map(|oldest| self.sessions.remove(&oldest));
         }
-        let key = URL_SAFE_NO_PAD.encode(platform::random::bytes::<32>());
-        let session = Session { name: name.to_owned(), account, started: now, used: now };
-        self.sessions.insert(key.clone(), session);
-        key
+        self.sessions
+            .insert(id, Session { owner: copy.owner, idle_at, ends_at, exchange_at: now + EXCHANGE_EVERY });
     }
-
-    /// Returns the name and the account of an open session.
-    pub fn find(&mut self, key: &str, now: Instant) -> Option<(String, Digest)> {
-        let session = self.sessions.get_mut(key).filter(|session| session.is_open(now))?;
-        session.used = now;
-        Some((session.name.clone(), session.account))
-    }
-
-    pub fn end(&mut self, key: &str) {
-        self.sessions.remove(key);
-    }
-}
-
-impl Session {
-    fn is_open(&self, now: Instant) -> bool {
-        now.duration_since(self.used) < IDLE_MAX && now.duration_since(self.started) < AGE_MAX
-    }
-}
-
-fn cookie_name(headers: &HeaderMap) -> String {
-    let host = headers.get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
-    let port = host.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()).unwrap_or_default();
-    format!("{COOKIE_NAME}_{port}")
-}
-
-/// Returns the key that a browser sent.
-pub(super) fn key(headers: &HeaderMap) -> Option<&str> {
-    let wanted = cookie_name(headers);
-    let cookies = headers.get_all(COOKIE).into_iter().filter_map(|value| value.to_str().ok());
-    let mut pairs = cookies.flat_map(|text| text.split(';')).filter_map(|pair| pair.trim().split_once('='));
-    pairs.find(|(name, _)| *name == wanted).map(|(_, key)| key)
-}
-
-/// Returns the cookie for a key. An empty key deletes it.
-pub(super) fn cookie(key: &str, headers: &HeaderMap, is_encrypted: bool) -> String {
-    let name = cookie_name(headers);
-    let age = if key.is_empty() { "; Max-Age=0" } else { "" };
-    let secure = if is_encrypted { "; Secure" } else { "" };
-    format!("{name}={key}; Path=/; HttpOnly; SameSite=Strict{secure}{age}")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const ID: Digest = [7; 32];
+
+    fn joe() -> Owner {
+        Owner { name: "joe".into(), proof: [1; 32] }
+    }
+
+    fn started() -> (Sessions, Instant) {
+        let (mut sessions, start) = (Sessions::default(), Instant::now());
+        sessions.start(ID, joe(), start);
+        (sessions, start)
+    }
+
+    fn send(from: &Sessions, to: &mut Sessions, now: Instant) {
+        to.merge(ID, from.copy(&ID, now).expect("a session"), now);
+    }
+
     #[test]
     fn a_session_ends_when_it_is_unused_or_old() {
-        let (mut sessions, start) = (Sessions::default(), Instant::now());
-        let key = sessions.start("joe", [1; 32], start);
-        assert_eq!(sessions.find(&key, start + IDLE_MAX / 2), Some(("joe".into(), [1; 32])));
-        assert!(sessions.find(&key, start + IDLE_MAX).is_some(), "it was used in between");
-        assert!(sessions.find(&key, start + IDLE_MAX * 2).is_none());
-        let key = sessions.start("joe", [1; 32], start);
+        let (mut sessions, start) = started();
+        assert_eq!(sessions.find(&ID, start + IDLE_MAX / 2), Some(joe()));
+        assert!(sessions.find(&ID, start + IDLE_MAX).is_some(), "it was used in between");
+        assert!(sessions.find(&ID, start + IDLE_MAX * 2).is_none());
+        let (mut sessions, start) = started();
         let steps = u32::try_from(AGE_MAX.as_secs() / 60).expect("some thousands");
         let open =
-            (1..=steps).filter(|step| sessions.find(&key, start + Duration::from_secs(60) * *step).is_some());
+            (1..=steps).filter(|step| sessions.find(&ID, start + Duration::from_secs(60) * *step).is_some());
         assert_eq!(open.count(), steps as usize - 1);
-        sessions.end(&key);
-        assert!(sessions.find(&key, start).is_none());
+    }
+
+    #[test]
+    fn a_use_on_any_node_counts_and_an_exchange_is_no_use() {
+        let ((mut a, start), mut b) = (started(), Sessions::default());
+        send(&a, &mut b, start);
+        assert!(b.find(&ID, start + IDLE_MAX / 2).is_some());
+        send(&b, &mut a, start + IDLE_MAX);
+        assert!(a.find(&ID, start + IDLE_MAX).is_some());
+        send(&a, &mut b, start + IDLE_MAX * 2);
+        assert!(b.find(&ID, start + IDLE_MAX * 2).is_none());
+    }
+
+    #[test]
+    fn a_node_that_has_missed_the_logout_learns_it_at_its_next_exchange() {
+        let ((mut a, start), mut b) = (started(), Sessions::default());
+        send(&a, &mut b, start);
+        a.end(&ID);
+        let later = start + EXCHANGE_EVERY;
+        assert_eq!([start, later, later].map(|now| b.take_due_exchange(&ID, now)), [false, true, false]);
+        send(&b, &mut a, later);
+        send(&a, &mut b, later);
+        assert_eq!((a.find(&ID, later), b.find(&ID, later)), (None, None));
     }
 
     #[test]
     fn the_number_of_sessions_has_a_limit() {
-        let (mut sessions, start) = (Sessions::default(), Instant::now());
-        let first = sessions.start("joe", [1; 32], start);
-        (1..=SESSIONS_MAX).for_each(|_| drop(sessions.start("joe", [1; 32], start + Duration::from_secs(1))));
+        let (mut sessions, start) = started();
+        let later = start + Duration::from_secs(1);
+        (0..SESSIONS_MAX).for_each(|number| sessions.start(digest(&[&number.to_string()]), joe(), later));
         assert_eq!(sessions.sessions.len(), SESSIONS_MAX);
-        assert!(sessions.find(&first, start + Duration::from_secs(1)).is_none());
-    }
-
-    #[test]
-    fn the_key_is_found_among_other_cookies() {
-        let mut headers = HeaderMap::new();
-        headers.append(HOST, "node:18083".parse().expect("a header"));
-        let cookies = "theme=dark; emqx_dashboard_18084=other; emqx_dashboard_18083=abc; x";
-        headers.append(COOKIE, cookies.parse().expect("a header"));
-        assert_eq!(key(&headers), Some("abc"));
-        assert_eq!(key(&HeaderMap::new()), None);
+        assert!(sessions.find(&ID, later).is_none());
     }
 }

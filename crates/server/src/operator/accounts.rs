@@ -4,6 +4,7 @@ use std::path::Path;
 
 use admin::api::accounts::{Accounts, valid_name};
 use admin::api::{Code, Refusal, Result};
+use admin::http::sessions::{Digest, digest};
 use config::{FirstAccount, Management, Secret, text_file};
 use login::passwords::{self, quick_hash};
 use login::{Account, AccountKind, Role};
@@ -15,6 +16,7 @@ use super::Operator;
 pub(super) struct FirstAccounts {
     application: (String, Account),
     user: (String, Account),
+    user_password: Secret,
     /// Secret of new applications that name none.
     application_secret: Option<Secret>,
 }
@@ -35,6 +37,7 @@ impl FirstAccounts {
         FirstAccounts {
             application: account(&settings.first_application, "Default", "Application user"),
             user: account(&settings.first_user, "", "administrator"),
+            user_password: settings.first_user.password.clone(),
             application_secret: settings.application_secret.clone(),
         }
     }
@@ -91,6 +94,16 @@ impl Accounts for Operator {
 }
 
 impl Operator {
+    /// Binds the key of a session to the present password of a user. All nodes compute the same digest.
+    pub(super) fn session_proof(&self, key: &str, name: &str) -> Option<Digest> {
+        let FirstAccounts { user: (first, _), user_password, .. } = &self.first_accounts;
+        match self.access_control.lists().account(AccountKind::User, name) {
+            Some(account) => Some(digest(&[key, name, &account.hash])),
+            // The hash of this account has another salt on each node.
+            None => (first == name).then(|| digest(&[key, name, user_password.reveal()])),
+        }
+    }
+
     /// Creates the applications of `management.bootstrap_apps_file`. As in 4.4, existing ones get the secrets of the file again. An
     /// invalid line is only reported.
     pub async fn create_configured_applications(&self, file: &Path) {

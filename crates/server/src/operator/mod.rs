@@ -15,6 +15,7 @@ mod certificates;
 mod clients;
 mod cluster;
 mod cluster_traces;
+mod dashboard_sessions;
 mod data;
 mod delayed;
 mod doctor;
@@ -108,6 +109,7 @@ pub struct Operator {
     legacy_hash: LegacyHash,
     user_hash: UserHash,
     first_accounts: FirstAccounts,
+    dashboard_sessions: parking_lot::Mutex<admin::http::sessions::Sessions>,
     /// `management.max_row_limit`.
     row_limit: usize,
     /// `mqtt.session_quorum_wait`.
@@ -173,6 +175,7 @@ impl Operator {
             legacy_hash: LegacyHash::of(settings),
             user_hash: UserHash::of(settings),
             first_accounts: FirstAccounts::new(&settings.management),
+            dashboard_sessions: parking_lot::Mutex::default(),
             row_limit: settings.management.row_limit,
             quorum_wait: settings.broker.session_quorum_wait,
             transfer: Transfer::new(settings, shared.control.clone(), shared.retained.clone()),

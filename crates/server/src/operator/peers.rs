@@ -13,6 +13,7 @@ use super::audit::AuditQuestion;
 use super::certificates::CertificatesQuestion;
 use super::clients::ClientsQuestion;
 use super::cluster_traces::ClusterTracesQuestion;
+use super::dashboard_sessions::SessionsQuestion;
 use super::data::DataQuestion;
 use super::delayed::DelayedQuestion;
 use super::durable::DurableQuestion;
@@ -47,6 +48,7 @@ enum PeerQuestion {
     ClusterTraces(ClusterTracesQuestion),
     Data(DataQuestion),
     Audit(AuditQuestion),
+    Sessions(SessionsQuestion),
     Shared(SharedQuestion),
     Delayed(DelayedQuestion),
     Certificates(CertificatesQuestion),
@@ -74,6 +76,7 @@ impl PeerQuestion {
             PeerQuestion::ClusterTraces(question) => question.answer(node).await,
             PeerQuestion::Data(question) => question.answer(node).await,
             PeerQuestion::Audit(question) => question.answer(node).await,
+            PeerQuestion::Sessions(question) => question.answer(node).await,
             PeerQuestion::Shared(question) => question.answer(node).await,
             PeerQuestion::Delayed(question) => question.answer(node).await,
             PeerQuestion::Certificates(question) => question.answer(node).await,
@@ -105,6 +108,8 @@ impl Operator {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     #[test]
@@ -135,6 +140,7 @@ mod tests {
             (format!(r#"{{"Delayed":{part}}}"#), "Delayed(Delayed("),
             (r#"{"DeleteDelayed":"7"}"#.to_owned(), "Delayed(DeleteDelayed("),
             (r#"{"SharedMembers":["$share/g/t"]}"#.to_owned(), "Shared(SharedMembers("),
+            (json!({"DashboardSession": [vec![7; 32], null]}).to_string(), "Sessions(DashboardSession("),
             (r#""Echo""#.to_owned(), "Links(Echo)"),
             (r#""ApplyTraces""#.to_owned(), "ClusterTraces(ApplyTraces)"),
             (r#""TraceFiles""#.to_owned(), "ClusterTraces(TraceFiles)"),
@@ -173,6 +179,7 @@ mod tests {
                 PeerQuestion::ClusterTraces(question) => serde_json::to_string(question),
                 PeerQuestion::Data(question) => serde_json::to_string(question),
                 PeerQuestion::Audit(question) => serde_json::to_string(question),
+                PeerQuestion::Sessions(question) => serde_json::to_string(question),
                 PeerQuestion::Shared(question) => serde_json::to_string(question),
                 PeerQuestion::Delayed(question) => serde_json::to_string(question),
                 PeerQuestion::Certificates(question) => serde_json::to_string(question),
