@@ -1,13 +1,14 @@
 //! Sends the metrics and the messages that an operator follows to a receiver of OpenTelemetry: JSON over HTTP, one request at a
 //! time. While the receiver does not answer, nothing piles up: steps stay where they are collected, which has its own limits.
 
+mod receiver;
+
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::follow::{FollowedMessage, FollowedStep};
 use admin::api::metrics::{Kind, Metric, Metrics, Values};
-use config::value::without_login;
 use config::{ClientTls, OpenTelemetry};
 use discovery::http;
 use serde_json::{Value, json};
@@ -15,6 +16,7 @@ use serde_json::{Value, json};
 use crate::follow::{CAME_FROM, now_us};
 use crate::operator::Operator;
 use crate::product::VERSION;
+use receiver::{Outcome, Receiver};
 
 /// Shortest pause between two requests, also if the settings have a shorter one.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
@@ -33,10 +35,12 @@ const CUMULATIVE: u8 = 2;
 /// Sends for as long as it is polled. The first failure after a success is logged.
 pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
     let started = nanos(now_us());
-    let mut receiver = match Receiver::new(&settings) {
-        Ok(receiver) => receiver,
+    let client = match http::client(settings.endpoint.starts_with("https:"), &ClientTls::default()) {
+        Ok(client) => client,
         Err(why) => return tracing::error!(why, "nothing can be sent to the receiver of OpenTelemetry"),
     };
+    let [mut for_metrics, mut for_traces] =
+        ["/v1/metrics", "/v1/traces"].map(|path| Receiver::new(&client, &settings, path));
     let mut sent = HashMap::new();
     let mut timer = tokio::time::interval(settings.interval.max(INTERVAL_MIN));
     timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -48,13 +52,13 @@ pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
             attribute("service.instance.id", operator.name.as_str()),
         ]});
         let scope = json!({"name": "flockmq", "version": VERSION});
-        if settings.metrics {
+        if settings.metrics && !for_metrics.is_paused() {
             let metrics = metrics(&operator.all_metrics().await, &started, &nanos(now_us()));
             let scoped = json!([{"scope": scope, "metrics": metrics}]);
             let body = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": scoped}]});
-            receiver.send("/v1/metrics", &body).await;
+            for_metrics.send(&body).await;
         }
-        if settings.traces {
+        if settings.traces && !for_traces.is_paused() {
             let messages = operator.followed_here().await.messages;
             let (spans, steps) = new_spans(&messages, &sent, now_us() as f64 / 1_000.0);
             if spans.is_empty() {
@@ -62,47 +66,11 @@ pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
             }
             let scoped = json!([{"scope": scope, "spans": spans}]);
             let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": scoped}]});
-            if receiver.send("/v1/traces", &body).await {
+            if for_traces.send(&body).await != Outcome::Retry {
                 sent.retain(|id, _| messages.iter().any(|message| message.id == *id));
                 sent.extend(steps);
             }
         }
-    }
-}
-
-/// The receiver of the settings.
-struct Receiver {
-    client: http::Client,
-    settings: OpenTelemetry,
-    has_failed: bool,
-}
-
-impl Receiver {
-    fn new(settings: &OpenTelemetry) -> Result<Receiver, String> {
-        let client = http::client(settings.endpoint.starts_with("https:"), &ClientTls::default())?;
-        Ok(Receiver { client, settings: settings.clone(), has_failed: false })
-    }
-
-    /// Sends a document. Returns false if the receiver has not taken it.
-    async fn send(&mut self, path: &str, body: &Value) -> bool {
-        let url = format!("{}{path}", self.settings.endpoint.trim_end_matches('/'));
-        let mut request = self.client.post(&url).header("content-type", "application/json");
-        for (name, value) in &self.settings.headers {
-            request = request.header(name, value.reveal());
-        }
-        let fault = match request.body(body.to_string()).send().await {
-            Ok(answer) if answer.status().is_success() => None,
-            Ok(answer) => Some(format!("the answer is {}", answer.status())),
-            Err(error) => Some(http::explain(&error)),
-        };
-        let is_new = fault.is_some() != std::mem::replace(&mut self.has_failed, fault.is_some());
-        let (url, is_sent) = (without_login(&url).0, fault.is_none());
-        match fault {
-            Some(why) if is_new => tracing::warn!(url, why, "the receiver of OpenTelemetry takes nothing"),
-            None if is_new => tracing::info!(url, "the receiver of OpenTelemetry answers again"),
-            _ => {}
-        }
-        is_sent
     }
 }
 
