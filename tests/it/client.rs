@@ -405,6 +405,11 @@ impl Client {
         self.by_hand = true;
     }
 
+    /// Ends the connection with a TCP reset.
+    pub fn reset(self) {
+        socket2::SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)).unwrap();
+    }
+
     pub fn send_raw(&mut self, bytes: &[u8]) {
         // If the server has closed the connection, the next read reports it.
         let _ = self.stream.write_all(bytes);

@@ -47,6 +47,24 @@ fn each_device_of_a_fleet_reaches_its_subscriber_with_and_without_io_uring() {
 }
 
 #[test]
+fn reset_connections_end_with_the_same_cause_with_and_without_io_uring() {
+    for io_uring in ["on", "off"] {
+        let mut node = Node::new();
+        node.set("node.io_uring", io_uring);
+        node.set("node.shards", "1");
+        node.start();
+        let mut devices: Vec<Client> = (0..20).map(|n| node.client(&format!("device-{n}"))).collect();
+        devices.iter_mut().for_each(|device| _ = device.subscribe("all", 0));
+        let mut publisher = node.client("publisher");
+        node.signal("STOP");
+        publisher.send_publish("all", b"x", 0, false, vec![]);
+        devices.into_iter().for_each(Client::reset);
+        node.signal("CONT");
+        until("all are counted", || node.ctl(&["listeners"]).out.contains("{tcp_closed,20}"));
+    }
+}
+
+#[test]
 fn a_shard_that_hears_from_many_devices_pauses_unless_that_is_off() {
     let mut fleets = ["on", "off"].map(|coalesces| {
         let mut node = Node::new();

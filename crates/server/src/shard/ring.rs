@@ -1,7 +1,9 @@
 //! Reads from, or writes to, many sockets in one system call, by io_uring (ADR 0022).
 //!
 //! No operation waits, so the kernel has finished with sockets and buffers when the call returns. epoll still tells which sockets
-//! are ready. An operation that fails counts as one of 0 bytes: the caller repeats it by a plain system call, which finds the cause.
+//! are ready. An operation that fails counts as one of 0 bytes: the caller repeats it by a plain system call. The kernel reports
+//! the error of a socket only once, so that call may find only that the connection has ended. No more is needed: as in EMQ X 4.4, a
+//! reset and a close of a connected client are both `tcp_closed`.
 #![allow(unsafe_code, reason = "the kernel gets pointers; each block says how long they are good")]
 
 use std::io;
