@@ -30,6 +30,8 @@ POST users {"username":"wall","password":"screen-1","tags":"night shift","role":
 POST mqtt/subscribe {"clientid":"c1","topic":"t","qos":1}
 POST mqtt/subscribe_batch [{"clientid":"c1","topic":"a"},{"clientid":"nobody","topics":"a,b"}]
 POST mqtt/publish {"topic":"kept","payload":"hi","qos":1,"retain":true,"properties":{"user_properties":{"a":"b"}}}
+POST mqtt/publish {"topic":"u","return":true}
+POST mqtt/publish {"topics":"u,v","return":true}
 POST mqtt/publish_batch [{"topic":"t","qos":1},{"topic":"#"}]
 POST messages/trace {"clientid":"c1","seconds":60}
 POST trace {"name":"door","type":"clientid","clientid":"c1"}
@@ -144,6 +146,9 @@ PUT apps/boards {"name":"Boards","status":true,"expired":4102444800}
 GET apps/boards
 PUT users/wall {"tags":"day shift"}
 PUT change_pwd/wall {"old_pwd":"screen-1","new_pwd":"screen-2"}
+POST auth {"username":"wall","password":"screen-2"}
+GET auth
+DELETE auth
 PUT modules/emqx_mod_acl_internal/reload
 PUT nodes/SELF/modules/emqx_mod_acl_internal/reload
 PUT plugins/emqx_retainer/reload
@@ -258,6 +263,9 @@ fn every_path_answers_as_the_document_says() {
     for examples in [VIEWS, CHANGES, REMOVALS] {
         call(examples);
     }
+    let types = &document["paths"]["/api/v4/data/file/{file}"]["get"]["responses"]["200"]["content"];
+    let refusal = ask("GET /api/v4/data/file/none.json", "").json();
+    faults.extend(fault(&document, &types["application/json"]["schema"], &refusal));
     let operations = |(path, methods): (&String, &Value)| {
         let methods: Vec<String> =
             methods.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();

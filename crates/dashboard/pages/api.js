@@ -84,6 +84,7 @@ function sentence(word) {
     bad_topic: t("That is not a valid topic."),
     invalid_topic_name: t("That is not a valid topic."),
     not_found: t("It does not exist any more."),
+    channel_not_found: t("It does not exist any more."),
     nodedown: t("That node is not running."),
     no_existent_node: t("That node is not running."),
     bad_filename: t("The name of the file has to end in .json."),

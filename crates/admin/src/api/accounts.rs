@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use emqx4::lenient;
 use login::{Account, AccountKind, Role, passwords};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -101,15 +102,13 @@ struct User {
 #[derive(Deserialize, JsonSchema)]
 struct ApplicationJson {
     app_id: Option<String>,
-    #[serde(default)]
-    name: String,
+    name: Option<String>,
     secret: Option<String>,
-    #[serde(default)]
-    desc: String,
+    desc: Option<String>,
     /// Only `true` admits the application.
     #[serde(default, deserialize_with = "truth")]
     status: Option<bool>,
-    /// Seconds since 1970, or a word.
+    /// Seconds since 1970, or `undefined`.
     #[serde(default)]
     expired: Value,
     role: Option<Role>,
@@ -135,6 +134,16 @@ fn truth<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Opti
     Ok(Some(Value::deserialize(deserializer)? == Value::Bool(true)))
 }
 
+/// 4.4 stores this word for a text that a request lacks.
+fn or_undefined(text: Option<String>) -> String {
+    text.unwrap_or_else(|| "undefined".to_owned())
+}
+
+fn end(expired: &Value) -> Result<Option<u64>> {
+    lenient::application_end(expired)
+        .ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
+}
+
 async fn applications<N: Accounts>(node: Arc<N>, _: Request) -> Result<Answer> {
     let all = node.accounts(AccountKind::Application);
     Answer::data(&all.iter().map(|(id, account)| Application::new(id, account)).collect::<Vec<_>>())
@@ -154,14 +163,15 @@ async fn add_application<N: Accounts>(node: Arc<N>, request: Request) -> Result<
     if node.accounts(AccountKind::Application).iter().any(|(name, _)| *name == id) {
         return Err(Refusal::classic("already_existed"));
     }
-    let secret = json.secret.clone().or_else(|| node.application_secret()).unwrap_or_else(random_secret);
+    let given = json.secret.filter(|secret| !secret.is_empty());
+    let secret = given.or_else(|| node.application_secret()).unwrap_or_else(random_secret);
     let account = Account {
         hash: hash(&secret).await?,
         role: json.role.unwrap_or(Role::Administrator),
-        name: json.name,
-        description: json.desc,
+        name: or_undefined(json.name),
+        description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(true),
-        expires_at: json.expired.as_u64(),
+        expires_at: end(&json.expired)?,
     };
     node.write_account(AccountKind::Application, &id, Some(account)).await?;
     Answer::data(&NewSecret { secret })
@@ -173,16 +183,17 @@ async fn update_application<N: Accounts>(node: Arc<N>, request: Request) -> Resu
         return Err(Refusal::classic("not_found"));
     };
     let hash = match &json.secret {
+        Some(secret) if secret.is_empty() => return Err(Refusal::bad_parameter("the secret is empty")),
         Some(secret) => hash(secret).await?,
         None => before.hash,
     };
     let account = Account {
         hash,
         role: json.role.unwrap_or(before.role),
-        name: json.name,
-        description: json.desc,
+        name: or_undefined(json.name),
+        description: or_undefined(json.desc),
         enabled: json.status.unwrap_or(false),
-        expires_at: json.expired.as_u64(),
+        expires_at: end(&json.expired)?,
     };
     node.write_account(AccountKind::Application, &id, Some(account)).await?;
     Answer::ok()
@@ -354,7 +365,7 @@ mod tests {
         assert_eq!(made["data"]["secret"].as_str().map(str::len), Some(32));
         assert_eq!(send("POST", "/api/v4/apps", json!({"app_id": "ci"}))["message"], "already_existed");
         let known = send("GET", "/api/v4/apps/ci", json!({}));
-        let expected = json!({"app_id": "ci", "name": "CI", "desc": "", "status": true, "expired": "undefined", "role": "administrator"});
+        let expected = json!({"app_id": "ci", "name": "CI", "desc": "undefined", "status": true, "expired": "undefined", "role": "administrator"});
         assert_eq!(known["data"], expected);
         send(
             "PUT",

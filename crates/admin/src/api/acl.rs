@@ -3,10 +3,10 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use login::{Action, Kind, Restriction, Right};
+use login::{Action, Kind, Restriction, Right, is_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
@@ -14,7 +14,6 @@ use super::openapi::OneOrMore;
 use super::page::{Listing, Page};
 use super::refusal::{Code, Refusal, Result};
 use super::request::{self, Request, Scope};
-use super::users::valid_name;
 
 pub(super) fn endpoints<N: Acl>() -> Vec<Endpoint<N>> {
     endpoint_table! {
@@ -124,13 +123,70 @@ struct ListedRight {
     all: Option<&'static str>,
 }
 
-/// A right that was granted or denied now.
+/// The result for a right of a request.
 #[derive(Serialize, JsonSchema)]
 struct GrantedRight {
+    /// The fields of the right as they were sent, and `all` if it is for everybody.
     #[serde(flatten)]
-    right: RightJson,
-    /// `ok`.
-    result: &'static str,
+    fields: Map<String, Value>,
+    /// `ok`, or for example `{error,action}`.
+    result: String,
+}
+
+impl GrantedRight {
+    fn new(item: &Value, outcome: &Result<()>) -> GrantedRight {
+        let names = ["clientid", "username", "topic", "action", "access", "qos", "retain"];
+        let mut fields: Map<_, _> =
+            names.into_iter().filter_map(|name| Some((name.to_owned(), item.get(name)?.clone()))).collect();
+        for name in ["topic", "action", "access"] {
+            fields.entry(name).or_insert("undefined".into());
+        }
+        if is_for_all(item) {
+            fields.insert("all".to_owned(), "$all".into());
+        }
+        let result = match outcome {
+            Ok(()) => "ok".to_owned(),
+            Err(refusal) => {
+                format!("{{error,{}}}", invalid_field(item).map_or(&*refusal.error, |(field, _)| field))
+            }
+        };
+        GrantedRight { fields, result }
+    }
+
+    /// The refusal of a single right in 4.4: an Erlang map.
+    fn into_refusal(mut self) -> Refusal {
+        self.fields.insert("result".to_owned(), self.result.into());
+        self.fields.sort_keys();
+        let pair = |(name, value): (&String, &Value)| match value.as_str() {
+            Some("undefined") => format!("{name} => undefined"),
+            Some("$all") => format!("{name} => '$all'"),
+            Some("") => format!("{name} => <<>>"),
+            Some(_) => format!("{name} => <<{value}>>"),
+            None => format!("{name} => {value}"),
+        };
+        Refusal::classic(format!(
+            "{{add,#{{{}}}}}",
+            self.fields.iter().map(pair).collect::<Vec<_>>().join(",")
+        ))
+    }
+}
+
+/// A name that is `null` does not mean everybody: it is an unset variable of a script.
+fn is_for_all(item: &Value) -> bool {
+    item.get("clientid").is_none() && item.get("username").is_none()
+}
+
+/// Returns the first invalid part of a right by its name in 4.4, with a sentence.
+fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
+    let text = |name: &str| item[name].as_str().unwrap_or_default();
+    let has_holder = is_for_all(item) || is_name(text("clientid")) || is_name(text("username"));
+    let checks = [
+        (has_holder, "login", "a name of 1 to 65535 bytes without NUL is needed"),
+        (!text("topic").is_empty(), "topic", "a topic filter is needed"),
+        (["pub", "sub", "pubsub"].contains(&text("action")), "action", "action is pub, sub or pubsub"),
+        (["allow", "deny"].contains(&text("access")), "access", "access is allow or deny"),
+    ];
+    checks.into_iter().find(|(is_valid, ..)| !is_valid).map(|(_, field, sentence)| (field, sentence))
 }
 
 fn parse_holder(word: &str) -> Result<Kind> {
@@ -143,9 +199,10 @@ fn parse_holder(word: &str) -> Result<Kind> {
 }
 
 async fn rights<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let page = request.page()?;
     let kind = request.optional_path_part("kind").map(|word| parse_holder(&word)).transpose()?;
     let name = request.optional_path_part("name");
+    let is_list_of_4_4 = request.is_classic() && kind.is_some() && name.is_none();
+    let page = if is_list_of_4_4 { request.page_of(CLASSIC_LIMIT)? } else { request.page()? };
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
     if !is_filtered {
         let Listing { items, count, silent } = node.rights(kind, name, page).await?;
@@ -157,6 +214,9 @@ async fn rights<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
     let found: Vec<ListedRight> = all.into_iter().map(listed).filter(is_wanted).collect();
     Answer::list(&page.of(found.into_iter()), page)
 }
+
+/// Default of `_limit` for the rights of one kind of holder, as in 4.4.
+const CLASSIC_LIMIT: usize = 50;
 
 /// Fields that select rights, and parts of names.
 const FILTERS: [&str; 7] =
@@ -178,28 +238,31 @@ fn listed(right: RightJson) -> ListedRight {
 }
 
 async fn grant<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let granted = |right| GrantedRight { right, result: "ok" };
     let Some(items) = request.items()? else {
-        let right: RightJson = request.body()?;
-        grant_one(&*node, right.clone()).await?;
-        return if request.is_classic() { Answer::data(&granted(right)) } else { Answer::ok() };
+        let item: Value = request.body()?;
+        let outcome = grant_one(&*node, &item).await;
+        let granted = GrantedRight::new(&item, &outcome);
+        return match outcome {
+            Ok(()) if request.is_classic() => Answer::data(&granted),
+            Ok(()) => Answer::ok(),
+            Err(_) if request.is_classic() && invalid_field(&item).is_some() => Err(granted.into_refusal()),
+            Err(refusal) => Err(refusal),
+        };
     };
     let mut results = Vec::new();
     for item in items {
-        let right: RightJson = request::item(item)?;
-        grant_one(&*node, right.clone()).await?;
-        results.push(granted(right));
+        results.push(GrantedRight::new(&item, &grant_one(&*node, &item).await));
     }
     // As in 4.4, the last one comes first.
     results.reverse();
     Answer::data(&results)
 }
 
-async fn grant_one<N: Acl>(node: &N, right: RightJson) -> Result<()> {
-    let (kind, name) = right.holder();
-    if kind != Kind::All {
-        valid_name(name)?;
+async fn grant_one<N: Acl>(node: &N, item: &Value) -> Result<()> {
+    if let Some((_, sentence)) = invalid_field(item) {
+        return Err(Refusal::bad_parameter(sentence));
     }
+    let right: RightJson = request::item(item.clone())?;
     if right.clientid.is_some() && right.username.is_some() {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }

@@ -98,7 +98,13 @@ async fn all<N: Alarms>(node: Arc<N>, request: Request) -> Result<Answer> {
 
 async fn list<N: Alarms>(node: &N, request: &Request, which: Which) -> Result<Answer> {
     let scope = request.scope();
-    let all = node.alarms(scope.clone(), which).await?;
+    let mut all = node.alarms(scope.clone(), which).await?;
+    if request.is_classic() {
+        // The word of 4.4, whatever the cause is.
+        all.iter_mut()
+            .filter_map(|node| node.error.as_mut())
+            .for_each(|error| *error = "nodedown".to_owned());
+    }
     match scope {
         Scope::Cluster => Answer::data(&all),
         one => Answer::by_node(&one, all.into_iter().map(|node| node.alarms).collect()),

@@ -117,8 +117,8 @@ impl Answer {
         count: i64,
         silent: Option<&[String]>,
     ) -> Result<Answer> {
-        let hasnext =
-            page.skip().saturating_add(listing.items.len()) < listing.count && !listing.items.is_empty();
+        let hasnext = page.skip().saturating_add(listing.items.len()) < listing.count
+            && (page.limit == 0 || !listing.items.is_empty());
         let meta = PageMeta { page: page.page, limit: page.limit, count, hasnext, silent };
         Answer::enveloped(&Envelope { code: 0, data: &listing.items, meta: Some(meta) })
     }

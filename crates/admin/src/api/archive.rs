@@ -9,6 +9,7 @@ use axum::body::{Body, Bytes};
 use flate2::Compression;
 use flate2::write::DeflateEncoder;
 use hyper::body::Frame;
+use rawzip::time::UtcDateTime;
 use rawzip::{CompressionMethod, ZipArchiveWriter};
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
@@ -30,13 +31,15 @@ pub(super) struct ArchiveWriter {
 }
 
 impl ArchiveWriter {
-    /// Adds a file. `next` returns its parts, and `None` at its end.
+    /// Adds a file that was changed at `modified`, in seconds since 1970. `next` returns its parts, and `None` at its end.
     pub fn add_file(
         &mut self,
         name: &str,
+        modified: u64,
         mut next: impl FnMut(&Handle) -> io::Result<Option<String>>,
     ) -> io::Result<()> {
         let file = self.archive.new_file(name).compression_method(CompressionMethod::DEFLATE);
+        let file = file.last_modified(UtcDateTime::from_unix(modified.cast_signed()));
         let (mut entry, config) = file.start().map_err(io::Error::other)?;
         let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::default()));
         while let Some(part) = next(&self.runtime)? {
@@ -116,8 +119,8 @@ mod tests {
     async fn the_files_of_an_archive_can_be_read() {
         let body = archive(|writer| {
             let mut parts = vec!["b\n".repeat(100_000), "a\n".to_owned()];
-            writer.add_file("first.log", |_| Ok(parts.pop()))?;
-            writer.add_file("empty.log", |_| Ok(None))
+            writer.add_file("first.log", 1_582_249_658, |_| Ok(parts.pop()))?;
+            writer.add_file("empty.log", 1_582_249_658, |_| Ok(None))
         });
         let bytes = body.expect("few archives").collect().await.expect("it is complete").to_bytes();
         assert!(bytes.len() < 2_000, "{} bytes", bytes.len());
@@ -125,6 +128,8 @@ mod tests {
         let mut texts = Vec::new();
         for entry in archive.entries() {
             let entry = entry.expect("an entry");
+            let date = entry.last_modified();
+            assert_eq!((date.year(), date.month(), date.day()), (2020, 2, 21));
             let name = String::from_utf8_lossy(entry.file_path().as_ref()).into_owned();
             let data = archive.get_entry(entry.wayfinder()).expect("a file");
             let mut text = String::new();

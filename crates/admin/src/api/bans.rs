@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use emqx4::lenient;
 use login::Kind;
 use platform::Clock;
 use schemars::JsonSchema;
@@ -13,7 +14,7 @@ use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
 use super::page::{Listing, Page};
 use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
+use super::request::{self, Request};
 use super::users::valid_name;
 
 pub(super) fn endpoints<N: Bans>() -> Vec<Endpoint<N>> {
@@ -57,7 +58,9 @@ pub struct Banned {
 fn parse_kind(word: &str) -> Result<Kind> {
     match Kind::parse(word) {
         Some(kind) if kind != Kind::All => Ok(kind),
-        _ => Err(Refusal::bad_parameter(format!("{word} is none of clientid, username, peerhost"))),
+        _ => {
+            Err(Refusal::bad_parameter("value of 'as' must be one of: ['clientid', 'username', 'peerhost']"))
+        }
     }
 }
 
@@ -67,8 +70,19 @@ async fn bans<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
 }
 
 async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let mut ban: Banned = request.body()?;
-    let kind = parse_kind(&ban.kind)?;
+    let mut fields: Map<String, Value> = request.body()?;
+    let (Some(kind), Some(_)) = (fields.get("as"), fields.get("who")) else {
+        let message = "missing mandatory params: ['who', 'as']";
+        let word = if request.is_classic() { message } else { "missing_parameter" };
+        return Err(Refusal::new(Code::MissingParameter, word, message));
+    };
+    let kind = parse_kind(kind.as_str().unwrap_or_default())?;
+    for (name, time) in fields.iter_mut().filter(|(name, _)| ["at", "until"].contains(&name.as_str())) {
+        let unreadable = || Refusal::bad_parameter(format!("{name} must be seconds since 1970"));
+        *time = lenient::optional_time(time).ok_or_else(unreadable)?.into();
+    }
+    let names_end = fields.contains_key("until");
+    let mut ban: Banned = request::item(fields.into())?;
     let who = valid_name(&ban.who)?;
     if kind == Kind::PeerHost && who.parse::<std::net::IpAddr>().is_err() {
         return Err(Refusal::bad_parameter(format!("{who} is no address")));
@@ -81,7 +95,7 @@ async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
     ban.at.get_or_insert(now);
     ban.by.get_or_insert_with(|| "user".to_owned());
     // Without an end a ban takes five minutes there, as in 4.4.
-    if request.body::<Map<String, Value>>()?.get("until").is_none() {
+    if !names_end {
         ban.until = Some(now + 300);
     }
     node.ban(ban.clone()).await?;

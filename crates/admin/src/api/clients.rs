@@ -346,10 +346,11 @@ mod tests {
             ("_gte_connected_at=1582249657&_lte_connected_at=1582249658", 2),
             ("_gte_connected_at=1582249658", 0),
             ("_lte_mqueue_len=4", 0),
-            ("unknown=1", 2),
+            ("_=1", 2),
         ] {
             assert_eq!(get(&format!("/api/v4/clients?{query}"))["meta"]["count"], expected, "{query}");
         }
+        assert_eq!(get("/api/v4/clients?unknown=1")["code"], 108);
         let wrong = get("/api/v4/clients?proto_ver=x");
         assert_eq!(
             (&wrong["code"], &wrong["message"]),

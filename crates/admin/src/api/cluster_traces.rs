@@ -322,9 +322,9 @@ async fn download<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
     let archive_name = format!("{name}.zip");
     let body = archive(move |writer| {
         for (owner, mut files) in files {
-            let Some(TraceFile { file, size, .. }) = files.remove(&name) else { continue };
+            let Some(TraceFile { file, size, mtime }) = files.remove(&name) else { continue };
             let mut position = 0;
-            writer.add_file(&format!("{owner}-{file}"), |runtime| {
+            writer.add_file(&format!("{owner}-{file}"), mtime, |runtime| {
                 if position >= size {
                     return Ok(None);
                 }

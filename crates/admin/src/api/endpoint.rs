@@ -23,6 +23,16 @@ pub struct Endpoint<N> {
     pub(super) topic: &'static str,
 }
 
+impl<N> Endpoint<N> {
+    /// The filters of an endpoint that reads or deletes a collection. `None` for other endpoints, whose query selects nothing.
+    pub(super) fn filters(&self) -> Option<&'static [&'static str]> {
+        let is_collection = self.types.has_pages || !self.path.ends_with('}');
+        let selects =
+            [Method::GET, Method::DELETE].contains(&self.method) && !crate::http::OPEN.contains(&self.path);
+        (is_collection && selects).then_some(self.types.query)
+    }
+}
+
 pub(super) type Handler<N> = fn(Arc<N>, Request) -> Pin<Box<dyn Future<Output = Result<Answer>> + Send>>;
 
 /// A list of endpoints. Each row is `METHOD "path" handler, "description" (Body) -> Answer where ["field"];`. The types are for

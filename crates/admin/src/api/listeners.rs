@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::Result;
+use super::refusal::{Refusal, Result};
 use super::request::{Request, Scope};
 
 pub(super) fn endpoints<N: Listeners>() -> Vec<Endpoint<N>> {
@@ -138,10 +138,20 @@ async fn stop<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
 }
 
 async fn restart<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let is_classic = request.is_classic();
-    let changed = change(node, request, ListenerChange::Restart).await?;
-    // 4.4 sends this text as the list of its characters.
-    if is_classic { Answer::data(&"Listener restarted.".as_bytes()) } else { Ok(changed) }
+    let (is_classic, identifier) = (request.is_classic(), request.path_part("identifier"));
+    match change(node, request, ListenerChange::Restart).await {
+        // 4.4 sends this text as the list of its characters.
+        Ok(_) if is_classic => Answer::data(&"Listener restarted.".as_bytes()),
+        Err(refusal) if is_classic && refusal.error == "not_found" => {
+            Err(Refusal::classic(no_such_listener(&identifier)))
+        }
+        outcome => outcome,
+    }
+}
+
+/// The error of 4.4.
+fn no_such_listener(identifier: &str) -> String {
+    format!("{{no_such_listener,<<{identifier:?}>>}}")
 }
 
 async fn restart_everywhere<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
@@ -150,11 +160,18 @@ async fn restart_everywhere<N: Listeners>(node: Arc<N>, request: Request) -> Res
         let text = "\"http_listener_restart_unsupported\"".to_owned();
         return Ok(Answer::Text(StatusCode::FORBIDDEN, text));
     }
-    for NodeListeners { node: name, listeners } in node.listeners(Scope::Cluster).await? {
-        if listeners.iter().any(|listener| listener.identifier == identifier) {
-            let scope = if name == request.own_name { Scope::ThisNode } else { Scope::Node(name) };
-            node.change_listener(scope, identifier.clone(), ListenerChange::Restart).await?;
-        }
+    let has_it = |one: &NodeListeners| one.listeners.iter().any(|listener| listener.identifier == identifier);
+    let (with, without): (Vec<_>, Vec<_>) =
+        node.listeners(Scope::Cluster).await?.into_iter().partition(has_it);
+    if with.is_empty() {
+        let error =
+            |one: &NodeListeners| format!("{{'{}',{{error,{}}}}}", one.node, no_such_listener(&identifier));
+        let errors = without.iter().map(error).collect::<Vec<_>>().join(",");
+        return Err(Refusal::classic(format!("{{restart,[{errors}]}}")));
+    }
+    for NodeListeners { node: name, .. } in with {
+        let scope = if name == request.own_name { Scope::ThisNode } else { Scope::Node(name) };
+        node.change_listener(scope, identifier.clone(), ListenerChange::Restart).await?;
     }
     Answer::ok()
 }
@@ -171,8 +188,8 @@ async fn reload_certificates<N: Listeners>(node: Arc<N>, request: Request) -> Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::Code;
     use crate::api::fake::{FakeNode, check_endpoints};
-    use crate::api::{Code, Refusal};
 
     impl Listeners for FakeNode {
         async fn listeners(&self, _: Scope) -> Result<Vec<NodeListeners>> {

@@ -197,8 +197,9 @@ async fn audited<N: Node>(State(node): State<Arc<N>>, request: HttpRequest, next
 pub(crate) fn routes<N: Node>(node: &Arc<N>, is_here: impl Fn(&str) -> bool) -> Router {
     let mut router = Router::new();
     for endpoint in endpoints::<N>().into_iter().filter(|endpoint| is_here(endpoint.path)) {
-        let handler = endpoint.handler;
-        let respond = move |State(node): State<Arc<N>>, http: HttpRequest| respond(handler, node, http);
+        let (handler, filters) = (endpoint.handler, endpoint.filters());
+        let respond =
+            move |State(node): State<Arc<N>>, http: HttpRequest| respond(handler, filters, node, http);
         let method = MethodFilter::try_from(endpoint.method).expect("the tables hold standard methods");
         let mut route = on(method, respond);
         if endpoint.path.starts_with("/api/v4/data/") {
@@ -210,7 +211,12 @@ pub(crate) fn routes<N: Node>(node: &Arc<N>, is_here: impl Fn(&str) -> bool) -> 
     router.with_state(node.clone())
 }
 
-async fn respond<N: Node>(handler: Handler<N>, node: Arc<N>, http: HttpRequest) -> Response {
+async fn respond<N: Node>(
+    handler: Handler<N>,
+    filters: Option<&'static [&'static str]>,
+    node: Arc<N>,
+    http: HttpRequest,
+) -> Response {
     let is_classic = request::is_classic(&http);
     // For 4.4 it is no deletion to clear the ACL cache or the limits of a client.
     let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
@@ -223,7 +229,11 @@ async fn respond<N: Node>(handler: Handler<N>, node: Arc<N>, http: HttpRequest) 
         Ok(request) => request,
     };
     let details = if is_change { audit::Details::of(&request) } else { None };
-    let mut response = match silent::noting(handler(node, request)).await {
+    let outcome = match filters.map_or(Ok(()), |filters| request.check_filters(filters)) {
+        Ok(()) => silent::noting(handler(node, request)).await,
+        Err(refusal) => Err(refusal),
+    };
+    let mut response = match outcome {
         Ok(answer) if is_classic => answer.into_classic(),
         Err(refusal) if is_classic => refusal.into_classic(is_delete),
         answer => answer.into_response(),

@@ -29,6 +29,7 @@ pub(super) fn endpoints<N: Node>() -> Vec<Endpoint<N>> {
 /// `GET /`, with the names of 4.4.
 #[derive(Serialize, JsonSchema)]
 struct IndexRow {
+    name: String,
     /// Below `/api/v4`. Its parameters are written as `:node`.
     path: String,
     method: String,
@@ -39,8 +40,8 @@ struct IndexRow {
 pub struct Types {
     body: Option<fn(&mut SchemaGenerator) -> Schema>,
     content: fn(&mut SchemaGenerator) -> Value,
-    has_pages: bool,
-    query: &'static [&'static str],
+    pub(super) has_pages: bool,
+    pub(super) query: &'static [&'static str],
 }
 
 impl Types {
@@ -120,12 +121,12 @@ impl<T: JsonSchema> Reply for OrText<T> {
     }
 }
 
-/// An answer without `code` and `data`.
+/// An answer without `code` and `data`, or a refusal.
 pub struct Bare<T>(PhantomData<T>);
 
 impl<T: JsonSchema> Reply for Bare<T> {
     fn content(schemas: &mut SchemaGenerator) -> Value {
-        json!({"application/json": {"schema": schemas.subschema_for::<T>()}})
+        json!({"application/json": {"schema": {"anyOf": [schemas.subschema_for::<T>(), {"$ref": "#/components/schemas/Refusal"}]}}})
     }
 }
 
@@ -197,15 +198,56 @@ async fn index<N: Node>(_: Arc<N>, _: Request) -> Result<Answer> {
     let rows = all_endpoints::<N>().into_iter().filter_map(|row| {
         let path = row.path.strip_prefix("/api/v4").filter(|path| !path.is_empty())?;
         let path = path.replace('{', ":").replace('}', "");
-        Some(IndexRow { path, method: row.method.to_string(), descr: row.description })
+        Some(IndexRow { name: name(&row)?, path, method: row.method.to_string(), descr: row.description })
     });
     Answer::data(&rows.collect::<Vec<_>>())
+}
+
+/// The name of an endpoint in 4.4, or else its id in the OpenAPI document.
+fn name<N>(row: &Endpoint<N>) -> Option<String> {
+    let start = format!("{} {} ", row.method, row.path);
+    let classic = include_str!("names-of-4.4.txt").lines().find_map(|line| line.strip_prefix(&start));
+    classic.map(str::to_owned).or_else(|| operation_id(row))
+}
+
+fn operation_id<N>(row: &Endpoint<N>) -> Option<String> {
+    let words = row.path.strip_prefix("/api/v4")?.split(|c: char| !c.is_ascii_alphanumeric());
+    let words = words.filter(|word| !word.is_empty()).map(|word| format!("_{word}")).collect::<String>();
+    Some(format!("{}{words}", row.method.as_str().to_ascii_lowercase()))
 }
 
 async fn document<N: Node>(_: Arc<N>, request: Request) -> Result<Answer> {
     let is_here = |path| request.port.is_none_or(|kind| http::has_path(kind, path));
     let rows: Vec<_> = all_endpoints::<N>().into_iter().filter(|row| is_here(row.path)).collect();
-    Ok(Answer::Json(describe(&rows).to_string().into_bytes()))
+    let mut document = describe(&rows);
+    if request.port == Some(login::AccountKind::User) {
+        document["paths"]["/api/v4/auth"] = login_operations();
+    }
+    Ok(Answer::Json(document.to_string().into_bytes()))
+}
+
+/// The login of the dashboard. It belongs to the port, and is in no table of endpoints.
+fn login_operations() -> Value {
+    let text = json!({"type": "string"});
+    let user = json!({"data": {"type": ["object", "null"], "properties": {"username": text, "role": text}}});
+    let mut all = json!({});
+    for (method, description, fields) in [
+        ("post", "Checks the password of a user, and sets the cookie of a session.", user.clone()),
+        ("get", "Returns the user of the cookie's session, or null.", user),
+        ("delete", "Ends the cookie's session on all nodes.", json!({})),
+    ] {
+        all[method] = json!({
+            "tags": ["accounts"],
+            "operationId": format!("{method}_auth"),
+            "description": description,
+            "security": [],
+            "responses": {"200": {"description": "The answer.", "content": enveloped(fields)}},
+        });
+    }
+    let fields = json!({"username": text, "password": text});
+    let body = json!({"type": "object", "required": ["username", "password"], "properties": fields});
+    all["post"]["requestBody"] = json!({"required": true, "content": {"application/json": {"schema": body}}});
+    all
 }
 
 fn describe<N>(rows: &[Endpoint<N>]) -> Value {
@@ -257,7 +299,7 @@ fn operation<N>(row: &Endpoint<N>, answers: &mut SchemaGenerator, bodies: &mut S
         names.iter().map(parameter).collect::<Vec<_>>()
     };
     let queries =
-        [(pages, json!({"type": "integer", "minimum": 1})), (row.types.query, json!({"type": "string"}))];
+        [(pages, json!({"type": "integer", "minimum": 0})), (row.types.query, json!({"type": "string"}))];
     parameters.extend(queries.into_iter().flat_map(of_query));
     let response = json!({"description": "The answer.", "content": (row.types.content)(answers)});
     let mut operation = json!({
@@ -266,10 +308,8 @@ fn operation<N>(row: &Endpoint<N>, answers: &mut SchemaGenerator, bodies: &mut S
         "parameters": parameters,
         "responses": {"200": response},
     });
-    if let Some(path) = row.path.strip_prefix("/api/v4") {
-        let words = path.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-        let words = words.map(|word| format!("_{word}")).collect::<String>();
-        operation["operationId"] = format!("{}{words}", row.method.as_str().to_ascii_lowercase()).into();
+    if let Some(id) = operation_id(row) {
+        operation["operationId"] = id.into();
     }
     if http::OPEN.contains(&row.path) {
         operation["security"] = json!([]);

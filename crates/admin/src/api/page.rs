@@ -3,9 +3,9 @@
 /// A part of a long list: `_page` and `_limit` of the REST API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Page {
-    /// Number of the page, from 1.
+    /// Number of the page, from 1. As in 4.4, page 0 is the first one too.
     pub page: usize,
-    /// Items per page, from 1.
+    /// Items per page.
     pub limit: usize,
 }
 
@@ -15,7 +15,7 @@ impl Page {
 
     /// Number of items before this page.
     pub fn skip(self) -> usize {
-        (self.page - 1).saturating_mul(self.limit)
+        self.page.saturating_sub(1).saturating_mul(self.limit)
     }
 
     /// Cuts this page out of a complete list.

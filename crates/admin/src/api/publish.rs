@@ -3,21 +3,22 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use base64::Engine;
+use emqx4::lenient;
 use mqtt::codec::property::on;
 use mqtt::{Properties, Property, topic};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::answer::{Answer, Done};
+use super::answer::Answer;
 use super::endpoint::{Endpoint, endpoint_table};
+use super::openapi::OrDone;
 use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
+use super::request::{Request, present};
 
 pub(super) fn endpoints<N: Publishing>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties." (PublishJson) -> Done;
+        POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OrDone<MessageIds>;
         POST "/api/v4/mqtt/publish_batch" publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
     }
 }
@@ -54,21 +55,54 @@ struct PublishJson {
     #[serde(default)]
     #[schemars(with = "String")]
     clientid: Value,
-    #[serde(default)]
-    payload: Value,
+    #[serde(default, deserialize_with = "present")]
+    payload: Option<Value>,
     /// `plain` or `base64`.
     #[serde(default)]
     #[schemars(with = "String")]
     encoding: Value,
-    #[serde(default)]
-    qos: u8,
+    #[schemars(with = "Option<u8>")]
+    qos: Option<Value>,
     /// Only `true` counts.
     #[serde(default)]
     #[schemars(with = "bool")]
     retain: Value,
-    properties: Option<Map<String, Value>>,
     #[serde(default)]
-    user_properties: Map<String, Value>,
+    #[schemars(with = "Option<Map<String, Value>>")]
+    properties: Value,
+    #[serde(default)]
+    #[schemars(with = "Option<Map<String, Value>>")]
+    user_properties: Value,
+    /// Any value asks for the ids of the messages.
+    #[serde(default, rename = "return", deserialize_with = "present")]
+    wants_ids: Option<Value>,
+}
+
+/// The answer to `return`: one id for `topic`, a list for `topics`.
+#[derive(Serialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+enum MessageIds {
+    MsgId(String),
+    MsgIds(Vec<String>),
+}
+
+/// Returns a unique id in the form of 4.4, which begins with the time in microseconds. The message does not carry it.
+fn message_id() -> String {
+    format!(
+        "{:016X}{:016X}",
+        platform::Clock::epoch().0 * 1_000,
+        u64::from_be_bytes(platform::random::bytes())
+    )
+}
+
+/// Returns the fields of an optional object. PHP and Lua write an empty one as `[]`.
+fn fields(object: &Value) -> Result<Option<&Map<String, Value>>> {
+    match object {
+        Value::Object(fields) => Ok(Some(fields)),
+        Value::Null => Ok(None),
+        Value::Array(items) if items.is_empty() => Ok(None),
+        _ => Err(bad_params()),
+    }
 }
 
 fn bad_params() -> Refusal {
@@ -78,32 +112,31 @@ fn bad_params() -> Refusal {
 impl PublishJson {
     /// Returns a message for each valid topic. As in 4.4 the others are left out.
     fn messages(self) -> Result<Vec<NewMessage>> {
-        let Some(Value::String(topics)) = self.topic.or(self.topics) else { return Err(bad_params()) };
+        let Value::String(topics) = self.topic.or(self.topics).unwrap_or("".into()) else {
+            return Err(bad_params());
+        };
         let publisher = match self.clientid {
             Value::Null => String::new(),
             Value::String(id) if id.len() <= TEXT_BYTES_MAX => id,
             _ => return Err(Refusal::bad_parameter("bad clientid: must be string")),
         };
-        if self.qos > 2 {
+        let Some(qos) = self.qos.as_ref().map_or(Some(0), lenient::qos) else {
             return Err(Refusal::new(Code::BadQos, "bad_qos", "QoS should be 0, 1, 2"));
-        }
-        let text = match self.payload {
-            Value::Null => String::new(),
-            Value::String(text) => text,
-            other => other.to_string(),
         };
-        let payload = match self.encoding.as_str() {
-            Some("base64") => {
-                base64::engine::general_purpose::STANDARD.decode(&text).map_err(|_| bad_params())?
+        let payload = match self.payload {
+            None => Vec::new(),
+            Some(text) if self.encoding == "base64" => {
+                text.as_str().and_then(lenient::base64).ok_or_else(bad_params)?
             }
-            _ => text.into_bytes(),
+            Some(Value::String(text)) => text.into_bytes(),
+            Some(other) => other.to_string().into_bytes(),
         };
-        let (properties, expiry) = properties(self.properties, &self.user_properties)?;
+        let (properties, expiry) = properties(fields(&self.properties)?, &self.user_properties)?;
         let message = |topic: &str| NewMessage {
             topic: topic.to_owned(),
             payload: payload.clone(),
             properties: properties.clone(),
-            qos: self.qos,
+            qos,
             retain: self.retain == Value::Bool(true),
             expiry,
             publisher: publisher.clone(),
@@ -122,17 +155,14 @@ impl PublishJson {
 const TEXT_BYTES_MAX: usize = 65_535;
 
 /// Encodes the properties, and returns them with the lifetime of the message.
-fn properties(
-    named: Option<Map<String, Value>>,
-    further: &Map<String, Value>,
-) -> Result<(Vec<u8>, Option<u32>)> {
+fn properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
     let (mut out, mut expiry) = (Vec::new(), None);
-    if named.as_ref().is_some_and(Map::is_empty) {
+    if named.is_some_and(Map::is_empty) {
         return Err(bad_params());
     }
     let text = |value: &Value| value.as_str().filter(|text| text.len() <= TEXT_BYTES_MAX).map(str::to_owned);
-    let put_users = |users: &Map<String, Value>, out: &mut Vec<u8>| {
-        for (name, value) in users {
+    let put_users = |users: &Value, out: &mut Vec<u8>| {
+        for (name, value) in fields(users)?.into_iter().flatten() {
             let value = text(value).unwrap_or_else(|| value.to_string());
             if name.len() > TEXT_BYTES_MAX || value.len() > TEXT_BYTES_MAX {
                 return Err(bad_params());
@@ -141,8 +171,8 @@ fn properties(
         }
         Ok(())
     };
-    for (name, value) in named.iter().flatten() {
-        let number = value.as_u64().and_then(|number| u32::try_from(number).ok());
+    for (name, value) in named.into_iter().flatten() {
+        let number = lenient::time(value).and_then(|number| u32::try_from(number).ok());
         match (name.as_str(), number, text(value)) {
             ("payload_format_indicator", Some(format @ 0..=1), _) => {
                 Property::PayloadFormat(format as u8).write(&mut out);
@@ -153,7 +183,7 @@ fn properties(
             ("response_topic", _, Some(text)) => Property::ResponseTopic(&text).write(&mut out),
             ("correlation_data", _, Some(text)) => Property::CorrelationData(text.as_bytes()).write(&mut out),
             ("content_type", _, Some(text)) => Property::ContentType(&text).write(&mut out),
-            ("user_properties", ..) => put_users(value.as_object().ok_or_else(bad_params)?, &mut out)?,
+            ("user_properties", ..) => put_users(value, &mut out)?,
             _ => return Err(bad_params()),
         }
     }
@@ -187,8 +217,15 @@ pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
 }
 
 async fn publish<N: Publishing>(node: Arc<N>, request: Request) -> Result<Answer> {
-    node.publish(request.body::<PublishJson>()?.messages()?).await?;
-    Answer::ok()
+    let body: PublishJson = request.body()?;
+    let (wants_ids, is_list) = (body.wants_ids.is_some(), body.topics.is_some());
+    let messages = body.messages()?;
+    let ids = std::iter::repeat_with(message_id).take(messages.len());
+    node.publish(messages).await?;
+    if !wants_ids {
+        return Answer::ok();
+    }
+    Answer::data(&if is_list { MessageIds::MsgIds(ids.collect()) } else { MessageIds::MsgId(message_id()) })
 }
 
 /// The result for one message of a list.
@@ -204,7 +241,7 @@ struct PublishResult {
 async fn publish_batch<N: Publishing>(node: Arc<N>, request: Request) -> Result<Answer> {
     let (mut messages, mut results) = (Vec::new(), Vec::new());
     for body in request.body::<Vec<Value>>()? {
-        let topic = body.get("topic").or(body.get("topics")).cloned().unwrap_or_default();
+        let topic = body.get("topic").or(body.get("topics")).cloned().unwrap_or("".into());
         let parsed = serde_json::from_value::<PublishJson>(body).map_err(|_| bad_params());
         match parsed.and_then(PublishJson::messages) {
             Ok(valid) => {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request as HttpRequest};
-use axum::http::StatusCode;
+use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use login::AccountKind;
-use serde::de::DeserializeOwned;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use serde_json::Value;
 
 use super::page::Page;
@@ -19,6 +19,9 @@ pub const SELF: &str = "self";
 
 /// Time limit for receiving a request's body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fields of a query that are no filters: pages, and the names that HTTP libraries add to get past caches.
+const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
 
 /// The nodes that a request is about.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -68,11 +71,17 @@ impl Request {
         let Path(path) =
             Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
         let path = with_dots(path, parts.uri.path());
-        let Query(query) =
+        let Query::<Vec<(String, String)>>(query) =
             Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+        let is_view = parts.method == Method::GET;
         let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
         let (status, text) = match tokio::time::timeout(BODY_TIMEOUT, body).await {
-            Ok(Ok(body)) => return Ok(Request { own_name, row_limit, path, query, body, port }),
+            Ok(Ok(body)) => {
+                // As in 4.4 filters may be in the body too, and the first field of a name counts.
+                let in_body = if is_view { fields_as_text(&body) } else { Vec::new() };
+                let query = query.into_iter().chain(in_body).rev().collect();
+                return Ok(Request { own_name, row_limit, path, query, body, port });
+            }
             Ok(Err(error)) => (error.status(), error.body_text()),
             Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),
         };
@@ -125,17 +134,32 @@ impl Request {
         self.query(name).filter(|text| !text.is_empty()).map(parse).transpose()
     }
 
+    /// Refuses a filter that the endpoint does not have. The caller would take all items for the selected ones.
+    pub fn check_filters(&self, known: &[&str]) -> Result<()> {
+        let is_unknown = |name: &&str| !known.contains(name) && !NO_FILTERS.contains(name);
+        let Some(name) = self.query.keys().map(String::as_str).filter(is_unknown).min() else {
+            return Ok(());
+        };
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Err(Refusal::bad_parameter(format!("unknown filter {name}; this path has {known}")))
+    }
+
     /// `_page` and `_limit` of the query string.
     pub fn page(&self) -> Result<Page> {
-        let page = self.positive_number("_page", 1)?;
-        let limit = self.positive_number("_limit", self.row_limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
+        self.page_of(self.row_limit)
+    }
+
+    /// The same with another default for `_limit`.
+    pub fn page_of(&self, limit: usize) -> Result<Page> {
+        let is_negative =
+            self.query("_page").and_then(|text| text.parse().ok()).is_some_and(i64::is_negative);
+        let page = if is_negative { 0 } else { self.count("_page", 1)? };
+        let limit = self.count("_limit", limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
         Ok(Page { page, limit })
     }
 
-    fn positive_number(&self, name: &str, default: usize) -> Result<usize> {
-        let Some(text) = self.query.get(name) else { return Ok(default) };
-        let number = text.parse().ok().filter(|number| *number > 0);
-        number.ok_or_else(|| Refusal::bad_parameter(format!("{name} must be a number from 1, not {text}")))
+    fn count(&self, name: &str, default: usize) -> Result<usize> {
+        Ok(self.number(name)?.map_or(default, |number| usize::try_from(number).unwrap_or(usize::MAX)))
     }
 
     /// The JSON of the body.
@@ -168,7 +192,8 @@ impl Request {
         let body = if self.body.is_empty() {
             Value::Object(Default::default())
         } else {
-            serde_json::from_slice(&self.body)?
+            serde_json::from_slice(&self.body)
+                .or_else(|_| serde_json::from_slice(&with_escaped_white_space(&self.body)))?
         };
         let Value::Object(mut fields) = body else { return Ok(body) };
         fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
@@ -185,6 +210,35 @@ fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap
         }
     }
     parameters
+}
+
+/// Returns the fields of a JSON object like those of a query.
+fn fields_as_text(body: &[u8]) -> Vec<(String, String)> {
+    let fields: serde_json::Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    fields.into_iter().map(|(name, value)| (name, text(value))).collect()
+}
+
+/// Escapes line ends and tabs inside of strings. Shell scripts put them there, and 4.4 accepts that.
+fn with_escaped_white_space(json: &[u8]) -> Vec<u8> {
+    let (mut out, mut in_string) = (Vec::with_capacity(json.len()), false);
+    let mut bytes = json.iter().copied();
+    while let Some(byte) = bytes.next() {
+        in_string ^= byte == b'"';
+        match byte {
+            b'\\' => out.extend([byte].into_iter().chain(bytes.next())),
+            b'\n' if in_string => out.extend(br"\n"),
+            b'\r' if in_string => out.extend(br"\r"),
+            b'\t' if in_string => out.extend(br"\t"),
+            _ => out.push(byte),
+        }
+    }
+    out
+}
+
+/// Reads a field whose `null` differs from its absence.
+pub(super) fn present<'de, D: Deserializer<'de>>(field: D) -> std::result::Result<Option<Value>, D::Error> {
+    Value::deserialize(field).map(Some)
 }
 
 /// Reads one item of a list in a body.

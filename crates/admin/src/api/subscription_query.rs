@@ -44,30 +44,31 @@ impl SubscriptionQuery {
         Ok(Some(query).filter(|query| *query != SubscriptionQuery::default()))
     }
 
-    /// True if only `topic` is set: then 4.4 tells the count.
+    /// True if `topic` is set: then 4.4 tells the count.
     pub(super) fn is_by_topic(&self) -> bool {
-        *self == SubscriptionQuery { topic: self.topic.clone(), ..SubscriptionQuery::default() }
+        self.topic.is_some()
     }
 
     /// True if the subscription fulfils all conditions.
     pub fn matches(&self, subscription: &Subscription) -> bool {
-        let (group, filter) = split_group(&subscription.topic);
+        let (group, filter) = subscription.group_and_filter();
         let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
         is(&self.clientid, &subscription.clientid)
-            && (is(&self.topic, filter) || is(&self.topic, &subscription.topic))
+            && (is(&self.topic, filter)
+                || is(&self.topic, &subscription.topic)
+                || is(&self.topic, &subscription.classic_topic()))
             && self.share.as_ref().is_none_or(|wanted| Some(wanted.as_str()) == group)
             && self.qos.is_none_or(|wanted| wanted == subscription.qos)
-            && self.match_topic.as_ref().is_none_or(|topic| mqtt::topic::matches(filter, topic))
+            && self.match_topic.as_ref().is_none_or(|wanted| is_match(wanted, filter))
     }
 }
 
-/// Returns the name of the shared group, and the filter behind it.
-fn split_group(topic: &str) -> (Option<&str>, &str) {
-    let shared = topic.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
-    match (shared, topic.strip_prefix("$queue/")) {
-        (Some((group, filter)), _) => (Some(group), filter),
-        (None, Some(filter)) => (Some("$queue"), filter),
-        (None, None) => (None, topic),
+/// Wildcards in `wanted` match the text of a subscription's filter, as in 4.4. A plain topic finds the filters that match it.
+fn is_match(wanted: &str, filter: &str) -> bool {
+    if wanted.contains(['+', '#']) {
+        mqtt::topic::matches(wanted, filter)
+    } else {
+        mqtt::topic::matches(filter, wanted)
     }
 }
 

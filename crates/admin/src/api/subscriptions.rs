@@ -1,10 +1,12 @@
 //! Subscriptions of clients, and the routes that they make.
 
+use std::borrow::Cow;
 use std::future::Future;
 use std::sync::Arc;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
@@ -15,14 +17,14 @@ use super::subscription_query::{FILTERS, SubscriptionQuery};
 
 pub(super) fn endpoints<N: Subscriptions>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        GET "/api/v4/subscriptions" subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches)." -> Listing<Subscription> where FILTERS;
+        GET "/api/v4/subscriptions" subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text)." -> Listing<Subscription> where FILTERS;
         GET "/api/v4/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
         GET "/api/v4/nodes/{node}/subscriptions" subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
         GET "/api/v4/nodes/{node}/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
-        POST "/api/v4/mqtt/subscribe" subscribe, "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
-        POST "/api/v4/mqtt/unsubscribe" unsubscribe, "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
-        POST "/api/v4/mqtt/subscribe_batch" subscribe_batch, "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-        POST "/api/v4/mqtt/unsubscribe_batch" unsubscribe_batch, "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+        POST "/api/v4/mqtt/subscribe" |node, request| change(node, Change::Subscribe, request), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
+        POST "/api/v4/mqtt/unsubscribe" |node, request| change(node, Change::Unsubscribe, request), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
+        POST "/api/v4/mqtt/subscribe_batch" |node, request| change_batch(node, Change::Subscribe, request), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+        POST "/api/v4/mqtt/unsubscribe_batch" |node, request| change_batch(node, Change::Unsubscribe, request), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
         GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route>;
         GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
     }
@@ -73,6 +75,27 @@ pub struct Subscription {
     pub qos: u8,
 }
 
+impl Subscription {
+    /// Returns the name of the shared group, and the filter behind it.
+    pub fn group_and_filter(&self) -> (Option<&str>, &str) {
+        let shared = self.topic.strip_prefix("$share/").and_then(|rest| rest.split_once('/'));
+        match (shared, self.topic.strip_prefix("$queue/")) {
+            (Some((group, filter)), _) => (Some(group), filter),
+            (None, Some(filter)) => (Some("$queue"), filter),
+            (None, None) => (None, &self.topic),
+        }
+    }
+
+    /// The topic as 4.4 lists it: `$queue` is a group like any other.
+    pub(super) fn classic_topic(&self) -> Cow<'_, str> {
+        if self.topic.starts_with("$queue/") {
+            format!("$share/{}", self.topic).into()
+        } else {
+            Cow::from(&self.topic)
+        }
+    }
+}
+
 /// `GET /routes`: a topic filter, and a node that has subscribers for it.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Route {
@@ -81,32 +104,46 @@ pub struct Route {
 }
 
 /// The body of `POST /mqtt/subscribe` and `POST /mqtt/unsubscribe`.
-#[derive(Deserialize, JsonSchema)]
+#[derive(Default, Deserialize, JsonSchema)]
 struct SubscribeBody {
-    clientid: String,
-    #[serde(default)]
-    topic: Option<String>,
+    #[schemars(with = "String")]
+    clientid: Option<Value>,
+    #[schemars(with = "Option<String>")]
+    topic: Option<Value>,
     /// Several filters, separated by commas.
-    #[serde(default)]
-    topics: Option<String>,
-    #[serde(default)]
-    qos: u8,
+    #[schemars(with = "Option<String>")]
+    topics: Option<Value>,
+    #[serde(default, deserialize_with = "super::request::present")]
+    #[schemars(with = "Option<u8>")]
+    qos: Option<Value>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Subscribe,
+    Unsubscribe,
 }
 
 impl SubscribeBody {
-    fn filters(&self) -> Result<Vec<String>> {
-        let filters: Vec<String> = match (&self.topic, &self.topics) {
-            (Some(one), _) => vec![one.clone()],
-            (None, Some(several)) => several.split(',').map(str::to_owned).collect(),
-            (None, None) => {
-                let message = "missing field `topic`";
-                return Err(Refusal::new(Code::MissingParameter, "missing_parameter", message));
-            }
-        };
-        match filters.iter().find(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_none()) {
-            Some(_) => Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter")),
-            None => Ok(filters),
+    fn topic_text(&self) -> &str {
+        self.topic.as_ref().or(self.topics.as_ref()).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// Returns the valid filters. As in 4.4 the others are left out, and `topic` of a subscription may have several too.
+    fn filters(&self, change: Change, request: &Request) -> Result<Vec<&str>> {
+        let is_list = self.topic.is_none() || (change == Change::Subscribe && request.is_classic());
+        let all = self.topic_text().split(|c| is_list && c == ',');
+        let valid: Vec<_> =
+            all.filter(|filter| mqtt::topic::ParsedFilter::parse(filter, None).is_some()).collect();
+        if valid.is_empty() {
+            return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
         }
+        Ok(valid)
+    }
+
+    fn qos(&self) -> Result<u8> {
+        let qos = self.qos.as_ref().map_or(Some(0), |qos| (0..=2_u8).find(|level| qos == level));
+        qos.ok_or_else(|| Refusal::new(Code::BadQos, "bad_qos", "QoS should be 0, 1, 2"))
     }
 }
 
@@ -119,36 +156,35 @@ async fn subscriptions<N: Subscriptions>(node: Arc<N>, request: Request) -> Resu
         (None, Some(query)) => SubscriptionFilter::Query(query),
         (None, None) => SubscriptionFilter::All,
     };
-    let listing = node.subscriptions(request.scope(), filter, page).await?;
+    let mut listing = node.subscriptions(request.scope(), filter, page).await?;
+    if request.is_classic() {
+        listing.items.iter_mut().for_each(|one| one.topic = one.classic_topic().into_owned());
+    }
     if is_counted { Answer::list(&listing, page) } else { Answer::filtered_list(&listing, page) }
 }
 
-async fn subscribe<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
-    subscribe_one(&*node, &request.body()?).await?;
+async fn change<N: Subscriptions>(node: Arc<N>, change: Change, request: Request) -> Result<Answer> {
+    change_one(&*node, change, &request.body()?, &request).await?;
     Answer::ok()
 }
 
-async fn subscribe_one<N: Subscriptions>(node: &N, body: &SubscribeBody) -> Result<()> {
-    if body.qos > 2 {
-        return Err(Refusal::new(Code::BadQos, "bad_qos", "QoS should be 0, 1, 2"));
-    }
-    for filter in body.filters()? {
-        if !node.subscribe(body.clientid.clone(), filter, body.qos).await? {
-            return Err(Refusal::no_client(&body.clientid));
-        }
-    }
-    Ok(())
-}
-
-async fn unsubscribe<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
-    unsubscribe_one(&*node, &request.body()?).await?;
-    Answer::ok()
-}
-
-async fn unsubscribe_one<N: Subscriptions>(node: &N, body: &SubscribeBody) -> Result<()> {
-    for filter in body.filters()? {
-        if !node.unsubscribe(body.clientid.clone(), filter).await? {
-            return Err(Refusal::no_client(&body.clientid));
+async fn change_one<N: Subscriptions>(
+    node: &N,
+    change: Change,
+    body: &SubscribeBody,
+    request: &Request,
+) -> Result<()> {
+    let Some(Value::String(id)) = &body.clientid else {
+        return Err(Refusal::bad_parameter("bad clientid: must be string"));
+    };
+    for filter in body.filters(change, request)? {
+        let has_client = match change {
+            Change::Subscribe => node.subscribe(id.clone(), filter.to_owned(), body.qos()?).await?,
+            Change::Unsubscribe => node.unsubscribe(id.clone(), filter.to_owned()).await?,
+        };
+        if !has_client {
+            let error = if request.is_classic() { "channel_not_found" } else { "not_found" };
+            return Err(Refusal { error: error.to_owned(), ..Refusal::no_client(id) });
         }
     }
     Ok(())
@@ -157,32 +193,21 @@ async fn unsubscribe_one<N: Subscriptions>(node: &N, body: &SubscribeBody) -> Re
 /// The result for one item of a list.
 #[derive(Serialize, JsonSchema)]
 struct BatchResult {
-    clientid: String,
+    clientid: Value,
     topic: String,
     code: u16,
 }
 
-impl BatchResult {
-    fn new(body: SubscribeBody, result: &Result<()>) -> BatchResult {
-        let code = result.as_ref().map_or_else(|refusal| refusal.code as u16, |()| 0);
-        BatchResult { clientid: body.clientid, topic: body.topic.or(body.topics).unwrap_or_default(), code }
-    }
-}
-
-async fn subscribe_batch<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn change_batch<N: Subscriptions>(node: Arc<N>, change: Change, request: Request) -> Result<Answer> {
     let mut results = Vec::new();
-    for body in request.body::<Vec<SubscribeBody>>()? {
-        let result = subscribe_one(&*node, &body).await;
-        results.push(BatchResult::new(body, &result));
-    }
-    Answer::data(&results)
-}
-
-async fn unsubscribe_batch<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let mut results = Vec::new();
-    for body in request.body::<Vec<SubscribeBody>>()? {
-        let result = unsubscribe_one(&*node, &body).await;
-        results.push(BatchResult::new(body, &result));
+    for item in request.body::<Vec<Value>>()? {
+        // An item that is no object lacks its client id.
+        let body: SubscribeBody = serde_json::from_value(item).unwrap_or_default();
+        let code = change_one(&*node, change, &body, &request)
+            .await
+            .map_or_else(|refusal| refusal.code as u16, |()| 0);
+        let topic = body.topic_text().to_owned();
+        results.push(BatchResult { clientid: body.clientid.unwrap_or("undefined".into()), topic, code });
     }
     Answer::data(&results)
 }

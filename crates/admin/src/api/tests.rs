@@ -23,11 +23,11 @@ fn invalid_requests_are_refused_with_a_code_and_a_message() {
     let cases = [
         ("GET", "/nothing", "", 404, 102),
         ("PUT", "/api/v4/clients", "", 405, 102),
-        ("GET", "/api/v4/clients?_page=0", "", 200, 108),
+        ("GET", "/api/v4/clients?_page=x", "", 200, 108),
         ("GET", "/api/v4/clients?_limit=x", "", 200, 108),
         ("GET", "/api/v4/clients/%ff", "", 400, 108),
         ("POST", "/api/v4/mqtt/subscribe", "{", 200, 109),
-        ("POST", "/api/v4/mqtt/subscribe", r#"{"topic":"t"}"#, 200, 107),
+        ("POST", "/api/v4/mqtt/subscribe", r#"{"topic":"t"}"#, 200, 108),
         ("POST", "/api/v4/mqtt/subscribe", r#"{"clientid":1,"topic":"t"}"#, 200, 108),
         ("POST", "/api/v4/mqtt/subscribe", r#"{"clientid":"c1","topic":"t","qos":3}"#, 200, 116),
         ("POST", "/api/v4/mqtt/subscribe", r#"{"clientid":"c1","topic":""}"#, 200, 115),

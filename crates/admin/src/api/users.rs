@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 
-use base64::Engine;
+use emqx4::lenient;
 use login::{Kind, is_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, json};
+use serde_json::{Map, Value, json};
 
 use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
@@ -19,12 +19,12 @@ use super::request::{self, Request};
 
 pub(super) fn endpoints<N: Users>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        GET "/api/v4/auth_clientid" |node, request| list(node, Kind::ClientId, request), "Lists the client ids that have a password. Filter: _like_clientid." -> Listing<UserJson> where ["_like_clientid"];
+        GET "/api/v4/auth_clientid" |node, request| list(node, Kind::ClientId, request), "Lists the client ids that have a password. Filters: clientid, _like_clientid." -> Listing<UserJson> where ["clientid", "_like_clientid"];
         GET "/api/v4/auth_clientid/{name}" |node, request| one(node, Kind::ClientId, request), "Returns one client id that has a password." -> OrNothing<UserJson>;
         POST "/api/v4/auth_clientid" |node, request| add(node, Kind::ClientId, request), "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OrDone<BTreeMap<String, String>>;
         PUT "/api/v4/auth_clientid/{name}" |node, request| update(node, Kind::ClientId, request), "Changes the password of a client id. Fields: password." (SecretJson) -> Done;
         DELETE "/api/v4/auth_clientid/{name}" |node, request| delete(node, Kind::ClientId, request), "Removes the password of a client id." -> Done;
-        GET "/api/v4/auth_username" |node, request| list(node, Kind::Username, request), "Lists the users. Filter: _like_username." -> Listing<UserJson> where ["_like_username"];
+        GET "/api/v4/auth_username" |node, request| list(node, Kind::Username, request), "Lists the users. Filters: username, _like_username." -> Listing<UserJson> where ["username", "_like_username"];
         GET "/api/v4/auth_username/{name}" |node, request| one(node, Kind::Username, request), "Returns one user." -> OrNothing<UserJson>;
         POST "/api/v4/auth_username" |node, request| add(node, Kind::Username, request), "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them." (OneOrMore<NewUser>) -> OrDone<BTreeMap<String, String>>;
         PUT "/api/v4/auth_username/{name}" |node, request| update(node, Kind::Username, request), "Changes the password of a user. Fields: password." (SecretJson) -> Done;
@@ -91,16 +91,21 @@ impl UserJson {
 
 #[derive(Deserialize, JsonSchema)]
 struct NewUser {
-    /// Client ids have `clientid` in its place.
-    #[serde(alias = "clientid")]
-    username: String,
+    #[serde(default)]
+    #[schemars(with = "String")]
+    username: Value,
+    /// In place of `username`, for a client id.
+    #[serde(default)]
+    #[schemars(with = "String")]
+    clientid: Value,
     #[serde(flatten)]
     secret: SecretJson,
 }
 
 #[derive(Deserialize, JsonSchema)]
 struct SecretJson {
-    password: Option<String>,
+    #[schemars(with = "Option<String>")]
+    password: Option<Value>,
     /// The user may also log in by SCRAM-SHA-256 and SCRAM-SHA-512. A new password keeps this.
     #[serde(default)]
     scram: bool,
@@ -111,15 +116,21 @@ struct SecretJson {
 impl SecretJson {
     fn secret(self) -> Result<Secret> {
         match (self.password, self.password_hash) {
-            (Some(password), None) if self.scram => Ok(Secret::Scram(password)),
-            (Some(password), None) => Ok(Secret::Password(password)),
-            (None, Some(hash)) => {
-                let bytes = base64::engine::general_purpose::STANDARD.decode(hash);
-                bytes.map(Secret::Exported).map_err(|_| Refusal::bad_parameter("password_hash is not base64"))
+            (Some(Value::String(password)), None) if !password.is_empty() => {
+                Ok(if self.scram { Secret::Scram(password) } else { Secret::Password(password) })
             }
-            _ => Err(Refusal::new(Code::MissingParameter, "missing_parameter", "missing field `password`")),
+            (None, Some(hash)) => lenient::base64(&hash)
+                .map(Secret::Exported)
+                .ok_or_else(|| Refusal::bad_parameter("password_hash is not base64")),
+            _ => Err(Refusal::new(Code::Unnumbered, "password", "a password that is not empty is needed")),
         }
     }
+}
+
+/// Returns the field of that kind, or else the other one.
+fn name_field<'a>(kind: Kind, username: &'a Value, clientid: &'a Value) -> &'a Value {
+    let (own, other) = if kind == Kind::ClientId { (clientid, username) } else { (username, clientid) };
+    if own.is_null() { other } else { own }
 }
 
 /// Returns the name if a user, client id or address may have it.
@@ -130,23 +141,31 @@ pub(super) fn valid_name(name: &str) -> Result<&str> {
 
 async fn list<N: Users>(node: Arc<N>, kind: Kind, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    match request.query(&format!("_like_{}", kind.word())) {
-        Some(part) if request.is_classic() => {
-            Answer::filtered_list(&node.users(kind, part, page).await?, page)
-        }
-        part => Answer::list(&node.users(kind, part.unwrap_or_default(), page).await?, page),
+    let (name, part) = (request.query(kind.word()), request.query(&format!("_like_{}", kind.word())));
+    // As in 4.4, a whole name overrides a part.
+    let listing = match name {
+        Some(name) => page.of(find(&*node, kind, name).await?.into_iter()),
+        None => node.users(kind, part.unwrap_or_default(), page).await?,
+    };
+    if request.is_classic() && name.or(part).is_some() {
+        Answer::filtered_list(&listing, page)
+    } else {
+        Answer::list(&listing, page)
     }
 }
 
 async fn one<N: Users>(node: Arc<N>, kind: Kind, request: Request) -> Result<Answer> {
-    let name = request.path_part("name");
-    let all = node.users(kind, &name, Page { page: 1, limit: usize::MAX }).await?.items;
-    let is_it =
-        |user: &UserJson| [&user.username, &user.clientid].into_iter().flatten().any(|one| *one == name);
-    match all.into_iter().find(is_it) {
+    match find(&*node, kind, &request.path_part("name")).await? {
         Some(user) => Answer::data(&user),
         None => Answer::data(&json!({})),
     }
+}
+
+async fn find<N: Users>(node: &N, kind: Kind, name: &str) -> Result<Option<UserJson>> {
+    let all = node.users(kind, name, Page { page: 1, limit: usize::MAX }).await?.items;
+    Ok(all
+        .into_iter()
+        .find(|user| [&user.username, &user.clientid].into_iter().flatten().any(|one| one == name)))
 }
 
 async fn add<N: Users>(node: Arc<N>, kind: Kind, request: Request) -> Result<Answer> {
@@ -156,16 +175,22 @@ async fn add<N: Users>(node: Arc<N>, kind: Kind, request: Request) -> Result<Ans
     };
     let mut results = Map::new();
     for item in items {
-        let user: NewUser = request::item(item)?;
-        let name = user.username.clone();
-        let result = add_one(&*node, kind, user).await;
-        results.insert(name, result.map_or_else(|refusal| refusal.error, |()| "ok".to_owned()).into());
+        let name =
+            name_field(kind, &item["username"], &item["clientid"]).as_str().unwrap_or("undefined").to_owned();
+        let result = match add_one(&*node, kind, item).await {
+            Ok(()) => "ok".to_owned(),
+            Err(refusal) if request.is_classic() => format!("{{error,{}}}", refusal.error),
+            Err(refusal) => refusal.error,
+        };
+        results.entry(name).or_insert(result.into());
     }
     Answer::data(&results)
 }
 
-async fn add_one<N: Users>(node: &N, kind: Kind, user: NewUser) -> Result<()> {
-    let name = valid_name(&user.username)?;
+async fn add_one<N: Users>(node: &N, kind: Kind, item: Value) -> Result<()> {
+    let user: NewUser = request::item(item)?;
+    let name = valid_name(name_field(kind, &user.username, &user.clientid).as_str().unwrap_or_default());
+    let name = name.map_err(|refusal| Refusal::new(Code::Unnumbered, "login", refusal.message))?;
     if node.add_user(kind, name.to_owned(), user.secret.secret()?).await? {
         return Ok(());
     }

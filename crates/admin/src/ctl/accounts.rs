@@ -58,7 +58,8 @@ fn lookup(call: &mut Call<'_>) -> Outcome {
 }
 
 fn insert(call: &mut Call<'_>) -> Outcome {
-    let body = json!({"app_id": call.arg(0), "name": call.arg(1), "status": true});
+    let body =
+        json!({"app_id": call.arg(0), "name": call.arg(1), "desc": "Application user", "status": true});
     let made: Value = call.api.send(Method::POST, "/api/v4/apps", Some(body)).map_err(with_text_of_4_4)?;
     let text = format!("AppSecret: {}\n", made["secret"].as_str().unwrap_or_default());
     call.print(&made, text)

@@ -36,7 +36,9 @@ fn routes(call: &mut Call<'_>) -> Outcome {
 }
 
 fn subscription_line(subscription: &Subscription) -> String {
-    format!("{} -> {}\n", plain(&subscription.clientid), plain(&subscription.topic))
+    // As in 4.4 the line has no group. `--json` has.
+    let (_, filter) = subscription.group_and_filter();
+    format!("{} -> {}\n", plain(&subscription.clientid), plain(filter))
 }
 
 fn list(call: &mut Call<'_>) -> Outcome {

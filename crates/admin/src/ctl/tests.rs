@@ -188,8 +188,8 @@ fn commands_have_the_texts_and_exit_statuses_of_4_4() {
         ("routes show ''", 0, String::new()),
         ("topics list", 0, "t/# -> emqx@s1.emqx.io\nt/# -> emqx@s2.emqx.io\nu -> emqx@s1.emqx.io\n".into()),
         ("topics show u", 0, "u -> emqx@s1.emqx.io\n".into()),
-        ("subscriptions list", 0, "c1 -> t/1\nc1 -> t/2\nc2 -> $share/g/t\n".into()),
-        ("subscriptions show c2", 0, "c2 -> $share/g/t\n".into()),
+        ("subscriptions list", 0, "c1 -> t/1\nc1 -> t/2\nc2 -> t\n".into()),
+        ("subscriptions show c2", 0, "c2 -> t\n".into()),
         ("subscriptions show c9", 1, "Not Found.\n".into()),
         ("subscriptions add c1 t/3 1", 0, "ok\n".into()),
         ("subscriptions add c9 t/3 1", 1, "Error: Channel not found!".into()),
@@ -766,7 +766,7 @@ fn accounts_of_operators_are_administered() {
     let harness = Harness::new(FakeNode::default());
     let (status, out, _) = harness.run("mgmt insert ci Builds");
     assert!(status == 0 && out.starts_with("AppSecret: ") && out.len() == 44, "{out}");
-    let line = "app_id: ci, secret: ******, name: Builds, desc: , status: true, expired: undefined, role: administrator\n";
+    let line = "app_id: ci, secret: ******, name: Builds, desc: Application user, status: true, expired: undefined, role: administrator\n";
     assert_eq!(harness.run("mgmt list").1, line);
     for command in ["mgmt role ci viewer", "mgmt update ci false", "mgmt secret ci another"] {
         assert_eq!(harness.run(command), (0, "update successfully.\n".into(), String::new()), "{command}");

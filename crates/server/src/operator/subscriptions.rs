@@ -146,6 +146,12 @@ impl Operator {
 
     async fn local_unsubscribe(&self, id: String, filter: String) -> bool {
         let command = |reply| ShardCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
-        self.change_session(&id, command).await
+        if self.change_session(&id, command).await {
+            return true;
+        }
+        // As in 4.4 it is no error if the client lacks the subscription.
+        let first = Part { skip: 0, limit: 1, bytes: usize::MAX };
+        let found = self.select_clients(Chosen::ClientId(id), Items::Clients, first).await;
+        found.count > 0 && self.subscriptions_of(found.ids).await.iter().all(|one| one.topic != filter)
     }
 }
