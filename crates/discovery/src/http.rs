@@ -11,10 +11,8 @@ use rustls::ClientConfig;
 use crate::tls::{self, TlsFiles};
 use config::ClientTls;
 
-/// Time limit for connecting.
-pub const CONNECT_LIMIT: Duration = Duration::from_secs(1);
-/// Time limit for a whole answer, unless a request sets another.
-pub const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+/// Time limit for a whole request with DNS, TCP and TLS, unless the request sets another. A lost DNS query is repeated after 5 s.
+const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 /// Longest accepted answer.
 pub const ANSWER_BYTES_MAX: usize = 8 << 20;
 /// Files in which Linux distributions keep the trusted certificate authorities.
@@ -28,8 +26,7 @@ const SYSTEM_AUTHORITIES: [&str; 3] =
 pub fn client(encrypted: bool, files: &ClientTls) -> Result<reqwest::Client, String> {
     let builder = reqwest::Client::builder()
         .no_proxy()
-        .connect_timeout(CONNECT_LIMIT)
-        .timeout(ANSWER_LIMIT)
+        .timeout(REQUEST_LIMIT)
         .redirect(reqwest::redirect::Policy::limited(3));
     let builder =
         if encrypted { builder.tls_backend_preconfigured(tls(files)?.as_ref().clone()) } else { builder };

@@ -287,7 +287,9 @@ impl Server {
         if let Ok(token) = std::fs::read_to_string(Path::new(ACCOUNT).join("token")) {
             request = request.bearer_auth(token.replace(['\n', '\r'], ""));
         }
-        request.send().await.map_err(|e| http::explain(&e))
+        // The long limit of a watch is for its body, not for the connection.
+        let answer = tokio::time::timeout(LIST_LIMIT, request.send()).await;
+        answer.map_err(|_| "no answer in time")?.map_err(|e| http::explain(&e))
     }
 }
 

@@ -12,6 +12,9 @@ use super::grpc::{self, Failure};
 use super::messages::{Empty, Login, Range, Token};
 use config::{ClientTls, Secret};
 
+/// Time limit for a request to one server, with the connection. The next server is asked after it.
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+
 /// Client for the etcd servers of the settings.
 pub(super) struct Client {
     servers: Vec<String>,
@@ -46,7 +49,7 @@ impl Client {
         let Some(version) = version else {
             // Some servers offer only gRPC on this port.
             let request = Range { key: b"version".to_vec(), range_end: Vec::new() };
-            let answer = self.v3_of_any::<Empty>("etcdserverpb.KV/Range", &request, http::ANSWER_LIMIT).await;
+            let answer = self.v3_of_any::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
             return match (answer, response) {
                 (Ok(_) | Err(Failure::Refused(..)), _) => Ok(true),
                 (Err(Failure::Unreached(_)), Err(why)) => Err(why),
@@ -74,7 +77,7 @@ impl Client {
         request: &impl Message,
         limit: Option<Duration>,
     ) -> Result<A, String> {
-        let limit = limit.map_or(http::ANSWER_LIMIT, |limit| limit.div_f64(self.servers.len() as f64));
+        let limit = limit.map_or(ANSWER_LIMIT, |limit| limit.div_f64(self.servers.len() as f64));
         for attempt in 0..2 {
             if self.login.is_some() && self.token.borrow().is_none() {
                 self.log_in().await?;
@@ -95,7 +98,7 @@ impl Client {
     async fn log_in(&self) -> Result<(), String> {
         let Some((name, password)) = &self.login else { return Ok(()) };
         let request = Login { name: name.clone(), password: password.reveal().to_owned() };
-        match self.v3_of_any("etcdserverpb.Auth/Authenticate", &request, http::ANSWER_LIMIT).await {
+        match self.v3_of_any("etcdserverpb.Auth/Authenticate", &request, ANSWER_LIMIT).await {
             Ok(Token { token }) => {
                 *self.token.borrow_mut() = Some(token);
                 Ok(())
@@ -175,7 +178,7 @@ impl Client {
     ) -> Result<(StatusCode, Value), String> {
         // Create a new client for each request: the certificate files may have changed.
         let client = http::client(server.starts_with("https"), &self.ssl)?;
-        let mut request = client.request(method.clone(), format!("{server}{path}"));
+        let mut request = client.request(method.clone(), format!("{server}{path}")).timeout(ANSWER_LIMIT);
         match body {
             Body::None => {}
             Body::Form(fields) => {

@@ -43,10 +43,7 @@ pub(super) async fn call<A: Message + Default>(
         let uri: Uri = format!("{server}/{method}").parse().map_err(|_| unreached("it is no address"))?;
         let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
         let port = uri.port_u16().unwrap_or(PORT);
-        let tcp = timeout(http::CONNECT_LIMIT, TcpStream::connect((host.as_str(), port)))
-            .await
-            .map_err(|_| unreached("no answer in time"))?
-            .map_err(|why| unreached(&why))?;
+        let tcp = TcpStream::connect((host.as_str(), port)).await.map_err(|why| unreached(&why))?;
         let mut request = Request::builder().method(Method::POST).uri(&uri);
         request = request.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
         if let Some(token) = token {
