@@ -176,7 +176,7 @@ fn postgresql_fails() {
     let server = postgresql::Server::new();
     survives_all_faults(
         "pgsql",
-        &format!("{QUERIES}\ndatabase = postgres"),
+        &format!("{QUERIES}\ndatabase = postgres\nquery_timeout = 3s"),
         server.port,
         (VERIFY, server.port),
     );
@@ -232,4 +232,45 @@ fn a_web_service_fails() {
     let lines =
         "auth_req.url = http://back-end.test:PORT/\nacl_req.url = http://back-end.test:PORT/\ntimeout = 3s";
     survives_with_impostor("http", lines, port, "ssl.verify = true", dir.path());
+}
+
+const REDIS: &str = "password_hash = plain\nauth_cmd = HMGET u:%u password";
+
+#[test]
+fn errors_for_all_clients_raise_the_alarm_and_those_of_one_client_do_not() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = redis::server(dir.path(), port, "--user admin on nopass ~* +@all");
+    let run = |command: &str| {
+        redis::run(port, &format!("--user admin --pass x {command}").split(' ').collect::<Vec<_>>());
+    };
+    let node = start("redis", &format!("server = 127.0.0.1:{port}\n{REDIS}"));
+    let is_admitted =
+        |name: &str| matches!(node.connect("c").login(name, "x").answer().1, Packet::Connack { code: 0, .. });
+    let has_alarm = || node.ctl(&["alarms", "list"]).out.contains("login_back_end_down/redis");
+    run("MSET u:a 1 u:b 1 u:c 1 u:d 1 u:e 1");
+    assert!((0..20).all(|_| !is_admitted("a")) && !has_alarm() && is_admitted("good"));
+
+    assert!(!["a", "b", "c", "d", "e"].into_iter().any(is_admitted));
+    until("five users with bad data raise the alarm", has_alarm);
+    assert!(is_admitted("good"), "they cause no pause");
+    until("the alarm ends", || !has_alarm());
+    for (damage, repair) in [("-hmget", "+hmget"), (">secret", "nopass")] {
+        run(&format!("ACL SETUSER default {damage}"));
+        run("CLIENT KILL USER default");
+        until("the alarm is raised", || !is_admitted("good") && has_alarm());
+        run(&format!("ACL SETUSER default {repair}"));
+        until("the alarm ends", || is_admitted("good") && !has_alarm());
+    }
+}
+
+#[test]
+fn a_long_time_limit_of_a_back_end_is_not_cut_short() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = redis::server(dir.path(), port, "");
+    let node = start(
+        "redis",
+        &format!("server = 127.0.0.1:{port}\n{REDIS}\nauth_cmd = BLPOP empty 17\nquery_timeout = 1m"),
+    );
+    let answer = node.connect("c").login("stranger", "x").send().packet_within(2 * LOGIN_LIMIT);
+    assert!(matches!(answer, Some(Packet::Connack { code: 0, .. })), "{answer:?}");
 }

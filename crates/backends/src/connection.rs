@@ -1,73 +1,92 @@
 //! A connection to a server that carries the questions of many clients. Libraries speak the protocol on it.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use config::{BackEndTls, ServerAddress};
 use platform::background::in_steps;
 use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 
+use crate::failover::hedge;
 use crate::tls;
 
-/// Time limit for opening a connection to one server, with the TLS handshake and the node's own login.
-const OPEN_LIMIT: Duration = Duration::from_secs(5);
+/// Time until the next address of a name is tried too (RFC 8305, 5).
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// Addresses of servers that have the same data and the same TLS settings.
-#[derive(Clone)]
-pub struct Servers {
-    pub addresses: Vec<ServerAddress>,
-    pub tls: Option<(Arc<ClientConfig>, BackEndTls)>,
+/// The time limits in the settings of a back end.
+#[derive(Clone, Copy)]
+pub struct TimeLimits {
+    /// For a new connection, with DNS, TLS and the node's own login.
+    pub connect: Duration,
+    pub answer: Duration,
 }
 
-impl Servers {
-    /// Reads the files for TLS.
+impl TimeLimits {
+    /// Returns the time for a new connection and two queries: a login also asks for superusers, and a lost query is repeated.
+    pub fn of_question(self) -> Duration {
+        self.answer.saturating_mul(2).saturating_add(self.connect)
+    }
+
+    /// Opens a connection within its limit.
+    pub async fn connecting<T>(self, opening: impl Future<Output = Result<T, String>>) -> Result<T, String> {
+        timeout(self.connect, opening)
+            .await
+            .map_err(|_| format!("no connection in {} s", self.connect.as_secs_f32()))?
+    }
+
+    /// Waits for an answer within its limit.
+    pub async fn answering<T>(self, asking: impl Future<Output = T>) -> Result<T, String> {
+        timeout(self.answer, asking)
+            .await
+            .map_err(|_| format!("no answer in {} s", self.answer.as_secs_f32()))
+    }
+}
+
+/// A server, and the settings for connections to it.
+#[derive(Clone)]
+pub struct Server {
+    pub address: ServerAddress,
+    pub tls: Option<(Arc<ClientConfig>, BackEndTls)>,
+    pub limits: TimeLimits,
+}
+
+impl Server {
+    /// Returns the servers of a back end. Reads the files for TLS.
     ///
     /// # Errors
     /// The file that cannot be used, and the reason.
-    pub fn new(addresses: &[ServerAddress], tls: Option<&BackEndTls>) -> Result<Servers, String> {
-        let tls = tls.map(|settings| Ok::<_, String>((tls::client(settings)?, settings.clone())));
-        Ok(Servers { addresses: addresses.to_vec(), tls: tls.transpose()? })
+    pub fn all(
+        addresses: &[ServerAddress],
+        tls: Option<&BackEndTls>,
+        limits: TimeLimits,
+    ) -> Result<Vec<Server>, String> {
+        let tls =
+            tls.map(|settings| Ok::<_, String>((tls::client(settings)?, settings.clone()))).transpose()?;
+        Ok(addresses
+            .iter()
+            .map(|address| Server { address: address.clone(), tls: tls.clone(), limits })
+            .collect())
     }
 
-    /// Opens a connection to the first server that lets `open` succeed.
-    ///
-    /// # Errors
-    /// The reasons of all servers, with their addresses.
-    pub async fn first<'a, T, Opening>(
-        &'a self,
-        open: impl Fn(&'a ServerAddress) -> Opening,
-    ) -> Result<T, String>
-    where
-        Opening: Future<Output = Result<T, String>>,
-    {
-        let mut reasons = Vec::new();
-        for address in &self.addresses {
-            match timeout(OPEN_LIMIT, open(address)).await {
-                Ok(Ok(opened)) => return Ok(opened),
-                Ok(Err(why)) => reasons.push(format!("{address}: {why}")),
-                Err(_) => reasons.push(format!("{address}: no connection in {} s", OPEN_LIMIT.as_secs())),
-            }
-        }
-        Err(reasons.join("; "))
+    /// Opens a TCP connection.
+    pub async fn connect(&self) -> Result<TcpStream, String> {
+        connect(&self.address.host, self.address.port, 0).await
     }
 
-    /// Begins TLS with a server, if the settings want it.
+    /// Begins TLS, if the settings want it.
     ///
     /// # Errors
     /// The reason, such as a refused certificate.
-    pub async fn encrypt(
-        &self,
-        address: &ServerAddress,
-        socket: TcpStream,
-    ) -> Result<Box<dyn Stream>, String> {
+    pub async fn encrypt(&self, socket: TcpStream) -> Result<Box<dyn Stream>, String> {
         let Some((config, settings)) = &self.tls else { return Ok(Box::new(socket)) };
-        let name = tls::server_name(settings, &address.host)?;
+        let name = tls::server_name(settings, &self.address.host)?;
         let stream = TlsConnector::from(config.clone()).connect(name, socket).await;
         Ok(Box::new(stream.map_err(|why| format!("TLS: {why}"))?))
     }
@@ -76,13 +95,19 @@ impl Servers {
 pub trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
 
-/// Connects to a server. Its name is looked up each time.
+/// Connects to any address of a host, beginning with the one at the index `first`. The name is looked up each time.
 ///
 /// # Errors
 /// The reason.
-pub async fn connect(address: &ServerAddress) -> Result<TcpStream, String> {
-    let socket = TcpStream::connect((address.host.as_str(), address.port)).await;
-    let socket = socket.map_err(|why| why.to_string())?;
+pub async fn connect(host: &str, port: u16, first: usize) -> Result<TcpStream, String> {
+    let addresses: Vec<_> = lookup_host((host, port)).await.map_err(|why| why.to_string())?.collect();
+    let attempt = |number: usize| {
+        let address = addresses[(first + number) % addresses.len()];
+        async move { TcpStream::connect(address).await.map_err(|why| why.to_string()) }
+    };
+    let mut errors = Vec::new();
+    let socket = hedge(addresses.len(), NEXT_ADDRESS_AFTER, attempt, &mut errors).await;
+    let socket = socket.ok_or_else(|| errors.pop().unwrap_or_else(|| "the name has no address".into()))?;
     socket.set_nodelay(true).map_err(|why| why.to_string())?;
     Ok(socket)
 }
@@ -93,6 +118,8 @@ pub struct Connection<Handle> {
     pub handle: Handle,
     driver: AbortHandle,
     opened_at: Instant,
+    /// A question has ended without an answer, so new questions get another connection.
+    is_retired: AtomicBool,
 }
 
 impl<Handle> Connection<Handle> {
@@ -102,6 +129,7 @@ impl<Handle> Connection<Handle> {
             handle,
             driver: tokio::spawn(in_steps(driver)).abort_handle(),
             opened_at: Instant::now(),
+            is_retired: AtomicBool::new(false),
         }
     }
 }
@@ -109,6 +137,17 @@ impl<Handle> Connection<Handle> {
 impl<Handle> Drop for Connection<Handle> {
     fn drop(&mut self) {
         self.driver.abort();
+    }
+}
+
+/// Retires a connection unless its question is answered, also if the question is dropped as another server was faster.
+struct Unanswered<'a>(Option<&'a AtomicBool>);
+
+impl Drop for Unanswered<'_> {
+    fn drop(&mut self) {
+        if let Some(is_retired) = self.0 {
+            is_retired.store(true, Ordering::Relaxed);
+        }
     }
 }
 
@@ -122,7 +161,7 @@ pub trait Open: Send + Sync {
 /// A connection that all questions share. The first question opens it, and the next one after its loss.
 pub struct Shared<Opener: Open> {
     opener: Opener,
-    answer_limit: Duration,
+    limits: TimeLimits,
     state: Mutex<State<Opener::Handle>>,
 }
 
@@ -133,8 +172,8 @@ struct State<Handle> {
 }
 
 impl<Opener: Open> Shared<Opener> {
-    pub fn new(opener: Opener, answer_limit: Duration) -> Shared<Opener> {
-        Shared { opener, answer_limit, state: Mutex::new(State { connection: None, failed: None }) }
+    pub fn new(opener: Opener, limits: TimeLimits) -> Shared<Opener> {
+        Shared { opener, limits, state: Mutex::new(State { connection: None, failed: None }) }
     }
 
     /// Asks a question. If an older connection is lost meanwhile, a new one gets the question once more.
@@ -151,12 +190,14 @@ impl<Opener: Open> Shared<Opener> {
         let begun = Instant::now();
         loop {
             let connection = self.connection(begun).await?;
-            let why = match timeout(self.answer_limit, question(connection.handle.clone())).await {
-                Ok(Ok(answer)) => return Ok(answer),
-                Ok(Err(why)) => why,
-                Err(_) => format!("no answer in {} s", self.answer_limit.as_secs_f32()),
+            let mut unanswered = Unanswered(Some(&connection.is_retired));
+            let why = match self.limits.answering(question(connection.handle.clone())).await {
+                Ok(Ok(answer)) => {
+                    unanswered.0.take();
+                    return Ok(answer);
+                }
+                Ok(Err(why)) | Err(why) => why,
             };
-            self.state.lock().await.connection.take_if(|current| Arc::ptr_eq(current, &connection));
             if connection.opened_at >= begun {
                 return Err(why);
             }
@@ -166,13 +207,14 @@ impl<Opener: Open> Shared<Opener> {
     /// Returns the connection for a question that has begun then.
     async fn connection(&self, begun: Instant) -> Result<Arc<Connection<Opener::Handle>>, String> {
         let mut state = self.state.lock().await;
-        if let Some(connection) = state.connection.as_ref().filter(|open| !open.driver.is_finished()) {
+        state.connection.take_if(|open| open.driver.is_finished() || open.is_retired.load(Ordering::Relaxed));
+        if let Some(connection) = &state.connection {
             return Ok(connection.clone());
         }
         if let Some((_, why)) = state.failed.as_ref().filter(|(at, _)| *at >= begun) {
             return Err(why.clone());
         }
-        match self.opener.open().await {
+        match self.limits.connecting(self.opener.open()).await {
             Ok(connection) => Ok(state.connection.insert(Arc::new(connection)).clone()),
             Err(why) => {
                 state.failed = Some((Instant::now(), why.clone()));

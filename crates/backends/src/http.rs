@@ -4,6 +4,7 @@ mod connections;
 
 use std::borrow::Cow;
 use std::fmt::Write;
+use std::time::Duration;
 
 use broker::access::{Operation, Verdict};
 use config::{HttpBackEnd, HttpRequest};
@@ -14,7 +15,8 @@ use hyper::{Method, Request, StatusCode, Uri};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use serde_json::Value;
 
-use connections::{Answer, Connections};
+use crate::connection::TimeLimits;
+use connections::{Answer, BODY_BYTES_MAX, Connections};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
@@ -27,6 +29,7 @@ pub struct WebService {
     login: Option<Endpoint>,
     superuser: Option<Endpoint>,
     right: Option<Endpoint>,
+    limits: TimeLimits,
 }
 
 impl WebService {
@@ -45,6 +48,7 @@ impl WebService {
             login: open(&settings.login)?,
             superuser: open(&settings.superuser)?,
             right: open(&settings.right)?,
+            limits: TimeLimits { connect: settings.connect_timeout, answer: settings.timeout },
         })
     }
 
@@ -55,6 +59,12 @@ impl WebService {
         };
         let denial = match status.as_u16() {
             200 if body == "ignore" => return Ok(LoginAnswer::Unknown),
+            // Without its mountpoint the client would reach the topics of others.
+            200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
+                let why =
+                    format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
+                return Err(Fault::BadAnswer(why));
+            }
             200 => {
                 let mountpoint = mountpoint(&body);
                 // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
@@ -74,7 +84,7 @@ impl WebService {
             429 => Denial::Banned,
             502 | 503 => return Err(endpoint.is_out_of_order(status)),
             504 => Denial::ServerBusy,
-            // Not a fault of the service: a client with an odd name must not bring it into the reputation of being down.
+            // Not a fault of the service: a client with an odd name must not cause a pause.
             _ => {
                 tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
                 Denial::ServerUnavailable
@@ -113,6 +123,10 @@ impl WebService {
 impl BackEnd for WebService {
     fn name(&self) -> &'static str {
         "http"
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.limits.of_question()
     }
 
     fn login<'a>(

@@ -1,13 +1,14 @@
 //! Login by a signed token (`emqx_auth_jwt` of 4.4).
 
+mod jwk;
 mod key_set;
 mod keys;
 mod rights;
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
 use broker::access::{Operation, Verdict};
 use config::JwtBackEnd;
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, TokenRights};
@@ -21,6 +22,7 @@ const SHIPPED_SECRET: &str = "emqxsecret";
 /// Longest token that a shard checks itself, and its longest signature: that of RSA with 4,096 bits.
 const QUICK_TOKEN_BYTES: usize = 4 << 10;
 const QUICK_SIGNATURE_BYTES: usize = 512;
+const ED25519_SIGNATURE_BYTES: usize = 64;
 
 /// Keys that vouch for tokens, and the claims that a token must have.
 pub struct Tokens {
@@ -53,8 +55,11 @@ impl Tokens {
                 keys::read(path).map_err(|why| format!("auth.jwt.pubkey: {}: {why}", path.display()))?,
             );
         }
-        let key_set =
-            settings.jwks.as_ref().map(|(url, interval)| KeySet::new(url, *interval)).transpose()?;
+        let key_set = settings
+            .jwks
+            .as_ref()
+            .map(|(url, interval)| KeySet::new(url, *interval, settings.jwks_timeout))
+            .transpose()?;
         Ok(Tokens { settings: settings.clone(), fixed, key_set })
     }
 
@@ -98,7 +103,7 @@ impl Tokens {
         if self.settings.from_username { client.username.as_deref().map(str::as_bytes) } else { password }
     }
 
-    /// Compares the claims of `verify_claims`, which must be texts.
+    /// Compares the claims of `verify_claims`, which must be texts. `aud` may be a list of them (RFC 7519 §4.1.3).
     fn has_claims(&self, client: &ClientProfile, claims: &Value) -> bool {
         self.settings.claims.iter().all(|(name, wanted)| {
             let wanted = match wanted.as_str() {
@@ -106,7 +111,11 @@ impl Tokens {
                 "%c" => Some(client.client_id.as_str()),
                 text => Some(text),
             };
-            wanted.is_some() && claims.get(name).and_then(Value::as_str) == wanted
+            let is_wanted = |claim: &Value| wanted.is_some() && claim.as_str() == wanted;
+            match &claims[name] {
+                Value::Array(audiences) if name == "aud" => audiences.iter().any(is_wanted),
+                claim => is_wanted(claim),
+            }
         })
     }
 }
@@ -114,6 +123,11 @@ impl Tokens {
 impl BackEnd for Tokens {
     fn name(&self) -> &'static str {
         "jwt"
+    }
+
+    /// A login may wait for a fetch that is under way, and for its own.
+    fn time_limit(&self) -> Duration {
+        self.settings.jwks_timeout.saturating_mul(2)
     }
 
     fn login<'a>(
@@ -186,12 +200,16 @@ impl<'a> Token<'a> {
 
     /// Returns whether one of the keys has signed the token, with an algorithm of that key.
     fn is_signed(&self, keys: &[Key]) -> bool {
-        keys.iter().any(|key| key.algorithm == self.algorithm && key.has_signed(self.signed, &self.signature))
+        keys.iter().any(|key| key.serves(&self.algorithm) && key.has_signed(self.signed, &self.signature))
     }
 
     /// Returns whether the check of its signature takes no more than about 0.1 ms.
     fn is_quick(&self) -> bool {
-        !matches!(&*self.algorithm, "ES384" | "ES512") && self.signature.len() <= QUICK_SIGNATURE_BYTES
+        match &*self.algorithm {
+            "ES384" | "ES512" | "ES256K" => false,
+            "EdDSA" | "Ed25519" | "Ed448" => self.signature.len() == ED25519_SIGNATURE_BYTES,
+            _ => self.signature.len() <= QUICK_SIGNATURE_BYTES,
+        }
     }
 
     fn claims(&self) -> Option<Value> {
@@ -199,8 +217,10 @@ impl<'a> Token<'a> {
     }
 }
 
+/// Decodes base64url, and the output of ordinary encoders: with padding, `+` and `/`.
 fn decode(text: &[u8]) -> Option<Vec<u8>> {
-    BASE64_URL_SAFE_NO_PAD.decode(text).ok()
+    let text = text.strip_suffix(b"==").or_else(|| text.strip_suffix(b"=")).unwrap_or(text);
+    BASE64_URL_SAFE_NO_PAD.decode(text).or_else(|_| BASE64_STANDARD_NO_PAD.decode(text)).ok()
 }
 
 /// Checks `exp`, `iat` and `nbf`, if they are there, with no tolerance for clocks.

@@ -1,35 +1,34 @@
 //! LDAP: a directory with an entry for each client, which has its password hash and its rights.
 
+mod codes;
 mod directory;
 mod stored_password;
+
+use std::time::Duration;
 
 use broker::access::rules::covers;
 use broker::access::{Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
-use ldap3::{SearchEntry, dn_escape, ldap_escape};
+use ldap3::{SearchEntry, dn_escape, ldap_escape, parse_filter};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use serde_json::Value;
 
-use crate::connection::{Servers, Shared};
+use crate::connection::{Server, Shared, TimeLimits};
+use crate::failover::Failover;
 use crate::placeholders::subject;
 use crate::rule;
+use codes::{INSUFFICIENT_ACCESS_RIGHTS, NO_SUCH_OBJECT, OF_ACCOUNT, REFERRAL, SIZE_LIMIT_EXCEEDED, SUCCESS};
 use directory::{Binds, Directory, result, search};
 
 const USER: &str = "${user}";
 /// The attribute with rules of EMQX 5. A directory whose schema lacks it leaves it out (RFC 4511, 4.5.1.8).
 const RULES: &str = "mqttAclRule";
-
-// Result codes (RFC 4511, appendix A).
-const SUCCESS: u32 = 0;
-const SIZE_LIMIT_EXCEEDED: u32 = 4;
-const NO_SUCH_OBJECT: u32 = 32;
-const INAPPROPRIATE_AUTHENTICATION: u32 = 48;
-const INVALID_CREDENTIALS: u32 = 49;
-const INSUFFICIENT_ACCESS_RIGHTS: u32 = 50;
-const UNWILLING_TO_PERFORM: u32 = 53;
+/// A filter that no entry matches.
+const NOTHING: &str = "(!(objectClass=*))";
 
 pub struct Ldap {
-    searches: Shared<Directory>,
+    searches: Failover<Shared<Directory>>,
+    limits: TimeLimits,
     /// `bind_as_user` is on.
     binds: Option<Binds>,
     base_dn: String,
@@ -39,21 +38,36 @@ pub struct Ldap {
 
 impl Ldap {
     /// # Errors
-    /// A text for the operator: a file for TLS cannot be used.
+    /// A text for the operator: a file for TLS cannot be used, or the key of a filter is no attribute.
     pub fn new(settings: &LdapBackEnd) -> Result<Ldap, String> {
-        let servers = Servers::new(&settings.addresses, settings.tls.as_ref())
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.timeout };
+        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)
             .map_err(|why| format!("auth.ldap: {why}"))?;
         let fixed = |text: &str| {
             text.replace("${username_attr}", &settings.username_attribute)
                 .replace("${device_dn}", &settings.device_dn)
         };
-        let filter = |filter: &LdapFilter| LdapFilter { value: fixed(&filter.value), ..filter.clone() };
+        let filter = |filter: &LdapFilter| LdapFilter {
+            key: fixed(&filter.key),
+            value: fixed(&filter.value),
+            ..*filter
+        };
+        let filters: Vec<_> = settings.filters.iter().map(filter).collect();
+        if let Some(wrong) = filters.iter().find(|filter| !is_attribute(&filter.key.replace(USER, "a"))) {
+            return Err(format!(
+                "auth.ldap.filters: the key {:?} is not the name of an attribute",
+                wrong.key
+            ));
+        }
         let account = Some((settings.bind_dn.clone(), settings.bind_password.clone()));
         Ok(Ldap {
-            searches: Shared::new(Directory { servers: servers.clone(), account }, settings.timeout),
-            binds: settings.bind_as_user.then(|| Binds::new(servers, settings.pool, settings.timeout)),
+            searches: Failover::new(&servers, |server| {
+                Shared::new(Directory { server, account: account.clone() }, limits)
+            }),
+            limits,
+            binds: settings.bind_as_user.then(|| Binds::new(&servers, settings.pool)),
             base_dn: fixed(&settings.base_dn),
-            filters: settings.filters.iter().map(filter).collect(),
+            filters,
             password_attribute: settings.password_attribute.clone(),
         })
     }
@@ -61,7 +75,8 @@ impl Ldap {
     /// Searches the entry of a user.
     async fn entry(&self, username: &str, attributes: &[&str]) -> Result<Option<SearchEntry>, Fault> {
         let (base, filter) = (self.base_dn.replace(USER, &dn_escape(username)), self.filter(username));
-        let found = self.searches.ask(|handle| search(handle, &base, &filter, attributes)).await;
+        let found =
+            self.searches.ask(|server| server.ask(|handle| search(handle, &base, &filter, attributes))).await;
         let (mut entries, end) = found.map_err(no_answer)?;
         match (end.rc, entries.len()) {
             (NO_SUCH_OBJECT, _) | (SUCCESS, 0) => Ok(None),
@@ -69,6 +84,9 @@ impl Ldap {
             (SUCCESS | SIZE_LIMIT_EXCEEDED, _) => Err(Fault::BadAnswer(format!(
                 "the directory has more than one entry for the user {username:?}"
             ))),
+            (REFERRAL | INSUFFICIENT_ACCESS_RIGHTS, _) => {
+                Err(Fault::BadQuery(format!("the directory refuses the search: {}", result(&end))))
+            }
             _ => Err(Fault::BadAnswer(format!("the directory refuses the search: {}", result(&end)))),
         }
     }
@@ -76,7 +94,13 @@ impl Ldap {
     /// Joins the conditions from left to right.
     fn filter(&self, username: &str) -> String {
         let equal = |filter: &LdapFilter| {
-            format!("({}={})", filter.key, ldap_escape(filter.value.replace(USER, username)))
+            let key = filter.key.replace(USER, username);
+            // Names of attributes have no escapes, so other characters of a user name would become syntax of the filter.
+            let is_plain = || username.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+            if filter.key.contains(USER) && !(is_plain() && is_attribute(&key)) {
+                return NOTHING.to_owned();
+            }
+            format!("({key}={})", ldap_escape(filter.value.replace(USER, username)))
         };
         let mut filters = self.filters.iter();
         let first = filters.next().map(equal).unwrap_or_default();
@@ -103,14 +127,19 @@ impl Ldap {
         let (is_right, denial) = match (&self.binds, values(&entry, &self.password_attribute).as_slice()) {
             (Some(binds), _) => (can_bind(binds, &entry.dn, password).await?, Denial::NotAuthorized),
             (None, []) => return Ok(LoginAnswer::Unknown),
-            (None, [stored]) => {
-                (stored_password::matches(stored, password).await?, Denial::BadUserNameOrPassword)
-            }
-            (None, _) => {
-                return Err(Fault::BadAnswer(format!(
-                    "the entry {:?} has several values of {}",
-                    entry.dn, self.password_attribute
-                )));
+            (None, stored) => {
+                let of_entry = |fault: Fault| {
+                    Fault::BadAnswer(format!(
+                        "{} of {:?}: {}",
+                        self.password_attribute,
+                        entry.dn,
+                        fault.why()
+                    ))
+                };
+                (
+                    stored_password::any_matches(stored, password).await.map_err(of_entry)?,
+                    Denial::BadUserNameOrPassword,
+                )
             }
         };
         Ok(if is_right { LoginAnswer::Allow(Grant::default()) } else { LoginAnswer::Deny(denial) })
@@ -142,6 +171,10 @@ impl Ldap {
     }
 }
 
+fn is_attribute(key: &str) -> bool {
+    parse_filter(format!("({key}=a)")).is_ok()
+}
+
 /// Returns the rules of an entry. Each value has one, or a list.
 fn rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
     let mut rules = Vec::new();
@@ -166,11 +199,7 @@ async fn can_bind(binds: &Binds, dn: &str, password: &[u8]) -> Result<bool, Faul
     let answer = binds.bind(dn, password).await.map_err(no_answer)?;
     match answer.rc {
         SUCCESS => Ok(true),
-        NO_SUCH_OBJECT
-        | INAPPROPRIATE_AUTHENTICATION
-        | INVALID_CREDENTIALS
-        | INSUFFICIENT_ACCESS_RIGHTS
-        | UNWILLING_TO_PERFORM => Ok(false),
+        code if OF_ACCOUNT.contains(&code) => Ok(false),
         _ => Err(Fault::BadAnswer(format!("the directory cannot check the password: {}", result(&answer)))),
     }
 }
@@ -191,6 +220,10 @@ fn no_answer(why: String) -> Fault {
 impl BackEnd for Ldap {
     fn name(&self) -> &'static str {
         "ldap"
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.limits.of_question()
     }
 
     fn login<'a>(

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod connection;
+mod failover;
 mod http;
 mod jwt;
 mod ldap;
@@ -17,6 +18,7 @@ mod redis;
 mod reloading;
 mod rule;
 mod sql;
+mod superuser;
 pub mod tls;
 
 use std::sync::Arc;

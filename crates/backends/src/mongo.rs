@@ -1,19 +1,19 @@
 //! MongoDB: documents with the password hash and the rights of a client. Its official driver speaks the protocol.
 
-use std::path::Path;
+mod tls;
+
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker::access::{Operation, Verdict};
-use config::{BackEndTls, MongoBackEnd, MongoQuery, MongoSelector, MongoServers, ServerAddress};
+use config::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers, ServerAddress};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use mongodb::bson::{Bson, Document, doc};
 use mongodb::error::ErrorKind;
 use mongodb::event::EventHandler;
 use mongodb::event::sdam::{SdamEvent, TopologyDescription};
-use mongodb::options::{ClientOptions, Credential, ReadPreference, SelectionCriteria, Tls, TlsOptions};
+use mongodb::options::{ClientOptions, Credential, ReadPreference, SelectionCriteria, Tls};
 use mongodb::{Client, Database, ServerType};
-use openssl::pkey::PKey;
-use openssl::x509::X509;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio::time::timeout;
@@ -21,16 +21,22 @@ use tokio::time::timeout;
 use crate::password_hash::PasswordHash;
 use crate::placeholders::{allows, name};
 use crate::rule;
-use crate::tls::unusable;
+use crate::superuser::SuperuserErrors;
+use tls::DriverTls;
 
-/// Most documents whose rights count.
-const DOCUMENTS_MAX: i64 = 1_000;
+/// Most documents with the rights of a client.
+const DOCUMENTS_MAX: i64 = 10_000;
+/// Errors that a query has for every client: `FailedToParse`, `Unauthorized`, `InvalidNamespace`.
+const OF_QUERY: [i32; 3] = [9, 13, 73];
+/// Errors that the names or documents of one client cause: `BadValue`, `TypeMismatch`, `ConversionFailure`, `BSONObjectTooLarge`.
+const OF_CLIENT: [i32; 4] = [2, 14, 241, 10_334];
 /// The fields of a document that is a rule of EMQX 5.
 const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
 
 pub struct Mongo {
     settings: MongoBackEnd,
-    tls: Tls,
+    tls: Option<DriverTls>,
+    superuser_errors: SuperuserErrors,
     password_hash: PasswordHash,
     /// The first question opens it, as the driver needs the runtime in which it will live.
     database: OnceCell<Database>,
@@ -44,7 +50,8 @@ impl Mongo {
     pub fn new(settings: &MongoBackEnd) -> Result<Mongo, String> {
         let of = |why| format!("auth.mongo: {why}");
         Ok(Mongo {
-            tls: settings.tls.as_ref().map_or(Ok(Tls::Disabled), tls).map_err(of)?,
+            tls: settings.tls.as_ref().map(DriverTls::new).transpose().map_err(of)?,
+            superuser_errors: SuperuserErrors::default(),
             password_hash: PasswordHash::parse(&settings.password_hash).map_err(of)?,
             settings: settings.clone(),
             database: OnceCell::new(),
@@ -81,7 +88,7 @@ impl Mongo {
             let preference = ReadPreference::SecondaryPreferred { options: None };
             options.selection_criteria = Some(SelectionCriteria::ReadPreference(preference));
         }
-        options.tls = Some(self.tls.clone());
+        options.tls = Some(self.tls.as_ref().map_or(Tls::Disabled, DriverTls::options));
         options.max_pool_size = Some(settings.pool.max(1));
         options.connect_timeout = Some(settings.answer_limit);
         // Half of the time, so that the reason is known before the question is given up.
@@ -116,14 +123,25 @@ impl Mongo {
             let mut cursor = found.limit(documents_max).await?;
             let mut documents = Vec::new();
             while cursor.advance().await? {
-                documents.push(cursor.deserialize_current()?);
+                documents.push(cursor.deserialize_current());
             }
             Ok::<_, mongodb::error::Error>(documents)
         };
+        let of_collection =
+            |why: &ErrorKind| format!("the collection {}: {}", query.collection, shortened(why));
         let why = match timeout(self.settings.answer_limit, search).await {
-            Ok(Ok(documents)) => return Ok(documents),
+            Ok(Ok(documents)) => {
+                let documents: Result<_, _> = documents.into_iter().collect();
+                return documents.map_err(|why| Fault::BadAnswer(of_collection(&why.kind)));
+            }
             Ok(Err(why)) => match (&*why.kind, &*self.topology.lock()) {
                 (ErrorKind::ServerSelection { .. }, Some(topology)) => why_no_server(topology),
+                (ErrorKind::Command(error), _) if OF_QUERY.contains(&error.code) => {
+                    return Err(Fault::BadQuery(of_collection(&why.kind)));
+                }
+                (ErrorKind::Command(error), _) if OF_CLIENT.contains(&error.code) => {
+                    return Err(Fault::BadAnswer(of_collection(&why.kind)));
+                }
                 (kind, _) => shortened(kind),
             },
             Err(_) => "no answer in time".to_owned(),
@@ -136,14 +154,16 @@ impl Mongo {
         let fields: Vec<&str> = settings.password_fields.iter().map(String::as_str).collect();
         let found = self.find(&settings.auth, client, &fields, 1).await?;
         let Some(document) = found.first() else { return Ok(LoginAnswer::Unknown) };
-        let text = |at: usize| fields.get(at).and_then(|field| document.get_str(field).ok());
-        let Some(stored) = text(0) else { return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword)) };
-        if !self.password_hash.matches(stored, text(1), password).await? {
+        let value = |at: usize| fields.get(at).map_or(Ok(None), |field| bytes(document, field));
+        let Some(stored) = value(0)? else { return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword)) };
+        if !self.password_hash.matches(stored, value(1)?, password).await? {
             return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
         }
         let field = settings.superuser_field.as_str();
-        let found = self.find(&settings.superuser, client, &[field], 1).await?;
-        let is_superuser = found.first().is_some_and(|document| document.get_bool(field).unwrap_or(false));
+        let is_superuser = match self.find(&settings.superuser, client, &[field], 1).await {
+            Ok(found) => found.first().is_some_and(|document| document.get_bool(field).unwrap_or(false)),
+            Err(fault) => self.superuser_errors.tolerate(self.name(), fault)?,
+        };
         Ok(LoginAnswer::Allow(Grant { is_superuser, ..Grant::default() }))
     }
 
@@ -158,7 +178,11 @@ impl Mongo {
             Operation::Subscribe { .. } => ["subscribe", "pubsub"],
         };
         let wanted = [&fields[..], &RULE_FIELDS].concat();
-        let found = self.find(&self.settings.acl, client, &wanted, DOCUMENTS_MAX).await?;
+        let found = self.find(&self.settings.acl, client, &wanted, DOCUMENTS_MAX + 1).await?;
+        // A document that is left out may deny the right.
+        if found.len() > DOCUMENTS_MAX as usize {
+            return Err(Fault::BadAnswer(format!("acl_query finds more than {DOCUMENTS_MAX} documents")));
+        }
         let is_rule =
             |document: &Document| document.contains_key("permission") && document.contains_key("action");
         let (rules, documents): (Vec<_>, Vec<_>) = found.into_iter().partition(is_rule);
@@ -166,13 +190,37 @@ impl Mongo {
         if let Some(verdict) = rule::decide(&rules, client, operation, topic)? {
             return Ok(Some(verdict));
         }
-        let lists = documents.iter().flat_map(|document| fields.map(|field| document.get_array(field)));
-        let mut filters = lists.flatten().flatten().filter_map(Bson::as_str);
+        let lists = documents.iter().flat_map(|document| fields.map(|field| list(document, field)));
+        let mut filters = lists.flatten().filter_map(Bson::as_str);
         Ok(match filters.any(|filter| allows(filter, topic, client)) {
             true => Some(Verdict::Allow),
             false if documents.is_empty() => None,
             false => Some(Verdict::Deny),
         })
+    }
+}
+
+/// Returns a password hash or a salt; `None`: the document has none. The field may be a path such as `login.hash`.
+fn bytes<'a>(document: &'a Document, field: &str) -> Result<Option<&'a [u8]>, Fault> {
+    let mut steps = field.split('.');
+    let outermost = steps.next().and_then(|name| document.get(name));
+    match outermost.and_then(|value| steps.try_fold(value, |value, name| value.as_document()?.get(name))) {
+        None | Some(Bson::Null) => Ok(None),
+        Some(Bson::String(text)) => Ok(Some(text.as_bytes())),
+        Some(Bson::Binary(binary)) => Ok(Some(&binary.bytes)),
+        Some(other) => Err(Fault::BadAnswer(format!(
+            "the field {field} has the type {:?}, not String or Binary",
+            other.element_type()
+        ))),
+    }
+}
+
+/// Returns the filters in a field. As in the queries of MongoDB, a single value counts like a list of one.
+fn list<'a>(document: &'a Document, field: &str) -> &'a [Bson] {
+    match document.get(field) {
+        Some(Bson::Array(list)) => list,
+        Some(one) => std::slice::from_ref(one),
+        None => &[],
     }
 }
 
@@ -219,46 +267,14 @@ fn address(server: &ServerAddress) -> mongodb::options::ServerAddress {
     mongodb::options::ServerAddress::Tcp { host: server.host.clone(), port: Some(server.port) }
 }
 
-/// # Errors
-/// The driver cannot do this.
-fn tls(settings: &BackEndTls) -> Result<Tls, String> {
-    let name = settings.server_name_indication.as_deref();
-    if settings.verify && name.is_some_and(|name| name != "disable") {
-        return Err("ssl.server_name_indication can only be disable".into());
-    }
-    if settings.keyfile.is_some() && settings.keyfile != settings.certfile {
-        return Err(
-            "ssl.keyfile and ssl.certfile must be the same file, with the key and the certificate".into()
-        );
-    }
-    // The driver reads the files when it connects. Invalid ones must not take the place of those that are in use.
-    if let Some(file) = &settings.cacertfile {
-        certificates(file)?;
-    }
-    if let Some(file) = &settings.certfile {
-        PKey::private_key_from_pem(&certificates(file)?).map_err(|why| unusable(file, &why))?;
-    }
-    let mut options = TlsOptions::default();
-    options.allow_invalid_certificates = Some(!settings.verify);
-    options.allow_invalid_hostnames = Some(!settings.verify || name.is_some());
-    options.ca_file_path.clone_from(&settings.cacertfile);
-    options.cert_key_file_path.clone_from(&settings.certfile);
-    Ok(Tls::Enabled(options))
-}
-
-/// Reads a file that must have a certificate.
-fn certificates(file: &Path) -> Result<Vec<u8>, String> {
-    let text = std::fs::read(file).map_err(|why| unusable(file, &why))?;
-    match X509::stack_from_pem(&text) {
-        Ok(all) if all.is_empty() => Err(unusable(file, &"it holds no certificate")),
-        Ok(_) => Ok(text),
-        Err(why) => Err(unusable(file, &why)),
-    }
-}
-
 impl BackEnd for Mongo {
     fn name(&self) -> &'static str {
         "mongo"
+    }
+
+    /// A login has two queries. The third part keeps their own limits ahead of this one.
+    fn time_limit(&self) -> Duration {
+        self.settings.answer_limit.saturating_mul(3)
     }
 
     fn login<'a>(

@@ -6,31 +6,32 @@
 mod handshake;
 mod packet;
 
-use std::time::Duration;
-
 use config::SqlBackEnd;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::connection::{Servers, Stream};
-use crate::sql::{Connection, Database, Failure, Query, ROWS_MAX, Sql, Table, Value};
-use packet::{Column, Packet, is_end, put_bytes};
+use crate::connection::{Server, Stream};
+use crate::sql::{Connection, Database, Failure, Query, ROW_BYTES_MAX, ROWS_MAX, Sql, Table, Value};
+use packet::{Column, Packet, has_more_results, is_end, put_bytes};
 
 const PREPARE: u8 = 0x16;
 const EXECUTE: u8 = 0x17;
-/// Time limit for an answer without a setting.
-const QUERY_LIMIT: Duration = Duration::from_secs(300);
 /// Type of all parameters: text.
 const TEXT: [u8; 2] = [253, 0];
-/// Longest packet that is accepted.
-const PACKET_BYTES_MAX: usize = 1 << 20;
 
 /// Errors after which another connection may answer: the server ends or has ended this one, or has forgotten the statement.
 const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
+/// Trouble of the server: damaged tables, a lack of disk, memory or connections, a Galera node that is not ready, time-outs, an
+/// exhausted or expired account, a ProxySQL without servers.
+const OF_SERVER: [u16; 20] = [
+    144, 145, 1021, 1030, 1037, 1040, 1041, 1047, 1114, 1135, 1194, 1195, 1203, 1205, 1226, 1317, 1820, 1969,
+    3024, 9001,
+];
+/// Errors that a query has for every client: its syntax, or a missing table, column, procedure or privilege.
+const OF_QUERY: [u16; 13] = [1044, 1046, 1049, 1054, 1064, 1142, 1143, 1146, 1305, 1318, 1356, 1370, 1449];
 /// Errors of texts that the character set of a column does not have.
-const UNKNOWN_CHARACTERS: [u16; 6] = [1267, 1270, 1271, 1977, 3854, 3988];
+const UNKNOWN_CHARACTERS: [u16; 7] = [1267, 1270, 1271, 1366, 1977, 3854, 3988];
 
 pub struct Mysql {
-    servers: Servers,
     settings: SqlBackEnd,
 }
 
@@ -39,9 +40,7 @@ pub struct Mysql {
 /// # Errors
 /// A text for the operator: a file for TLS cannot be used, or the password hash is unknown.
 pub fn open(settings: &SqlBackEnd) -> Result<Sql<Mysql>, String> {
-    let servers = Servers::new(&settings.addresses, settings.tls.as_ref());
-    let servers = servers.map_err(|why| format!("auth.mysql: {why}"))?;
-    Sql::new(Mysql { servers, settings: settings.clone() }, settings)
+    Sql::new(Mysql { settings: settings.clone() }, settings)
 }
 
 impl Database for Mysql {
@@ -56,11 +55,9 @@ impl Database for Mysql {
         "?".into()
     }
 
-    async fn connect(&self) -> Result<OpenConnection, String> {
-        let open = |address| handshake::open(&self.servers, address, &self.settings);
-        let stream = self.servers.first(open).await?;
-        let limit = self.settings.query_timeout.unwrap_or(QUERY_LIMIT);
-        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), is_idle: true, limit })
+    async fn connect(&self, server: &Server) -> Result<OpenConnection, String> {
+        let stream = handshake::open(server, &self.settings).await?;
+        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), is_idle: true })
     }
 }
 
@@ -70,8 +67,6 @@ pub struct OpenConnection {
     statements: Vec<(String, u32)>,
     /// All answers were read to their ends.
     is_idle: bool,
-    /// Time limit for an answer.
-    limit: Duration,
 }
 
 /// An error of the server, or a broken connection.
@@ -84,21 +79,15 @@ enum Trouble {
 
 impl Connection for OpenConnection {
     async fn ask(&mut self, query: &Query, parameters: &[Option<&str>]) -> Result<Table, Failure> {
-        self.is_idle = false;
-        let answer = tokio::time::timeout(self.limit, self.run_with_any_names(&query.text, parameters)).await;
-        let Ok(answer) = answer else {
-            return Err(Failure::Late(format!("no answer in {} s", self.limit.as_secs_f32())));
-        };
+        let answer = self.run_with_any_names(&query.text, parameters).await;
         self.is_idle = matches!(answer, Ok(_) | Err(Trouble::Server(..)));
-        match answer {
-            Ok(table) => Ok(table),
-            Err(Trouble::Server(code, why)) if LOST.contains(&code) => {
-                self.is_idle = false;
-                Err(Failure::Lost(why))
-            }
-            Err(Trouble::Server(_, why) | Trouble::Useless(why)) => Err(Failure::Refused(why)),
-            Err(Trouble::Broken(why)) => Err(Failure::Lost(why)),
-        }
+        answer.map_err(|trouble| match trouble {
+            Trouble::Server(code, why) if LOST.contains(&code) => Failure::Lost(why),
+            Trouble::Server(code, why) if OF_SERVER.contains(&code) => Failure::Server(why),
+            Trouble::Server(code, why) if OF_QUERY.contains(&code) => Failure::Query(why),
+            Trouble::Server(_, why) | Trouble::Useless(why) => Failure::Client(why),
+            Trouble::Broken(why) => Failure::Lost(why),
+        })
     }
 
     fn is_usable(&self) -> bool {
@@ -149,23 +138,33 @@ impl OpenConnection {
             parameters.iter().flatten().for_each(|value| put_bytes(&mut command, value.as_bytes()));
         }
         self.send(&command).await?;
+        // A procedure has a result for each of its queries, and a last one without a table.
+        let mut table = Table::default();
+        while has_more_results(&self.result(&mut table).await?).ok_or_else(malformed)? {}
+        Ok(table)
+    }
+
+    /// Adds the next result to the table, and returns the packet that ends it.
+    async fn result(&mut self, table: &mut Table) -> Result<Vec<u8>, Trouble> {
         let answer = self.answer().await?;
         let count = Packet(&answer).number().ok_or_else(malformed)?;
         if count == 0 {
-            // A statement that returns no table.
-            return Ok(Table::default());
+            return Ok(answer);
         }
         let columns = self.columns(count).await?;
-        let mut rows = Vec::new();
+        let is_first = table.columns.is_empty();
         loop {
             let row = self.answer().await?;
             if is_end(&row) {
-                let columns = columns.into_iter().map(|column| column.name).collect();
-                return Ok(Table { columns, rows });
+                if is_first {
+                    table.columns = columns.into_iter().map(|column| column.name).collect();
+                }
+                return Ok(row);
             }
-            if rows.len() == ROWS_MAX {
+            if table.rows.len() + table.later_rows.len() == ROWS_MAX {
                 return Err(Trouble::Useless(format!("a query returns more than {ROWS_MAX} rows")));
             }
+            let rows = if is_first { &mut table.rows } else { &mut table.later_rows };
             rows.push(Packet(&row).row(&columns).map_err(Trouble::Useless)?);
         }
     }
@@ -213,7 +212,9 @@ impl OpenConnection {
 
     /// Reads a packet that is not an error.
     async fn answer(&mut self) -> Result<Vec<u8>, Trouble> {
-        let (_, packet) = read_packet(&mut self.stream).await.map_err(Trouble::Broken)?;
+        let packet = read_packet(&mut self.stream).await.map_err(Trouble::Broken)?;
+        let (_, packet) =
+            packet.ok_or_else(|| Trouble::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
         match packet::error(&packet) {
             Some((code, why)) => Err(Trouble::Server(code, why)),
             None => Ok(packet),
@@ -225,16 +226,16 @@ fn malformed() -> Trouble {
     Trouble::Broken("the server sends something else than the protocol of MySQL".into())
 }
 
-/// Reads a packet and its number.
-async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<(u8, Vec<u8>), String> {
+/// Reads a packet and its number; `None`: it is too long.
+async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<(u8, Vec<u8>)>, String> {
     let mut header = [0; 4];
     stream.read_exact(&mut header).await.map_err(|why| why.to_string())?;
     let [a, b, c, number] = header;
     let length = u32::from_le_bytes([a, b, c, 0]) as usize;
-    if length > PACKET_BYTES_MAX {
-        return Err(format!("a row has more than {PACKET_BYTES_MAX} bytes"));
+    if length > ROW_BYTES_MAX {
+        return Ok(None);
     }
     let mut packet = vec![0; length];
     stream.read_exact(&mut packet).await.map_err(|why| why.to_string())?;
-    Ok((number, packet))
+    Ok(Some((number, packet)))
 }

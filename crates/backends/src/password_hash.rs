@@ -89,8 +89,8 @@ impl PasswordHash {
     /// The setting needs a salt that the system has not sent, or the hash takes too long to compute.
     pub async fn matches(
         self,
-        stored: &str,
-        salt: Option<&str>,
+        stored: &[u8],
+        salt: Option<&[u8]>,
         password: Option<&[u8]>,
     ) -> Result<bool, Fault> {
         let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
@@ -110,13 +110,14 @@ impl PasswordHash {
             PasswordHash::Digest(hash, place) => {
                 let digest = match place {
                     Salt::None => hash.digest(password),
-                    Salt::Before => hash.digest(&[salt.as_bytes(), password].concat()),
-                    Salt::After => hash.digest(&[password, salt.as_bytes()].concat()),
+                    Salt::Before => hash.digest(&[salt, password].concat()),
+                    Salt::After => hash.digest(&[password, salt].concat()),
                 };
-                Ok(is_equal(&digest, stored.as_bytes()))
+                Ok(is_equal(&digest, stored))
             }
             PasswordHash::Bcrypt { has_salt } => {
                 let has_its_salt = salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt);
+                let stored = str::from_utf8(stored).unwrap_or_default();
                 let Some(parts) = stored.parse::<HashParts>().ok().filter(|_| has_its_salt || !has_salt)
                 else {
                     return Ok(false);
@@ -137,8 +138,8 @@ impl PasswordHash {
                 let (stored, salt, password) = (stored.to_owned(), salt.to_owned(), password.to_owned());
                 slow(move || {
                     let mut key = vec![0; key_bytes];
-                    mac.derive(&password, salt.as_bytes(), rounds, &mut key);
-                    is_equal(hex(&key).as_bytes(), stored.as_bytes())
+                    mac.derive(&password, &salt, rounds, &mut key);
+                    is_equal(hex(&key).as_bytes(), &stored)
                 })
                 .await
             }
@@ -198,7 +199,9 @@ mod tests {
     fn matches(setting: &str, stored: &str, salt: Option<&str>, password: &str) -> Option<bool> {
         let hash = PasswordHash::parse(setting).expect("a hash");
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-        runtime.block_on(hash.matches(stored, salt, Some(password.as_bytes()))).ok()
+        runtime
+            .block_on(hash.matches(stored.as_bytes(), salt.map(str::as_bytes), Some(password.as_bytes())))
+            .ok()
     }
 
     #[test]
@@ -264,7 +267,7 @@ mod tests {
     async fn a_client_without_a_password_is_refused() {
         for setting in ["plain", "sha256", "salt,sha256", "bcrypt", "pbkdf2,sha,1,16"] {
             let hash = PasswordHash::parse(setting).expect("a hash");
-            assert_eq!(hash.matches("", None, None).await, Ok(false), "{setting}");
+            assert_eq!(hash.matches(b"", None, None).await, Ok(false), "{setting}");
         }
     }
 }

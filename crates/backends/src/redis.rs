@@ -2,20 +2,27 @@
 
 mod servers;
 
-use ::redis::{Cmd, Value};
+use std::borrow::Cow;
+use std::time::Duration;
+
+use ::redis::{Cmd, RedisError, Value};
 use broker::access::{Operation, Verdict};
 use config::{RedisBackEnd, RedisCommands};
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, Restriction};
 
+use crate::connection::TimeLimits;
 use crate::password_hash::PasswordHash;
 use crate::placeholders::{allows, fill};
 use crate::rule;
+use crate::superuser::SuperuserErrors;
 use servers::{Installation, reason};
 
 pub struct Redis {
     servers: Installation,
     commands: RedisCommands,
     password_hash: PasswordHash,
+    limits: TimeLimits,
+    superuser_errors: SuperuserErrors,
 }
 
 impl Redis {
@@ -23,8 +30,11 @@ impl Redis {
     /// A text for the operator: a file for TLS cannot be used, or the password hash is unknown.
     pub fn new(settings: &RedisBackEnd) -> Result<Redis, String> {
         let of = |why| format!("auth.redis: {why}");
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.answer_limit };
         Ok(Redis {
-            servers: Installation::new(settings).map_err(of)?,
+            limits,
+            superuser_errors: SuperuserErrors::default(),
+            servers: Installation::new(settings, limits).map_err(of)?,
             commands: settings.commands.clone(),
             password_hash: PasswordHash::parse(&settings.password_hash).map_err(of)?,
         })
@@ -39,7 +49,12 @@ impl Redis {
         let key = words.get(1).map_or("", String::as_str);
         match self.servers.run(&command, key).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(why)) => Err(Fault::BadAnswer(format!("Redis refuses {}: {}", words[0], reason(&why)))),
+            Ok(Err(why)) if concerns_all_keys(&why) => {
+                Err(Fault::BadQuery(format!("Redis refuses {}: {}", words[0], reason(&why))))
+            }
+            Ok(Err(why)) => {
+                Err(Fault::BadAnswer(format!("Redis refuses {} {key:.100}: {}", words[0], reason(&why))))
+            }
             Err(why) => Err(Fault::NoAnswer(format!("Redis does not answer: {why}"))),
         }
     }
@@ -52,15 +67,20 @@ impl Redis {
         };
         let (stored, salt) = match answer.as_slice() {
             [] | [Value::Nil, ..] => return Ok(LoginAnswer::Unknown),
-            [stored] => (text(stored)?, None),
-            [stored, Value::Nil, ..] => (text(stored)?, None),
-            [stored, salt, ..] => (text(stored)?, Some(text(salt)?)),
+            [stored] | [stored, Value::Nil, ..] => (stored, None),
+            [stored, salt, ..] => (stored, Some(salt)),
         };
+        let wrong = |what| Fault::BadAnswer(format!("the {what} in the answer to auth_cmd is no string"));
+        let stored = bytes(stored).ok_or_else(|| wrong("password"))?;
+        let salt = salt.map(|salt| bytes(salt).ok_or_else(|| wrong("salt"))).transpose()?;
         if !self.password_hash.matches(stored, salt, password).await? {
             return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
         }
         let is_superuser = match &self.commands.superuser {
-            Some(command) => is_one(&self.run(command, client).await?),
+            Some(command) => match self.run(command, client).await {
+                Ok(answer) => is_one(&answer),
+                Err(fault) => self.superuser_errors.tolerate(self.name(), fault)?,
+            },
             None => false,
         };
         Ok(LoginAnswer::Allow(Grant { is_superuser, ..Grant::default() }))
@@ -82,10 +102,14 @@ impl Redis {
             return Err(Fault::BadAnswer("the answer to acl_cmd has a filter without a number".into()));
         }
         for [filter, access] in pairs {
+            // Topics are UTF-8, so other filters allow nothing.
+            if bytes(filter).is_some_and(|filter| str::from_utf8(filter).is_err()) {
+                continue;
+            }
             let (filter, access) = (text(filter)?, text(access)?);
-            let includes = includes(access, operation)
+            let includes = includes(&access, operation)
                 .map_err(|why| Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}")))?;
-            is_allowed |= includes && allows(filter, topic, client);
+            is_allowed |= includes && allows(&filter, topic, client);
         }
         Ok(match (pairs, is_allowed) {
             ([], _) => None,
@@ -116,18 +140,40 @@ fn is_one(answer: &Value) -> bool {
     *answer == Value::Int(1) || matches!(answer, Value::BulkString(text) if text == b"1")
 }
 
-fn text(element: &Value) -> Result<&str, Fault> {
-    let text = match element {
-        Value::BulkString(text) => std::str::from_utf8(text).ok(),
-        Value::SimpleString(text) => Some(text.as_str()),
+/// Returns whether an error is caused by the settings, not by the key of one client.
+fn concerns_all_keys(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default();
+    match error.code() {
+        Some("MOVED" | "NOSCRIPT") => true,
+        Some("NOPERM") => detail.contains("to run the"),
+        _ => ["unknown command", "wrong number of arguments"].iter().any(|start| detail.starts_with(start)),
+    }
+}
+
+fn bytes(element: &Value) -> Option<&[u8]> {
+    match element {
+        Value::BulkString(bytes) => Some(bytes),
+        Value::SimpleString(text) => Some(text.as_bytes()),
         _ => None,
+    }
+}
+
+/// Returns an element of the answer to `acl_cmd`. Scripts may return numbers.
+fn text(element: &Value) -> Result<Cow<'_, str>, Fault> {
+    let text = match element {
+        Value::Int(number) => Some(number.to_string().into()),
+        other => bytes(other).map(String::from_utf8_lossy),
     };
-    text.ok_or_else(|| Fault::BadAnswer("an element of the answer is no text".into()))
+    text.ok_or_else(|| Fault::BadAnswer("an element of the answer to acl_cmd is no string".into()))
 }
 
 impl BackEnd for Redis {
     fn name(&self) -> &'static str {
         "redis"
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.limits.of_question()
     }
 
     fn login<'a>(

@@ -80,6 +80,10 @@ impl BackEnd for Reloading {
         self.name
     }
 
+    fn time_limit(&self) -> Duration {
+        self.state.lock().open.time_limit()
+    }
+
     fn login<'a>(
         &'a self,
         client: &'a ClientProfile,

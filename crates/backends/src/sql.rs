@@ -3,22 +3,28 @@
 mod connections;
 mod query;
 mod rights;
+mod value;
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use broker::access::{Operation, Verdict};
 use config::SqlBackEnd;
 use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 
+use crate::connection::{Server, TimeLimits};
 use crate::password_hash::PasswordHash;
 use crate::placeholders::subject;
+use crate::superuser::SuperuserErrors;
 use connections::Connections;
 pub use query::Query;
+pub use value::Value;
 
 /// Most rows of an answer.
 pub const ROWS_MAX: usize = 10_000;
+/// Longest row of an answer.
+pub const ROW_BYTES_MAX: usize = 1 << 20;
 
-/// A kind of database, and the way to one server.
+/// A kind of database, and the account of the node in it.
 pub trait Database: Send + Sync + 'static {
     /// The name in `auth_order` and in the settings.
     const NAME: &'static str;
@@ -35,7 +41,7 @@ pub trait Database: Send + Sync + 'static {
     fn parameter(number: usize) -> String;
 
     /// Connects and logs in.
-    fn connect(&self) -> impl Future<Output = Result<Self::Connection, String>> + Send;
+    fn connect(&self, server: &Server) -> impl Future<Output = Result<Self::Connection, String>> + Send;
 }
 
 /// A connection to a database. It closes when this is dropped.
@@ -46,19 +52,21 @@ pub trait Connection: Send {
         parameters: &[Option<&str>],
     ) -> impl Future<Output = Result<Table, Failure>> + Send;
 
-    /// Returns whether the connection is open and its last answer complete.
+    /// Returns whether its last answer was read to the end.
     fn is_usable(&self) -> bool;
 }
 
 /// Reason why a query has no answer.
 #[derive(Debug)]
 pub enum Failure {
-    /// The server does not answer this query.
-    Refused(String),
+    /// The query fails for this client, or its answer cannot be used.
+    Client(String),
+    /// The query fails for every client.
+    Query(String),
     /// The connection has ended. Another one may answer.
     Lost(String),
-    /// The server does not answer in time.
-    Late(String),
+    /// The server is silent or in trouble. Another one may answer.
+    Server(String),
 }
 
 /// Answer of a database.
@@ -66,14 +74,8 @@ pub enum Failure {
 pub struct Table {
     pub columns: Vec<String>,
     pub rows: Vec<Vec<Value>>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    Null,
-    Boolean(bool),
-    Integer(i64),
-    Text(String),
+    /// Rows of the further results of a procedure.
+    pub later_rows: Vec<Vec<Value>>,
 }
 
 /// Back end of a database.
@@ -83,27 +85,31 @@ pub struct Sql<D: Database> {
     super_query: Option<Query>,
     acl_query: Option<Query>,
     password_hash: PasswordHash,
-    /// The failure of `super_query` is in the log.
-    has_warned: AtomicBool,
+    limits: TimeLimits,
+    superuser_errors: SuperuserErrors,
 }
 
 impl<D: Database> Sql<D> {
     /// # Errors
-    /// A text for the operator: the password hash is unknown.
+    /// A text for the operator: a file for TLS cannot be used, or the password hash is unknown.
     pub fn new(database: D, settings: &SqlBackEnd) -> Result<Sql<D>, String> {
         let query = |text: &Option<String>| text.as_ref().map(|text| Query::new(text, D::parameter));
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.query_timeout };
+        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)
+            .map_err(|why| format!("auth.{}: {why}", D::NAME))?;
         Ok(Sql {
-            connections: Connections::new(database, settings.pool),
+            connections: Connections::new(database, &servers, settings.pool),
             auth_query: query(&settings.auth_query),
             super_query: query(&settings.super_query),
             acl_query: query(&settings.acl_query),
             password_hash: PasswordHash::parse(&settings.password_hash)
                 .map_err(|why| format!("auth.{}.password_hash: {why}", D::NAME))?,
-            has_warned: AtomicBool::new(false),
+            limits,
+            superuser_errors: SuperuserErrors::default(),
         })
     }
 
-    async fn ask(&self, query: &Query, client: &ClientProfile) -> Result<Table, Failure> {
+    async fn ask(&self, query: &Query, client: &ClientProfile) -> Result<Table, Fault> {
         let address = client.peer.ip().to_canonical().to_string();
         let parameters = query.values(client, &address, D::MISSING_USERNAME);
         self.connections.ask(query, &parameters).await
@@ -117,7 +123,7 @@ impl<D: Database> Sql<D> {
             return Ok(LoginAnswer::Unknown);
         };
         let matches = match stored {
-            Some(stored) => self.password_hash.matches(stored, salt, password).await?,
+            Some(stored) => self.password_hash.matches(&stored, salt.as_deref(), password).await?,
             None => false,
         };
         if !matches {
@@ -132,22 +138,25 @@ impl<D: Database> Sql<D> {
 
     async fn is_superuser(&self, query: &Query, client: &ClientProfile) -> Result<bool, Fault> {
         let table = match self.ask(query, client).await {
-            // Tables without a column for superusers are common, and the shipped file has a query for it. 4.4 ignores the error.
-            Err(Failure::Refused(why)) => {
-                if !self.has_warned.swap(true, Ordering::Relaxed) {
-                    tracing::warn!(
-                        back_end = D::NAME,
-                        error = why,
-                        "super_query fails, so no client is a superuser"
-                    );
-                }
-                return Ok(false);
-            }
-            answer => answer?,
+            Ok(table) => table,
+            Err(fault) => return self.superuser_errors.tolerate(D::NAME, fault),
         };
         match table.rows.as_slice() {
             [] => Ok(false),
-            [row] if row.len() == 1 => Ok(row[0] == D::SUPERUSER),
+            [row] if row.len() == 1 => match &row[0] {
+                value if *value == D::SUPERUSER => Ok(true),
+                Value::Decimal(digits) if digits == "1" => Ok(true),
+                // As in 4.4, a value of another type gives no rights.
+                value if value.number() == Some(1) => {
+                    let why = format!(
+                        "the column {} has {value}, but only {} counts",
+                        table.columns.concat(),
+                        D::SUPERUSER
+                    );
+                    self.superuser_errors.tolerate(D::NAME, Fault::BadAnswer(why))
+                }
+                _ => Ok(false),
+            },
             _ => Err(Fault::BadAnswer("super_query must return one row with one column".into())),
         }
     }
@@ -159,15 +168,19 @@ impl<D: Database> Sql<D> {
         topic: &str,
     ) -> Result<Option<Verdict>, Fault> {
         let Some(query) = &self.acl_query else { return Ok(None) };
-        let table = self.ask(query, client).await?;
+        let mut table = self.ask(query, client).await?;
+        // All results count, as a later one may deny a right.
+        table.rows.append(&mut table.later_rows);
         let rules =
             rights::rules(&table.rows).map_err(|why| Fault::BadAnswer(format!("acl_query: {why}")))?;
         Ok(rules.first(&subject(client), operation, topic).map(|(_, rule)| rule.verdict))
     }
 }
 
+type HashAndSalt = [Option<Vec<u8>>; 2];
+
 /// Returns the password hash and the salt in the answer to `auth_query`; `None`: the client is not known.
-fn stored_password(table: &Table, names_columns: bool) -> Result<Option<[Option<&str>; 2]>, String> {
+fn stored_password(table: &Table, names_columns: bool) -> Result<Option<HashAndSalt>, String> {
     let row = match table.rows.as_slice() {
         [] => return Ok(None),
         [row] => row,
@@ -182,35 +195,22 @@ fn stored_password(table: &Table, names_columns: bool) -> Result<Option<[Option<
     if names_columns && !is_named {
         return Err("its columns must be named password and salt, in this order; use `as password`".into());
     }
-    let salt = row.get(1).map_or(Ok(None), Value::text)?;
-    Ok(Some([row[0].text()?, salt]))
-}
-
-impl Value {
-    /// Returns the text; `None` for NULL.
-    fn text(&self) -> Result<Option<&str>, String> {
-        match self {
-            Value::Null => Ok(None),
-            Value::Text(text) => Ok(Some(text)),
-            Value::Boolean(_) | Value::Integer(_) => {
-                Err("a column that must be text has another type".into())
-            }
-        }
+    let column = |index: usize| table.columns.get(index).map_or("", String::as_str);
+    // With `select count(*)` everybody would have the password 0.
+    if matches!(row[0], Value::Integer(_)) {
+        return Err(format!("the column {} must be text or bytes, but has another type", column(0)));
     }
-}
-
-impl From<Failure> for Fault {
-    fn from(failure: Failure) -> Fault {
-        match failure {
-            Failure::Refused(why) => Fault::BadAnswer(why),
-            Failure::Lost(why) | Failure::Late(why) => Fault::NoAnswer(why),
-        }
-    }
+    let salt = row.get(1).map_or(Ok(None), |salt| salt.bytes(column(1)))?;
+    Ok(Some([row[0].bytes(column(0))?, salt]))
 }
 
 impl<D: Database> BackEnd for Sql<D> {
     fn name(&self) -> &'static str {
         D::NAME
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.limits.of_question()
     }
 
     fn login<'a>(

@@ -8,7 +8,7 @@ use std::path::Path;
 use broker::access::Operation;
 use process::slapd::{self, server};
 use process::{certificates, connections, free_port};
-use questions::{back_end, client, documented, login, right, try_back_end};
+use questions::{back_end, client, documented, fault_of, login, right, try_back_end};
 
 /// A user name, its password in the directory, and more lines of its entry.
 const CLIENTS: &[(&str, &str, &str)] = &[
@@ -82,7 +82,7 @@ async fn entries_of_the_directory_decide() {
         ("clear", Some("1234"), ["BadUserNameOrPassword", "in"]),
         ("off", Some("1234"), ["NotAuthorized", "NotAuthorized"]),
         ("on", Some("1234"), ["in", "in"]),
-        ("two", Some("1234"), ["fault", "in"]),
+        ("two", Some("1234"), ["in", "in"]),
         ("none", Some("1234"), ["unknown", "NotAuthorized"]),
         ("nobody", Some("1234"), ["unknown", "unknown"]),
         ("nobody", None, ["unknown", "unknown"]),
@@ -180,6 +180,8 @@ async fn settings_say_where_a_client_is() {
           auth.ldap.filters.1.op = or\nauth.ldap.filters.2.key = uid\nauth.ldap.filters.2.value = ${user}\n",
             "in",
         ),
+        ("auth.ldap.filters.1.key = ${username_attr}\nauth.ldap.filters.1.value = ${user}\n", "in"),
+        ("auth.ldap.filters.1.key = ${username_attr}\nauth.ldap.filters.1.value = other\n", "unknown"),
         ("auth.ldap.bind_dn = cn=other\n", "fault"),
         ("auth.ldap.bind_password = pw-x\n", "fault"),
         ("auth.ldap.servers = 127.0.0.2,127.0.0.1\n", "in"),
@@ -190,6 +192,14 @@ async fn settings_say_where_a_client_is() {
         assert_eq!(answer.split(':').next(), Some(expected), "{lines}: {answer}");
         assert!(!answer.contains("pw-x"), "{answer}");
     }
+    // A user name in a key is the name of an attribute, or matches nothing.
+    let lines = "auth.ldap.custom_base_dn = ${device_dn}\nauth.ldap.filters.1.key = ${user}\nauth.ldap.filters.1.value = ssha\n";
+    let by_key = back_end("emqx_auth_ldap", &(settings(port) + lines));
+    for (name, expected) in
+        [("uid", "in"), ("cn", "unknown"), ("uid~", "unknown"), ("a)(", "unknown"), ("7a", "unknown")]
+    {
+        assert_eq!(login(&*by_key, &client(name), Some("1234")).await, expected, "{name}");
+    }
     // The example of the manual.
     let lines = documented("Back end LDAP", "conf").replace("389", &port.to_string());
     let directory = back_end("emqx_auth_ldap", &lines);
@@ -197,6 +207,7 @@ async fn settings_say_where_a_client_is() {
     assert_eq!(right(&*directory, &client("pump-7"), Operation::SUBSCRIBE, "plant/alarm").await, "allow");
 
     let wrong = [
+        ("auth.ldap.filters.1.key = ${other}\nauth.ldap.filters.1.value = a\n", "${other}"),
         ("auth.ldap.filters.1.key = uid\n", "auth.ldap.filters.1.value"),
         (
             "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\nauth.ldap.filters.1.op = or\n",
@@ -248,4 +259,42 @@ async fn directories_use_tls() {
     );
     assert_eq!(login(&*with(&own), &user, Some("1234")).await, "in");
     assert!(login(&*with(""), &user, Some("1234")).await.starts_with("fault"));
+}
+
+#[tokio::test]
+async fn the_second_server_answers_while_the_first_is_in_trouble() {
+    let ([dir, other], port) = ([(); 2].map(|()| tempfile::tempdir().unwrap()), free_port());
+    // The first server answers requests about these users with these codes.
+    let troubles = [("md5", 51), ("on", 52), ("two", 80), ("off", 50), ("none", 34)];
+    fill(dir.path(), "");
+    let mut lines = std::fs::read_to_string(dir.path().join("slapd.conf")).unwrap();
+    lines += "moduleload retcode\noverlay retcode\nretcode-parent ou=device,dc=emqx,dc=io\n";
+    lines.extend(troubles.map(|(name, code)| format!("retcode-item uid={name} {code}\n")));
+    fill(other.path(), "");
+    let arguments = ["-d", "0", "-f", "slapd.conf", "-h", &format!("ldap://127.0.0.2:{port}/")];
+    let _second = process::Process::start("/usr/sbin/slapd", &arguments, other.path(), "slapd");
+    process::wait_for("the second server", || std::net::TcpStream::connect(("127.0.0.2", port)).is_ok());
+    let alone = format!("{}auth.ldap.timeout = 1h\n", settings(port));
+    let both = format!("{alone}auth.ldap.servers = 127.0.0.1,127.0.0.2\nauth.ldap.bind_as_user = true\n");
+
+    let first = server(dir.path(), "ldap", port);
+    let directory = back_end("emqx_auth_ldap", &both);
+    assert_eq!(login(&*directory, &client("ssha"), Some("1234")).await, "in");
+    first.signal("STOP");
+    assert_eq!(login(&*directory, &client("ssha"), Some("1234")).await, "in");
+    assert_eq!(right(&*directory, &client("ssha"), Operation::PUBLISH, "both").await, "allow");
+    drop(first);
+
+    std::fs::write(dir.path().join("slapd.conf"), lines).unwrap();
+    let _first = server(dir.path(), "ldap", port);
+    for ((name, _), concerns) in troubles.into_iter().zip(["server", "server", "server", "query", "client"]) {
+        assert_eq!(fault_of(&*back_end("emqx_auth_ldap", &alone), name).await, concerns, "{name}");
+        if concerns == "server" {
+            assert_eq!(
+                login(&*back_end("emqx_auth_ldap", &both), &client(name), Some("1234")).await,
+                "in",
+                "{name}"
+            );
+        }
+    }
 }

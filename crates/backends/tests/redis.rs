@@ -10,7 +10,7 @@ use broker::access::Operation;
 use login::BackEnd;
 use process::redis::{run, server};
 use process::{Process, certificates, free_port, wait_for};
-use questions::{back_end, client, documented, login, right, try_back_end};
+use questions::{back_end, client, documented, fault_of, login, right, try_back_end};
 
 const COMMANDS: &str = "auth.redis.auth_cmd = HMGET mqtt_user:%u password\nauth.redis.password_hash = plain\n\
                         auth.redis.super_cmd = HGET mqtt_user:%u is_superuser\nauth.redis.acl_cmd = HGETALL mqtt_acl:%u\n";
@@ -364,4 +364,92 @@ async fn a_cluster_is_asked_where_the_key_is() {
     for name in &names {
         assert_eq!(login(&*redis, &client(name), Some(name)).await, "in", "{name}");
     }
+}
+
+#[tokio::test]
+async fn a_node_that_has_left_the_cluster_is_passed_over() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let ports @ [removed, member] = [free_port(), free_port()];
+    let _nodes = ports.map(|port| {
+        server(dir.path(), port, &format!("--cluster-enabled yes --cluster-port {}", free_port()))
+    });
+    for port in ports {
+        run(port, &["CLUSTER", "ADDSLOTSRANGE", "0", "16383"]);
+        wait_for("the slots", || run(port, &["HSET", "mqtt_user:u", "password", "p"]) == "1\n");
+    }
+    let lines = format!(
+        "{COMMANDS}auth.redis.type = cluster\nauth.redis.server = 127.0.0.1:{removed},127.0.0.1:{member}\n"
+    );
+    let leave = |port| assert_eq!(run(port, &["FLUSHALL"]) + &run(port, &["CLUSTER", "RESET"]), "OK\nOK\n");
+    let [running, restarted] = [(); 2].map(|()| back_end("emqx_auth_redis", &lines));
+    assert_eq!(login(&*running, &client("u"), Some("p")).await, "in");
+    leave(removed);
+    for redis in [&running, &restarted] {
+        assert_eq!(login(&**redis, &client("u"), Some("p")).await, "in");
+    }
+    leave(member);
+    assert_eq!(fault_of(&*running, "u").await, "server");
+}
+
+#[tokio::test]
+async fn the_second_server_answers_while_the_first_is_in_trouble() {
+    let (dir, second) = (tempfile::tempdir().unwrap(), free_port());
+    let _second = server(dir.path(), second, "");
+    run(second, &["HSET", "mqtt_user:u", "password", "p"]);
+    let stale = format!("--replicaof 127.0.0.1 {} --replica-serve-stale-data no", free_port());
+    let alone = format!("--cluster-enabled yes --cluster-port {}", free_port());
+    // The last server hangs.
+    for options in ["--requirepass x", &stale, &alone, "--user default off", ""] {
+        let port = free_port();
+        let first = server(dir.path(), port, options);
+        if options.is_empty() {
+            first.signal("STOP");
+        } else {
+            assert_eq!(
+                fault_of(&*back_end("emqx_auth_redis", &settings(port)), "u").await,
+                "server",
+                "{options}"
+            );
+        }
+        let both = format!(
+            "{COMMANDS}auth.redis.server = 127.0.0.1:{port},127.0.0.1:{second}\nauth.redis.query_timeout = 1h\n"
+        );
+        assert_eq!(
+            login(&*back_end("emqx_auth_redis", &both), &client("u"), Some("p")).await,
+            "in",
+            "{options}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn values_may_be_any_bytes_and_errors_of_super_cmd_mean_no() {
+    let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
+    let _server = server(dir.path(), port, "");
+    let script = r"redis.call('HSET', 'mqtt_user:u', 'salt', '\255\0', 'password', redis.sha1hex('\255\0p'), 'raw', '\254')
+        redis.call('HSET', 'mqtt_acl:u', '\255', 3, 'a', 2)";
+    run(port, &["EVAL", script, "0"]);
+    run(port, &["SET", "mqtt_user:text", "p"]);
+    run(port, &["ACL", "SETUSER", "default", "-strlen"]);
+    let with = |line: &str| {
+        let salted =
+            "auth.redis.auth_cmd = HMGET mqtt_user:%u password salt\nauth.redis.password_hash = salt,sha";
+        back_end("emqx_auth_redis", &format!("{}{salted}\nauth.redis.{line}\n", settings(port)))
+    };
+    for (command, concerns) in
+        [("GET mqtt_user:%u", "client"), ("NONSENSE", "query"), ("HGET %u", "query"), ("STRLEN %u", "query")]
+    {
+        assert_eq!(
+            login(&*with(&format!("super_cmd = {command}")), &client("u"), Some("p")).await,
+            "in",
+            "{command}"
+        );
+        assert_eq!(fault_of(&*with(&format!("auth_cmd = {command}")), "u").await, concerns, "{command}");
+    }
+    let raw = with("auth_cmd = HGET mqtt_user:%u raw\nauth.redis.password_hash = plain");
+    assert!(matches!(raw.login(&client("u"), Some(b"\xfe")).await, Ok(login::LoginAnswer::Allow(_))));
+    assert!(matches!(raw.login(&client("u"), Some(b"\xff")).await, Ok(login::LoginAnswer::Deny(_))));
+    assert!(login(&*raw, &client("text"), Some("p")).await.contains("mqtt_user:text"));
+    assert_eq!(right(&*raw, &client("u"), Operation::PUBLISH, "a").await, "allow");
+    assert_eq!(right(&*raw, &client("u"), Operation::PUBLISH, "\u{fffd}").await, "deny");
 }

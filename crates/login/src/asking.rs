@@ -221,6 +221,10 @@ mod tests {
             "table"
         }
 
+        fn time_limit(&self) -> Duration {
+            Duration::ZERO
+        }
+
         fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> Answering<'a, LoginAnswer> {
             Box::pin(async {
                 self.asked.fetch_add(1, Ordering::Relaxed);

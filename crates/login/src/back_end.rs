@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use broker::access::{Grant, Operation, Verdict};
 
@@ -67,8 +68,10 @@ impl From<LoginAnswer> for Answer {
 /// Reason why a question has no useful answer, for the log. It has no secrets in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// The back end does not answer. It gets a pause after some of these.
+    /// No server answers, or each reports trouble of its own. The back end gets a pause after some of these.
     NoAnswer(String),
+    /// The server refuses this query for every client, for example as a table is missing. Its other queries may work.
+    BadQuery(String),
     /// Something is wrong with this answer alone.
     BadAnswer(String),
 }
@@ -76,7 +79,7 @@ pub enum Fault {
 impl Fault {
     /// Returns the reason.
     pub fn why(&self) -> &str {
-        let (Fault::NoAnswer(why) | Fault::BadAnswer(why)) = self;
+        let (Fault::NoAnswer(why) | Fault::BadQuery(why) | Fault::BadAnswer(why)) = self;
         why
     }
 }
@@ -88,6 +91,10 @@ pub type Answering<'a, T> = Pin<Box<dyn Future<Output = Result<T, Fault>> + Send
 pub trait BackEnd: Send + Sync {
     /// The name in `auth_order`, such as `mysql`.
     fn name(&self) -> &'static str;
+
+    /// Returns the time that its settings allow for a question. The future is not dropped before, so that the back end's own
+    /// limits end first, and close silent connections.
+    fn time_limit(&self) -> Duration;
 
     /// Returns whether a client may connect.
     fn login<'a>(

@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::Instant;
 
+use crate::Denial;
 use crate::back_end::{BackEnd, ClientProfile, Fault, LoginAnswer};
+use crate::error_streak::ErrorStreak;
 
 /// Questions that a back end gets at a time. The others wait.
 const AT_A_TIME: usize = 512;
@@ -20,8 +22,8 @@ const AT_A_TIME: usize = 512;
 const WAITING_MAX: usize = 50_000;
 /// Longest wait until a question is asked. Clients give up soon after.
 const WAIT_LIMIT: Duration = Duration::from_secs(15);
-/// Time for an answer. Back ends have shorter limits of their own for connections.
-const ANSWER_LIMIT: Duration = Duration::from_secs(15);
+/// Least time for an answer, which includes the wait for a free connection and for a slow hash. See [`BackEnd::time_limit`].
+const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(15);
 /// Errors in a row after which a back end gets a pause, and the shortest and longest pause. One question ends the pause or renews it.
 const ERRORS_MAX: u32 = 5;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -32,6 +34,8 @@ pub(crate) struct Gate {
     pub back_end: Arc<dyn BackEnd>,
     free: Semaphore,
     health: Mutex<Health>,
+    login_errors: Mutex<ErrorStreak>,
+    right_errors: Mutex<ErrorStreak>,
     logins: Mutex<UnderWay<LoginQuestion, LoginAnswer>>,
     rights: Mutex<UnderWay<RightQuestion, Option<Verdict>>>,
     figures: Figures,
@@ -69,7 +73,7 @@ pub struct BackEndFigures {
     /// Time that its answers have taken.
     pub microseconds: u64,
     pub under_way: u64,
-    /// The last error, while the back end does not answer.
+    /// The last error, while the back end does not answer, or fails for all clients.
     pub down: Option<String>,
 }
 
@@ -79,16 +83,19 @@ impl Gate {
             back_end,
             free: Semaphore::new(AT_A_TIME),
             health: Mutex::default(),
+            login_errors: Mutex::default(),
+            right_errors: Mutex::default(),
             logins: Mutex::default(),
             rights: Mutex::default(),
             figures: Figures::default(),
         }
     }
 
-    /// See [`BackEnd::login_at_once`]. Only a question that goes the usual way ends a pause.
+    /// See [`BackEnd::login_at_once`]. Only a question that goes the usual way ends a pause or an alarm.
     pub fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
         let answer = self.back_end.login_at_once(client, password)?;
         self.health.try_lock()?.pause.is_none().then_some(())?;
+        self.login_errors.try_lock()?.is_empty().then_some(())?;
         self.figures.questions.fetch_add(1, Ordering::Relaxed);
         Some(answer)
     }
@@ -100,7 +107,13 @@ impl Gate {
     ) -> Result<LoginAnswer, Fault> {
         let question = Arc::new((client.at_any_port(), password));
         let (client, password) = &*question;
-        self.ask_once(&self.logins, &question, || self.back_end.login(client, password.as_deref())).await
+        let answer =
+            self.ask_once(&self.logins, &question, || self.back_end.login(client, password.as_deref())).await;
+        let is_undecided =
+            matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
+        let undecided = is_undecided.then(|| Fault::BadAnswer("it says neither yes nor no to logins".into()));
+        self.login_errors.lock().note(client, answer.as_ref().err().or(undecided.as_ref()));
+        answer
     }
 
     pub async fn right(
@@ -110,7 +123,10 @@ impl Gate {
         topic: &str,
     ) -> Result<Option<Verdict>, Fault> {
         let question = Arc::new((client.clone().at_any_port(), operation, topic.to_owned()));
-        self.ask_once(&self.rights, &question, || self.back_end.right(client, operation, topic)).await
+        let answer =
+            self.ask_once(&self.rights, &question, || self.back_end.right(client, operation, topic)).await;
+        self.right_errors.lock().note(client, answer.as_ref().err());
+        answer
     }
 
     pub fn figures(&self) -> BackEndFigures {
@@ -122,7 +138,11 @@ impl Gate {
             errors: errors.load(Ordering::Relaxed),
             microseconds: microseconds.load(Ordering::Relaxed),
             under_way: (self.logins.lock().len() + self.rights.lock().len()) as u64,
-            down: health.pause.map(|_| health.last_error.clone()),
+            down: health
+                .pause
+                .map(|_| health.last_error.clone())
+                .or_else(|| self.login_errors.lock().alarm())
+                .or_else(|| self.right_errors.lock().alarm()),
         }
     }
 
@@ -171,11 +191,12 @@ impl Gate {
         let Ok(_turn) = tokio::time::timeout(WAIT_LIMIT, self.free.acquire()).await else {
             return Err(Fault::NoAnswer("it answers too slowly for so many questions".into()));
         };
+        let limit = self.back_end.time_limit().max(ANSWER_LIMIT_MIN);
         self.may_ask()?;
         let began = Instant::now();
-        let answer = match tokio::time::timeout(ANSWER_LIMIT, ask()).await {
+        let answer = match tokio::time::timeout(limit, ask()).await {
             Ok(answer) => answer,
-            Err(_) => Err(Fault::NoAnswer(format!("no answer within {} s", ANSWER_LIMIT.as_secs()))),
+            Err(_) => Err(Fault::NoAnswer(format!("no answer within {} s", limit.as_secs()))),
         };
         self.figures.questions.fetch_add(1, Ordering::Relaxed);
         self.figures.microseconds.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
@@ -194,8 +215,8 @@ impl Gate {
                 health.last_error
             )));
         }
-        // Until the answer to this question is there, the others fail at once.
-        health.pause = Some((now + ANSWER_LIMIT, length));
+        // The others fail at once until this question has its answer, or is overdue.
+        health.pause = Some((now + ANSWER_LIMIT_MIN, length));
         Ok(())
     }
 
@@ -211,6 +232,8 @@ impl Gate {
         let Some(Fault::NoAnswer(why)) = error else {
             if health.pause.is_some() {
                 tracing::info!(back_end = self.back_end.name(), "a back end for logins answers again");
+                self.login_errors.lock().clear();
+                self.right_errors.lock().clear();
             }
             let last_error = error.map(|error| error.why().to_owned()).unwrap_or_default();
             *health = Health { last_error, ..Health::default() };

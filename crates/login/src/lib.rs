@@ -7,6 +7,7 @@ mod acl_file;
 mod asking;
 mod back_end;
 mod built_in_users;
+mod error_streak;
 mod explain;
 mod gate;
 mod gathering;

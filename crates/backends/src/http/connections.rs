@@ -1,14 +1,14 @@
 //! Connections to one web service. They stay open between requests.
 
 use std::fmt::Display;
-use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::{BackEndTls, HttpBackEnd};
-use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Bytes;
-use hyper::client::conn::http1::{SendRequest, handshake};
+use http_body_util::{BodyExt, Full};
+use hyper::body::{Bytes, Incoming};
+use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::{Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -16,20 +16,26 @@ use platform::background::in_steps;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::connection::connect;
 use crate::tls;
 
-/// Longest body of an answer.
-const ANSWER_BYTES_MAX: usize = 64 << 10;
+/// A body is read up to this length. The status counts at any length.
+pub const BODY_BYTES_MAX: usize = 8 << 20;
+/// Longest wait for the body of a refusal. It is read only to keep the connection.
+const DRAIN_LIMIT: Duration = Duration::from_millis(100);
+/// Most headers of an answer.
+const HEADERS_MAX: usize = 1_000;
 
 /// Connections to one web service, with one request at a time on each.
 pub struct Connections {
     host: String,
     port: u16,
+    /// Index of the address of the host that new connections try first. A failure moves it on.
+    first_address: AtomicUsize,
     tls: Option<(Arc<ClientConfig>, ServerName<'static>)>,
     connect_timeout: Duration,
     timeout: Duration,
@@ -40,7 +46,7 @@ pub struct Connections {
 
 type Connection = SendRequest<Full<Bytes>>;
 
-/// Status and body of an answer.
+/// Status of an answer, and with 200 its body, which is incomplete if it is longer than [`BODY_BYTES_MAX`].
 pub type Answer = (StatusCode, Bytes);
 
 impl Connections {
@@ -56,6 +62,7 @@ impl Connections {
         Ok(Connections {
             port: url.port_u16().unwrap_or(if encrypted { 443 } else { 80 }),
             host,
+            first_address: AtomicUsize::new(0),
             tls,
             connect_timeout: settings.connect_timeout,
             timeout: settings.timeout,
@@ -71,12 +78,15 @@ impl Connections {
     /// The reason why there is none.
     pub async fn send(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
         let _place = self.places.acquire().await;
+        let first_address = self.first_address.load(Ordering::Relaxed);
         let answer = timeout(self.timeout, self.send_on_any(request)).await;
-        answer.unwrap_or_else(|_| {
-            // The server may be gone without a word, or behind another address now.
+        let answer = answer.unwrap_or_else(|_| Err(format!("gave no answer within {:?}", self.timeout)));
+        if answer.is_err() {
+            // The name may have another address by now, or several.
             self.idle.lock().clear();
-            Err(format!("gave no answer within {:?}", self.timeout))
-        })
+            self.first_address.fetch_max(first_address + 1, Ordering::Relaxed);
+        }
+        answer
     }
 
     async fn send_on_any(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
@@ -105,24 +115,43 @@ impl Connections {
     ) -> Result<Answer, Box<dyn std::error::Error + Send + Sync>> {
         connection.ready().await?;
         let (head, body) = connection.send_request(request).await?.into_parts();
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await?.to_bytes();
-        self.idle.lock().push(connection);
+        let body = match head.status {
+            StatusCode::OK => read(body).await?,
+            status => match timeout(DRAIN_LIMIT, read(body)).await {
+                Ok(Ok(body)) if body.len() <= BODY_BYTES_MAX => Bytes::new(),
+                _ => return Ok((status, Bytes::new())),
+            },
+        };
+        if body.len() <= BODY_BYTES_MAX {
+            self.idle.lock().push(connection);
+        }
         Ok((head.status, body))
     }
 
     /// Connects, with the addresses that the name has now.
     async fn connect(&self) -> Result<Connection, String> {
-        let refused = |why: io::Error| format!("cannot be reached: {why}");
-        let tcp = TcpStream::connect((self.host.as_str(), self.port)).await.map_err(refused)?;
-        tcp.set_nodelay(true).map_err(refused)?;
+        let tcp = connect(&self.host, self.port, self.first_address.load(Ordering::Relaxed)).await;
+        let tcp = tcp.map_err(|why| format!("cannot be reached: {why}"))?;
         let Some((config, name)) = &self.tls else { return open(tcp).await };
         let encrypted = TlsConnector::from(config.clone()).connect(name.clone(), tcp).await;
         open(encrypted.map_err(|why| format!("TLS failed: {why}"))?).await
     }
 }
 
+/// Reads a body until it ends or exceeds [`BODY_BYTES_MAX`].
+async fn read(mut body: Incoming) -> Result<Bytes, hyper::Error> {
+    let mut bytes = Vec::new();
+    while bytes.len() <= BODY_BYTES_MAX
+        && let Some(frame) = body.frame().await
+    {
+        bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+    }
+    Ok(bytes.into())
+}
+
 async fn open(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static) -> Result<Connection, String> {
-    let (requests, connection) = handshake(TokioIo::new(stream)).await.map_err(|why| why.to_string())?;
+    let opened = Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
+    let (requests, connection) = opened.map_err(|why| why.to_string())?;
     // This task ends when `requests` is dropped or the server closes the connection. An error also ends the request.
     tokio::spawn(in_steps(connection));
     Ok(requests)

@@ -1,6 +1,6 @@
 //! A key set (JWKS) by URL. It is fetched when the first token names a key, then at an interval, and when a token names an unknown key.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,7 +11,8 @@ use serde_json::Value;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::keys::{self, Key};
+use super::jwk;
+use super::keys::Key;
 
 /// Longest key set.
 const BYTES_MAX: usize = 1 << 20;
@@ -44,6 +45,9 @@ struct Source {
     /// The URL without a login and a query, for messages.
     shown: String,
     client: Client,
+    timeout: Duration,
+    /// Ids and problems of the keys in the last set. Each is logged once.
+    problems: Mutex<BTreeSet<(String, String)>>,
     /// `None` until the first success.
     keys: Mutex<Option<Arc<Keys>>>,
     /// Time and outcome of the last fetch. It is locked during a fetch, so that there is one at a time.
@@ -53,7 +57,7 @@ struct Source {
 impl KeySet {
     /// # Errors
     /// The certificates of the system's authorities cannot be read.
-    pub fn new(url: &Secret, interval: Duration) -> Result<KeySet, String> {
+    pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
         let text = url.reveal();
         let client = http::client(text.starts_with("https:"), &ClientTls::default());
         let (shown, _) = config::value::without_login(text);
@@ -61,6 +65,8 @@ impl KeySet {
             url: url.clone(),
             shown: shown.split('?').next().unwrap_or_default().to_owned(),
             client: client.map_err(|why| format!("auth.jwt.jwks: {why}"))?,
+            timeout,
+            problems: Mutex::default(),
             keys: Mutex::default(),
             last: tokio::sync::Mutex::default(),
         };
@@ -130,7 +136,7 @@ impl Source {
     }
 
     async fn download(&self) -> Result<Keys, String> {
-        let answer = self.client.get(self.url.reveal()).send().await;
+        let answer = self.client.get(self.url.reveal()).timeout(self.timeout).send().await;
         let answer = answer.map_err(|why| http::explain(&why.without_url()))?;
         if !answer.status().is_success() {
             return Err(format!("the answer is {}", answer.status()));
@@ -138,13 +144,33 @@ impl Source {
         let body = http::body_up_to(answer, BYTES_MAX).await?;
         let set: Value = serde_json::from_slice(&body).map_err(|_| "the answer is no JSON")?;
         let entries = set.get("keys").and_then(Value::as_array).ok_or("the answer has no list `keys`")?;
+        Ok(self.read(entries))
+    }
+
+    /// Reads the entries of a set, and logs new problems with them.
+    fn read(&self, entries: &[Value]) -> Keys {
         let mut keys: HashMap<String, Vec<Key>> = HashMap::new();
+        let mut problems = BTreeSet::new();
         for entry in entries {
             // Keys without an id are never used, as in 4.4.
-            if let Some(id) = entry.get("kid").and_then(Value::as_str) {
-                keys.entry(id.to_owned()).or_default().extend(keys::of_entry(entry));
+            let Some(id) = entry["kid"].as_str() else {
+                problems.insert((String::new(), "it is not used: it has no kid".to_owned()));
+                continue;
+            };
+            let found = jwk::keys(entry).unwrap_or_else(|why| {
+                problems.insert((id.to_owned(), format!("it is not used: {why}")));
+                Vec::new()
+            });
+            if found.iter().any(Key::is_weak) {
+                problems.insert((id.to_owned(), "it has less than 2,048 bits and should be replaced".into()));
             }
+            keys.entry(id.to_owned()).or_default().extend(found);
         }
-        Ok(keys.into_iter().map(|(id, keys)| (id, keys.into())).collect())
+        let mut logged = self.problems.lock();
+        for (kid, problem) in problems.difference(&logged) {
+            tracing::warn!(url = self.shown, kid, problem, "a key of the key set has a problem");
+        }
+        *logged = problems;
+        keys.into_iter().map(|(id, keys)| (id, keys.into())).collect()
     }
 }

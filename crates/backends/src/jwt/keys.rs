@@ -1,21 +1,20 @@
 //! Keys that check signatures of tokens, each with the one algorithm that it serves (RFC 7518 §3).
 
+use std::ops::RangeInclusive;
 use std::path::Path;
 
-use aws_lc_rs::encoding::AsDer;
 use aws_lc_rs::hmac;
-use aws_lc_rs::rsa::PublicEncryptingKey;
-use aws_lc_rs::signature::{self, ParsedPublicKey, RsaPublicKeyComponents, VerificationAlgorithm};
-use base64::Engine;
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use openssl::pkey::{PKey, Public};
-use openssl::rsa::Rsa;
+use aws_lc_rs::signature::{self, ParsedPublicKey, VerificationAlgorithm};
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::pkey::{Id, PKey, Public};
+use openssl::rsa::{Padding, Rsa};
+use openssl::sign::Verifier;
 use openssl::x509::X509;
-use serde_json::Value;
 
 const SECRET_ALGORITHMS: [(&str, hmac::Algorithm); 3] =
     [("HS256", hmac::HMAC_SHA256), ("HS384", hmac::HMAC_SHA384), ("HS512", hmac::HMAC_SHA512)];
-static PUBLIC_ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 9] = [
+static PUBLIC_ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 11] = [
     ("RS256", &signature::RSA_PKCS1_2048_8192_SHA256),
     ("RS384", &signature::RSA_PKCS1_2048_8192_SHA384),
     ("RS512", &signature::RSA_PKCS1_2048_8192_SHA512),
@@ -25,28 +24,62 @@ static PUBLIC_ALGORITHMS: [(&str, &dyn VerificationAlgorithm); 9] = [
     ("ES256", &signature::ECDSA_P256_SHA256_FIXED),
     ("ES384", &signature::ECDSA_P384_SHA384_FIXED),
     ("ES512", &signature::ECDSA_P521_SHA512_FIXED),
+    ("ES256K", &signature::ECDSA_P256K1_SHA256_FIXED),
+    ("EdDSA", &signature::ED25519),
 ];
-/// Shortest RSA key (RFC 7518 §3.3).
-const RSA_BITS_MIN: usize = 2048;
+/// Lengths of RSA keys. RFC 7518 §3.3 demands 2,048 bits, but 4.4 accepts shorter keys, and devices have tokens of them.
+const RSA_BITS: RangeInclusive<u32> = 1024..=8192;
+const RSA_BITS_SAFE: u32 = 2048;
 
 /// A key for one algorithm. So a public key never serves as the secret of an HMAC.
 pub struct Key {
-    pub algorithm: &'static str,
+    algorithm: &'static str,
     material: Material,
 }
 
 enum Material {
     Secret(Box<hmac::Key>),
     Public(ParsedPublicKey),
+    /// `aws-lc-rs` lacks most algorithms for keys below [`RSA_BITS_SAFE`].
+    ShortRsa(PKey<Public>),
+    Ed448(PKey<Public>),
 }
 
 impl Key {
+    /// Returns whether the key is for this algorithm. Some signers name the curve in place of `EdDSA`.
+    pub fn serves(&self, algorithm: &str) -> bool {
+        self.algorithm == if matches!(algorithm, "Ed25519" | "Ed448") { "EdDSA" } else { algorithm }
+    }
+
+    pub fn is_weak(&self) -> bool {
+        matches!(self.material, Material::ShortRsa(_))
+    }
+
     pub fn has_signed(&self, message: &[u8], signature: &[u8]) -> bool {
         match &self.material {
             Material::Secret(key) => hmac::verify(key, message, signature).is_ok(),
             Material::Public(key) => key.verify_sig(message, signature).is_ok(),
+            Material::Ed448(key) => Verifier::new_without_digest(key)
+                .and_then(|mut verifier| verifier.verify_oneshot(signature, message))
+                .unwrap_or(false),
+            Material::ShortRsa(key) => rsa_verifier(key, self.algorithm)
+                .and_then(|mut verifier| verifier.verify_oneshot(signature, message))
+                .unwrap_or(false),
         }
     }
+}
+
+fn rsa_verifier<'a>(key: &'a PKey<Public>, algorithm: &str) -> Result<Verifier<'a>, ErrorStack> {
+    let digest = match algorithm {
+        "RS256" | "PS256" => MessageDigest::sha256(),
+        "RS384" | "PS384" => MessageDigest::sha384(),
+        _ => MessageDigest::sha512(),
+    };
+    let mut verifier = Verifier::new(digest, key)?;
+    if algorithm.starts_with("PS") {
+        verifier.set_rsa_padding(Padding::PKCS1_PSS)?;
+    }
+    Ok(verifier)
 }
 
 /// Returns the keys of a shared secret.
@@ -57,7 +90,7 @@ pub fn of_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
     })
 }
 
-/// Reads the public key in a PEM file, or that of a certificate.
+/// Reads the public key in a PEM file, or that of a certificate or, as in 4.4, of a private key.
 ///
 /// # Errors
 /// The reason why the file cannot be used.
@@ -65,54 +98,43 @@ pub fn read(path: &Path) -> Result<Vec<Key>, String> {
     let text = std::fs::read(path).map_err(|why| why.to_string())?;
     let rsa = || Rsa::public_key_from_pem_pkcs1(&text).and_then(PKey::from_rsa);
     let certificate = || X509::from_pem(&text)?.public_key();
-    let key: PKey<Public> = PKey::public_key_from_pem(&text)
-        .or_else(|_| rsa())
-        .or_else(|_| certificate())
-        .map_err(|_| "it has no public key in PEM format")?;
-    let keys = of_public_key(&key.public_key_to_der().map_err(|why| why.to_string())?);
-    if keys.is_empty() {
-        return Err(
-            "its key is neither for RSA with at least 2,048 bits nor for ECDSA with P-256, P-384 or P-521"
-                .into(),
-        );
+    let private = || PKey::private_key_from_pem_passphrase(&text, b"")?.public_key_to_der();
+    let public = || {
+        PKey::public_key_from_pem(&text).or_else(|_| rsa()).or_else(|_| certificate())?.public_key_to_der()
+    };
+    let keys =
+        of_public_key(&public().or_else(|_| private()).map_err(|_| "it has no public key in PEM format")?)?;
+    if keys.iter().any(Key::is_weak) {
+        tracing::warn!(file = %path.display(), "auth.jwt.pubkey has less than 2,048 bits and should be replaced");
     }
     Ok(keys)
 }
 
-/// Returns the keys of a public key: `SubjectPublicKeyInfo`, or an uncompressed point of a curve. There are none if no algorithm
-/// fits.
-fn of_public_key(bytes: &[u8]) -> Vec<Key> {
-    let rsa_bits = PublicEncryptingKey::from_der(bytes).map_or(0, |key| key.key_size_bits());
-    let is_long_enough = |algorithm: &str| algorithm.starts_with("ES") || rsa_bits >= RSA_BITS_MIN;
-    let fitting = PUBLIC_ALGORITHMS.iter().filter_map(|(algorithm, rules)| {
-        let key = is_long_enough(algorithm).then(|| ParsedPublicKey::new(*rules, bytes))?.ok()?;
-        Some(Key { algorithm, material: Material::Public(key) })
+/// Returns the keys of a public key: `SubjectPublicKeyInfo`, or a point of a curve.
+///
+/// # Errors
+/// No algorithm fits.
+pub fn of_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
+    let rsa = match PKey::public_key_from_der(bytes) {
+        Ok(key) if key.id() == Id::ED448 => {
+            return Ok(vec![Key { algorithm: "EdDSA", material: Material::Ed448(key) }]);
+        }
+        other => other.ok().filter(|key| key.id() == Id::RSA && RSA_BITS.contains(&key.bits())),
+    };
+    let of_its_kind =
+        PUBLIC_ALGORITHMS.iter().filter(|(algorithm, _)| algorithm.starts_with(['R', 'P']) == rsa.is_some());
+    let fitting = of_its_kind.filter_map(|(algorithm, rules)| {
+        let material = match &rsa {
+            Some(key) if key.bits() < RSA_BITS_SAFE => Material::ShortRsa(key.clone()),
+            _ => Material::Public(ParsedPublicKey::new(*rules, bytes).ok()?),
+        };
+        Some(Key { algorithm, material })
     });
-    fitting.collect()
-}
-
-/// Returns the keys of an entry in a key set (RFC 7517). Secrets do not belong in one and are left out.
-pub fn of_entry(entry: &Value) -> Vec<Key> {
-    let number = |name: &str| {
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(entry.get(name)?.as_str()?).ok()?;
-        let zeros = bytes.iter().take_while(|byte| **byte == 0).count();
-        Some(bytes[zeros..].to_vec())
-    };
-    let bytes = match entry.get("kty").and_then(Value::as_str) {
-        Some("RSA") => number("n").zip(number("e")).and_then(|(n, e)| {
-            RsaPublicKeyComponents { n, e }.as_der().ok().map(|der| der.as_ref().to_vec())
-        }),
-        Some("EC") => number("x").zip(number("y")).and_then(|(x, y)| {
-            let length: usize = match entry.get("crv")?.as_str()? {
-                "P-256" => 32,
-                "P-384" => 48,
-                "P-521" => 66,
-                _ => return None,
-            };
-            let padding = |number: &[u8]| length.checked_sub(number.len()).map(|zeros| vec![0; zeros]);
-            Some([vec![4], padding(&x)?, x, padding(&y)?, y].concat())
-        }),
-        _ => None,
-    };
-    bytes.map(|bytes| of_public_key(&bytes)).unwrap_or_default()
+    let keys: Vec<Key> = fitting.collect();
+    if keys.is_empty() {
+        return Err(
+            "it is no key for RSA with 1,024 to 8,192 bits, P-256, P-384, P-521, secp256k1 or EdDSA".into()
+        );
+    }
+    Ok(keys)
 }

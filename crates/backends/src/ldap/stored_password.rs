@@ -13,11 +13,26 @@ use crate::password_hash::PasswordHash;
 /// Hashes a password and its salt.
 type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
 
+/// Returns whether one of the values of an entry was made from the password (RFC 4519, 2.41).
+///
+/// # Errors
+/// None fits, and one cannot be checked.
+pub async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<bool, Fault> {
+    let mut outcome = Ok(false);
+    for stored in values {
+        match matches(stored, password).await {
+            Ok(true) => return Ok(true),
+            other => outcome = outcome.and(other),
+        }
+    }
+    outcome
+}
+
 /// Returns whether a stored value was made from the password. A value without a scheme fits none.
 ///
 /// # Errors
 /// The scheme is unknown, or the value is not in its form.
-pub async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
+async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
     // Some tools store the whole value in Base64 once more.
     let decoded = STANDARD.decode(stored).ok().filter(|inner| inner.starts_with(b"{"));
     let stored = String::from_utf8_lossy(decoded.as_deref().unwrap_or(stored));
@@ -34,7 +49,7 @@ pub async fn matches(stored: &[u8], password: &[u8]) -> Result<bool, Fault> {
         if !hash.starts_with("$2") {
             return Err(Fault::BadAnswer("the password hash in the entry is {CRYPT}, but not bcrypt".into()));
         }
-        return PasswordHash::Bcrypt { has_salt: false }.matches(hash, None, Some(password)).await;
+        return PasswordHash::Bcrypt { has_salt: false }.matches(hash.as_bytes(), None, Some(password)).await;
     }
     let (digest, salted): (Hash, bool) = match scheme.as_str() {
         "MD5" => (digest::<Md5>, false),

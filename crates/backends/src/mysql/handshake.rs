@@ -1,6 +1,6 @@
 //! Login of the node at the server.
 
-use config::{Secret, ServerAddress, SqlBackEnd};
+use config::{Secret, SqlBackEnd};
 use openssl::encrypt::Encrypter;
 use openssl::pkey::PKey;
 use openssl::rsa::Padding;
@@ -10,16 +10,18 @@ use tokio::io::AsyncWriteExt;
 
 use super::packet::{Packet, error, frame, put_bytes};
 use super::read_packet;
-use crate::connection::{Servers, Stream, connect};
+use crate::connection::{Server, Stream};
 
-/// Capabilities: long passwords, a database, the protocol since 4.1 with its logins, transactions, named login methods.
-const CAPABILITIES: u32 = 0x1 | 0x8 | 0x200 | 0x2000 | 0x8000 | 0x8_0000;
+/// Capabilities: long passwords, a database, the protocol since 4.1 with its logins, transactions, several results (which
+/// procedures have) of plain and of prepared statements, named login methods.
+const CAPABILITIES: u32 = 0x1 | 0x8 | 0x200 | 0x2000 | 0x8000 | 0x2_0000 | 0x4_0000 | 0x8_0000;
 const TLS: u32 = 0x800;
 const PACKET_BYTES_MAX: u32 = 1 << 24;
 /// `utf8mb4_general_ci`.
 const CHARACTER_SET: u8 = 45;
 /// Length of the random bytes that the server sends.
 const NONCE_BYTES: usize = 20;
+const OTHER_PROTOCOL: &str = "the server does not speak the protocol of MySQL";
 
 /// The first packet of a server.
 struct Greeting {
@@ -29,18 +31,14 @@ struct Greeting {
 }
 
 /// Connects and logs in.
-pub async fn open(
-    servers: &Servers,
-    address: &ServerAddress,
-    settings: &SqlBackEnd,
-) -> Result<Box<dyn Stream>, String> {
-    let mut socket = connect(address).await?;
-    let has_tls = servers.tls.is_some();
-    let (_, packet) = read_packet(&mut socket).await?;
+pub async fn open(server: &Server, settings: &SqlBackEnd) -> Result<Box<dyn Stream>, String> {
+    let mut socket = server.connect().await?;
+    let has_tls = server.tls.is_some();
+    let (_, packet) = read_packet(&mut socket).await?.ok_or(OTHER_PROTOCOL)?;
     if let Some((_, why)) = error(&packet) {
         return Err(why);
     }
-    let greeting = greeting(&packet).ok_or("the server does not speak the protocol of MySQL")?;
+    let greeting = greeting(&packet).ok_or(OTHER_PROTOCOL)?;
     if has_tls && greeting.capabilities & TLS == 0 {
         return Err("the server does not support TLS".into());
     }
@@ -56,7 +54,7 @@ pub async fn open(
         socket.write_all(&frame(number, &answer)).await.map_err(|why| why.to_string())?;
         number += 1;
     }
-    let mut stream = servers.encrypt(address, socket).await?;
+    let mut stream = server.encrypt(socket).await?;
     let password = settings.password.as_ref().map_or("", Secret::reveal);
     answer.extend_from_slice(settings.username.as_bytes());
     answer.push(0);
@@ -102,7 +100,7 @@ async fn finish(
     is_encrypted: bool,
 ) -> Result<(), String> {
     loop {
-        let (number, packet) = read_packet(stream).await?;
+        let (number, packet) = read_packet(stream).await?.ok_or(OTHER_PROTOCOL)?;
         if let Some((_, why)) = error(&packet) {
             return Err(why);
         }
@@ -124,7 +122,7 @@ async fn finish(
             // Without TLS the password is encrypted with the key that this asks for.
             [1, 4] => vec![2],
             [1, key @ ..] => encrypt(password, &nonce, key).ok_or("the server sends an unusable key")?,
-            _ => return Err("the server does not speak the protocol of MySQL".into()),
+            _ => return Err(OTHER_PROTOCOL.into()),
         };
         write(stream, number.wrapping_add(1), &answer).await?;
     }

@@ -13,6 +13,8 @@ pub struct Column {
 }
 
 const UNSIGNED: u16 = 0x20;
+/// The status flag `SERVER_MORE_RESULTS_EXISTS`.
+const MORE_RESULTS: u16 = 0x8;
 
 /// Returns a packet with its header.
 pub fn frame(number: u8, content: &[u8]) -> Vec<u8> {
@@ -32,6 +34,17 @@ pub fn error(packet: &[u8]) -> Option<(u16, String)> {
 /// Returns whether a packet ends a list. Rows may begin with the same byte, but are longer.
 pub fn is_end(packet: &[u8]) -> bool {
     packet.first() == Some(&0xfe) && packet.len() < 9
+}
+
+/// Returns whether another result follows the one that this EOF or OK packet ends.
+pub fn has_more_results(packet: &[u8]) -> Option<bool> {
+    let mut rest = Packet(packet.get(1..)?);
+    if is_end(packet) {
+        let _warnings = rest.u16()?;
+    } else {
+        let (_changed_rows, _last_id) = (rest.number()?, rest.number()?);
+    }
+    Some(rest.u16()? & MORE_RESULTS != 0)
 }
 
 /// Appends bytes with their length.
@@ -126,24 +139,35 @@ impl<'a> Packet<'a> {
     }
 
     fn value(&mut self, column: &Column) -> Result<Value, String> {
-        let is_unsigned = column.is_unsigned;
-        let integer = match column.kind {
-            1 => self.u8().map(|byte| if is_unsigned { byte.into() } else { (byte as i8).into() }),
-            2 | 13 => {
-                self.u16().map(|number| if is_unsigned { number.into() } else { (number as i16).into() })
+        let value = match column.kind {
+            1 => self.integer(1, column),
+            2 | 13 => self.integer(2, column),
+            3 | 9 => self.integer(4, column),
+            8 => self.integer(8, column),
+            4 => self.array().map(|bytes| Value::Text(f32::from_le_bytes(bytes).to_string())),
+            5 => self.array().map(|bytes| Value::Text(f64::from_le_bytes(bytes).to_string())),
+            0 | 246 => {
+                self.bytes().map(|digits| Value::Decimal(String::from_utf8_lossy(digits).into_owned()))
             }
-            3 | 9 => {
-                self.u32().map(|number| if is_unsigned { number.into() } else { (number as i32).into() })
-            }
-            8 => self.array().map(i64::from_le_bytes),
-            // Decimal numbers, texts, bytes, enumerations and JSON travel as text.
-            0 | 15 | 245..=254 => {
-                let text = self.bytes().and_then(|bytes| str::from_utf8(bytes).ok());
-                let text = text.ok_or_else(|| format!("the column {} is not UTF-8", column.name))?;
-                return Ok(Value::Text(text.to_owned()));
-            }
-            _ => return Err(format!("the column {} is no text and no integer", column.name)),
+            // Bits are no integer, as they make no superuser in 4.4.
+            16 => self.bytes().map(|bits| {
+                Value::Text(
+                    bits.iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte)).to_string(),
+                )
+            }),
+            // Texts, bytes, enumerations and JSON.
+            15 | 245 | 247..=254 => self.bytes().map(|bytes| Value::of_bytes(bytes.to_vec())),
+            _ => return Err(format!("the column {} is no text and no number", column.name)),
         };
-        integer.map(Value::Integer).ok_or_else(|| "a row is shorter than its columns".into())
+        value.ok_or_else(|| "a row is shorter than its columns".into())
+    }
+
+    fn integer(&mut self, length: usize, column: &Column) -> Option<Value> {
+        let bytes = self.take(length)?;
+        let is_negative = !column.is_unsigned && bytes.last()? & 0x80 != 0;
+        let mut extended = [if is_negative { 0xff } else { 0 }; 16];
+        extended[..length].copy_from_slice(bytes);
+        let number = i128::from_le_bytes(extended);
+        Some(i64::try_from(number).map_or_else(|_| Value::Decimal(number.to_string()), Value::Integer))
     }
 }

@@ -5,7 +5,6 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use ::redis::aio::MultiplexedConnection;
 use ::redis::{AsyncConnectionConfig, Cmd, ErrorKind, RedisConnectionInfo, RedisError, RedisResult};
@@ -13,79 +12,90 @@ use ::redis::{ServerErrorKind, Value, cmd, pipe};
 use config::{RedisBackEnd, RedisServers, Secret, ServerAddress};
 use parking_lot::Mutex;
 
-use crate::connection::{Connection, Open, Servers, Shared, connect};
+use crate::connection::{Connection, Open, Server, Shared, TimeLimits};
+use crate::failover::Failover;
 
-/// Nodes of a cluster that one command may go to.
+/// Nodes of a cluster that one command may go to, besides those in the settings.
 const NODES_MAX: usize = 8;
 const SLOTS: u16 = 16_384;
+/// Codes of errors that concern the server, whatever the key is.
+const SERVER_ERRORS: [&str; 9] =
+    ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
 
 pub enum Installation {
-    /// One server, also if sentinels name it.
-    One(Shared<Server>),
-    Cluster(Cluster),
+    /// One server at a time, also if sentinels name it.
+    One(Failover<Shared<Opener>>),
+    Cluster(Box<Cluster>),
 }
 
 impl Installation {
     /// # Errors
     /// A file for TLS cannot be used.
-    pub fn new(settings: &RedisBackEnd) -> Result<Installation, String> {
+    pub fn new(settings: &RedisBackEnd, limits: TimeLimits) -> Result<Installation, String> {
         // A cluster has no other databases.
         let database = if settings.servers == RedisServers::Cluster { 0 } else { settings.database };
         let mut login = RedisConnectionInfo::default().set_skip_set_lib_name().set_db(database.into());
         if let Some(username) = &settings.username {
             login = login.set_username(username);
         }
-        let servers = Servers::new(&settings.addresses, settings.tls.as_ref())?;
+        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)?;
         let sentinel_name = match &settings.servers {
             RedisServers::Sentinel(name) => Some(name.clone()),
             _ => None,
         };
-        let server = Server { servers, sentinel_name, login, password: settings.password.clone() };
-        Ok(match settings.servers {
-            RedisServers::Cluster => Installation::Cluster(Cluster::new(server, settings.answer_limit)),
-            _ => Installation::One(Shared::new(server, settings.answer_limit)),
+        let opener = |server| Opener {
+            server,
+            sentinel_name: sentinel_name.clone(),
+            login: login.clone(),
+            password: settings.password.clone(),
+        };
+        Ok(match (&settings.servers, servers.first()) {
+            (RedisServers::Cluster, Some(first)) => Installation::Cluster(Box::new(Cluster {
+                template: opener(first.clone()),
+                seeds: settings.addresses.clone(),
+                nodes: Mutex::default(),
+            })),
+            _ => Installation::One(Failover::new(&servers, |server| Shared::new(opener(server), limits))),
         })
     }
 
     /// Runs a command.
     ///
     /// # Errors
-    /// The reason why there is no answer. An error that the server sends is an answer.
+    /// The reason why there is no answer. An error about the command or its key is an answer.
     pub async fn run(&self, command: &Cmd, key: &str) -> Result<RedisResult<Value>, String> {
         match self {
-            Installation::One(server) => server.ask(|handle| answer(handle, command)).await,
+            Installation::One(servers) => {
+                servers.ask(|server| server.ask(|handle| answer(handle, command))).await
+            }
             Installation::Cluster(cluster) => cluster.run(command, key).await,
         }
     }
 }
 
-/// Opens connections to the first of its servers that answers.
+/// Opens connections to a server.
 #[derive(Clone)]
-pub struct Server {
-    servers: Servers,
-    /// The addresses are those of sentinels, which know the server of this name.
+pub struct Opener {
+    server: Server,
+    /// The server is a sentinel, which knows the master of this name.
     sentinel_name: Option<String>,
     /// Without the password.
     login: RedisConnectionInfo,
     password: Option<Secret>,
 }
 
-impl Open for Server {
+impl Open for Opener {
     type Handle = MultiplexedConnection;
 
     async fn open(&self) -> Result<Connection<MultiplexedConnection>, String> {
-        self.servers
-            .first(|address| async move {
-                match &self.sentinel_name {
-                    None => self.open_one(address, &self.login()).await,
-                    Some(name) => self.open_master(address, name).await,
-                }
-            })
-            .await
+        match &self.sentinel_name {
+            None => self.open_one(&self.server.address, &self.login()).await,
+            Some(name) => self.open_master(&self.server.address, name).await,
+        }
     }
 }
 
-impl Server {
+impl Opener {
     fn login(&self) -> RedisConnectionInfo {
         match &self.password {
             Some(password) => self.login.clone().set_password(password.reveal()),
@@ -98,7 +108,8 @@ impl Server {
         address: &ServerAddress,
         login: &RedisConnectionInfo,
     ) -> Result<Connection<MultiplexedConnection>, String> {
-        let stream = self.servers.encrypt(address, connect(address).await?).await?;
+        let server = Server { address: address.clone(), ..self.server.clone() };
+        let stream = server.encrypt(server.connect().await?).await?;
         // `Shared` has the time limits.
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
         let opened = MultiplexedConnection::new_with_config(login, stream, config).await;
@@ -134,38 +145,39 @@ impl Server {
 /// A cluster: each key has a slot, and each slot a node. A node that does not have a slot names the one that has it.
 pub struct Cluster {
     /// A node from the settings.
-    template: Server,
-    answer_limit: Duration,
+    template: Opener,
+    /// The nodes in the settings.
+    seeds: Vec<ServerAddress>,
     nodes: Mutex<Nodes>,
 }
 
 #[derive(Default)]
 struct Nodes {
-    open: HashMap<ServerAddress, Arc<Shared<Server>>>,
+    open: HashMap<ServerAddress, Arc<Shared<Opener>>>,
     of_slots: HashMap<u16, ServerAddress>,
+    /// This node is asked first about unknown slots, as the first seed may be silent or no member any more.
+    last_answered: Option<ServerAddress>,
 }
 
 impl Cluster {
-    fn new(template: Server, answer_limit: Duration) -> Cluster {
-        Cluster { template, answer_limit, nodes: Mutex::default() }
-    }
-
     async fn run(&self, command: &Cmd, key: &str) -> Result<RedisResult<Value>, String> {
         let slot = slot(key);
         let mut next = self.nodes.lock().of_slots.get(&slot).cloned();
         let (mut tried, mut reasons) = (Vec::new(), Vec::new());
-        for _ in 0..NODES_MAX {
+        for _ in 0..NODES_MAX + self.seeds.len() {
             let Some(address) = next.take().or_else(|| self.other_than(&tried)) else { break };
             let error = match self.node(&address).ask(|handle| answer(handle, command)).await {
                 Ok(Err(error)) => error,
                 Ok(answer) => {
-                    self.nodes.lock().of_slots.insert(slot, address);
+                    let mut nodes = self.nodes.lock();
+                    nodes.of_slots.insert(slot, address.clone());
+                    nodes.last_answered = Some(address);
                     return Ok(answer);
                 }
                 Err(why) => {
                     self.forget(&address);
+                    reasons.push(format!("{address}: {why}"));
                     tried.push(address);
-                    reasons.push(why);
                     continue;
                 }
             };
@@ -174,7 +186,8 @@ impl Cluster {
             };
             if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) {
                 // The key is on its way to this node.
-                return self.node(&named).ask(|handle| answer_to_asking(handle, command)).await;
+                let answer = self.node(&named).ask(|handle| answer_to_asking(handle, command)).await;
+                return answer.map_err(|why| format!("{named}: {why}"));
             }
             // The other nodes need some time to notice that one has failed.
             next = Some(named).filter(|named| !tried.contains(named));
@@ -190,16 +203,16 @@ impl Cluster {
     /// Returns a node that may know where a key is.
     fn other_than(&self, tried: &[ServerAddress]) -> Option<ServerAddress> {
         let nodes = self.nodes.lock();
-        let mut all = self.template.servers.addresses.iter().chain(nodes.open.keys());
+        let mut all = nodes.last_answered.iter().chain(&self.seeds).chain(nodes.open.keys());
         all.find(|address| !tried.contains(address)).cloned()
     }
 
-    fn node(&self, address: &ServerAddress) -> Arc<Shared<Server>> {
+    fn node(&self, address: &ServerAddress) -> Arc<Shared<Opener>> {
         let mut nodes = self.nodes.lock();
         let open = || {
-            let mut server = self.template.clone();
-            server.servers.addresses = vec![address.clone()];
-            Arc::new(Shared::new(server, self.answer_limit))
+            let mut opener = self.template.clone();
+            opener.server.address = address.clone();
+            Arc::new(Shared::new(opener, self.template.server.limits))
         };
         nodes.open.entry(address.clone()).or_insert_with(open).clone()
     }
@@ -207,6 +220,7 @@ impl Cluster {
     fn forget(&self, address: &ServerAddress) {
         let mut nodes = self.nodes.lock();
         nodes.open.remove(address);
+        nodes.last_answered.take_if(|node| node == address);
         nodes.of_slots.retain(|_, node| node != address);
     }
 }
@@ -229,7 +243,7 @@ fn slot(key: &str) -> u16 {
     crc % SLOTS
 }
 
-/// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost.
+/// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost, or the server cannot serve.
 async fn answer(mut handle: MultiplexedConnection, command: &Cmd) -> Result<RedisResult<Value>, String> {
     is_answer(command.query_async(&mut handle).await)
 }
@@ -246,14 +260,20 @@ async fn answer_to_asking(
 fn is_answer(answer: RedisResult<Value>) -> Result<RedisResult<Value>, String> {
     match answer {
         // Errors of servers have a code.
-        Err(why) if why.code().is_none() => Err(reason(&why)),
+        Err(why) if why.code().is_none_or(|code| SERVER_ERRORS.contains(&code)) => Err(reason(&why)),
+        Err(why) if why.detail().is_some_and(|text| text.starts_with("max number of clients")) => {
+            Err(reason(&why))
+        }
         answer => Ok(answer),
     }
 }
 
 /// Returns the text of an error. The arguments of an unknown command may be a password.
 pub fn reason(error: &RedisError) -> String {
-    let text = error.to_string();
+    let text = match (error.code(), error.detail()) {
+        (Some(code), Some(detail)) => format!("{code} {detail}"),
+        _ => error.to_string(),
+    };
     text.split(", with args").next().unwrap_or_default().chars().take(200).collect()
 }
 

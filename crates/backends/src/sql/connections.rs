@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
+use login::Fault;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
 use super::{Connection, Database, Failure, Query, Table};
+use crate::connection::Server;
+use crate::failover::Failover;
 
 /// Time without a question after which a connection is not used again: firewalls forget such connections.
 const IDLE_MAX: Duration = Duration::from_secs(60);
@@ -15,44 +18,72 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 pub struct Connections<D: Database> {
     database: D,
     free: Semaphore,
+    servers: Failover<Pool<D>>,
+}
+
+/// The connections to one server.
+struct Pool<D: Database> {
+    server: Server,
     /// Open connections without a question, and when each has answered last. The newest is the last.
     idle: Mutex<Vec<(D::Connection, Instant)>>,
 }
 
 impl<D: Database> Connections<D> {
-    pub fn new(database: D, size: usize) -> Connections<D> {
-        Connections { database, free: Semaphore::new(size.max(1)), idle: Mutex::default() }
+    pub fn new(database: D, servers: &[Server], size: usize) -> Connections<D> {
+        let servers = Failover::new(servers, |server| Pool { server, idle: Mutex::default() });
+        Connections { database, free: Semaphore::new(size.max(1)), servers }
     }
 
     /// Asks a question when it is its turn. If this future is dropped, the connection closes, as nobody reads its answer.
-    pub async fn ask(&self, query: &Query, parameters: &[Option<&str>]) -> Result<Table, Failure> {
+    pub async fn ask(&self, query: &Query, parameters: &[Option<&str>]) -> Result<Table, Fault> {
         let _turn = self.free.acquire().await;
-        if let Some(mut connection) = self.idle() {
-            match connection.ask(query, parameters).await {
+        self.servers.ask(|pool| pool.ask(&self.database, query, parameters)).await.map_err(Fault::NoAnswer)?
+    }
+}
+
+impl<D: Database> Pool<D> {
+    /// Returns the answer of the server, which may be an error about the query; `Err`: another server should be asked.
+    async fn ask(
+        &self,
+        database: &D,
+        query: &Query,
+        parameters: &[Option<&str>],
+    ) -> Result<Result<Table, Fault>, String> {
+        let limits = self.server.limits;
+        let mut idle = self.take_idle();
+        loop {
+            let is_new = idle.is_none();
+            let mut connection = match idle.take() {
+                Some(connection) => connection,
+                None => limits.connecting(database.connect(&self.server)).await?,
+            };
+            let answer = limits.answering(connection.ask(query, parameters)).await;
+            let answer = match answer.unwrap_or_else(|why| Err(Failure::Server(why))) {
+                Ok(table) => Ok(table),
+                Err(Failure::Client(why)) => Err(Fault::BadAnswer(why)),
+                Err(Failure::Query(why)) => Err(Fault::BadQuery(why)),
                 // The server was restarted, or has closed the connection. The others will have ended too.
-                Err(Failure::Lost(_)) => self.idle.lock().clear(),
-                answer => {
-                    self.keep(connection);
-                    return answer;
+                Err(Failure::Lost(_)) if !is_new => {
+                    self.idle.lock().clear();
+                    continue;
                 }
+                // New connections find the server that has the name or the address now.
+                Err(Failure::Lost(why) | Failure::Server(why)) => {
+                    self.idle.lock().clear();
+                    return Err(why);
+                }
+            };
+            if connection.is_usable() {
+                self.idle.lock().push((connection, Instant::now()));
             }
+            return Ok(answer);
         }
-        let mut connection = self.database.connect().await.map_err(Failure::Lost)?;
-        let answer = connection.ask(query, parameters).await;
-        self.keep(connection);
-        answer
     }
 
-    fn idle(&self) -> Option<D::Connection> {
+    fn take_idle(&self) -> Option<D::Connection> {
         let mut idle = self.idle.lock();
         let now = Instant::now();
-        idle.retain(|(connection, since)| connection.is_usable() && now - *since < IDLE_MAX);
+        idle.retain(|(_, since)| now - *since < IDLE_MAX);
         idle.pop().map(|(connection, _)| connection)
-    }
-
-    fn keep(&self, connection: D::Connection) {
-        if connection.is_usable() {
-            self.idle.lock().push((connection, Instant::now()));
-        }
     }
 }

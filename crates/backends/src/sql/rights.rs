@@ -31,7 +31,7 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
         Some(3) => Operations::Both,
         _ => return wrong("access", access, "1 (subscribe), 2 (publish) or 3 (both)"),
     };
-    let Some(filter) = topic.text()? else { return wrong("topic", topic, "a topic filter") };
+    let Some(filter) = topic.text("topic")? else { return wrong("topic", topic, "a topic filter") };
     let mut conditions = Conditions::default();
     match more {
         [] => {}
@@ -44,7 +44,8 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
         }
         _ => return Err("behind topic it may return qos and retain, and nothing else".into()),
     }
-    let clients = match [ipaddr.text()?, username.text()?, client_id.text()?] {
+    let names = [ipaddr.text("ipaddr")?, username.text("username")?, client_id.text("clientid")?];
+    let clients = match names.each_ref().map(Option::as_deref) {
         [None, None, None] => return Err("a row has neither ipaddr nor username nor clientid".into()),
         [_, Some("$all"), _] => ClientMatcher::All,
         columns => {
@@ -61,7 +62,7 @@ fn rule(row: &[Value]) -> Result<Rule, String> {
             ClientMatcher::And(all)
         }
     };
-    Ok(Rule { verdict, clients, operations, conditions, topics: vec![Topics::parse(filter)] })
+    Ok(Rule { verdict, clients, operations, conditions, topics: vec![Topics::parse(&filter)] })
 }
 
 /// Reads the QoS and the retain flag that a row applies to. NULL and the empty text stand for any.
@@ -73,37 +74,17 @@ fn conditions_of(qos: &Value, retain: &Value, conditions: &mut Conditions) -> Op
     match qos {
         Value::Null => {}
         Value::Text(list) if list.is_empty() => {}
-        Value::Text(list) => list.split(',').try_for_each(|qos| add(qos.trim().parse().ok()?))?,
+        Value::Text(list) if list.contains([',', ' ']) => {
+            list.split(',').try_for_each(|qos| add(qos.trim().parse().ok()?))?
+        }
         qos => add(qos.number()?)?,
     }
     conditions.retain = match retain {
         Value::Null => None,
         Value::Text(text) if text.is_empty() => None,
-        Value::Boolean(retain) => Some(*retain),
         retain => Some(retain.number().filter(|number| matches!(number, 0 | 1))? == 1),
     };
     Some(())
-}
-
-impl Value {
-    fn number(&self) -> Option<i64> {
-        match self {
-            Value::Integer(number) => Some(*number),
-            Value::Text(text) => text.parse().ok(),
-            Value::Null | Value::Boolean(_) => None,
-        }
-    }
-}
-
-impl std::fmt::Display for Value {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Value::Null => f.write_str("NULL"),
-            Value::Boolean(value) => write!(f, "{value}"),
-            Value::Integer(number) => write!(f, "{number}"),
-            Value::Text(text) => write!(f, "{text:?}"),
-        }
-    }
 }
 
 #[cfg(test)]
@@ -184,7 +165,7 @@ mod tests {
             ("1 here - - 3 a", "ipaddr = \"here\""),
             ("1 - - - 3 a", "neither"),
             ("1 - u - 3 -", "topic = NULL"),
-            ("1 - 7 - 3 a", "another type"),
+            ("1.5 - u - 3 a", "allow = \"1.5\""),
             ("1 - u - 3", "must return"),
             ("1 - u - 3 a 3 -", "qos = 3"),
             ("1 - u - 3 a - 2", "retain = 2"),

@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 
 use broker::access::Operation;
 use login::BackEnd;
-use mongodb::bson::{Document, doc};
+use mongodb::bson::spec::BinarySubtype;
+use mongodb::bson::{Binary, Document, doc};
 use process::{certificates, connections, openssl};
-use questions::{back_end, client, documented, is_expected, login, right, try_back_end};
+use questions::{back_end, client, documented, fault_of, is_expected, login, right, try_back_end};
 use server::Server;
 
 const PLUGIN: &str = "emqx_auth_mongo";
@@ -225,6 +226,7 @@ async fn accounts_and_tls_are_used() {
     certificates(dir.path());
     let path = |name: &str| dir.path().join(name).display().to_string();
     openssl(dir.path(), "x509 -req -in server.csr -CA ca.pem -CAkey key.pem -subj /CN=node -out client.pem");
+    std::fs::copy(path("client.pem"), path("no-key.pem")).unwrap();
     for name in ["server.pem", "client.pem"] {
         let parts = [name, "key.pem"].map(|name| std::fs::read_to_string(path(name)).unwrap());
         std::fs::write(path(name), parts.concat()).unwrap();
@@ -263,10 +265,23 @@ async fn accounts_and_tls_are_used() {
         check_fault(&lines, reason).await;
     }
 
+    for (lines, concerns) in
+        [(format!("{base}auth.mongo.database = other\n"), "query"), (base.replace("secret", "x"), "server")]
+    {
+        assert_eq!(fault_of(&*back_end(PLUGIN, &lines), "u").await, concerns);
+    }
+    check_login(&format!("{base}auth.mongo.super_query.collection = system.users\n"), "in").await;
+
     // The server wants a certificate.
     server.restart(&tls);
     for group in ["ssl", "ssl_opts"] {
         check_login(&format!("{base}auth.mongo.{group}.certfile = {}\n", path("client.pem")), "in").await;
+        let apart = format!(
+            "{base}auth.mongo.{group}.certfile = {}\nauth.mongo.{group}.keyfile = {}\n",
+            path("no-key.pem"),
+            path("key.pem")
+        );
+        check_login(&apart, "in").await;
     }
     check_fault(&base, "I/O error").await;
 }
@@ -293,10 +308,7 @@ fn settings_without_sense_stop_the_start() {
         ("auth.mongo.type = rs\n", "auth.mongo.rs_set_name"),
         ("auth.mongo.srv_record = true\nauth.mongo.server = fleet.emqx.io:27017\n", "without a port"),
         ("auth.mongo.server = a:b\n", "auth.mongo.server"),
-        (
-            "auth.mongo.ssl = on\nauth.mongo.ssl.certfile = a.pem\nauth.mongo.ssl.keyfile = b.pem\n",
-            "ssl.keyfile",
-        ),
+        ("auth.mongo.ssl = on\nauth.mongo.ssl.certfile = a.pem\nauth.mongo.ssl.keyfile = b.pem\n", "a.pem"),
         ("auth.mongo.ssl = on\nauth.mongo.ssl_opts.keyfile = b.pem\n", "ssl.keyfile"),
         ("auth.mongo.ssl = on\nauth.mongo.ssl.cacertfile = missing.pem\n", "missing.pem"),
         (
@@ -310,4 +322,31 @@ fn settings_without_sense_stop_the_start() {
     }
     let why = try_back_end(PLUGIN, "").map(|_| ()).unwrap_err();
     assert!(why.contains("auth.mongo.auth_query.password_hash"), "{why}");
+}
+
+#[tokio::test]
+async fn fields_may_be_binary_and_no_right_is_left_out() {
+    let Some(server) = Server::new("") else { return };
+    let binary = |bytes: &[u8]| Binary { subtype: BinarySubtype::Generic, bytes: bytes.to_vec() };
+    let users = vec![
+        doc! { "username": "u", "password": binary(b"\xff\0p"), "login": { "salt": binary(b"\xff\0") } },
+        doc! { "username": "odd", "password": "p", "login": { "salt": true } },
+    ];
+    server.insert("mqtt", "mqtt_user", users).await;
+    for (name, count) in [("u", 1_200), ("odd", 10_001)] {
+        let rights = (0..count).map(|number| doc! { "username": name, "publish": number.to_string() });
+        server.insert("mqtt", "mqtt_acl", rights.collect()).await;
+    }
+    let salted = "auth.mongo.auth_query.password_field = password,login.salt\nauth.mongo.auth_query.password_hash = salt,plain\n";
+    let mongo = back_end(PLUGIN, &(settings(server.port) + salted));
+    assert_eq!(login(&*mongo, &client("u"), Some("p")).await, "in");
+    assert_eq!(login(&*mongo, &client("u"), Some("q")).await, "NotAuthorized");
+    assert_eq!(fault_of(&*mongo, "odd").await, "client");
+    assert!(
+        login(&*mongo, &client("odd"), Some("p")).await.contains("the field login.salt has the type Boolean")
+    );
+    assert_eq!(right(&*mongo, &client("u"), Operation::PUBLISH, "1101").await, "allow");
+    assert!(
+        right(&*mongo, &client("odd"), Operation::PUBLISH, "1").await.contains("more than 10000 documents")
+    );
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use broker::access::{Operation, QoS, Verdict};
-use login::{BackEnd, ClientProfile, LoginAnswer};
+use login::{BackEnd, ClientProfile, Fault, LoginAnswer};
 
 /// Returns the examples of a language in a section of `docs/operate/back-ends.md`.
 pub fn documented(section: &str, language: &str) -> String {
@@ -57,6 +57,16 @@ pub async fn login(back_end: &dyn BackEnd, client: &ClientProfile, password: Opt
         Ok(LoginAnswer::Unknown) => "unknown".into(),
         Ok(LoginAnswer::Deny(denial)) => format!("{denial:?}"),
         Err(fault) => format!("fault: {}", fault.why()),
+    }
+}
+
+/// Asks for a login that must fail, and returns whom the fault concerns: `server`, `query` or `client`.
+pub async fn fault_of(back_end: &dyn BackEnd, username: &str) -> &'static str {
+    match back_end.login(&client(username), Some(b"p")).await {
+        Err(Fault::NoAnswer(_)) => "server",
+        Err(Fault::BadQuery(_)) => "query",
+        Err(Fault::BadAnswer(_)) => "client",
+        Ok(answer) => panic!("{username}: {answer:?}"),
     }
 }
 

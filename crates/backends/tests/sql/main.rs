@@ -10,7 +10,7 @@ mod pgsql;
 
 use broker::access::Operation;
 use login::{BackEnd, ClientProfile};
-use questions::{back_end, client, is_expected, login, right};
+use questions::{back_end, client, fault_of, is_expected, login, right};
 
 /// Checks the answer to a client with the password `p`. `queries`: `auth_query` and `super_query`.
 async fn check_login(
@@ -55,5 +55,32 @@ async fn check_rights_of_4_4(database: &dyn BackEnd) {
     ] {
         let answer = right(database, who, operation, topic).await;
         assert_eq!(answer, expected, "{:?} {operation:?} {topic}", who.username);
+    }
+}
+
+/// Checks whom the error of each `auth_query` concerns.
+async fn check_kinds_of_faults(plugin: &str, lines: &str, cases: &[(&str, &str)]) {
+    let prefix = plugin.replace("emqx_auth_", "auth.");
+    for (query, expected) in cases {
+        let database = back_end(plugin, &format!("{lines}{prefix}.auth_query = {query}\n"));
+        for _ in 0..2 {
+            assert_eq!(fault_of(&*database, "u").await, *expected, "{query}");
+        }
+    }
+}
+
+/// Checks the answer of each `acl_query` to the user `7`, who has a UUID as client id and publishes to `a`.
+async fn check_rights(plugin: &str, lines: &str, cases: &[(&str, &str)]) {
+    let prefix = plugin.replace("emqx_auth_", "auth.");
+    let who = ClientProfile { client_id: "6ec0bd7f-11c0-43da-975e-2a8ad9ebae0b".into(), ..client("7") };
+    for (query, expected) in cases {
+        let database = back_end(plugin, &format!("{lines}{prefix}.acl_query = {query}\n"));
+        for _ in 0..2 {
+            let answer = right(&*database, &who, Operation::PUBLISH, "a").await;
+            assert!(
+                answer == *expected || expected.contains(' ') && answer.contains(expected),
+                "{query}: {answer}"
+            );
+        }
     }
 }

@@ -5,7 +5,7 @@ use broker::access::Operation;
 use super::process::free_port;
 use super::process::mysql::Server;
 use super::questions::{back_end, client, documented, is_expected, login, right, try_back_end};
-use super::{check_login, check_rights_of_4_4};
+use super::{check_kinds_of_faults, check_login, check_rights, check_rights_of_4_4};
 
 const PLUGIN: &str = "emqx_auth_mysql";
 const AUTH: &str = "auth.mysql.auth_query = select password from mqtt_user where username = '%u' limit 1\n\
@@ -61,6 +61,7 @@ async fn check_answers(server: &Server) {
     }
 
     check_unknown_characters(server).await;
+    check_procedures_and_types(server).await;
 
     let mut known = client("undefined");
     known.username = None;
@@ -85,8 +86,8 @@ async fn check_answers(server: &Server) {
         ("select 'p' as PASSWORD", "plain", "", "must be named password"),
         ("select 's' as salt, 'p' as password", "plain", "", "must be named password"),
         ("select number as password from odd", "plain", "", "another type"),
-        ("select day as password from odd", "plain", "", "no text and no integer"),
-        ("select part as password from odd", "plain", "", "no text and no integer"),
+        ("select day as password from odd", "plain", "", "the column password is no text"),
+        ("select part as password from odd", "plain", "", "NotAuthorized"),
         ("select repeat('p', 300) as password", "plain", "", "NotAuthorized"),
         ("select repeat('p', 2000000) as password", "plain", "", "more than"),
         ("select password from missing", "plain", "", "missing' doesn't exist"),
@@ -107,6 +108,67 @@ async fn check_answers(server: &Server) {
     server.sql("insert into mqtt.mqtt_acl (allow, username, access, topic) values (1, 'u', 4, 'a')");
     let fault = right(&*shipped, &client("u"), Operation::PUBLISH, "a").await;
     assert!(fault.contains("acl_query: a row has access = 4"), "{fault}");
+}
+
+async fn check_procedures_and_types(server: &Server) {
+    server.sql(
+        "use mqtt; grant execute on mqtt.* to broker; create table flag (yes bit(1), no bit(9)); insert into flag values (1, 0);
+         create procedure hash_of(who varchar(9)) select password from mqtt_user where username = who;
+         create procedure is_root(who varchar(9)) select who = 'root';
+         create procedure nothing() do 1;
+         create procedure fail(code int) signal sqlstate 'HY000' set mysql_errno = code;\ndelimiter //
+         create procedure twice() begin select 'p' as password; select 1, 2; end//
+         create procedure late_error() begin select 'p' as password; select 1 from missing; end//
+         create procedure rights() begin select 1, null, '7', null, 3, 'a'; select 0, null, '7', null, 3, 'a'; end//",
+    );
+    let lines = format!("{}{AUTH}auth.mysql.pool = 1\n", settings(server.port));
+    let binary = "select sha2(concat(x'ff00c3', 'p'), 256) as password, x'ff00c3' as salt";
+    for (queries, hash, name, expected) in [
+        (["call hash_of('%u')", "call is_root('%u')"], "plain", "u", "in"),
+        (["call hash_of('%u')", "call is_root('%u')"], "plain", "root", "superuser"),
+        (["call hash_of('%u')", ""], "plain", "nobody", "unknown"),
+        (["call hash_of('%u')", ""], "plain", "😀", "unknown"),
+        (["call nothing()", ""], "plain", "u", "unknown"),
+        (["call twice()", "call late_error()"], "plain", "u", "in"),
+        (["call late_error()", ""], "plain", "u", "doesn't exist"),
+        ([binary, "select sum(1)"], "salt,sha256", "u", "superuser"),
+        ([binary, ""], "sha256,salt", "u", "NotAuthorized"),
+        (["select '-42p' as password, -42 as salt", "select yes from flag"], "salt,plain", "u", "in"),
+        (["select concat(~0, 'p') as password, ~0 as salt", ""], "salt,plain", "u", "in"),
+    ] {
+        let lines = format!("{lines}auth.mysql.password_hash = {hash}\n");
+        check_login(PLUGIN, lines, queries, &client(name), expected).await;
+    }
+    let rights = [
+        ("call rights()", "deny"),
+        ("select yes, null, 7, null, 3.00, 'a' from flag", "allow"),
+        ("select no, null, '7', null, 2e0, x'61' from flag", "deny"),
+        ("select 1, null, null, x'ff', 3, 'a'", "the column clientid is not UTF-8"),
+    ];
+    check_rights(PLUGIN, &lines, &rights).await;
+    let faults = [
+        ("call fail(1047)", "server"),
+        ("call fail(1205)", "server"),
+        ("call missing()", "query"),
+        ("select user from mysql.user", "query"),
+        ("call fail(1644)", "client"),
+        ("select repeat('p', 2000000) as password", "client"),
+    ];
+    check_kinds_of_faults(PLUGIN, &lines, &faults).await;
+}
+
+#[tokio::test]
+async fn the_second_server_answers_while_the_first_hangs() {
+    let [first, second] = [Server::mariadb(), Server::mariadb()];
+    let servers = format!("auth.mysql.server = 127.0.0.1:{},127.0.0.1:{}\n", first.port, second.port);
+    let database =
+        back_end(PLUGIN, &format!("{}{AUTH}{servers}auth.mysql.query_timeout = 1h\n", settings(first.port)));
+    assert_eq!(login(&*database, &client("u"), Some("p")).await, "in");
+    first.process.signal("STOP");
+    assert_eq!(login(&*database, &client("u"), Some("p")).await, "in");
+    first.process.signal("CONT");
+    drop(second);
+    assert_eq!(login(&*database, &client("u"), Some("p")).await, "in");
 }
 
 /// A name that the columns cannot hold fits no row, and the other rows still count.
@@ -153,7 +215,7 @@ async fn check_faults(server: &mut Server) {
     assert_eq!(ask().await, "in");
 
     server.process.signal("STOP");
-    assert_eq!(ask().await, "fault: no answer in 0.5 s");
+    assert_eq!(ask().await, format!("fault: localhost:{}: no answer in 0.5 s", server.port));
     server.process.signal("CONT");
     assert_eq!(ask().await, "in");
 

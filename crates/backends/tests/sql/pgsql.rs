@@ -7,7 +7,7 @@ use broker::access::Operation;
 use super::process::postgresql::Server;
 use super::process::{Process, free_port, is_root, wait_for};
 use super::questions::{back_end, client, documented, is_expected, login, right, try_back_end};
-use super::{check_login, check_rights_of_4_4};
+use super::{check_kinds_of_faults, check_login, check_rights, check_rights_of_4_4};
 
 const PLUGIN: &str = "emqx_auth_pgsql";
 const AUTH: &str = "auth.pgsql.auth_query = select password from mqtt_user where username = '%u' limit 1\n\
@@ -82,7 +82,9 @@ async fn answers_of_postgresql_decide() {
         ("select 'p' union all select 'p'", "plain", "", "limit 1"),
         ("select 'p', 's', 1", "plain", "", "one column with the password hash"),
         ("select 1", "plain", "", "another type"),
-        ("select 1.5", "plain", "", "type numeric; convert it by `::text`"),
+        ("select 1.5", "plain", "", "NotAuthorized"),
+        ("select true as secret", "plain", "", "the column secret must be text"),
+        ("select repeat('p', 2000000)", "plain", "", "a row has more than"),
         ("select password from missing", "plain", "", "relation \"missing\" does not exist"),
         ("select password from mqtt_user where username = %u", "plain", "", "syntax error"),
         ("select repeat('p', 9) from generate_series(1, 1000000)", "plain", "", "more than 10000 rows"),
@@ -141,8 +143,7 @@ async fn lost_and_silent_servers_are_faults_until_they_answer_again() {
     assert!(given_up.is_err());
     assert_eq!(login(&*slow, &u, Some("p")).await, "in");
     drop((slow, database));
-    // The tasks of the connections end. Only the sleeper's is left in the server.
-    tokio::task::yield_now().await;
+    // Only the sleeper's connection is left in the server.
     wait_for("the end of the connections", || server_connections(&server) == 1);
 }
 
@@ -242,6 +243,7 @@ async fn pgbouncer_may_be_between() {
         assert_eq!(answer, if number % 2 == 0 { "in" } else { "superuser" });
     }
     check_rights_of_4_4(&*database).await;
+    check_types(&server, port).await;
     server.sql("select pg_terminate_backend(pid) from pg_stat_activity where usename = 'broker'");
     assert_eq!(login(&*database, &u, Some("p")).await, "in");
 }
@@ -274,4 +276,74 @@ fn settings_without_sense_stop_the_start() {
     }
     let why = try_back_end(PLUGIN, "").map(|_| ()).unwrap_err();
     assert!(why.contains("auth.pgsql.username") && why.contains("auth.pgsql.password_hash"), "{why}");
+}
+
+/// Each case opens new connections to `port`, as a restarted node does.
+async fn check_types(server: &Server, port: u16) {
+    server.sql(
+        "create extension citext; create type filter as enum ('a'); create domain salt as bytea;
+         create procedure hash_of(name text, inout hash text) language plpgsql as $$ begin raise notice 'x'; hash = 'p'; end $$",
+    );
+    let lines = format!("{}{AUTH}", settings(port));
+    let rights = [
+        ("select 1, null, '7'::citext, null, 3, 'a' from generate_series(1, 5000)", "allow"),
+        ("select 0, null, '7'::name, null, 3, 'a'::filter", "deny"),
+        ("select 1, null, null, '%c'::uuid, 3, 'a'", "allow"),
+        ("select 1, null, null, md5('')::uuid, 3, 'a'", "none"),
+        ("select 1::numeric, null, 7::numeric, null, 3.00, 'a', 0.0, false", "allow"),
+        ("select false, null, 7::bigint, null, 2::real, 'a'", "deny"),
+        ("select b'1', '127.0.0.1'::inet, null, null, '3'::char(2), 'a'", "allow"),
+        ("select 1, '127.0.0.0/8'::cidr, null, null, 3, 'a'::bytea", "allow"),
+        ("select 1, null, '7', null, 2.5, 'a'", "access = \"2.5\""),
+        ("select 1, null, '7', null, 3, decode('ff', 'hex')", "the column topic is not UTF-8"),
+    ];
+    check_rights(PLUGIN, &lines, &rights).await;
+    let binary = "select md5(s || 'p'::bytea), s::salt from decode('5c78ff00c35c41', 'hex') s";
+    for (query, hash) in [
+        (binary, "salt,md5"),
+        (&format!("{binary}, set_config('bytea_output', 'escape', true)"), "salt,md5"),
+        ("select md5('p' || s), s from cast(md5('') as uuid) s", "md5,salt"),
+        ("select md5('42p'), 42", "salt,md5"),
+        ("call hash_of('%u', null)", "plain"),
+    ] {
+        let lines = format!("{lines}auth.pgsql.password_hash = {hash}\n");
+        check_login(PLUGIN, lines, [query, ""], &client("u"), "in").await;
+    }
+}
+
+#[tokio::test]
+async fn columns_may_have_any_type_and_accounts_any_kind_of_password() {
+    let mut server = Server::new();
+    check_types(&server, server.port).await;
+    server.sql("set password_encryption = md5; alter role broker password 'secret'");
+    for method in ["md5", "password", "trust"] {
+        let rules = format!("local all all trust\nhost all all 127.0.0.1/32 {method}\n");
+        std::fs::write(server.path("data/pg_hba.conf"), rules).unwrap();
+        server.stop("fast");
+        server.start();
+        check_login(PLUGIN, settings(server.port) + AUTH, ["", ""], &client("u"), "in").await;
+    }
+}
+
+#[tokio::test]
+async fn the_second_server_answers_while_the_first_is_in_trouble() {
+    let [first, second] = [Server::new(), Server::new()];
+    let function = "create function hash(code text) returns text language plpgsql as";
+    first.sql(&format!("{function} $$ begin if code = 'hang' then perform pg_sleep(3600); end if; raise using errcode = code; end $$"));
+    second.sql(&format!("{function} $$ begin return 'p'; end $$"));
+    let lines = settings(first.port) + AUTH;
+    let faults = [
+        ("select hash('disk_full')", "server"),
+        ("select pg_terminate_backend(pg_backend_pid())", "server"),
+        ("select hash('hang')\nauth.pgsql.query_timeout = 100ms", "server"),
+        ("select 'p' from missing", "query"),
+        ("select rolpassword from pg_authid", "query"),
+        ("select hash('raise_exception')", "client"),
+        ("select (select password from mqtt_user)", "client"),
+    ];
+    check_kinds_of_faults(PLUGIN, &lines, &faults).await;
+    let both = format!("{lines}auth.pgsql.server = 127.0.0.1:{},127.0.0.1:{}\n", first.port, second.port);
+    for trouble in ["hang", "out_of_memory", "query_canceled", "lock_not_available", "io_error", "40001"] {
+        check_login(PLUGIN, both.clone(), ["select hash('%u')", ""], &client(trouble), "in").await;
+    }
 }

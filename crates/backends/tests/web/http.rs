@@ -254,7 +254,6 @@ async fn odd_answers_are_refused_and_name_the_cause() {
             "/mount" => ok(r#"{"mountpoint":"t1/%c/","more":1}"#),
             "/wild" => ok(r#"{"mountpoint":"+/"}"#),
             "/number" => ok(r#"{"mountpoint":1}"#),
-            "/long" => ok(&"x".repeat(70_000)),
             "/hang" => Reaction::Hang,
             "/cut" => Reaction::Cut,
             "/second" if number % 2 == 0 => Reaction::Cut,
@@ -279,7 +278,6 @@ async fn odd_answers_are_refused_and_name_the_cause() {
     assert_eq!(login(&*back_end("", "cut")).await, allowed());
     assert_eq!(login(&*back_end("", "hang")).await, allowed());
     for (path, cause) in [
-        ("long", "gave no valid answer: length limit exceeded"),
         ("hang", "gave no answer within 300ms"),
         ("cut", "gave no valid answer: connection closed before message completed"),
         ("rubbish", "gave no valid answer: invalid HTTP"),
@@ -398,5 +396,51 @@ async fn the_example_of_the_manual_works() {
     assert_eq!(back_end.login(&pump, Some(b"other")).await, Ok(LoginAnswer::Deny(Denial::NotAuthorized)));
     for (topic, verdict) in [("plant/pump-7/state", Verdict::Allow), ("plant/pump-8/state", Verdict::Deny)] {
         assert_eq!(back_end.right(&pump, Operation::PUBLISH, topic).await, Ok(Some(verdict)), "{topic}");
+    }
+}
+
+#[tokio::test]
+async fn the_status_decides_at_any_length() {
+    let service = Service::start(|path, _| {
+        let (kind, length) = path[1..].split_once('-').unwrap();
+        let filler = "x".repeat(length.parse().unwrap());
+        match kind {
+            "yes" => Reaction::Answer("200 OK", filler),
+            "no" => Reaction::Answer("403 Forbidden", filler),
+            "headers" => {
+                Reaction::Answer(format!("403 Forbidden{}", "\r\nx: y".repeat(filler.len())).leak(), filler)
+            }
+            "broken" => Reaction::Answer("403 Forbidden\r\ntransfer-encoding: chunked", filler),
+            _ => Reaction::Answer("200 OK", format!(r#"{{"more":"{filler}","mountpoint":"m/"}}"#)),
+        }
+    })
+    .await;
+    let dir = tempfile::tempdir().unwrap();
+    let refused = Some(LoginAnswer::Deny(Denial::NotAuthorized));
+    let mounted = LoginAnswer::Allow(Grant { mountpoint: Some("m/".into()), ..Grant::default() });
+    for (path, expected, verdict) in [
+        ("yes-100000", allowed().ok(), Verdict::Allow),
+        ("yes-9000000", allowed().ok(), Verdict::Allow),
+        ("no-100000", refused.clone(), Verdict::Deny),
+        ("no-9000000", refused.clone(), Verdict::Deny),
+        ("headers-300", refused.clone(), Verdict::Deny),
+        ("broken-0", refused.clone(), Verdict::Deny),
+        ("broken-5", refused, Verdict::Deny),
+        ("json-100000", Some(mounted), Verdict::Allow),
+        ("json-9000000", None, Verdict::Allow),
+    ] {
+        let url = format!("http://127.0.0.1:{}/{path}", service.port);
+        let back_end = open(
+            dir.path(),
+            &format!(
+                "auth.http.auth_req.url = {url}\nauth.http.acl_req.url = {url}\nauth.http.timeout = 1m\n"
+            ),
+        );
+        for _ in 0..2 {
+            let answer = login(&*back_end).await;
+            assert!(!matches!(answer, Err(login::Fault::NoAnswer(_))), "{path}: {answer:?}");
+            assert_eq!(answer.ok(), expected, "{path}");
+        }
+        assert_eq!(back_end.right(&client(None), Operation::PUBLISH, "a").await, Ok(Some(verdict)), "{path}");
     }
 }

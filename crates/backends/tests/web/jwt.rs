@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use backends::placeholders::subject;
 use base64::Engine;
 
-use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
 use broker::access::{Operation, Verdict};
 use login::{BackEnd, ClientProfile, Denial, Grant, LoginAnswer};
 use serde_json::{Value, json};
@@ -64,15 +64,19 @@ fn unsigned(header: &Value, claims: &Value) -> String {
     format!("{header}.{claims}")
 }
 
-/// Signs a token with `openssl dgst`; `with` is its key.
+/// Signs a token with `openssl`; `with` is its key.
 fn sign(dir: &Path, header: &Value, claims: &Value, with: &str) -> String {
     let message = unsigned(header, claims);
     std::fs::write(dir.join("message"), &message).unwrap();
     let algorithm = header["alg"].as_str().unwrap();
-    openssl(dir, &format!("dgst -sha{} {with} -binary -out signature message", &algorithm[2..]));
+    if algorithm.starts_with("Ed") {
+        openssl(dir, &format!("pkeyutl -sign {with} -rawin -in message -out signature"));
+    } else {
+        openssl(dir, &format!("dgst -sha{} {with} -binary -out signature message", &algorithm[2..5]));
+    }
     let mut signature = std::fs::read(dir.join("signature")).unwrap();
     if algorithm.starts_with("ES") {
-        let length = if algorithm == "ES256" { 32 } else { 66 };
+        let length = if algorithm.starts_with("ES256") { 32 } else { 66 };
         signature = joined(&signature, length);
     }
     format!("{message}.{}", BASE64_URL_SAFE_NO_PAD.encode(signature))
@@ -138,7 +142,7 @@ async fn a_key_serves_its_own_algorithms_only() {
     let rsa =
         ["RS256", "RS384", "RS512"].map(|name| sign(path, &json!({"alg": name}), &claims, "-sign rsa.key"));
     let ec = sign(path, &json!({"alg": "ES512"}), &claims, "-sign ec.key");
-    for file in ["rsa.pem", "pkcs1.pem", "certificate.pem"] {
+    for file in ["rsa.pem", "pkcs1.pem", "certificate.pem", "rsa.key"] {
         // The shipped secret does not count beside a public key.
         let back_end = open(path, &format!("auth.jwt.pubkey = {file}\nauth.jwt.secret = emqxsecret\n"));
         for token in &rsa {
@@ -165,11 +169,11 @@ async fn a_key_serves_its_own_algorithms_only() {
     let header = json!({"alg": "HS512", "crit": ["x"], "x": 1});
     assert_eq!(login(&*back_end, &sign(path, &header, &claims, "-hmac emqxsecret")).await, REFUSED);
 
-    openssl(path, "genrsa -out short.key 1024");
+    openssl(path, "genrsa -out short.key 512");
     openssl(path, "rsa -in short.key -pubout -out short.pem");
     for (file, cause) in [
-        ("short.pem", "short.pem: its key is neither for RSA with at least 2,048 bits nor"),
-        ("rsa.key", "rsa.key: it has no public key in PEM format"),
+        ("short.pem", "short.pem: it is no key for RSA with 1,024 to"),
+        ("message", "message: it has no public key in PEM format"),
         ("no.pem", "no.pem: No such file"),
     ] {
         let why = super::open(path, "emqx_auth_jwt", &format!("auth.jwt.pubkey = {file}\n")).err().unwrap();
@@ -390,4 +394,96 @@ async fn the_example_of_the_manual_works() {
     assert_eq!(may(Operation::PUBLISH, "plant/alarm"), Verdict::Deny);
     assert_eq!(may(Operation::SUBSCRIBE, "plant/alarm"), Verdict::Allow);
     assert_eq!(back_end.login(&client(Some("pump-8")), Some(token.trim().as_bytes())).await, Ok(REFUSED));
+}
+
+#[tokio::test]
+async fn tokens_may_have_padding_and_several_audiences() {
+    let dir = tempfile::tempdir().unwrap();
+    let lines = "auth.jwt.secret = s3cret\nauth.jwt.verify_claims = on\nauth.jwt.verify_claims.aud = mqtt\nauth.jwt.verify_claims.sub = %u\n";
+    let back_end = open(dir.path(), lines);
+    for (claims, expected) in [
+        (json!({"sub": "joe", "aud": "mqtt", "x": "???>>>"}), allowed()),
+        (json!({"sub": "joe", "aud": ["account", "mqtt"]}), allowed()),
+        (json!({"sub": "joe", "aud": ["account", ["mqtt"]]}), REFUSED),
+        (json!({"sub": "joe", "aud": []}), REFUSED),
+        (json!({"sub": ["joe"], "aud": "mqtt"}), REFUSED),
+    ] {
+        for encoding in [BASE64_URL_SAFE_NO_PAD, BASE64_URL_SAFE, BASE64_STANDARD] {
+            let message =
+                [r#"{"alg": "HS256"}"#, &claims.to_string()].map(|part| encoding.encode(part)).join(".");
+            std::fs::write(dir.path().join("message"), &message).unwrap();
+            openssl(dir.path(), "dgst -sha256 -hmac s3cret -binary -out signature message");
+            let token = format!(
+                "{message}.{}",
+                encoding.encode(std::fs::read(dir.path().join("signature")).unwrap())
+            );
+            assert_eq!(login(&*back_end, &token).await, expected, "{token}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn keys_of_all_kinds_serve_the_purposes_that_they_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path();
+    openssl(path, "genrsa -out rsa.key 1024");
+    openssl(path, "genpkey -algorithm ed25519 -out ed.key");
+    openssl(path, "genpkey -algorithm ed448 -out ed448.key");
+    openssl(path, "ecparam -name secp256k1 -genkey -noout -out ec.key");
+    // The numbers of a public key are at the end of its DER.
+    let number = |name: &str, from_end: usize, length: usize| {
+        openssl(path, &format!("pkey -in {name}.key -pubout -outform der -out public"));
+        let der = std::fs::read(path.join("public")).unwrap();
+        BASE64_URL_SAFE.encode(&der[der.len() - from_end..][..length])
+    };
+    let rsa = json!({"kty": "RSA", "n": number("rsa", 133, 128), "e": "AQAB"});
+    let ed = json!({"kty": "OKP", "crv": "Ed25519", "x": number("ed", 32, 32)});
+    let ec = json!({"kty": "EC", "crv": "secp256k1", "x": number("ec", 64, 32), "y": number("ec", 32, 32)});
+    let oct = json!({"kty": "oct", "k": BASE64_URL_SAFE.encode(b"\0k")});
+    let (by_rsa, by_ed, by_oct) = ("-sign rsa.key", "-inkey ed.key", "-mac HMAC -macopt hexkey:006b");
+    let by_pss = "-sign rsa.key -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:-1";
+    for (key, more, algorithm, signer, expected) in [
+        (&rsa, json!({}), "RS384", by_rsa, allowed()),
+        (&rsa, json!({}), "PS256", by_pss, allowed()),
+        (&rsa, json!({}), "PS256", by_rsa, REFUSED),
+        (&rsa, json!({"use": "sig", "alg": "RS256", "key_ops": ["verify"]}), "RS256", by_rsa, allowed()),
+        (&rsa, json!({"use": "enc"}), "RS256", by_rsa, REFUSED),
+        (&rsa, json!({"alg": "RSA-OAEP"}), "RS256", by_rsa, REFUSED),
+        (&rsa, json!({"alg": "RS512"}), "RS256", by_rsa, REFUSED),
+        (&rsa, json!({"key_ops": ["wrapKey"]}), "RS256", by_rsa, REFUSED),
+        (&ed, json!({}), "EdDSA", by_ed, allowed()),
+        (&ed, json!({"alg": "EdDSA"}), "Ed25519", by_ed, allowed()),
+        (&ed, json!({"crv": "Ed448", "x": number("ed448", 57, 57)}), "EdDSA", "-inkey ed448.key", allowed()),
+        (&ed, json!({"crv": "X25519"}), "EdDSA", by_ed, REFUSED),
+        (&ec, json!({}), "ES256K", "-sign ec.key", allowed()),
+        (&ec, json!({}), "ES256", "-sign ec.key", REFUSED),
+        (&oct, json!({}), "HS512", by_oct, allowed()),
+        (&oct, json!({"k": ""}), "HS256", "-mac HMAC -macopt hexkey:00", REFUSED),
+    ] {
+        let mut key = key.clone();
+        key["kid"] = "k".into();
+        key.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+        let set = json!({"keys": [{"kid": "other", "kty": "new"}, key]}).to_string();
+        let service = Service::start(move |_, _| Reaction::Answer("200 OK", set.clone())).await;
+        let back_end = open(path, &format!("auth.jwt.jwks = http://127.0.0.1:{}/\n", service.port));
+        let token = sign(path, &json!({"alg": algorithm, "kid": "k"}), &json!({}), signer);
+        assert_eq!(login(&*back_end, &token).await, expected, "{algorithm} {key}");
+        assert_eq!(login(&*back_end, &token.replace(".e30.", ".eyB9.")).await, REFUSED, "{algorithm} {key}");
+    }
+    for (name, algorithm, signer) in [("rsa", "RS256", by_rsa), ("ed", "EdDSA", by_ed)] {
+        openssl(path, &format!("pkey -in {name}.key -pubout -out public.pem"));
+        let token = sign(path, &json!({"alg": algorithm}), &json!({}), signer);
+        assert_eq!(login(&*open(path, "auth.jwt.pubkey = public.pem\n"), &token).await, allowed(), "{name}");
+    }
+}
+
+#[tokio::test]
+async fn a_handshake_may_take_the_whole_time_limit_of_the_key_set() {
+    let (dir, silent) = (tempfile::tempdir().unwrap(), std::net::TcpListener::bind("127.0.0.1:0").unwrap());
+    let lines =
+        format!("auth.jwt.jwks = https://{}/\nauth.jwt.jwks.timeout = 2s\n", silent.local_addr().unwrap());
+    let (back_end, began) = (open(dir.path(), &lines), Instant::now());
+    let answer = back_end.login(&client(None), made()["tokens"]["ES256"].as_str().map(str::as_bytes)).await;
+    assert!(answer.unwrap_err().why().contains("no answer in time"));
+    assert!((2..10).contains(&began.elapsed().as_secs()), "{:?}", began.elapsed());
 }

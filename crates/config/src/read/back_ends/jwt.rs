@@ -1,6 +1,7 @@
 //! Reads `etc/plugins/emqx_auth_jwt.conf`.
 
 use super::super::reader::Reader;
+use super::servers;
 use crate::settings::{BackEndSettings, JwtBackEnd};
 use crate::value::Secret;
 
@@ -35,6 +36,7 @@ pub(super) fn jwt(reader: &mut Reader) -> BackEndSettings {
         secret,
         pubkey: has_key.then(|| reader.path("auth.jwt.pubkey")).flatten(),
         jwks: jwks.map(|url| (Secret::new(url), refresh_interval)),
+        jwks_timeout: servers::time_limit(reader, "auth.jwt.jwks.timeout"),
         from_username: from == "username",
         claims,
         acl_claim_name: reader.string("auth.jwt.acl_claim_name"),

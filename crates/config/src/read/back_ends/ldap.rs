@@ -12,6 +12,7 @@ pub(super) fn ldap(reader: &mut Reader) -> BackEndSettings {
         addresses: addresses.into_iter().map(|address| ServerAddress { port, ..address }).collect(),
         tls: reader.truth("auth.ldap.ssl").then_some(tls),
         timeout: servers::time_limit(reader, "auth.ldap.timeout"),
+        connect_timeout: servers::time_limit(reader, "auth.ldap.connect_timeout"),
         pool: reader.number::<u16>("auth.ldap.pool").map_or(8, usize::from),
         bind_dn: reader.string("auth.ldap.bind_dn"),
         bind_password: reader.secret("auth.ldap.bind_password").unwrap_or_default(),

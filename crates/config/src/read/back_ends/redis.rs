@@ -29,6 +29,7 @@ pub(super) fn redis(reader: &mut Reader) -> BackEndSettings {
         username: reader.text("auth.redis.username").filter(|name| !name.is_empty()),
         password: reader.secret("auth.redis.password").filter(|secret| !secret.reveal().is_empty()),
         answer_limit: servers::time_limit(reader, "auth.redis.query_timeout"),
+        connect_timeout: servers::time_limit(reader, "auth.redis.connect_timeout"),
         commands: RedisCommands {
             auth: command(reader, "auth.redis.auth_cmd"),
             superuser: command(reader, "auth.redis.super_cmd"),

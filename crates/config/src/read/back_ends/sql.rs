@@ -1,17 +1,20 @@
 //! Reads the settings of SQL databases.
 
+use std::time::Duration;
+
 use super::super::reader::Reader;
 use super::servers;
 use crate::settings::{BackEndSettings, BackEndTls, SqlBackEnd};
+
+/// Time limit for an answer without a setting.
+const QUERY_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub(super) fn mysql(reader: &mut Reader) -> BackEndSettings {
     let tls = servers::tls(reader, "auth.mysql.ssl");
     let older = reader.path("auth.mysql.ssl.cafile");
     let tls = BackEndTls { cacertfile: tls.cacertfile.or(older), ..tls };
     let tls = reader.flag("auth.mysql.ssl").then_some(tls);
-    let limit = "auth.mysql.query_timeout";
-    let query_timeout = reader.text(limit).map(|_| servers::time_limit(reader, limit));
-    BackEndSettings::Mysql(Box::new(SqlBackEnd { query_timeout, ..sql(reader, "auth.mysql", 3306, tls) }))
+    BackEndSettings::Mysql(Box::new(sql(reader, "auth.mysql", 3306, tls)))
 }
 
 pub(super) fn pgsql(reader: &mut Reader) -> BackEndSettings {
@@ -42,6 +45,8 @@ fn sql(reader: &mut Reader, prefix: &str, default_port: u16, tls: Option<BackEnd
         reader.invalid(&key("password_hash"), "must be set, for example to sha256");
     }
     let password = reader.secret(&key("password")).filter(|secret| !secret.reveal().is_empty());
+    let limit = key("query_timeout");
+    let query_timeout = reader.text(&limit).map_or(QUERY_TIMEOUT, |_| servers::time_limit(reader, &limit));
     let mut optional = |name: &str| reader.text(&key(name)).filter(|text| !text.trim().is_empty());
     SqlBackEnd {
         addresses,
@@ -51,7 +56,8 @@ fn sql(reader: &mut Reader, prefix: &str, default_port: u16, tls: Option<BackEnd
         auth_query: optional("auth_query"),
         super_query: optional("super_query"),
         acl_query: optional("acl_query"),
-        query_timeout: None,
+        query_timeout,
+        connect_timeout: servers::time_limit(reader, &key("connect_timeout")),
         password_hash,
         database: reader.string(&key("database")),
         pool: reader.number::<u16>(&key("pool")).map_or(8, usize::from),

@@ -15,6 +15,8 @@ pub const ROWS: &[Row] = rows! {
     "auth.ldap.bind_password": Text = "public" ships "public";
     /// Time for an answer.
     "auth.ldap.timeout": Duration = "30s" ships "30s";
+    /// Time limit for a new connection, with DNS, TLS and the login of the node.
+    "auth.ldap.connect_timeout": Duration = "5s";
     /// `true`: TLS from the first byte (`ldaps`). STARTTLS is not available.
     "auth.ldap.ssl": OneOf["true", "false"] = "false" ships "false";
     /// Certificate of the node, if the servers want one.
@@ -36,6 +38,7 @@ pub const ROWS: &[Row] = rows! {
     /// `${username_attr}` and `${device_dn}` are these settings.
     "auth.ldap.custom_base_dn": Text = "${username_attr}=${user},${device_dn}";
     /// Attribute that a client's entry must have with the value of the same number. The numbers are sorted as text: 10 comes before 2.
+    /// It may have the placeholders of `auth.ldap.custom_base_dn`.
     "auth.ldap.filters.$num.key": Text;
     /// Value of this attribute, with the placeholders of `auth.ldap.custom_base_dn`.
     "auth.ldap.filters.$num.value": Text;

@@ -25,9 +25,9 @@ pub const ROWS: &[Row] = rows! {
     "auth.mongo.auth_source": Text;
     /// `on` or `true`: the connections use TLS.
     "auth.mongo.ssl": OneOf["on", "off", "true", "false"] = "off";
-    /// Private key of the node's certificate. It must be in the file of the certificate, so this line is the same or is not there.
+    /// Private key of the node's certificate, unless it is in the file of the certificate.
     "auth.mongo.ssl.keyfile": Text;
-    /// Certificate of the node with its private key, if the servers want one.
+    /// Certificate of the node, if the servers want one.
     "auth.mongo.ssl.certfile": Text;
     /// Certificates of the authorities that may vouch for the servers, besides those of the system.
     "auth.mongo.ssl.cacertfile": Text;

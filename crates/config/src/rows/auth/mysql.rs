@@ -13,8 +13,10 @@ pub const ROWS: &[Row] = rows! {
     "auth.mysql.password": Text;
     /// Name of the database.
     "auth.mysql.database": Text = "mqtt" ships "mqtt";
-    /// Time limit for an answer, such as `5s`.
+    /// Time limit for an answer. Without a line: 15 seconds.
     "auth.mysql.query_timeout": Text;
+    /// Time limit for a new connection, with DNS, TLS and the login of the node.
+    "auth.mysql.connect_timeout": Duration = "5s";
     /// `on`: the connections are encrypted. A server without TLS is refused.
     "auth.mysql.ssl": Flag = "off";
     /// Older name of `auth.mysql.ssl.cacertfile`.

@@ -13,6 +13,10 @@ pub const ROWS: &[Row] = rows! {
     "auth.pgsql.username": Text ships "root";
     /// Password of this account.
     "auth.pgsql.password": Text;
+    /// Time limit for an answer.
+    "auth.pgsql.query_timeout": Duration = "15s";
+    /// Time limit for a new connection, with DNS, TLS and the login of the node.
+    "auth.pgsql.connect_timeout": Duration = "5s";
     "auth.pgsql.encoding": Atom = "utf8" ships "utf8" => NoEffect("the server converts all texts to UTF-8");
     /// `on`: the connections are encrypted. A server without TLS is refused.
     "auth.pgsql.ssl": OneOf["on", "off", "true", "false"] = "off" ships "off";

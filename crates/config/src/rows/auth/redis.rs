@@ -37,6 +37,8 @@ pub const ROWS: &[Row] = rows! {
     "auth.redis.keyfile": Text;
     /// Time for an answer. Without a line: 5 seconds.
     "auth.redis.query_timeout": Text;
+    /// Time limit for a new connection, with DNS, TLS and the login of the node.
+    "auth.redis.connect_timeout": Duration = "5s";
     /// Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere
     /// in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no
     /// client is asked about.

@@ -13,6 +13,8 @@ pub struct JwtBackEnd {
     pub pubkey: Option<PathBuf>,
     /// URL of a key set, and the time after which it is fetched again.
     pub jwks: Option<(Secret, Duration)>,
+    /// Time limit for fetching the key set.
+    pub jwks_timeout: Duration,
     /// The token is the user name, not the password.
     pub from_username: bool,
     /// Claims with the texts that they must have, or `%u` or `%c`.

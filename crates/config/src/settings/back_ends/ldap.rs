@@ -14,6 +14,8 @@ pub struct LdapBackEnd {
     pub tls: Option<BackEndTls>,
     /// Time for an answer.
     pub timeout: Duration,
+    /// Time limit for a new connection.
+    pub connect_timeout: Duration,
     /// Most connections for `bind_as_user`.
     pub pool: usize,
     /// The account for searches.
@@ -32,7 +34,7 @@ pub struct LdapBackEnd {
     pub bind_as_user: bool,
 }
 
-/// A condition for the entry of a client: the attribute `key` has this value, which may have the placeholders of the base.
+/// A condition for the entry of a client: the attribute `key` has this value. Both may have the placeholders of the base.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LdapFilter {
     pub key: String,

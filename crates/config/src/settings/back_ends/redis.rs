@@ -18,6 +18,8 @@ pub struct RedisBackEnd {
     pub password: Option<Secret>,
     /// Time for an answer. After it the connection is given up.
     pub answer_limit: Duration,
+    /// Time limit for a new connection.
+    pub connect_timeout: Duration,
     pub commands: RedisCommands,
     /// The form of the stored passwords, with the words of 4.4.
     pub password_hash: String,

@@ -18,8 +18,10 @@ pub struct SqlBackEnd {
     pub database: String,
     pub username: String,
     pub password: Option<Secret>,
-    /// Time limit for an answer. PostgreSQL has no such setting.
-    pub query_timeout: Option<Duration>,
+    /// Time limit for an answer.
+    pub query_timeout: Duration,
+    /// Time limit for a new connection.
+    pub connect_timeout: Duration,
     /// Queries with placeholders in quotes, such as `'%u'`. `None`: this question is not asked.
     pub auth_query: Option<String>,
     pub super_query: Option<String>,

@@ -1,0 +1,52 @@
+//! Rows in the text format, which every type has.
+
+use fallible_iterator::FallibleIterator;
+use postgres_protocol::Oid;
+use postgres_protocol::message::backend::DataRowBody;
+
+use crate::sql::Value;
+
+const BOOL: Oid = 16;
+const BYTEA: Oid = 17;
+const INT8: Oid = 20;
+const INT2: Oid = 21;
+const INT4: Oid = 23;
+
+/// Returns the values of a row whose columns have these types; `None`: it is malformed.
+pub fn values(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
+    let mut ranges = row.ranges();
+    let next = |kind: &Oid| match ranges.next().ok()?? {
+        Some(range) => value(*kind, row.buffer().get(range)?),
+        None => Some(Value::Null),
+    };
+    types.iter().map(next).collect()
+}
+
+/// The server reports a domain as its base type.
+fn value(kind: Oid, text: &[u8]) -> Option<Value> {
+    Some(match kind {
+        BOOL => Value::Boolean(text == b"t"),
+        INT2 | INT4 | INT8 => Value::Integer(str::from_utf8(text).ok()?.parse().ok()?),
+        BYTEA => Value::of_bytes(bytea(text)?),
+        _ => Value::of_bytes(text.to_vec()),
+    })
+}
+
+/// Decodes both forms of the server's setting `bytea_output`: `hex` and `escape`.
+fn bytea(mut text: &[u8]) -> Option<Vec<u8>> {
+    let byte = |digits: &[u8], radix| u8::from_str_radix(str::from_utf8(digits).ok()?, radix).ok();
+    if let Some(hex) = text.strip_prefix(b"\\x") {
+        return hex.chunks(2).map(|digits| byte(digits, 16)).collect();
+    }
+    let mut bytes = Vec::new();
+    loop {
+        let (next, rest) = match text {
+            [] => return Some(bytes),
+            [b'\\', b'\\', rest @ ..] => (b'\\', rest),
+            [b'\\', rest @ ..] => (byte(rest.get(..3)?, 8)?, rest.get(3..)?),
+            [plain, rest @ ..] => (*plain, rest),
+        };
+        bytes.push(next);
+        text = rest;
+    }
+}
