@@ -99,7 +99,7 @@ fn a_zone_may_ask_some_sources_only() {
     node.start();
     let joe = |port| Connect::new(([127, 0, 0, 1], node.port(port)).into(), "joe-1").login("joe", "secret");
     assert_eq!(joe(0).open().publish_with("a", "x", 1, false, vec![]), NOT_AUTHORIZED);
-    assert_eq!(joe(6).refused(), BAD_LOGIN, "only tokens count there");
+    assert_eq!(joe(6).refused(), NOT_AUTHORIZED, "only tokens count there");
 }
 
 #[test]

@@ -228,6 +228,19 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
     assert_eq!(answer(&folder, node.port(2), ""), b"", "nobody without a key");
     fs::write(node.root.join("etc/psk.txt"), "pump:1234\nfan:5\n").unwrap();
     until("a new key counts", || keyed(&node, "fan", "35"));
+    let plugin = |change| node.ctl(&["plugins", change, "emqx_psk_file"]);
+    let conf = node.root.join("etc/plugins/emqx_psk_file.conf");
+    let shipped = fs::read(&conf).unwrap();
+    fs::write(&conf, "psk.file.path = etc/other.txt\npsk.file.delimiter = ,\n").unwrap();
+    plugin("reload").has("other.txt does not exist").fails();
+    fs::write(node.root.join("etc/other.txt"), "pump,1235\n").unwrap();
+    plugin("reload").ok();
+    assert!(keyed(&node, "pump", "31323335") && !keyed(&node, "pump", "31323334"));
+    plugin("unload").ok();
+    assert!(!keyed(&node, "pump", "31323335"));
+    fs::write(&conf, shipped).unwrap();
+    plugin("load").ok();
+    assert!(keyed(&node, "pump", "31323334"));
     node.stop();
     // With other suites in addition, clients with and without a key can connect.
     listener(&node, &[("ciphers", "ECDHE-ECDSA-AES128-GCM-SHA256,TLS_AES_128_GCM_SHA256")]);

@@ -43,8 +43,21 @@ fn login(connect: impl Fn() -> Connect) -> String {
     }
 }
 
+/// Checks that a refusal does not tell whether a name is known, to a back end or as a built-in user.
+pub fn names_stay_secret(node: &Node, known: &str) {
+    for has_built_in_user in [false, true] {
+        if has_built_in_user {
+            node.ctl(&["users", "add", "built-in", "p"]).ok();
+        }
+        for name in [known, "stranger", "built-in"] {
+            assert_eq!(login(|| node.connect("c").login(name, "wrong")), "0x87 / 5", "{name}");
+            assert_eq!(login(|| node.connect("c").username(name)), "0x87 / 5", "{name}");
+        }
+    }
+}
+
 /// Publishes a message with QoS 1. Returns `allowed`, `denied`, or how the connection has ended.
-fn publish(mut client: Client, topic: &str) -> String {
+pub fn publish(mut client: Client, topic: &str) -> String {
     client.send_publish(topic, b"x", 1, false, vec![]);
     match client.packet() {
         Packet::Puback { code, .. } if code < 0x80 => "allowed".into(),
@@ -100,7 +113,7 @@ fn checks_1_to_5_of_a_web_service() {
     let connect = |name| login(|| client(&node, name));
 
     same("1. 200 `ignore`, allow_anonymous = true", &login(|| client(&open, "stranger")), "in");
-    differs("1. 200 `ignore`, allow_anonymous = false", &connect("stranger"), "0x87 / 5", "0x86 / 4");
+    same("1. 200 `ignore`, allow_anonymous = false", &connect("stranger"), "0x87 / 5");
     same("2. 204", &connect("odd"), "0x88 / 3");
     let mut observer = observer(&node);
     same("3. a mountpoint", &publish(client(&node, "joe").open(), "a"), "allowed");
@@ -216,6 +229,7 @@ fn check_13_of_ldap() {
     let node = start("emqx_auth_ldap", &lines, "allow_anonymous = true");
     same("13. isEnabled: TRUE", &login(|| client(&node, "on")), "in");
     same("13. isEnabled: FALSE", &login(|| client(&node, "off")), "0x87 / 5");
+    names_stay_secret(&start("emqx_auth_ldap", &lines, ""), "on");
 }
 
 #[test]

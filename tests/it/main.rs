@@ -49,6 +49,7 @@ mod openapi;
 mod otlp_failures;
 mod overload;
 mod plain_http;
+mod plugins;
 mod ports;
 #[path = "../../crates/backends/tests/process/mod.rs"]
 mod process;
@@ -63,6 +64,7 @@ mod returning;
 mod revocation;
 mod scram;
 mod sessions;
+mod shipped_rights;
 mod tls_records;
 mod traces;
 mod upgrade;

@@ -99,4 +99,9 @@ fn the_plugin_pushes_the_metrics_to_the_gateway_of_the_settings() {
     let began = Instant::now();
     receive(&gateway);
     assert!(began.elapsed() < Duration::from_secs(10), "the interval of the settings counts");
+    let other = TcpListener::bind("127.0.0.1:0").unwrap();
+    let conf = format!("prometheus.push.gateway.server = http://{}\n", other.local_addr().unwrap());
+    std::fs::write(node.root.join("etc/plugins/emqx_prometheus.conf"), conf).unwrap();
+    node.ctl(&["plugins", "reload", "emqx_prometheus"]).ok();
+    assert_eq!(receive(&other).0, request);
 }

@@ -1,36 +1,111 @@
-//! Tests of modules and plugins: their lists, what can be switched while a node runs, and what counts from its next start.
+//! Tests of the lists of modules and plugins, and of changes of those that do not decide about access.
 
 use std::fs;
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
 
 use serde_json::json;
 
-use crate::http_api::{API, send};
+use crate::http_api::{API, DASHBOARD, send};
 use crate::node::{Node, cluster};
+use crate::plugins::{change, configure};
 
 #[test]
-fn a_plugin_is_off_after_the_next_start() {
+fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
+    let mut node = Node::new();
+    configure(
+        &node,
+        "emqx_prometheus",
+        &format!("prometheus.push.gateway.server = http://127.0.0.1:{}", node.port(6)),
+    );
+    node.start();
+    let states = |node: &Node| {
+        let text = node.ctl(&["plugins", "list"]).out + "\n" + &node.ctl(&["modules", "list"]).out;
+        let state =
+            |line: &str| Some((line.split(['(', ',']).nth(1)?.to_owned(), line.ends_with("active=true)")));
+        text.lines().filter_map(state).collect::<Vec<_>>()
+    };
+    assert_eq!(states(&node).len(), 19);
+    let mut client = node.client("stays");
+    for (name, is_on) in states(&node) {
+        if !is_on {
+            change(&node, "load", &name).ok();
+            change(&node, "load", &name).has("already_started").fails();
+        }
+        assert!(change(&node, "reload", &name).ok().ends_with("reloaded successfully."));
+    }
+    for (name, is_on) in states(&node) {
+        assert!(is_on, "{name}");
+        change(&node, "unload", &name).ok();
+        change(&node, "unload", &name).has("not_started").fails();
+    }
+    client.ping();
+    change(&node, "reload", "emqx_retainer").ok();
+    let before = states(&node);
+    assert!(before.iter().all(|(name, is_on)| *is_on == (name == "emqx_retainer")), "{before:?}");
+    node.stop();
+    node.start();
+    assert_eq!(states(&node), before);
+}
+
+#[test]
+fn retained_delayed_and_presence_messages_follow_their_switches() {
     let mut node = Node::new();
     node.start();
-    let plugins = |node: &Node| {
-        let all = send(node, API, "admin:public", "GET /api/v4/nodes/self/plugins", "").json();
-        let all = all["data"].as_array().unwrap().clone();
-        let retainer = all.into_iter().find(|one| one["name"] == "emqx_retainer").unwrap();
-        assert_eq!(retainer["type"], "feature");
-        retainer["active"].clone()
-    };
-    node.ctl(&["plugins", "load", "emqx_retainer"]).fails();
-    let out = node.ctl(&["plugins", "unload", "emqx_retainer"]);
-    out.has("Plugin emqx_retainer unloaded successfully.\nIt counts from the next start of the node.");
-    assert_eq!(plugins(&node), true, "it runs until the node stops");
-    node.ctl(&["plugins", "unload", "emqx_retainer"]).fails();
-    node.ctl(&["modules", "load", "emqx_mod_delayed"]).ok();
-    node.stop();
-    let list = fs::read_to_string(node.root.join("data/loaded_plugins")).unwrap();
-    assert!(list.contains("{emqx_retainer, false}.") && list.contains("{emqx_dashboard, true}."), "{list}");
+    let mut client = node.client("c");
+    change(&node, "unload", "emqx_retainer").ok();
+    client.retain("r/off", "1");
+    configure(&node, "emqx_retainer", "retainer.max_payload_size = 2");
+    change(&node, "load", "emqx_retainer").ok();
+    client.publish_with("r/long", "123", 1, true, vec![]);
+    client.retain("r/short", "1");
+    assert_eq!(node.retained(), ["r/short"]);
+
+    client.subscribe("d", 1).subscribe("$SYS/brokers/+/clients/+/connected", 1);
+    change(&node, "load", "emqx_mod_delayed").ok();
+    change(&node, "unload", "emqx_mod_presence").ok();
+    let mut unseen = node.client("unseen");
+    unseen.publish("$delayed/1/d", "later", 1);
+    assert_eq!(client.message().line(), "d later");
+    node.set("module.presence.qos", "0");
+    change(&node, "load", "emqx_mod_presence").ok();
+    let _seen = node.client("seen");
+    let message = client.message();
+    assert!(message.topic.ends_with("/seen/connected") && message.qos == 0, "{message:?}");
+}
+
+#[test]
+fn http_ports_and_their_accounts_follow_their_plugins() {
+    let mut node = Node::new();
     node.start();
-    assert_eq!(plugins(&node), false);
-    node.ctl(&["modules", "list"])
-        .has("Module(emqx_mod_delayed, description=EMQ X Delayed Publish Module, active=true)");
+    let connect = |port| TcpStream::connect(("127.0.0.1", node.port(port)));
+    let lines = format!(
+        "management.listener.http = 127.0.0.1:{}\nmanagement.default_application.secret = new",
+        node.port(6)
+    );
+    configure(&node, "emqx_management", &lines);
+    let reload = || send(&node, API, "admin:public", "PUT /api/v4/plugins/emqx_management/reload", "").json();
+    let taken = TcpListener::bind(("127.0.0.1", node.port(6))).unwrap();
+    assert!(reload()["message"].as_str().unwrap().contains(&node.port(6).to_string()));
+    drop(taken);
+    assert_eq!(reload(), json!({"code": 0}), "the old port answers its last request");
+    assert!(connect(API).is_err());
+    let status = |port, login| send(&node, port, login, "GET /api/v4/nodes", "").status;
+    assert_eq!((status(6, "admin:new"), status(6, "admin:public")), (200, 401));
+
+    let mut open = connect(DASHBOARD).unwrap();
+    open.set_read_timeout(Some(crate::client::LIMIT)).unwrap();
+    open.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
+    open.read_exact(&mut [0]).unwrap();
+    change(&node, "unload", "emqx_dashboard").ok();
+    assert!(connect(DASHBOARD).is_err());
+    open.read_to_end(&mut Vec::new()).expect("an open connection ends too");
+    change(&node, "load", "emqx_dashboard").ok();
+    assert_eq!(status(DASHBOARD, "admin:public"), 200);
+
+    fs::write(node.root.join("data/loaded_plugins"), "{broken").unwrap();
+    change(&node, "unload", "emqx_dashboard").has("loaded_plugins").fails();
+    assert_eq!(status(DASHBOARD, "admin:public"), 200);
 }
 
 #[test]

@@ -12,7 +12,6 @@ use crate::client::{Client, Connect, Packet};
 use crate::node::{Node, until};
 use crate::process::Process;
 
-const BAD_LOGIN: u8 = 0x86;
 const NOT_AUTHORIZED: u8 = 0x87;
 const UNAVAILABLE: u8 = 0x88;
 const BUSY: u8 = 0x89;
@@ -107,7 +106,7 @@ fn a_web_service_decides_who_connects_and_what_clients_may_do() {
     }
     let lines = observer.lines_until("yes");
     assert!(!lines.iter().any(|line| line.contains("closed")), "{lines:?}");
-    assert_eq!(node.connect("s").login("stranger", "x").refused(), BAD_LOGIN, "nobody knows it");
+    assert_eq!(node.connect("s").login("stranger", "x").refused(), NOT_AUTHORIZED, "nobody knows it");
     assert_eq!(node.connect("a").login("ann", "x").refused(), NOT_AUTHORIZED);
 }
 

@@ -54,8 +54,9 @@ valve() { mqtt pub s2 -d -u valve -P "$(token "$1")" -t plant/state -m on; }
 printf first >"$DIR/jwt-secret"
 for h in s1 s2; do
 	set_key "$DIR/$h/etc/plugins/emqx_auth_jwt.conf" auth.jwt.secret "file://$DIR/jwt-secret"
-	printf '{%s, true}.\n' emqx_management emqx_auth_mnesia emqx_auth_jwt >"$DIR/$h/data/loaded_plugins"
+	says "loaded successfully" ctl $h plugins load emqx_auth_jwt
 done
+shows "$accepted" valve first
 restart_in_turn s1 s2
 shows "$accepted" valve first
 shows "Not authorized" valve second

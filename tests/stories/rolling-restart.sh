@@ -7,7 +7,7 @@ cluster s1 s2 s3
 begin_traffic
 clients archive away
 
-step "one after the other, to switch on delayed messages"
+step "one after the other, with delayed messages"
 for h in s1 s2 s3; do says "" ctl $h modules load emqx_mod_delayed; done
 restart_in_turn s1 s2 s3
 mqtt sub s1 -i device -c -x 3600 -t orders -E

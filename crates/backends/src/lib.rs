@@ -32,13 +32,18 @@ use reloading::Reloading;
 /// # Errors
 /// A text for the operator: the settings of a back end are incomplete or contradict each other.
 pub fn open(settings: &Settings) -> Result<Vec<Arc<dyn BackEnd>>, String> {
-    let open = |source: &BackEndSource| -> Result<Arc<dyn BackEnd>, String> {
-        if source.files.is_empty() {
-            return open_one(source);
-        }
-        Ok(Arc::new(Reloading::new(source.clone())?))
-    };
-    settings.back_ends.all.iter().map(open).collect()
+    settings.back_ends.all.iter().map(open_source).collect()
+}
+
+/// Opens one back end.
+///
+/// # Errors
+/// As for [`open`].
+pub fn open_source(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
+    if source.files.is_empty() {
+        return open_one(source);
+    }
+    Ok(Arc::new(Reloading::new(source.clone())?))
 }
 
 /// Opens a back end with what its files hold now.

@@ -285,6 +285,10 @@ impl BackEnd for Mongo {
         Box::pin(self.check(client, password))
     }
 
+    fn looks_up_rights_of(&self, client: &ClientProfile) -> bool {
+        self.settings.acl.selectors.iter().any(|selector| filter(selector, client).is_some())
+    }
+
     fn knows_rights(&self) -> bool {
         !self.settings.acl.selectors.is_empty()
     }

@@ -99,6 +99,10 @@ impl BackEnd for Reloading {
         open.login_at_once(client, password)
     }
 
+    fn looks_up_rights_of(&self, client: &ClientProfile) -> bool {
+        self.state.lock().open.looks_up_rights_of(client)
+    }
+
     fn knows_rights(&self) -> bool {
         self.state.lock().open.knows_rights()
     }

@@ -129,8 +129,8 @@ impl Permissions {
         std::mem::replace(&mut self.rechecked, version) != version
     }
 
-    #[cfg(test)]
     pub(crate) fn set_rules(&mut self, rules: Box<dyn Access>) {
         self.rules = rules;
+        self.rechecked = None;
     }
 }

@@ -70,6 +70,18 @@ impl Retained {
         Retained { rules, ..Retained::default() }
     }
 
+    /// Replaces the settings. A new lifetime also counts for the messages that are there.
+    pub fn set_rules(&mut self, rules: Retainer) {
+        let before = std::mem::replace(&mut self.rules, rules);
+        if before.expiry_interval != self.rules.expiry_interval {
+            let expiry = |entry: &Entry| {
+                let message = entry.message.view();
+                Some((self.expires_at(&message, entry.stamp)?, message.topic.into()))
+            };
+            self.expiries = self.entries.starting_at(0).filter_map(expiry).collect();
+        }
+    }
+
     /// Whether a message of a client of this node may be retained. Messages that other nodes have accepted, and those on disk,
     /// are not checked.
     pub fn admits(&self, message: &MessageRef<'_>) -> Result<(), Refused> {

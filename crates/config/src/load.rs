@@ -12,7 +12,7 @@ use super::listing::is_secret;
 use super::problem::{Origin, Phase, Problem, Problems};
 use super::read;
 use super::rows::{GROUPS, declared};
-use super::settings::Settings;
+use super::settings::{Modules, Settings};
 use super::shipped;
 use super::suggest;
 use super::table::file_of;
@@ -33,13 +33,67 @@ pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems
     }
     loader.plugin_files();
     loader.environment(environment);
-    loader.substitute();
-    loader.secret_files();
-    loader.check_types();
-    let Loader { values, files, mut problems, .. } = loader;
-    check::ranges(&values, &mut problems);
-    let settings = read::settings(root, files, &values, environment, &mut problems);
-    if problems.is_empty() { Ok(settings) } else { Err(Problems(problems)) }
+    loader.finish(environment, None, |_| true)
+}
+
+/// The settings of one plugin or module.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Section {
+    None,
+    /// The file of the plugin with this name.
+    Plugin(&'static str),
+    /// The keys of `etc/emqx.conf` with this prefix.
+    Prefix(&'static str),
+}
+
+impl Section {
+    fn has(self, key: &str) -> bool {
+        match self {
+            Section::None => false,
+            Section::Plugin(plugin) => declared(key).is_some_and(|(group, _)| group == plugin),
+            Section::Prefix(prefix) => key.starts_with(prefix),
+        }
+    }
+}
+
+/// Returns the settings of a running node with one section read again, and with the lists of `modules`. Edits in the files of other
+/// plugins have no effect, and neither have their errors.
+///
+/// # Errors
+/// All problems. Nothing has been changed.
+pub fn reload(
+    running: &Settings,
+    environment: &Environment,
+    modules: &Modules,
+    section: Section,
+) -> Result<Settings, Problems> {
+    let root = &running.root;
+    let mut loader = Loader { root, values: Values::default(), files: Vec::new(), problems: Vec::new() };
+    match section {
+        Section::None => {}
+        Section::Plugin(plugin) => {
+            let shown = plugin_file(&running.values, plugin);
+            // Without its file a back end would check nobody, so a file that has vanished is an error.
+            let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if *file == shown);
+            if loader.has_file(&shown) || running.values.places().any(|(_, _, origin)| is_from_it(origin)) {
+                loader.plugin_file(plugin, &shown);
+            }
+        }
+        Section::Prefix(_) => loader.main_file(),
+    }
+    loader.environment(environment);
+    let read = std::mem::replace(&mut loader.values, running.values.clone());
+    loader.values.entries.retain(|key, _| !section.has(key));
+    loader.values.secret_files.retain(|key, _| !section.has(key));
+    loader.values.entries.extend(read.entries.into_iter().filter(|(key, _)| section.has(key)));
+    loader.files.clone_from(&running.files);
+    loader.finish(environment, Some(modules), |key| section.has(key))
+}
+
+/// Returns the path of a plugin's file as it is shown.
+fn plugin_file(values: &Values, plugin: &str) -> String {
+    let etc = values.entry("plugins.etc_dir").map_or("etc/plugins", |(value, _)| value);
+    format!("{}/{plugin}.conf", etc.trim_end_matches('/'))
 }
 
 /// Returns the name and the data directory of the node. Ignores all problems: `emqx stop` must find a running node even if its
@@ -48,7 +102,7 @@ pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) 
     let mut loader = Loader { root, values: Values::default(), files: Vec::new(), problems: Vec::new() };
     loader.main_file();
     loader.environment(environment);
-    loader.substitute();
+    loader.substitute(|_| true);
     let value = |key: &str| {
         let default = declared(key).and_then(|(_, row)| row.default).unwrap_or_default();
         loader.values.entry(key).map_or(default, |(value, _)| value).to_owned()
@@ -64,6 +118,22 @@ struct Loader<'a> {
 }
 
 impl Loader<'_> {
+    /// Resolves the values that were just read, and checks all.
+    fn finish(
+        mut self,
+        environment: &Environment,
+        running: Option<&Modules>,
+        is_new: impl Fn(&str) -> bool,
+    ) -> Result<Settings, Problems> {
+        self.substitute(&is_new);
+        self.secret_files(&is_new);
+        self.check_types();
+        let Loader { root, values, files, mut problems } = self;
+        check::ranges(&values, &mut problems);
+        let settings = read::settings(root, files, &values, environment, running, &mut problems);
+        if problems.is_empty() { Ok(settings) } else { Err(Problems(problems)) }
+    }
+
     fn problem(&mut self, phase: Phase, origin: Option<Origin>, key: Option<&str>, text: String) {
         self.problems.push(Problem { origin, key: key.map(str::to_owned), text, phase });
     }
@@ -98,25 +168,31 @@ impl Loader<'_> {
     }
 
     fn plugin_files(&mut self) {
-        let etc = self.values.entry("plugins.etc_dir").map_or("etc/plugins", |(value, _)| value).to_owned();
         let plugins: BTreeSet<&str> =
             GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
         for plugin in plugins {
-            let shown = format!("{}/{plugin}.conf", etc.trim_end_matches('/'));
-            let path = self.root.join(&shown);
-            if !path.exists() && shipped::in_place_of(&path).is_none() {
-                continue;
+            let shown = plugin_file(&self.values, plugin);
+            if self.has_file(&shown) {
+                self.plugin_file(plugin, &shown);
             }
-            let Some(text) = self.text_of(&shown, None) else { continue };
-            let lines = input::lines(&text, &shown);
-            self.problems.extend(lines.problems);
-            for (path, line) in lines.includes {
-                let origin = Origin::Line { file: shown.clone(), line };
-                let text = format!("include {path}: a plugin's file cannot include another");
-                self.problem(Phase::Parsing, Some(origin), None, text);
-            }
-            self.fill_in(lines.settings, &shown, plugin);
         }
+    }
+
+    fn has_file(&self, shown: &str) -> bool {
+        let path = self.root.join(shown);
+        path.exists() || shipped::in_place_of(&path).is_some()
+    }
+
+    fn plugin_file(&mut self, plugin: &str, shown: &str) {
+        let Some(text) = self.text_of(shown, None) else { return };
+        let lines = input::lines(&text, shown);
+        self.problems.extend(lines.problems);
+        for (path, line) in lines.includes {
+            let origin = Origin::Line { file: shown.to_owned(), line };
+            let text = format!("include {path}: a plugin's file cannot include another");
+            self.problem(Phase::Parsing, Some(origin), None, text);
+        }
+        self.fill_in(lines.settings, shown, plugin);
     }
 
     fn text_of(&mut self, shown: &str, origin: Option<Origin>) -> Option<String> {
@@ -182,18 +258,20 @@ impl Loader<'_> {
     }
 
     /// Replaces each secret that names its file, `file://PATH`, by the text of that file.
-    fn secret_files(&mut self) {
+    fn secret_files(&mut self, is_new: impl Fn(&str) -> bool) {
         for (key, (value, _)) in &self.values.entries {
-            if let Some(path) = value.strip_prefix(input::SECRET_FILE).filter(|_| is_secret(key)) {
+            if let Some(path) =
+                value.strip_prefix(input::SECRET_FILE).filter(|_| is_secret(key) && is_new(key))
+            {
                 self.values.secret_files.insert(key.clone(), self.root.join(path));
             }
         }
-        self.problems.extend(self.values.read_secret_files());
+        self.problems.extend(self.values.read_secret_files(is_new));
     }
 
     /// Replaces each `$(key)` by the value of that key, which may contain others.
-    fn substitute(&mut self) {
-        let keys: Vec<String> = self.values.entries.keys().cloned().collect();
+    fn substitute(&mut self, is_new: impl Fn(&str) -> bool) {
+        let keys: Vec<String> = self.values.entries.keys().filter(|key| is_new(key)).cloned().collect();
         for key in keys {
             let mut path = vec![key.clone()];
             match self.resolved(&key, &mut path) {

@@ -14,11 +14,11 @@ mod zones;
 
 use std::path::Path;
 
-pub use back_ends::BackEndSource;
+pub use back_ends::{BackEndSource, ShippedLine};
 
 use super::input::Environment;
 use super::problem::Problem;
-use super::settings::Settings;
+use super::settings::{Modules, Settings};
 use super::values::Values;
 use super::warnings;
 use reader::Reader;
@@ -29,15 +29,24 @@ pub(super) fn settings(
     files: Vec<String>,
     values: &Values,
     environment: &Environment,
+    running: Option<&Modules>,
     problems: &mut Vec<Problem>,
 ) -> Settings {
-    read(&mut Reader::new(root, values, problems), files, environment)
+    read(&mut Reader::new(root, values, problems), files, environment, running)
 }
 
-fn read(reader: &mut Reader, files: Vec<String>, environment: &Environment) -> Settings {
+fn read(
+    reader: &mut Reader,
+    files: Vec<String>,
+    environment: &Environment,
+    running: Option<&Modules>,
+) -> Settings {
     let zones = zones::zones(reader);
-    let listeners = listeners::listeners(reader, &zones);
-    let modules = modules::modules(reader, environment);
+    let mut listeners = listeners::listeners(reader, &zones);
+    let modules = modules::modules(reader, environment, running);
+    for psk in listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()?.psk.as_mut()) {
+        psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
+    }
     Settings {
         root: reader.root.to_owned(),
         files,
@@ -67,6 +76,6 @@ fn read(reader: &mut Reader, files: Vec<String>, environment: &Environment) -> S
 pub(super) fn used_keys(root: &Path, values: &Values) -> std::collections::BTreeSet<&'static str> {
     let mut problems = Vec::new();
     let mut reader = Reader::new(root, values, &mut problems);
-    read(&mut reader, Vec::new(), &Environment::default());
+    read(&mut reader, Vec::new(), &Environment::default(), None);
     reader.used
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::log_level::Level;
-use super::switches::SwitchFile;
+use super::switches::{SwitchFile, Switches};
 use super::value::Secret;
 use super::values::Values;
 use super::zone::Zone;
@@ -445,10 +445,10 @@ pub struct Modules {
     pub slow_subscriptions: SlowSubscriptions,
     /// Maximum number of delayed messages.
     pub max_delayed_messages: Option<u64>,
-    /// Modules by name, with true for those that are on.
-    pub loaded: BTreeMap<String, bool>,
-    /// Plugins by name, with true for those that are on.
-    pub plugins: BTreeMap<String, bool>,
+    /// The list of modules.
+    pub loaded: Switches,
+    /// The list of plugins.
+    pub plugins: Switches,
     /// `modules.loaded_file`.
     pub module_file: SwitchFile,
     /// `plugins.loaded_file`.
@@ -482,7 +482,7 @@ pub struct OpenTelemetry {
 }
 
 /// A push gateway of Prometheus.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PushGateway {
     /// Its URL.
     pub server: String,
@@ -524,7 +524,7 @@ impl Settings {
     /// EMQ X does not read the files of plugins that are off.
     pub fn matters(&self, key: &str) -> bool {
         let group = self.values.group_of(key);
-        let on = group == "core" || self.modules.plugins.get(group).copied().unwrap_or(false);
+        let on = group == "core" || self.modules.plugins.is_listed_on(group);
         on || !self.values.is_as_shipped(key)
     }
 }

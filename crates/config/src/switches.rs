@@ -2,13 +2,17 @@
 //!
 //! As in 4.4 they contain Erlang terms such as `{emqx_mod_presence, true}.`. A missing file counts as the shipped one.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write;
+use std::collections::BTreeSet;
+use std::fmt;
 use std::path::PathBuf;
 
 use crate::erlang_term::{self, Term, quote_atom};
 
-/// A list of modules or plugins.
+/// Names that are on even if their list says `false`, until a command unloads them. They have no effect while nobody uses them.
+const ON_BY_DEFAULT: &[&str] =
+    &["emqx_auth_mnesia", "emqx_psk_file", "emqx_mod_topic_metrics", "emqx_mod_trace"];
+
+/// The file of a list of modules or plugins.
 #[derive(Debug, Clone)]
 pub struct SwitchFile {
     pub path: PathBuf,
@@ -20,46 +24,124 @@ pub struct SwitchFile {
 }
 
 impl SwitchFile {
-    /// Reads the file. Names that are on have the value true.
+    /// Reads the file.
     ///
     /// # Errors
     /// A sentence with the name of the file.
-    pub fn read(&self) -> Result<BTreeMap<String, bool>, String> {
-        let text = match crate::text_file::read(&self.path, Some('%')) {
-            Ok(text) => text,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(self.as_shipped()),
-            Err(error) => return Err(format!("{} cannot be read: {error}", self.shown)),
-        };
-        match erlang_term::parse(&text) {
-            Ok(terms) => Ok(terms.iter().filter_map(switch).collect()),
-            Err(error) => Err(format!("{}: {error}", self.shown)),
+    pub fn read(&self) -> Result<Switches, String> {
+        match crate::text_file::read(&self.path, Some('%')) {
+            Ok(text) => Switches::parse(&text).map_err(|why| format!("{}: {why}", self.shown)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(self.as_shipped()),
+            Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
 
-    /// Returns the names in the order of the file, then those of the variable.
-    pub fn order(&self) -> Vec<String> {
-        let text = crate::text_file::read(&self.path, Some('%')).unwrap_or_default();
-        let terms = erlang_term::parse(&text).unwrap_or_default();
-        let listed: Vec<String> = terms.iter().filter_map(switch).map(|(name, _)| name).collect();
-        let forced = self.forced.iter().filter(|name| !listed.contains(name)).cloned().collect::<Vec<_>>();
-        [listed, forced].concat()
+    /// Returns the text of the file after a change; `None` if the file needs no change.
+    ///
+    /// # Errors
+    /// As for [`SwitchFile::read`].
+    pub fn text_after(&self, name: &str, switch: Switch) -> Result<Option<String>, String> {
+        let mut all = self.read()?;
+        let is_listed_so = if switch == Switch::On { all.is_listed_on(name) } else { !all.is_on(name) };
+        if is_listed_so {
+            return Ok(None);
+        }
+        // The names of the variable keep their place before the new one, as the order of the list is the order of logins.
+        for forced in &self.forced {
+            if all.find(forced).is_none() {
+                all.set(forced, Switch::Off);
+            }
+        }
+        all.change(name, switch);
+        Ok(Some(all.to_string()))
     }
 
-    pub(crate) fn as_shipped(&self) -> BTreeMap<String, bool> {
-        self.shipped.iter().map(|(name, on)| ((*name).to_owned(), *on)).collect()
+    pub(crate) fn as_shipped(&self) -> Switches {
+        let entry = |&(name, on): &(&str, bool)| (name.to_owned(), if on { Switch::On } else { Switch::Off });
+        Switches(self.shipped.iter().map(entry).collect())
     }
 }
 
-/// Returns the content of a file with these names.
-pub fn switches_text(all: &BTreeMap<String, bool>) -> String {
-    all.iter().fold(String::new(), |mut text, (name, on)| {
-        let _ = writeln!(text, "{{{}, {on}}}.", quote_atom(name));
-        text
-    })
+/// The state of a name in a list.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Switch {
+    On,
+    /// `false`, which has no effect on the names that are on by default.
+    Off,
+    /// Off by a command.
+    Unloaded,
+}
+
+/// The entries of a list in their order, each name once.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Switches(Vec<(String, Switch)>);
+
+impl Switches {
+    fn parse(text: &str) -> Result<Switches, String> {
+        let mut all = Switches::default();
+        for (name, on) in erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(entry) {
+            let switch = match on {
+                true => Switch::On,
+                false if text.contains(&line(&name, Switch::Unloaded)) => Switch::Unloaded,
+                false => Switch::Off,
+            };
+            all.set(&name, switch);
+        }
+        Ok(all)
+    }
+
+    /// True if the module or plugin is on, by its entry or by default.
+    pub fn is_on(&self, name: &str) -> bool {
+        match self.find(name) {
+            Some(Switch::On) => true,
+            Some(Switch::Unloaded) => false,
+            Some(Switch::Off) | None => ON_BY_DEFAULT.contains(&name),
+        }
+    }
+
+    /// True if the name has an entry with `true`. Only those are on in 4.4.
+    pub fn is_listed_on(&self, name: &str) -> bool {
+        self.find(name) == Some(Switch::On)
+    }
+
+    /// The names with `true`, in their order.
+    pub fn listed_on(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|(_, switch)| *switch == Switch::On).map(|(name, _)| name.as_str())
+    }
+
+    /// Loads or unloads a name. It moves to the end of the list, as in 4.4.
+    pub fn change(&mut self, name: &str, switch: Switch) {
+        self.0.retain(|(known, _)| known != name);
+        self.0.push((name.to_owned(), switch));
+    }
+
+    /// Sets an entry, which keeps its place.
+    pub(crate) fn set(&mut self, name: &str, switch: Switch) {
+        match self.0.iter_mut().find(|(known, _)| known == name) {
+            Some(entry) => entry.1 = switch,
+            None => self.0.push((name.to_owned(), switch)),
+        }
+    }
+
+    fn find(&self, name: &str) -> Option<Switch> {
+        self.0.iter().find(|(known, _)| known == name).map(|(_, switch)| *switch)
+    }
+}
+
+impl fmt::Display for Switches {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|(name, switch)| writeln!(f, "{}", line(name, *switch)))
+    }
+}
+
+/// The mark of an unloaded name is a comment, so that 4.4 can still read the file.
+fn line(name: &str, switch: Switch) -> String {
+    let mark = if switch == Switch::Unloaded && ON_BY_DEFAULT.contains(&name) { " % unloaded" } else { "" };
+    format!("{{{}, {}}}.{mark}", quote_atom(name), switch == Switch::On)
 }
 
 /// Reads `{name, true}`, or the name alone, the form of older versions.
-fn switch(term: &Term) -> Option<(String, bool)> {
+fn entry(term: &Term) -> Option<(String, bool)> {
     match term {
         Term::Atom(name) => Some((name.clone(), true)),
         Term::Tuple(parts) => match parts.as_slice() {
@@ -75,21 +157,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_written_list_is_read_again() {
+    fn a_changed_list_keeps_its_order() {
         let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("loaded_plugins");
         let file = SwitchFile {
-            path,
+            path: dir.path().join("loaded_plugins"),
             shown: "loaded_plugins".into(),
-            shipped: &[("a", true)],
-            forced: BTreeSet::new(),
+            shipped: &[("z", true), ("a", true)],
+            forced: BTreeSet::from(["forced".to_owned()]),
         };
-        assert_eq!(file.read(), Ok(BTreeMap::from([("a".to_owned(), true)])));
-        let all = BTreeMap::from([("emqx_retainer".to_owned(), false), ("My-plugin".to_owned(), true)]);
-        assert_eq!(switches_text(&all), "{'My-plugin', true}.\n{emqx_retainer, false}.\n");
-        std::fs::write(&file.path, switches_text(&all)).expect("a file");
-        assert_eq!(file.read(), Ok(all));
+        assert_eq!(file.text_after("z", Switch::On), Ok(None));
+        let text = file.text_after("My-plugin", Switch::On).expect("a list").expect("a change");
+        assert_eq!(text, "{z, true}.\n{a, true}.\n{forced, false}.\n{'My-plugin', true}.\n");
+        std::fs::write(&file.path, text).expect("a file");
+        assert!(file.read().expect("a list").listed_on().eq(["z", "a", "My-plugin"]));
         std::fs::write(&file.path, "{a").expect("a file");
         assert!(file.read().is_err_and(|why| why.starts_with("loaded_plugins: line 1")));
+    }
+
+    #[test]
+    fn only_a_command_switches_the_built_in_users_off() {
+        let name = "emqx_auth_mnesia";
+        let mut all = Switches::parse("{emqx_auth_mnesia, false}.").expect("a list");
+        assert!(all.is_on(name) && !all.is_listed_on(name));
+        all.change(name, Switch::Unloaded);
+        assert!(!Switches::parse(&all.to_string()).expect("a list").is_on(name));
     }
 }

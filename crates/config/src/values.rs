@@ -23,9 +23,9 @@ impl Values {
     }
 
     /// Reads the secrets that are in files. One whose file cannot be read keeps its value and is reported.
-    pub(crate) fn read_secret_files(&mut self) -> Vec<Problem> {
+    pub(crate) fn read_secret_files(&mut self, is_wanted: impl Fn(&str) -> bool) -> Vec<Problem> {
         let mut problems = Vec::new();
-        for (key, file) in &self.secret_files {
+        for (key, file) in self.secret_files.iter().filter(|(key, _)| is_wanted(key)) {
             let Some((value, origin)) = self.entries.get_mut(key) else { continue };
             match text_file::read(file, None) {
                 Ok(text) => *value = text.trim().to_owned(),

@@ -1,4 +1,4 @@
-//! Asks back ends about logins and rights, on a thread of their own that exists only if there are any.
+//! Asks back ends about logins and rights, on a thread of their own that starts with the first of them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,30 +9,27 @@ use platform::background::{self, in_steps};
 use platform::inbox::Sender;
 use tokio::runtime::{Builder, Handle};
 
-use crate::back_end::{BackEnd, ClientProfile};
+use crate::back_end::{BackEnd, ClientProfile, Fault};
 use crate::explain::{self, Source, Trail};
 use crate::gate::{BackEndFigures, Gate};
 use crate::gathering::{self, Login, Step};
 use crate::method::{Check, LoginRequest, Method};
+use crate::shipped_rights::{Trial, UnansweredRights};
 use crate::{AccessControl, RightSource};
 
 /// Tokio wakes its own thread by a system call for each timer that is the nearest one. This timer keeps the time limits of questions
 /// from being that.
 const NEAREST_TIMER: Duration = Duration::from_secs(1);
 
-/// The back ends, and the thread that asks them.
+/// The thread that asks the back ends.
 pub(crate) struct Asking {
     thread: Handle,
     logins: Sender<Step>,
-    pub gates: Vec<Arc<Gate>>,
 }
 
 impl Asking {
-    /// Starts the thread. Returns `None` if there is nobody to ask.
-    pub fn start(back_ends: Vec<Arc<dyn BackEnd>>) -> Result<Option<Asking>, String> {
-        if back_ends.is_empty() {
-            return Ok(None);
-        }
+    /// Starts the thread.
+    pub fn start() -> Result<Asking, String> {
         let runtime =
             Builder::new_current_thread().enable_all().on_thread_unpark(background::woke_up).build();
         let runtime = runtime.map_err(|error| format!("the thread for logins: {error}"))?;
@@ -48,22 +45,60 @@ impl Asking {
         };
         let started = std::thread::Builder::new().name("back-ends".into()).spawn(run);
         started.map_err(|error| format!("the thread for logins: {error}"))?;
-        let gates = back_ends.into_iter().map(|back_end| Arc::new(Gate::new(back_end))).collect();
-        Ok(Some(Asking { logins: gathering::start(&thread), thread, gates }))
+        Ok(Asking { logins: gathering::start(&thread), thread })
     }
 
-    /// The login method that asks one back end.
-    pub fn method(&self, gate: &Arc<Gate>) -> Box<dyn Method> {
-        Box::new(AskedMethod { steps: self.logins.clone(), gate: gate.clone() })
+    /// Puts a back end behind its gate.
+    pub fn open(&self, back_end: Arc<dyn BackEnd>, trial: Option<Trial>) -> Arc<OpenBackEnd> {
+        Arc::new(OpenBackEnd { steps: self.logins.clone(), gate: Arc::new(Gate::new(back_end)), trial })
     }
 }
 
-struct AskedMethod {
+/// A back end as a login method and a source of rights.
+pub(crate) struct OpenBackEnd {
     steps: Sender<Step>,
     gate: Arc<Gate>,
+    trial: Option<Trial>,
 }
 
-impl Method for AskedMethod {
+impl OpenBackEnd {
+    pub fn knows_rights(&self) -> bool {
+        self.gate.back_end.knows_rights()
+    }
+
+    async fn right(
+        &self,
+        client: &ClientProfile,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<Option<Verdict>, Fault> {
+        match self.trial.as_ref().filter(|trial| !trial.is_over()) {
+            Some(trial) => trial.right(client, operation, topic).await,
+            None => self.gate.right(client, operation, topic).await,
+        }
+    }
+
+    fn unanswered(&self) -> Option<UnansweredRights> {
+        self.trial.as_ref()?.unanswered()
+    }
+
+    fn figures(&self) -> BackEndFigures {
+        let mut all = self.gate.figures();
+        if let Some(trial) = self.trial.as_ref().map(|trial| trial.gate.figures()) {
+            all.questions += trial.questions;
+            all.errors += trial.errors;
+            all.microseconds += trial.microseconds;
+            all.under_way += trial.under_way;
+        }
+        all
+    }
+}
+
+impl Method for OpenBackEnd {
+    fn is_back_end(&self) -> bool {
+        true
+    }
+
     fn name(&self) -> &'static str {
         self.gate.back_end.name()
     }
@@ -103,18 +138,13 @@ impl RightsQuestion {
 }
 
 impl AccessControl {
-    /// Returns whether back ends are asked about rights.
-    pub fn asks_about_rights(&self) -> bool {
-        self.right_sources.iter().any(|(_, source)| matches!(source, RightSource::BackEnd(_)))
-    }
-
     /// Asks for rights. `done` gets the answers on another thread.
     pub fn ask_for_rights(
         self: &Arc<Self>,
         question: RightsQuestion,
         done: impl FnOnce(Vec<RightAnswer>) + Send + 'static,
     ) {
-        let Some(asking) = &self.asking else { return done(Vec::new()) };
+        let Some(asking) = self.asking.get() else { return done(Vec::new()) };
         let access = self.clone();
         asking.thread.spawn(in_steps(async move {
             let mut answers = Vec::with_capacity(question.wanted.len());
@@ -134,7 +164,7 @@ impl AccessControl {
         &self,
         task: impl Future<Output = T> + Send + 'static,
     ) -> T {
-        match &self.asking {
+        match self.asking.get() {
             Some(asking) => asking.thread.spawn(task).await.unwrap_or_default(),
             None => task.await,
         }
@@ -154,30 +184,32 @@ impl AccessControl {
             trail.note(Source::Login, Some(verdict), || explain::grant(who));
             return (verdict, false);
         }
-        for source in self.sources_for(who) {
+        let sources = self.sources();
+        for source in sources.sources_for(who) {
             let RightSource::BackEnd(number) = source else {
-                if let Some(verdict) = self.right_here(source, who, operation, topic, trail) {
+                if let Some(verdict) = sources.right_here(source, who, operation, topic, trail) {
                     return (verdict, false);
                 }
                 continue;
             };
-            let Some(gate) = self.asking.as_ref().and_then(|asking| asking.gates.get(number)) else {
-                continue;
-            };
-            let name = gate.back_end.name();
-            match gate.right(client, operation, topic).await {
+            let back_end = &sources.back_ends[number];
+            let name = back_end.name();
+            match back_end.right(client, operation, topic).await {
                 Ok(verdict) => {
                     trail.note(Source::BackEnd(name), verdict, || match verdict {
                         Some(Verdict::Allow) => format!("{name} allows it."),
                         Some(Verdict::Deny) => format!("{name} denies it."),
-                        None => format!("{name} has no rule for it."),
+                        None => match back_end.unanswered() {
+                            Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
+                            None => format!("{name} has no rule for it."),
+                        },
                     });
                     if let Some(verdict) = verdict {
                         return (verdict, false);
                     }
                 }
                 Err(fault) => {
-                    let verdict = self.refuses_on_error.then_some(Verdict::Deny);
+                    let verdict = sources.refuses_on_error.then_some(Verdict::Deny);
                     trail.note(Source::BackEnd(name), verdict, || {
                         format!("{name} has failed: {}.", fault.why())
                     });
@@ -193,7 +225,12 @@ impl AccessControl {
 
     /// Returns the figures of all back ends.
     pub fn back_ends(&self) -> Vec<BackEndFigures> {
-        self.asking.iter().flat_map(|asking| &asking.gates).map(|gate| gate.figures()).collect()
+        self.sources.load().back_ends.iter().map(|open| open.figures()).collect()
+    }
+
+    /// Returns the shipped lines for rights that have only failed so far.
+    pub fn unanswered_rights(&self) -> Vec<UnansweredRights> {
+        self.sources.load().back_ends.iter().filter_map(|open| open.unanswered()).collect()
     }
 }
 
@@ -208,7 +245,7 @@ mod tests {
 
     use super::*;
     use crate::Authorizer;
-    use crate::back_end::{Answering, Fault, LoginAnswer};
+    use crate::back_end::{Answering, LoginAnswer};
 
     /// Rights by topic; a topic that is missing is a fault.
     struct Table {
@@ -260,22 +297,19 @@ mod tests {
     }
 
     fn access(table: Arc<Table>, refuses_on_error: bool) -> Arc<AccessControl> {
-        Arc::new(AccessControl {
-            acl_file: None,
-            rules: arc_swap::ArcSwap::default(),
-            lists: Arc::default(),
-            version: Arc::default(),
-            methods: Vec::new(),
-            workers: crate::WorkerPool::default(),
+        let access = AccessControl::new(crate::Sources::default(), config::Secret::default());
+        access.install(crate::Sources {
             right_sources: vec![
                 ("mnesia", RightSource::BuiltIn),
                 ("table", RightSource::BackEnd(0)),
                 ("file", RightSource::File),
             ],
-            asking: Asking::start(vec![table]).expect("a thread"),
+            back_ends: vec![access.asking().expect("a thread").open(table, None)],
+            asks_about_rights: true,
             refuses_on_error,
-            cookie: config::Secret::default(),
-        })
+            ..crate::Sources::default()
+        });
+        Arc::new(access)
     }
 
     #[test]
@@ -290,7 +324,7 @@ mod tests {
                 sources: &[],
                 grant: None,
             };
-            assert!(Authorizer(access.clone()).needs_back_end(&who, Operation::PUBLISH, "yes"));
+            assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
             let wanted =
                 ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
             let question = RightsQuestion {
@@ -312,7 +346,7 @@ mod tests {
 
     #[test]
     fn a_superuser_and_the_rights_of_a_token_need_no_back_end() {
-        let access = Authorizer(access(table(), true));
+        let access = Authorizer(access(table(), true).sources());
         let rights = |filter: &str| {
             let rule = Rule {
                 verdict: Verdict::Allow,
@@ -345,7 +379,7 @@ mod tests {
     #[test]
     fn each_of_many_logins_at_once_gets_its_answer_and_so_does_a_later_one() {
         let table = table();
-        let asking = Asking::start(vec![table.clone()]).expect("a thread").expect("a back end");
+        let (asking, gate) = (Asking::start().expect("a thread"), Arc::new(Gate::new(table.clone())));
         let (sender, answers) = mpsc::channel();
         for numbers in [0..2_000, 2_000..2_001] {
             for number in numbers.clone() {
@@ -353,7 +387,7 @@ mod tests {
                     (sender.clone(), ClientProfile { client_id: format!("{number}"), ..client() });
                 let done = Box::new(move |_| sender.send(number).expect("the test waits"));
                 asking.logins.send(Step::Ask(Box::new(Login {
-                    gate: asking.gates[0].clone(),
+                    gate: gate.clone(),
                     client,
                     password: None,
                     done,

@@ -112,6 +112,11 @@ pub trait BackEnd: Send + Sync {
     /// Returns whether the back end is asked about rights.
     fn knows_rights(&self) -> bool;
 
+    /// Returns false if [`BackEnd::right`] answers for this client without a request to the server.
+    fn looks_up_rights_of(&self, _client: &ClientProfile) -> bool {
+        true
+    }
+
     /// Returns whether a client may publish to a topic or subscribe a filter; `None`: the next source is asked.
     fn right<'a>(
         &'a self,

@@ -6,6 +6,7 @@ use broker::access::{Grant, Operation, Subject, Verdict};
 use config::Zone;
 
 use crate::lists::{Ban, Kind, Right};
+use crate::method::Method;
 use crate::{AccessControl, LoginRequest, RightSource, RightsQuestion};
 
 /// A step of a decision.
@@ -74,7 +75,7 @@ impl AccessControl {
     pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<Step> {
         let mut steps = Vec::new();
         let request = LoginRequest { password: Some(b""), ..*request };
-        self.decide_step_by_step(&request, zone, None, &mut Trail(Some(&mut steps)));
+        self.sources.load().decide_step_by_step(&request, zone, None, &mut Trail(Some(&mut steps)));
         steps
     }
 
@@ -102,13 +103,13 @@ impl AccessControl {
         if crate::granted(who, operation, topic).is_some() {
             return grant(who);
         }
-        for source in self.sources_for(who) {
+        let sources = self.sources.load();
+        for source in sources.sources_for(who) {
             if let RightSource::BackEnd(number) = source {
-                let gate = self.asking.as_ref().and_then(|asking| asking.gates.get(number));
-                return gate.map_or_else(String::new, |gate| format!("{} was asked.", gate.back_end.name()));
+                return format!("{} was asked.", sources.back_ends[number].name());
             }
             let mut steps = Vec::new();
-            if self.right_here(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
+            if sources.right_here(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
                 return steps.pop().map(|step| step.text).unwrap_or_default();
             }
         }

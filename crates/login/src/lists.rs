@@ -278,6 +278,10 @@ impl Lists {
         self.users.get(kind, name)
     }
 
+    pub(crate) fn has_users(&self) -> bool {
+        self.users.len() > 0
+    }
+
     /// Returns all users, sorted by kind and name.
     pub fn users(&self) -> Vec<(Kind, &str, &User)> {
         self.users.all()

@@ -1,6 +1,6 @@
 //! Login methods, and the decision whether a client may connect.
 //!
-//! A login method is a file with a type that implements [`Method`], and a row in the table of [`AccessControl::open`].
+//! A login method is a file with a type that implements [`Method`], and a line in `Sources::next`.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Weak};
@@ -9,11 +9,11 @@ use broker::access::{Grant, Verdict};
 use config::{Anonymous, Zone};
 use platform::Clock;
 
-use crate::AccessControl;
 use crate::back_end::ClientProfile;
 use crate::built_in_users::compare;
 use crate::explain::{self, Source, Trail};
 use crate::worker_pool::Job;
+use crate::{AccessControl, Sources};
 
 /// Facts about a client that wants to connect.
 #[derive(Clone, Copy)]
@@ -65,6 +65,11 @@ pub trait Method: Send + Sync {
     /// The name in `auth_order`.
     fn name(&self) -> &'static str;
 
+    /// True for a system of the user's.
+    fn is_back_end(&self) -> bool {
+        false
+    }
+
     /// Checks a client. This runs on a shard thread and must not block.
     fn check(&self, request: &LoginRequest<'_>) -> Check;
 }
@@ -84,7 +89,7 @@ pub type Work = Box<dyn FnOnce(Callback) + Send>;
 /// Receives the answer of a slow check, on any thread.
 pub type Callback = Box<dyn FnOnce(Answer) + Send>;
 
-/// Result of [`AccessControl::decide`].
+/// Result of [`Sources::decide`].
 pub enum Decision {
     Allow(Option<Arc<Grant>>),
     Deny(Denial),
@@ -94,6 +99,8 @@ pub enum Decision {
 
 /// A check that has to run outside the shard threads.
 pub struct SlowCheck {
+    /// The generation of the sources that `place` refers to.
+    generation: u32,
     /// The place of its method in the zone's order.
     place: usize,
     work: Work,
@@ -103,9 +110,12 @@ pub struct SlowCheck {
     failure: Option<String>,
 }
 
-/// Answer of a [`SlowCheck`], for the next call of [`AccessControl::decide`].
+/// Answer of a [`SlowCheck`], for the next call of [`Sources::decide`].
 #[derive(Clone, Debug)]
 pub struct SlowAnswer {
+    generation: u32,
+    /// The answer is that of a back end, not of a comparison with built-in hashes.
+    is_asked: bool,
     place: usize,
     answer: Answer,
     failure: Option<String>,
@@ -136,6 +146,28 @@ impl LoginRequest<'_> {
 }
 
 impl AccessControl {
+    /// Starts a slow check for a client at `address`. `done` gets the answer on another thread, unless `is_wanted` has been
+    /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
+    pub fn start_check(
+        &self,
+        check: SlowCheck,
+        address: IpAddr,
+        is_wanted: Weak<()>,
+        done: impl FnOnce(SlowAnswer) + Send + 'static,
+    ) -> bool {
+        let SlowCheck { generation, place, work, asked, failure } = check;
+        let is_asked = asked.is_some();
+        let callback: Callback =
+            Box::new(move |answer| done(SlowAnswer { generation, is_asked, place, answer, failure }));
+        if is_asked {
+            work(callback);
+            return true;
+        }
+        self.workers.start(Job { address, is_wanted, run: Box::new(move || work(callback)) })
+    }
+}
+
+impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
         self.decide_step_by_step(request, zone, earlier, &mut Trail::default())
@@ -151,7 +183,7 @@ impl AccessControl {
         let LoginRequest { client_id, username, password, peer, .. } = *request;
         let now_secs = Clock::epoch().0 / 1_000;
         if zone.enable_ban
-            && let Some((kind, ban)) = self.lists().ban_of(client_id, username, peer.ip(), now_secs)
+            && let Some((kind, ban)) = self.lists.read().ban_of(client_id, username, peer.ip(), now_secs)
         {
             trail.note(Source::Ban, Some(Verdict::Deny), || explain::ban(kind, ban));
             return Decision::Deny(Denial::Banned);
@@ -175,6 +207,10 @@ impl AccessControl {
             trail.note(Source::Zone, Some(Verdict::Deny), text);
             return Decision::Deny(Denial::NotAuthorized);
         }
+        // An answer by a secret or server that was replaced meanwhile must not let a client in.
+        let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
+        let is_compared =
+            matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
         match self.ask_methods(request, zone, earlier) {
             Err(check) => {
                 let text = || match check.asked {
@@ -208,20 +244,45 @@ impl AccessControl {
             }
             Ok(Answer::Deny(reason)) => {
                 trail.note(Source::User, Some(Verdict::Deny), || "A login method refuses it.".into());
-                Decision::Deny(reason)
+                match reason {
+                    Denial::BadUserNameOrPassword | Denial::NotAuthorized if self.asks_back_end(zone) => {
+                        if is_compared {
+                            Decision::Deny(Denial::NotAuthorized)
+                        } else {
+                            self.refuse(request, zone)
+                        }
+                    }
+                    reason => Decision::Deny(reason),
+                }
             }
             Ok(Answer::Unknown) => {
                 trail.note(Source::User, None, explain::no_user);
                 let text = || "allow_anonymous is off: clients that have no password here stay out.".into();
                 trail.note(Source::Zone, Some(Verdict::Deny), text);
-                Decision::Later(SlowCheck {
-                    place: self.methods.len(),
-                    work: compare(Vec::new(), request),
-                    asked: None,
-                    failure: None,
-                })
+                if self.asks_back_end(zone) { self.refuse(request, zone) } else { self.stand_in(request) }
             }
         }
+    }
+
+    fn asks_back_end(&self, zone: &Zone) -> bool {
+        self.methods_for(zone).any(|method| method.is_back_end())
+    }
+
+    /// Refuses an unknown name or a wrong password in a zone with back ends, by the code that most of them have in 4.4. Where there
+    /// are built-in users too, it takes as long as a wrong password of theirs.
+    fn refuse(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
+        let has_users =
+            self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
+        if has_users && request.password.is_some() && zone.allow_anonymous != Anonymous::Allow {
+            return self.stand_in(request);
+        }
+        Decision::Deny(Denial::NotAuthorized)
+    }
+
+    /// Compares the password with a hash that nothing matches.
+    fn stand_in(&self, request: &LoginRequest<'_>) -> Decision {
+        let (generation, place, work) = (self.generation, self.methods.len(), compare(Vec::new(), request));
+        Decision::Later(SlowCheck { generation, place, work, asked: None, failure: None })
     }
 
     /// Asks the methods in order until one knows the client. A method that takes time ends the walk with `Err`; the walk
@@ -235,8 +296,8 @@ impl AccessControl {
         let counted = |why: String| Some(why).filter(|_| self.refuses_on_error);
         let (next, mut failure) = match earlier {
             None => (0, None),
-            Some(SlowAnswer { place, answer: Answer::Unknown, failure }) => (place + 1, failure),
-            Some(SlowAnswer { place, answer: Answer::Failed(why), failure }) => {
+            Some(SlowAnswer { place, answer: Answer::Unknown, failure, .. }) => (place + 1, failure),
+            Some(SlowAnswer { place, answer: Answer::Failed(why), failure, .. }) => {
                 (place + 1, counted(why).or(failure))
             }
             Some(SlowAnswer { answer, .. }) => return Ok(answer),
@@ -252,7 +313,7 @@ impl AccessControl {
                 Check::Slow(work) => (work, None),
                 Check::Asked(work) => (work, Some(method.name())),
             };
-            return Err(SlowCheck { place, work, asked, failure });
+            return Err(SlowCheck { generation: self.generation, place, work, asked, failure });
         }
         Ok(failure.map_or(Answer::Unknown, Answer::Failed))
     }
@@ -263,24 +324,6 @@ impl AccessControl {
         let named = zone.auth_sources.iter().filter_map(of_name);
         let all = self.methods.iter().filter(|_| zone.auth_sources.is_empty());
         named.chain(all).map(|method| &**method)
-    }
-
-    /// Starts a slow check for a client at `address`. `done` gets the answer on another thread, unless `is_wanted` has been
-    /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
-    pub fn start_check(
-        &self,
-        check: SlowCheck,
-        address: IpAddr,
-        is_wanted: Weak<()>,
-        done: impl FnOnce(SlowAnswer) + Send + 'static,
-    ) -> bool {
-        let SlowCheck { place, work, asked, failure } = check;
-        let callback: Callback = Box::new(move |answer| done(SlowAnswer { place, answer, failure }));
-        if asked.is_some() {
-            work(callback);
-            return true;
-        }
-        self.workers.start(Job { address, is_wanted, run: Box::new(move || work(callback)) })
     }
 }
 
@@ -306,19 +349,12 @@ mod tests {
         }
     }
 
-    fn access(answers: &[FixedAnswer]) -> AccessControl {
-        let method = |answer: &FixedAnswer| -> Box<dyn Method> { Box::new(Fixed(*answer)) };
-        AccessControl {
-            acl_file: None,
-            rules: arc_swap::ArcSwap::default(),
-            lists: Arc::default(),
-            version: Arc::default(),
+    fn access(answers: &[FixedAnswer]) -> Sources {
+        let method = |answer: &FixedAnswer| -> Arc<dyn Method> { Arc::new(Fixed(*answer)) };
+        Sources {
             methods: answers.iter().map(method).collect(),
-            workers: crate::WorkerPool::default(),
-            right_sources: Vec::new(),
-            asking: None,
             refuses_on_error: true,
-            cookie: config::Secret::default(),
+            ..Sources::default()
         }
     }
 
@@ -343,14 +379,11 @@ mod tests {
     }
 
     /// Decides with all slow checks done. Returns their number too.
-    fn decide(
-        access: &AccessControl,
-        request: &LoginRequest<'_>,
-        zone: &Zone,
-    ) -> (Result<(), Denial>, usize) {
+    fn decide(sources: &Sources, request: &LoginRequest<'_>, zone: &Zone) -> (Result<(), Denial>, usize) {
+        let access = AccessControl::new(Sources::default(), config::Secret::default());
         let (mut earlier, mut slow) = (None, 0);
         loop {
-            match access.decide(request, zone, earlier) {
+            match sources.decide(request, zone, earlier) {
                 Decision::Allow(_) => return (Ok(()), slow),
                 Decision::Deny(reason) => return (Err(reason), slow),
                 Decision::Later(check) => {
@@ -405,6 +438,20 @@ mod tests {
                 "row {number}"
             );
         }
+    }
+
+    #[test]
+    fn an_answer_of_replaced_sources_does_not_count() {
+        let earlier = SlowAnswer {
+            generation: 0,
+            is_asked: true,
+            place: 0,
+            answer: Answer::Allow(None),
+            failure: None,
+        };
+        let replaced = Sources { generation: 1, ..access(&[deny]) };
+        let decision = replaced.decide(&request(Some(b"x")), &zone(Anonymous::Deny), Some(earlier));
+        assert!(matches!(decision, Decision::Deny(_)));
     }
 
     #[test]

@@ -15,6 +15,7 @@ use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
+use crate::plugins::LiveSettings;
 use crate::shard::message::{ShardCommand, ShardHandle};
 use login::{AccessControl, Kind};
 use platform::Clock;
@@ -54,8 +55,8 @@ pub struct Delayed {
     store: Store,
     space: Space,
     disk: Disk,
-    /// Most messages that may wait; `None` if there is no limit.
-    messages_max: Option<u64>,
+    /// Most messages that may wait.
+    messages_max: AtomicU64,
     /// Messages on disk, or on their way there.
     count: AtomicU64,
     /// No record is before this key. A scan from the beginning would pass all removed records that the store has not purged yet.
@@ -91,11 +92,16 @@ impl Delayed {
             store: store.clone(),
             space,
             disk,
-            messages_max,
+            messages_max: AtomicU64::new(messages_max.unwrap_or(u64::MAX)),
             count,
             first,
             is_sooner: Notify::new(),
         })
+    }
+
+    /// Sets the most messages that may wait; `None`: no limit.
+    pub fn set_limit(&self, messages_max: Option<u64>) {
+        self.messages_max.store(messages_max.unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
     /// Returns the number of messages that wait.
@@ -111,7 +117,7 @@ impl Delayed {
         stamp: Stamp,
         then: Callback,
     ) -> bool {
-        let one_more = |count| self.messages_max.is_none_or(|max| count < max).then_some(count + 1);
+        let one_more = |count| (count < self.messages_max.load(Ordering::Relaxed)).then_some(count + 1);
         if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
             return false;
         }
@@ -258,7 +264,12 @@ impl Delayed {
 
 /// Publishes the messages when they are due, through that shard, for as long as it is polled. A record is removed after its
 /// message was published: if the node ends in between, the message is published twice, but none is lost.
-pub async fn publish(delayed: Arc<Delayed>, shard: ShardHandle, access_control: Arc<AccessControl>) {
+pub async fn publish(
+    delayed: Arc<Delayed>,
+    shard: ShardHandle,
+    access_control: Arc<AccessControl>,
+    mut settings: LiveSettings,
+) {
     tokio::time::sleep(SETTLE).await;
     // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
     let mut held: VecDeque<Batch> = VecDeque::new();
@@ -276,6 +287,10 @@ pub async fn publish(delayed: Arc<Delayed>, shard: ShardHandle, access_control: 
             continue;
         } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
             continue;
+        }
+        // While the module is off, the messages stay on disk.
+        if settings.wait_for(|settings| settings.modules.delayed).await.is_err() {
+            return;
         }
         let reader = Arc::clone(&delayed);
         // A slow disk must not block this thread, which serves the links to the peers.

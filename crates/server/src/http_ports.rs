@@ -3,6 +3,7 @@
 //!
 //! A port that cannot be opened does not keep the node from serving clients.
 
+use std::cell::RefCell;
 use std::io;
 use std::net::TcpListener;
 use std::sync::Arc;
@@ -13,7 +14,9 @@ use std::time::Duration;
 use admin::http::{self, Limits};
 use config::{HttpListener, HttpTls, ListenAddress};
 use login::AccountKind;
-use tokio::sync::watch;
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
 
 use crate::certs;
 use crate::listen;
@@ -37,42 +40,86 @@ impl HttpPort {
     }
 }
 
-/// The open ports. Dropping them ends their thread.
+/// The ports and their thread, which ends when they are dropped.
 pub struct HttpPorts {
-    _stop: watch::Sender<()>,
+    operator: Arc<Operator>,
+    thread: Handle,
+    /// Each port with the task that accepts its connections.
+    served: RefCell<Vec<(Arc<HttpPort>, JoinHandle<()>)>>,
+    _stop: oneshot::Sender<()>,
 }
 
-/// Opens the ports and serves them.
-///
-/// # Errors
-/// The thread cannot start.
-pub fn open(operator: &Arc<Operator>) -> io::Result<HttpPorts> {
-    let (stop, stopped) = watch::channel(());
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    // The free ports are open before any client can connect.
-    let ports: Vec<_> =
-        operator.http_ports.iter().map(|port| (port.clone(), try_open(port, operator))).collect();
-    let operator = operator.clone();
-    thread::Builder::new().name("http".into()).spawn(move || {
-        runtime.block_on(async {
-            for (port, opened) in ports {
-                let (operator, mut stopped) = (operator.clone(), stopped.clone());
-                tokio::spawn(async move {
-                    let (socket, limits) = match opened {
-                        Some(opened) => opened,
-                        None => tokio::select! {
-                            opened = open_when_free(&port, &operator) => opened,
-                            _ = stopped.changed() => return,
-                        },
-                    };
-                    serve(socket, limits, &port.listener, operator, stopped).await;
-                });
+impl HttpPorts {
+    /// Opens the ports and serves them. The free ones are open when this returns.
+    ///
+    /// # Errors
+    /// The thread cannot start.
+    pub fn open(operator: Arc<Operator>, listeners: &[HttpListener]) -> io::Result<HttpPorts> {
+        let (stop, stopped) = oneshot::channel();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let ports =
+            HttpPorts { operator, thread: runtime.handle().clone(), served: RefCell::default(), _stop: stop };
+        thread::Builder::new().name("http".into()).spawn(move || runtime.block_on(stopped))?;
+        listeners.iter().for_each(|listener| ports.start(listener));
+        Ok(ports)
+    }
+
+    /// Checks that [`HttpPorts::replace`] can open its ports.
+    ///
+    /// # Errors
+    /// A text for the operator.
+    pub fn check(&self, kind: AccountKind, listeners: &[HttpListener]) -> Result<(), String> {
+        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+            let HttpListener { name, address, .. } = listener;
+            let is_own = self.served.borrow().iter().any(|(old, _)| {
+                kind_of(&old.listener) == kind && old.listener.address.port() == address.port()
+            });
+            if let Err(error) = bind(&HttpPort::new(listener.clone()))
+                && !(is_own && error.kind() == io::ErrorKind::AddrInUse)
+            {
+                return Err(format!(
+                    "{name} on {address}: {}",
+                    explain(&error, &ListenAddress::Socket(*address))
+                ));
             }
-            let mut stopped = stopped;
-            let _ = stopped.changed().await;
-        });
-    })?;
-    Ok(HttpPorts { _stop: stop })
+        }
+        Ok(())
+    }
+
+    /// Replaces the ports of one kind of accounts. A port with the same settings stays open, unless it has certificates to read again.
+    /// Requests that are under way get their answers.
+    pub async fn replace(&self, kind: AccountKind, listeners: &[HttpListener]) {
+        let stays =
+            |old: &HttpListener| kind_of(old) != kind || (old.tls.is_none() && listeners.contains(old));
+        let (kept, closed): (Vec<_>, Vec<_>) =
+            self.served.take().into_iter().partition(|(port, _)| stays(&port.listener));
+        self.served.replace(kept);
+        self.operator.http_ports.write().retain(|port| stays(&port.listener));
+        for (port, task) in closed {
+            task.abort();
+            // The address is free when the task has ended.
+            let _ = task.await;
+            self.operator.forget_http_certificate(&port.listener.name);
+            self.operator.control.deactivate(&format!("listener_closed/{}", port.listener.name));
+        }
+        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+            if !self.served.borrow().iter().any(|(port, _)| port.listener == *listener) {
+                self.start(listener);
+            }
+        }
+    }
+
+    fn start(&self, listener: &HttpListener) {
+        let (port, operator) = (HttpPort::new(listener.clone()), self.operator.clone());
+        operator.http_ports.write().push(port.clone());
+        let opened = try_open(&port, &operator);
+        let task = self.thread.spawn(serve(port.clone(), opened, operator));
+        self.served.borrow_mut().push((port, task));
+    }
+}
+
+fn kind_of(listener: &HttpListener) -> AccountKind {
+    if listener.for_users { AccountKind::User } else { AccountKind::Application }
 }
 
 /// Opens a port as soon as that is possible.
@@ -107,17 +154,14 @@ fn try_open(port: &HttpPort, operator: &Operator) -> Option<(TcpListener, Limits
     None
 }
 
-async fn serve(
-    socket: TcpListener,
-    limits: Limits,
-    listener: &HttpListener,
-    operator: Arc<Operator>,
-    mut stopped: watch::Receiver<()>,
-) {
-    let kind = if listener.for_users { AccountKind::User } else { AccountKind::Application };
-    let router = http::router(operator, kind);
-    let ended = http::serve(socket, router, limits, async { drop(stopped.changed().await) });
-    if let Err(error) = ended.await {
+async fn serve(port: Arc<HttpPort>, opened: Option<(TcpListener, Limits)>, operator: Arc<Operator>) {
+    let (socket, limits) = match opened {
+        Some(opened) => opened,
+        None => open_when_free(&port, &operator).await,
+    };
+    let listener = &port.listener;
+    let router = http::router(operator, kind_of(listener));
+    if let Err(error) = http::serve(socket, router, limits, std::future::pending()).await {
         tracing::error!(listener = listener.name, %error, "an HTTP port cannot be polled");
     }
 }

@@ -5,7 +5,10 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
-use x509_parser::prelude::{AttributeTypeAndValue, FromDer, RelativeDistinguishedName, X509Certificate};
+use x509_parser::nom::Parser;
+use x509_parser::prelude::{
+    AttributeTypeAndValue, RelativeDistinguishedName, X509CertificateParser, X509Name,
+};
 
 use config::CertPart;
 
@@ -17,8 +20,6 @@ const NAME_BYTES_MAX: usize = u16::MAX as usize;
 pub struct Identity {
     pub username: Option<CertPart>,
     pub client_id: Option<CertPart>,
-    /// Back ends that are asked about logins want the common name and the subject.
-    pub is_for_back_ends: bool,
     /// The names let the client in, without a password.
     pub is_login: bool,
 }
@@ -36,14 +37,11 @@ pub struct Names {
 }
 
 impl Identity {
-    /// Returns whether the listener uses any part of certificates.
-    pub fn is_from_certificates(&self) -> bool {
-        self.username.is_some() || self.client_id.is_some() || self.is_for_back_ends
-    }
-
     /// Returns the names from a certificate in DER.
     pub fn of_certificate(&self, der: &[u8]) -> Names {
-        self.named(|part| Some(part_of(part, der)))
+        let parsed = X509CertificateParser::new().with_deep_parse_extensions(false).parse(der).ok();
+        let subject = parsed.as_ref().map(|(_, certificate)| certificate.subject());
+        self.named(|part| Some(part_of(part, der, subject)))
     }
 
     /// Returns the names if a load balancer has passed on only the common name. As in 4.4, it also stands for the distinguished
@@ -68,15 +66,14 @@ impl Identity {
                 None => {}
             }
         }
-        if self.is_for_back_ends {
-            names.common_name = part(CertPart::CommonName).flatten();
-            names.subject = part(CertPart::DistinguishedName).flatten();
-        }
+        // A back end may want them, also one that is loaded while the client is connected.
+        names.common_name = part(CertPart::CommonName).flatten();
+        names.subject = part(CertPart::DistinguishedName).flatten();
         names
     }
 }
 
-fn part_of(part: CertPart, der: &[u8]) -> Option<String> {
+fn part_of(part: CertPart, der: &[u8], subject: Option<&X509Name<'_>>) -> Option<String> {
     match part {
         // A user name must be text, so DER is encoded like PEM.
         CertPart::Der | CertPart::Pem => Some(STANDARD.encode(der)),
@@ -85,13 +82,11 @@ fn part_of(part: CertPart, der: &[u8]) -> Option<String> {
             Some(hash.iter().map(|byte| format!("{byte:02x}")).collect())
         }
         CertPart::CommonName => {
-            let (_, certificate) = X509Certificate::from_der(der).ok()?;
-            let name = certificate.subject().iter_common_name().next()?;
+            let name = subject?.iter_common_name().next()?;
             name.as_str().ok().map(str::to_owned)
         }
         CertPart::DistinguishedName => {
-            let (_, certificate) = X509Certificate::from_der(der).ok()?;
-            let parts: Option<Vec<String>> = certificate.subject().iter().map(relative_name).collect();
+            let parts: Option<Vec<String>> = subject?.iter().map(relative_name).collect();
             // The most specific part comes first [RFC 4514 §2.1].
             let name = parts?.into_iter().rev().collect::<Vec<_>>().join(",");
             (!name.is_empty()).then_some(name)

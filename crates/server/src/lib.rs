@@ -30,6 +30,7 @@ mod measure;
 mod ocsp;
 mod opentelemetry;
 pub mod operator;
+mod plugins;
 pub mod pressure;
 mod problems;
 pub mod product;

@@ -43,6 +43,8 @@ struct Entry {
     tls: Option<ListenerTls>,
     /// The files of `tls`, as they were at the start.
     files: Option<WatchedFiles>,
+    /// Replaces the field of `tls`, as the plugin `emqx_psk_file` can change it.
+    psk: Mutex<Option<config::Psk>>,
     /// The port of a QUIC listener, which has no sockets in the shards.
     quic: Option<quic::Port>,
     state: Mutex<State>,
@@ -283,6 +285,14 @@ impl Listeners {
         wrong
     }
 
+    /// Gives a listener other pre-shared keys. Existing connections are not affected.
+    pub async fn set_psk(&self, id: &str, psk: config::Psk) -> Result<(), String> {
+        let _changing = self.changing.lock().await;
+        let Ok(entry) = self.find(id) else { return Ok(()) };
+        *entry.psk.lock() = Some(psk);
+        entry.read_certificates().await
+    }
+
     /// Returns the addresses of revocation lists, with the index of the listener that uses them.
     pub fn revocation_urls(&self) -> impl Iterator<Item = (usize, &str)> {
         self.all.iter().enumerate().flat_map(|(at, entry)| {
@@ -393,6 +403,7 @@ impl Entry {
         let certificates = tls.as_ref().map_or_else(Vec::new, |tls| certificates(&listener.id, tls));
         Ok(Entry {
             listener: Arc::new(listener),
+            psk: Mutex::new(tls.as_ref().and_then(|tls| tls.psk.clone())),
             tls,
             files,
             quic,
@@ -411,6 +422,7 @@ impl Entry {
     /// Reloads the certificates for new clients. If files are unusable, nothing changes.
     async fn read_certificates(&self) -> Result<(), String> {
         let (Some(files), Some(current)) = (self.tls.clone(), &self.listener.tls) else { return Ok(()) };
+        let files = ListenerTls { psk: self.psk.lock().clone(), ..files };
         let is_quic = self.quic.is_some();
         // Revocation lists can be large and must not block the control thread.
         let id = self.listener.id.clone();
@@ -558,7 +570,6 @@ fn listener(
             is_login: from.tls.as_ref().is_some_and(|tls| tls.certificate_is_login),
             username: from.peer_cert_as_username,
             client_id: from.peer_cert_as_clientid,
-            is_for_back_ends: !settings.back_ends.all.is_empty(),
         },
         tls,
         weak_tls: Default::default(),

@@ -13,8 +13,26 @@ use crate::operator::Operator;
 /// Shortest pause between two pushes, also if the settings have a shorter one.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
+/// Pushes to the gateway of the settings in force, for as long as it is polled.
+pub async fn run(operator: Arc<Operator>) {
+    let mut settings = operator.live_settings();
+    loop {
+        let gateway = settings.borrow().modules.push_gateway.clone();
+        let pushing = async {
+            if let Some(gateway) = &gateway {
+                push(operator.clone(), gateway.clone()).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = pushing => {}
+            _ = settings.wait_for(|settings| settings.modules.push_gateway != gateway) => {}
+        }
+    }
+}
+
 /// Pushes for as long as it is polled. The first failure after a success is logged.
-pub async fn push(operator: Arc<Operator>, gateway: PushGateway) {
+async fn push(operator: Arc<Operator>, gateway: PushGateway) {
     let url = url(&gateway.server, &operator.name);
     let shown = without_login(&url).0;
     let client = match http::client(url.starts_with("https:"), &ClientTls::default()) {

@@ -329,11 +329,8 @@ impl Client {
         Ok((connection, send, recv, near))
     }
 
-    /// Returns the names in the client's certificate, if the listener uses them.
+    /// Returns the names in the client's certificate.
     fn names(&self, connection: &Connection) -> Option<Arc<Names>> {
-        if !self.listener.identity.is_from_certificates() {
-            return None;
-        }
         let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
         chain.first().map(|der| Arc::new(self.listener.identity.of_certificate(der)))
     }

@@ -49,6 +49,11 @@ impl RetainedStore {
         Ok(this)
     }
 
+    /// Replaces the settings.
+    pub fn set_rules(&mut self, rules: Retainer) {
+        self.retained.set_rules(rules);
+    }
+
     /// Makes room for another tombstone: purges the oldest ones, on disk too.
     fn purge_tombstones(&mut self) {
         while let Some(topic) = self.retained.one_deletion_too_many() {

@@ -10,6 +10,7 @@ mod settings;
 mod sockets;
 mod storage;
 
+use std::rc::Rc;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -22,11 +23,12 @@ use tokio::task::{self, spawn_local};
 use crate::control::{self, Control};
 use crate::crl;
 use crate::delayed;
-use crate::http_ports::{self, HttpPorts};
+use crate::http_ports::HttpPorts;
 use crate::listeners::Listeners;
 use crate::log::NOTICE;
 use crate::ocsp;
 use crate::operator::{Operator, Phase};
+use crate::plugins::{Plugins, PluginsHandle};
 use crate::ready::{Ready, StartError};
 use crate::replica::{self, Host, ReplicaMessage, hand_over};
 use crate::service_manager;
@@ -44,6 +46,7 @@ use prepare::PreparedNode;
 
 pub use examine::{Findings, examine};
 pub use import::{Stored, import};
+pub(crate) use settings::broker_settings;
 
 /// Time for clients to take their last bytes when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(4);
@@ -92,7 +95,7 @@ struct RunningNode {
     disk: DiskThread,
     control: StoppableTask,
     api: StoppableTask,
-    http_ports: HttpPorts,
+    http_ports: Rc<HttpPorts>,
     accepting_peers: task::JoinHandle<()>,
     discovering: Option<DiscoveryTask>,
     /// Tasks that may be cut off at any point.
@@ -125,9 +128,12 @@ impl RunningNode {
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
-        let operator = start_operator(settings, &mut control, &shared, &shards, &listeners, &discovery);
+        let (plugins, plugin_requests) = PluginsHandle::new();
+        let operator =
+            start_operator(settings, &mut control, &shared, &shards, &listeners, &discovery, plugins);
         let api = serve_operators(settings, &operator)?;
-        let http_ports = http_ports::open(&operator)
+        let http_ports = HttpPorts::open(operator.clone(), &settings.management.listeners)
+            .map(Rc::new)
             .map_err(|e| StartError(format!("The thread of the HTTP ports cannot start: {e}")))?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
@@ -138,13 +144,14 @@ impl RunningNode {
         let control = StoppableTask::start(|stopped| control.run(inbox, bell, stopped));
 
         let (memory, handle) = (&shared.memory, &shared.control);
+        let plugins =
+            Plugins { operator: operator.clone(), shared: shared.clone(), http_ports: http_ports.clone() };
         let mut background = vec![
+            spawn_local(plugins.run(plugin_requests)),
+            spawn_local(crate::back_end_alarms::watch(shared.access_control.clone(), handle.clone())),
+            spawn_local(crate::push_gateway::run(operator.clone())),
             spawn_local(sys::publish(operator.clone(), settings.broker.clone(), members_changed)),
-            spawn_local(operator.clone().recreate_configured_users(
-                settings.access.users.clone(),
-                settings.management.bootstrap_apps_file.clone(),
-                is_alone,
-            )),
+            spawn_local(operator.clone().recreate_configured_users(is_alone)),
             spawn_local(operator.clone().keep_traces()),
             spawn_local(operator.clone().keep_measured()),
             spawn_local(operator.clone().copy_peer_hours()),
@@ -170,13 +177,6 @@ impl RunningNode {
             )),
             spawn_local(crate::certificate_alarms::watch(operator.clone())),
         ];
-        if !settings.back_ends.all.is_empty() {
-            let access_control = shared.access_control.clone();
-            background.push(spawn_local(crate::back_end_alarms::watch(access_control, handle.clone())));
-        }
-        if let Some(gateway) = &settings.modules.push_gateway {
-            background.push(spawn_local(crate::push_gateway::push(operator.clone(), gateway.clone())));
-        }
         if let Some(schedule) = settings.backups {
             let transfer = operator.transfer.clone();
             background.push(spawn_local(crate::backups::make(schedule, transfer, handle.clone())));
@@ -273,12 +273,14 @@ impl RunningNode {
         self.background.push(spawn_local(opening));
         let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(watching));
-        if settings.modules.delayed {
-            let Shared { delayed, access_control, .. } = &*self.shared;
-            let publishing =
-                delayed::publish(delayed.clone(), self.shards[0].clone(), access_control.clone());
-            self.background.push(spawn_local(publishing));
-        }
+        let Shared { delayed, access_control, .. } = &*self.shared;
+        let publishing = delayed::publish(
+            delayed.clone(),
+            self.shards[0].clone(),
+            access_control.clone(),
+            self.operator.live_settings(),
+        );
+        self.background.push(spawn_local(publishing));
         if let Some(file) = settings.management.bootstrap_apps_file.clone() {
             let operator = self.operator.clone();
             let creating = async move { operator.create_configured_applications(&file).await };
@@ -357,8 +359,8 @@ fn start_shards(
             place: Place::shard(number as u16),
             node_key,
             seed: u64::from_ne_bytes(platform::random::bytes()),
-            settings: settings::broker_settings(settings),
-            access: Box::new(Authorizer(shared.access_control.clone())),
+            settings: broker_settings(settings),
+            access: Box::new(Authorizer(shared.access_control.sources())),
         };
         let thread = unstarted
             .start(number, config, shared.clone(), handles.to_vec(), replica.take())
@@ -376,15 +378,21 @@ fn start_operator(
     shards: &[ShardHandle],
     listeners: &Arc<Listeners>,
     discovery: &Arc<DiscoveryHandle>,
+    plugins: PluginsHandle,
 ) -> Arc<Operator> {
-    let operator =
-        Operator::new(settings, control, shared, shards.to_vec(), listeners.clone(), discovery.clone());
+    let operator = Operator::new(
+        settings,
+        control,
+        shared,
+        shards.to_vec(),
+        listeners.clone(),
+        discovery.clone(),
+        plugins,
+    );
     let operator = Arc::new(operator);
     operator.clone().serve_peers(control);
     sys::publish_alarms(&operator, control);
-    if let Some(qos) = settings.modules.presence_qos.and_then(mqtt::QoS::from_bits) {
-        sys::publish_presence(&operator, control, qos, &settings.broker);
-    }
+    sys::publish_presence(&operator, control, &settings.broker);
     operator
 }
 

@@ -89,8 +89,8 @@ pub fn publish_alarms(operator: &Arc<Operator>, control: &mut Control) {
     }));
 }
 
-/// Publishes each client that connects or disconnects from now on, with that QoS. This is the module `presence` of 4.4.
-pub fn publish_presence(operator: &Arc<Operator>, control: &mut Control, qos: QoS, settings: &Broker) {
+/// Publishes each client that connects or disconnects while the module `emqx_mod_presence` is on.
+pub fn publish_presence(operator: &Arc<Operator>, control: &mut Control, settings: &Broker) {
     let operator = operator.clone();
     let (takeovered, discarded) =
         (settings.client_disconnect_takeovered, settings.client_disconnect_discarded);
@@ -100,7 +100,9 @@ pub fn publish_presence(operator: &Arc<Operator>, control: &mut Control, qos: Qo
             Some(Cause::Discarded) => discarded,
             _ => true,
         };
-        if is_wanted {
+        if is_wanted
+            && let Some(qos) = operator.settings_in_force().modules.presence_qos.and_then(QoS::from_bits)
+        {
             publish_presence_event(&operator, event, qos);
         }
     }));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use admin::api::data::{Imported, Progress, Source};
 use admin::format::local_time;
-use config::{Settings, text_file};
+use config::text_file;
 use emqx4::{Data, ExportError, ExportWriter};
 use login::passwords::LegacyHash;
 use mqtt::Message;
@@ -19,6 +19,7 @@ use serde_json::Value;
 
 use crate::control::message::{ControlHandle, RecordCommand};
 use crate::exports::{self, Export, Exports};
+use crate::plugins::LiveSettings;
 use crate::retained::RetainedStore;
 
 /// Time that a job waits for the one before it.
@@ -58,25 +59,23 @@ pub struct Transfer {
     pub exports: Exports,
     control: ControlHandle,
     retained: Arc<RwLock<RetainedStore>>,
-    has_retainer: bool,
-    /// Algorithm of the password hashes in exports of 4.4.
-    legacy_hash: LegacyHash,
+    settings: LiveSettings,
     turn: Arc<Mutex<()>>,
     progress: Arc<Mutex<Progress>>,
 }
 
 impl Transfer {
     pub fn new(
-        settings: &Settings,
+        settings: LiveSettings,
         control: ControlHandle,
         retained: Arc<RwLock<RetainedStore>>,
     ) -> Transfer {
+        let data_dir = settings.borrow().node.data_dir.clone();
         Transfer {
-            exports: Exports::new(settings.node.data_dir.clone()),
+            exports: Exports::new(data_dir),
             control,
             retained,
-            has_retainer: settings.retainer.enabled,
-            legacy_hash: LegacyHash::of(settings),
+            settings,
             turn: Arc::default(),
             progress: Arc::default(),
         }
@@ -181,7 +180,8 @@ impl Transfer {
             let data = self.read(source)?;
             self.expect(data.count() + data.retained.len());
             let mut done = Imported::default();
-            let mut records = data.records(self.legacy_hash).peekable();
+            let legacy_hash = LegacyHash::of(&self.settings.borrow());
+            let mut records = data.records(legacy_hash).peekable();
             while records.peek().is_some() {
                 let batch: Vec<_> = records.by_ref().take(BATCH).collect();
                 batch
@@ -212,7 +212,7 @@ impl Transfer {
     fn import_retained(&self, messages: Vec<Message>, done: &mut Imported) -> Result<Vec<String>, Failure> {
         let mut refused = Vec::new();
         for batch in messages.chunks(BATCH) {
-            let topics = if self.has_retainer {
+            let topics = if self.settings.borrow().retainer.enabled {
                 let messages = batch.to_vec();
                 let written = self.control.ask(|reply| RecordCommand::WriteRetained { messages, reply });
                 written.blocking_recv().map_err(|_| Failure::import("the node stops"))?

@@ -20,7 +20,7 @@ pub(super) fn endpoints<N: Modules>() -> Vec<Endpoint<N>> {
         PUT "/api/v4/nodes/{node}/modules/{name}/{change}" change_module, "Switches a module on one node." -> OrDone<Later>;
         GET "/api/v4/plugins" plugins, "Lists the plugins of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
         GET "/api/v4/nodes/{node}/plugins" plugins, "Lists the plugins of one node." -> Vec<Module>;
-        PUT "/api/v4/plugins/{name}/{change}" change_plugin, "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts from the next start of a node." -> OrDone<Later>;
+        PUT "/api/v4/plugins/{name}/{change}" change_plugin, "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OrDone<Later>;
         PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change_plugin, "Switches a plugin on one node." -> OrDone<Later>;
     }
 }
@@ -88,7 +88,7 @@ impl ModuleChange {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ModuleChanged {
     Now,
-    /// The change is in the list, which the node reads when it starts.
+    /// From nodes of earlier releases only: the change counts from their next start.
     AtNextStart,
     /// Nothing has changed. `error` is `not_found`, `already_started`, `not_started` or another word.
     Refused {
@@ -185,7 +185,13 @@ async fn change<N: Modules>(node: Arc<N>, request: Request, list: ModuleList) ->
         match changed {
             ModuleChanged::Now => is_changed = true,
             ModuleChanged::AtNextStart => (is_changed, is_later) = (true, true),
+            // A node that was in the wanted state must not hide the failure of another one.
+            ModuleChanged::Refused { error, .. } if refusal.is_some() && error.ends_with("_started") => {}
             ModuleChanged::Refused { error, message } => {
+                // An answer on the ports has only this field, and a word alone does not say what to mend.
+                let needs_reason =
+                    request.is_classic() && (error.ends_with("failed") || error == "bad_rules");
+                let error = if needs_reason { format!("{error} on {name}: {message}") } else { error };
                 refusal = Some(Refusal { node: Some(name), ..Refusal::new(Code::Unknown, error, message) });
             }
         }

@@ -15,7 +15,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 use tower_service::Service;
 
@@ -46,6 +46,8 @@ pub async fn serve(
     let permits = Arc::new(Semaphore::new(limits.connections_max.max(1)));
     let acceptor = limits.tls.clone().map(TlsAcceptor::from);
     tokio::pin!(stop);
+    // Its drop ends each connection after its present request.
+    let (_is_open, closed) = watch::channel(());
     loop {
         let next = async {
             let permit = Arc::clone(&permits).acquire_owned().await.expect("the semaphore is never closed");
@@ -69,14 +71,15 @@ pub async fn serve(
             address.ip().to_canonical().is_loopback() || own.is_ok_and(|own| own == address.ip());
         let peer = Peer { address, is_this_host, is_encrypted: acceptor.is_some() };
         let (router, acceptor) = (router.clone(), acceptor.clone());
+        let closed = closed.clone();
         let counted = Counted::new(&limits.connections);
         tokio::spawn(async move {
             let _ = stream.set_nodelay(true);
             match acceptor {
-                None => serve_connection(stream, peer, router).await,
+                None => serve_connection(stream, peer, router, closed).await,
                 Some(acceptor) => {
                     match tokio::time::timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)).await {
-                        Ok(Ok(stream)) => serve_connection(stream, peer, router).await,
+                        Ok(Ok(stream)) => serve_connection(stream, peer, router, closed).await,
                         Ok(Err(error)) => {
                             tracing::debug!(%error, peer = %address, "HTTP port: no TLS handshake")
                         }
@@ -107,7 +110,12 @@ impl Drop for Counted {
     }
 }
 
-async fn serve_connection(stream: impl AsyncRead + AsyncWrite + Unpin, peer: Peer, router: Router) {
+async fn serve_connection(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: Peer,
+    router: Router,
+    mut closed: watch::Receiver<()>,
+) {
     let service = hyper::service::service_fn(move |mut request: Request<Incoming>| {
         // 4.4 ignores empty segments of a path.
         if let Some(uri) = without_empty_segments(request.uri()) {
@@ -117,7 +125,15 @@ async fn serve_connection(stream: impl AsyncRead + AsyncWrite + Unpin, peer: Pee
         let answer = router.clone().call(request);
         async move { Ok::<_, Infallible>(answer.await.unwrap_or_else(|never| match never {})) }
     });
-    if let Err(error) = http1().serve_connection(TokioIo::new(stream), service).await {
+    let mut connection = std::pin::pin!(http1().serve_connection(TokioIo::new(stream), service));
+    let ended = tokio::select! {
+        ended = &mut connection => ended,
+        _ = closed.changed() => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+    };
+    if let Err(error) = ended {
         tracing::debug!(%error, "HTTP port: connection ended");
     }
 }

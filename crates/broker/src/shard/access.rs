@@ -1,9 +1,11 @@
 //! Checks of permissions, and the end of subscriptions that the rules do not allow any more.
 
+use std::sync::Arc;
+
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{Answer, Operation, Verdict};
+use crate::access::{Access, Answer, Operation, Rights, Verdict};
 use crate::client::{ConnId, State};
 use crate::delayed;
 use crate::effects::Effects;
@@ -136,6 +138,37 @@ impl Shard {
                 }
                 self.clients.note_change(slot);
             }
+        }
+    }
+
+    /// Replaces the access rules, and forgets the cached answers of the old ones.
+    pub fn set_access(&mut self, access: Box<dyn Access>) {
+        self.permissions.set_rules(access);
+        for client in self.clients.iter_mut() {
+            (client.rights, client.acl_cache) = (Rights::default(), None);
+        }
+    }
+
+    /// The rights that the will of a connected client needs. Empty without a will, or if its zone or its login decides.
+    pub fn rights_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
+        let Some(client) = self.clients.at(conn).map(|slot| &self.clients[slot]) else { return Vec::new() };
+        let is_granted = client.subject().grant.is_some_and(|it| it.is_superuser || it.rights.is_some());
+        let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl && !is_granted) else {
+            return Vec::new();
+        };
+        let message = will.message.view();
+        let topic = client.unmounted(message.topic);
+        let operation = Operation::Publish { qos: message.qos, retain: message.retain };
+        let topics = [Some(topic), delayed::target(topic)].into_iter().flatten();
+        topics.map(|topic| (operation, topic.to_owned())).collect()
+    }
+
+    /// Replaces the answer of back ends about the will of a connected client. `None`: the rules decide when the will is due.
+    pub fn set_will_right(&mut self, conn: ConnId, verdict: Option<Verdict>) {
+        if let Some(slot) = self.clients.at(conn)
+            && let Some(will) = &mut self.clients[slot].will
+        {
+            will.right = verdict.map(|verdict| Arc::new(verdict.into()));
         }
     }
 

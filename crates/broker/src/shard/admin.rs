@@ -25,6 +25,11 @@ impl Shard {
         self.find_here(client_id).map(Client::listed)
     }
 
+    /// The client of a connection, with all its facts.
+    pub fn client_info_at(&self, conn: ConnId) -> Option<ClientInfo> {
+        Some(self.clients[self.clients.at(conn)?].listed())
+    }
+
     /// The client of a connection.
     pub fn client_at(&self, conn: ConnId) -> Option<ClientIdentity<'_>> {
         Some(self.clients[self.clients.at(conn)?].identity())

@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 use super::reader::Reader;
 use super::zones::Zones;
-use crate::problem::Problems;
+use crate::problem::{Origin, Problems};
 use crate::settings::{BackEndSettings, BackEnds, Modules, source_name, source_words};
 use crate::values::Values;
 
@@ -27,11 +27,29 @@ const READERS: &[(&str, ReadSettings)] = &[
     ("emqx_auth_redis", redis::redis),
 ];
 
+/// The setting that makes each back end a source of rights. The shipped files have a line for it.
+const RIGHTS_KEYS: &[&str] = &[
+    "auth.http.acl_req.url",
+    "auth.mongo.acl_query.selector",
+    "auth.mysql.acl_query",
+    "auth.pgsql.acl_query",
+    "auth.redis.acl_cmd",
+];
+
+/// A setting that still has its shipped value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShippedLine {
+    pub key: &'static str,
+    pub origin: Origin,
+}
+
 type ReadSettings = fn(&mut Reader) -> BackEndSettings;
 
 /// A back end that is switched on. Its settings can be read again when a file that they name has changed.
 #[derive(Debug, Clone)]
 pub struct BackEndSource {
+    /// The name in `auth_order`, such as `mysql`.
+    pub name: &'static str,
     /// Files that the settings name: passwords and other secrets, keys, certificates.
     pub files: Vec<PathBuf>,
     root: PathBuf,
@@ -41,16 +59,33 @@ pub struct BackEndSource {
 }
 
 impl BackEndSource {
-    fn new(reader: &mut Reader, plugin: &str, read: ReadSettings) -> BackEndSource {
+    fn new(reader: &mut Reader, plugin: &'static str, read: ReadSettings) -> BackEndSource {
         reader.files.clear();
         read(reader);
         reader.files.sort();
         reader.files.dedup();
-        let prefix = format!("{}.", plugin.replacen("emqx_auth_", "auth.", 1));
+        let name = plugin.trim_start_matches("emqx_auth_");
+        let prefix = format!("auth.{name}.");
         let mut values = reader.values.clone();
         values.entries.retain(|key, _| key.starts_with(&prefix));
         values.secret_files.retain(|key, _| key.starts_with(&prefix));
-        BackEndSource { files: std::mem::take(&mut reader.files), root: reader.root.to_owned(), values, read }
+        BackEndSource {
+            name,
+            files: std::mem::take(&mut reader.files),
+            root: reader.root.to_owned(),
+            values,
+            read,
+        }
+    }
+
+    /// Returns the line with the URL or query for rights, if nobody has changed it.
+    pub fn shipped_rights(&self) -> Option<ShippedLine> {
+        let values = &self.values;
+        let key = *RIGHTS_KEYS.iter().find(|key| values.is_as_shipped(key))?;
+        // The query of MongoDB has several lines.
+        let is_chosen = |key: &str| key.starts_with("auth.mongo.acl_query.") && !values.is_as_shipped(key);
+        let origin = values.entry(key)?.1.clone();
+        (!values.iter().any(|(key, _)| is_chosen(key))).then_some(ShippedLine { key, origin })
     }
 
     /// Returns the settings, with the secrets that their files have now.
@@ -59,7 +94,7 @@ impl BackEndSource {
     /// A secret cannot be read, or its text is not valid. One that has become empty may be half written.
     pub fn settings(&self) -> Result<BackEndSettings, Problems> {
         let mut values = self.values.clone();
-        let mut problems = values.read_secret_files();
+        let mut problems = values.read_secret_files(|_| true);
         let mut reader = Reader::new(&self.root, &values, &mut problems);
         let settings = (self.read)(&mut reader);
         let is_empty = |values: &Values, key| values.entry(key).is_some_and(|(text, _)| text.is_empty());
@@ -81,16 +116,16 @@ pub(super) fn is_back_end(plugin: &str) -> bool {
 }
 
 pub(super) fn back_ends(reader: &mut Reader, modules: &Modules, zones: &Zones) -> BackEnds {
-    let loaded = modules.plugin_file.order();
-    let switched_on: Vec<&str> =
-        loaded.iter().map(String::as_str).filter(|name| modules.plugins.get(*name) == Some(&true)).collect();
+    let switched_on: Vec<&str> = modules.plugins.listed_on().collect();
     let readers = switched_on
         .iter()
         .filter_map(|name| READERS.iter().find(|(plugin, _)| plugin == name))
         .collect::<Vec<_>>();
     let mut usual: Vec<&str> =
         switched_on.iter().filter_map(|name| name.strip_prefix("emqx_auth_")).map(usual_name).collect();
-    if !usual.contains(&BUILT_IN) {
+    if !modules.plugins.is_on("emqx_auth_mnesia") {
+        usual.retain(|name| *name != BUILT_IN);
+    } else if !usual.contains(&BUILT_IN) {
         usual.insert(0, BUILT_IN);
     }
     let with_file = [usual.as_slice(), &["file"]].concat();

@@ -153,7 +153,7 @@ fn tls(reader: &mut Reader, protocol: Protocol, key: &dyn Fn(&str) -> String) ->
 fn psk(reader: &mut Reader, key: &dyn Fn(&str) -> String) -> Option<Psk> {
     let ciphers = reader.list(&key("psk_ciphers"));
     let (file, delimiter) = (reader.path("psk.file.path")?, reader.string("psk.file.delimiter"));
-    (!ciphers.is_empty()).then_some(Psk { ciphers, file, delimiter })
+    (!ciphers.is_empty()).then_some(Psk { ciphers, file, delimiter, is_loaded: true })
 }
 
 fn stapling(reader: &mut Reader, key: &dyn Fn(&str) -> String) -> Option<Stapling> {

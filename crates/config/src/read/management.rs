@@ -38,7 +38,7 @@ fn row_limit(reader: &mut Reader) -> usize {
 }
 
 fn listeners(reader: &mut Reader, modules: &Modules, of: &str, plugin: &str) -> Vec<HttpListener> {
-    let is_on = modules.plugins.get(plugin).copied().unwrap_or(false);
+    let is_on = modules.plugins.is_on(plugin);
     let both = ["http", "https"].map(|scheme| listener(reader, of, scheme));
     both.into_iter().flatten().filter(|_| is_on).collect()
 }

@@ -1,13 +1,13 @@
 //! Reads the modules and plugins: which of them are on, and the settings of the retainer.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::back_ends::is_back_end;
 use super::reader::Reader;
 use crate::input::Environment;
 use crate::settings::{Modules, PushGateway, Retainer, SlowSubscriptions};
-use crate::switches::SwitchFile;
+use crate::switches::{Switch, SwitchFile, Switches};
 use crate::value;
 
 /// Modules in the shipped list.
@@ -56,30 +56,31 @@ const SUPPORTED: &[&str] = &[
     "emqx_retainer",
 ];
 
-pub(super) fn modules(reader: &mut Reader, environment: &Environment) -> Modules {
+/// The lists of `running` replace those of the files.
+pub(super) fn modules(reader: &mut Reader, environment: &Environment, running: Option<&Modules>) -> Modules {
     // As in the container image of 4.4, these variables add names to the lists.
     let [modules, plugins] =
         ["EMQX_LOADED_MODULES", "EMQX_LOADED_PLUGINS"].map(|name| environment.names(name).collect());
     let key = "modules.loaded_file";
     let module_file = switch_file(reader, key, "data/loaded_modules", MODULES, modules);
-    let loaded = switches(reader, key, &module_file);
+    let loaded = running.map_or_else(|| switches(reader, key, &module_file), |it| it.loaded.clone());
     let key = "plugins.loaded_file";
     let plugin_file = switch_file(reader, key, "data/loaded_plugins", PLUGINS, plugins);
-    let plugins = switches(reader, key, &plugin_file);
+    let plugins = running.map_or_else(|| switches(reader, key, &plugin_file), |it| it.plugins.clone());
     reader.row_default("plugins.etc_dir");
     // The shipped lists contain unsupported names too. Only those that a user has added are reported.
-    let unsupported = |all: &BTreeMap<String, bool>, shipped: &[(&str, bool)]| -> Vec<String> {
+    let unsupported = |all: &Switches, shipped: &[(&str, bool)]| -> Vec<String> {
         let is_supported = |name: &str| SUPPORTED.contains(&name) || is_back_end(name);
         let is_unsupported = |name: &str| !shipped.contains(&(name, true)) && !is_supported(name);
-        all.iter().filter(|(name, on)| **on && is_unsupported(name)).map(|(name, _)| name.clone()).collect()
+        all.listed_on().filter(|name| is_unsupported(name)).map(str::to_owned).collect()
     };
     let absent = [unsupported(&loaded, MODULES), unsupported(&plugins, PLUGINS)].concat();
-    let on = |name: &str| loaded.get(name).copied().unwrap_or(false);
+    let on = |name: &str| loaded.is_on(name);
     let qos = reader.number::<u8>("module.presence.qos").unwrap_or(1);
     let max_delayed_messages = reader.limit("module.delayed.max_delayed_messages");
     let interval = Duration::from_millis(reader.number("prometheus.interval").unwrap_or(5_000));
     let gateway = reader.text("prometheus.push.gateway.server").filter(|server| !server.is_empty());
-    let is_pushing = plugins.get("emqx_prometheus").copied().unwrap_or(false);
+    let is_pushing = plugins.is_on("emqx_prometheus");
     Modules {
         push_gateway: gateway.filter(|_| is_pushing).map(|server| PushGateway { server, interval }),
         presence_qos: on("emqx_mod_presence").then_some(qos),
@@ -111,13 +112,13 @@ fn switch_file(
     SwitchFile { path: reader.root.join(&shown), shown, shipped, forced }
 }
 
-/// Reads a list, with true for the names that are on.
-fn switches(reader: &mut Reader, key: &str, file: &SwitchFile) -> BTreeMap<String, bool> {
+/// Reads a list, and adds the names of its variable.
+fn switches(reader: &mut Reader, key: &str, file: &SwitchFile) -> Switches {
     let mut all = file.read().unwrap_or_else(|why| {
         reader.invalid(key, &why);
         file.as_shipped()
     });
-    all.extend(file.forced.iter().map(|name| (name.clone(), true)));
+    file.forced.iter().for_each(|name| all.set(name, Switch::On));
     all
 }
 
@@ -129,7 +130,7 @@ pub(super) fn retainer(reader: &mut Reader, modules: &Modules) -> Retainer {
     };
     let payload = reader.size("retainer.max_payload_size").filter(|bytes| *bytes > 0);
     Retainer {
-        enabled: modules.plugins.get("emqx_retainer").copied().unwrap_or(false),
+        enabled: modules.plugins.is_on("emqx_retainer"),
         max_retained_messages: reader.limit("retainer.max_retained_messages"),
         max_payload_size: payload.map(|bytes| usize::try_from(bytes).unwrap_or(usize::MAX)),
         expiry_interval: reader

@@ -16,7 +16,7 @@ pub use mongo::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers};
 pub use redis::{RedisBackEnd, RedisCommands, RedisServers};
 pub use sql::SqlBackEnd;
 
-pub use crate::read::BackEndSource;
+pub use crate::read::{BackEndSource, ShippedLine};
 
 /// The sources of logins and rights, by the names of 4.4: `mnesia` stands for the built-in users and rights, `file` for `acl_file`.
 pub const SOURCES: &[&str] = &["http", "jwt", "ldap", "mnesia", "mongo", "mysql", "pgsql", "redis", "file"];

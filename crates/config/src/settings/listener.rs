@@ -181,6 +181,8 @@ pub struct Psk {
     pub file: PathBuf,
     /// Separator between identity and key.
     pub delimiter: String,
+    /// False: the plugin `emqx_psk_file` is unloaded, and no key is valid.
+    pub is_loaded: bool,
 }
 
 /// Settings of OCSP stapling.

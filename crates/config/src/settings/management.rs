@@ -22,7 +22,7 @@ pub struct Management {
 }
 
 /// A port for operators.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpListener {
     /// `http:management`, `https:dashboard`.
     pub name: String,
@@ -37,7 +37,7 @@ pub struct HttpListener {
 }
 
 /// Files and options of a listener with TLS.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpTls {
     /// Empty if it is not set, like `certfile`.
     pub keyfile: PathBuf,

@@ -225,6 +225,11 @@ export const cluster = {
   "The disk does not answer": "磁盘无响应",
   "Publishers wait if their messages have to be stored.": "消息需要存储的发布者会等待。",
   "Check dmesg and the storage system. The node goes on by itself.": "请检查 dmesg 和存储系统。节点会自动恢复。",
+  "A shipped setting for rights has never worked": "默认的权限设置从未生效",
+  "A login system is also asked about rights, and has never answered. The other sources decide.":
+    "节点也向某个认证系统查询权限，但从未得到响应。权限由其他来源决定。",
+  "If the system is for logins only, remove the line that the alarm names, and reload the plugin.":
+    "如果该系统仅用于认证，请删除告警中指出的那一行，然后重新加载插件。",
   "A login system does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",

@@ -42,6 +42,19 @@ impl FirstAccounts {
         }
     }
 
+    /// Takes new settings. An unchanged password keeps its hash, and so the logins of the dashboard stay valid.
+    pub fn renew(&mut self, settings: &Management) {
+        let before = std::mem::replace(self, FirstAccounts::new(settings));
+        for (new, old, first) in [
+            (&mut self.application.1, before.application.1, &settings.first_application),
+            (&mut self.user.1, before.user.1, &settings.first_user),
+        ] {
+            if passwords::verify(&old.hash, first.password.reveal().as_bytes()) {
+                new.hash = old.hash;
+            }
+        }
+    }
+
     fn of(&self, kind: AccountKind) -> &(String, Account) {
         match kind {
             AccountKind::Application => &self.application,
@@ -55,17 +68,17 @@ impl Accounts for Operator {
         let lists = self.access_control.lists();
         let mut all: Vec<_> =
             lists.accounts(kind).map(|(name, account)| (name.to_owned(), account.clone())).collect();
-        let first = self.first_accounts.of(kind);
+        let first = self.first_accounts.read().of(kind).clone();
         if !all.iter().any(|(name, _)| *name == first.0) {
-            all.push(first.clone());
+            all.push(first);
         }
         all
     }
 
     fn account(&self, kind: AccountKind, name: &str) -> Option<Account> {
         let known = self.access_control.lists().account(kind, name).cloned();
-        let first = self.first_accounts.of(kind);
-        known.or_else(|| (first.0 == name).then(|| first.1.clone()))
+        let first = self.first_accounts.read().of(kind).clone();
+        known.or_else(|| (first.0 == name).then_some(first.1))
     }
 
     async fn write_account(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
@@ -89,7 +102,7 @@ impl Accounts for Operator {
     }
 
     fn application_secret(&self) -> Option<String> {
-        self.first_accounts.application_secret.as_ref().map(|secret| secret.reveal().to_owned())
+        self.first_accounts.read().application_secret.as_ref().map(|secret| secret.reveal().to_owned())
     }
 }
 

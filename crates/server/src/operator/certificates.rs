@@ -35,6 +35,11 @@ impl Operator {
         all
     }
 
+    /// Forgets the certificate of an HTTP port that is closed.
+    pub fn forget_http_certificate(&self, listener: &str) {
+        self.http_certificates.lock().retain(|known| known.listener != listener);
+    }
+
     /// Notes the certificate of an HTTP port that is opened.
     pub fn note_http_certificate(&self, certificate: Certificate) {
         let mut all = self.http_certificates.lock();

@@ -98,14 +98,15 @@ impl Operator {
     }
 
     /// Opens the files of the traces that run now, closes those of the others, and deletes the files of deleted traces.
-    async fn apply_cluster_traces(&self) {
+    pub(crate) async fn apply_cluster_traces(&self) {
         let now = Clock::epoch().0 / 1000;
         let known = self.cluster_traces();
         let files = known.iter().map(|(name, trace)| file_name(name, trace)).collect();
         let mut traces = self.traces.lock().await;
         let applied = &mut traces.cluster;
+        let is_on = self.settings_in_force().modules.loaded.is_on("emqx_mod_trace");
         let running: BTreeMap<_, _> =
-            known.into_iter().filter(|(_, trace)| trace.status(now) == "running").collect();
+            known.into_iter().filter(|(_, trace)| is_on && trace.status(now) == "running").collect();
         let is_applied = applied.running.iter().map(|(name, (trace, _))| (name, trace)).eq(&running);
         if !is_applied {
             let mut before = std::mem::take(&mut applied.running);

@@ -146,7 +146,8 @@ impl Operator {
         let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
         let mut steps = vec![limits(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
         // A delayed message needs the right for both topics.
-        let delayed = broker::delayed_target(&attempt.topic).filter(|_| self.modules.delayed);
+        let delayed =
+            broker::delayed_target(&attempt.topic).filter(|_| self.settings_in_force().modules.delayed);
         let topics = [Some(attempt.topic.as_str()), delayed].into_iter().flatten();
         let operation = Operation::Publish { qos, retain: attempt.retain };
         let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();

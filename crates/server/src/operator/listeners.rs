@@ -91,7 +91,7 @@ fn refusal(identifier: &str, change: ListenerChange, error: NotChanged) -> Refus
 impl Operator {
     fn local_listeners(&self) -> Vec<ListenerJson> {
         let of_clients = self.listeners.each().map(|(listener, runs)| listener_json(listener, runs));
-        of_clients.chain(self.http_ports.iter().map(|port| http_port_json(port))).collect()
+        of_clients.chain(self.http_ports.read().iter().map(|port| http_port_json(port))).collect()
     }
 
     async fn change_local_listener(

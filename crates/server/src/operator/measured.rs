@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use admin::api::measured::{Measured, SlowSubscription, TOPICS_MAX, TopicMetrics};
@@ -24,24 +23,11 @@ const STEP: Duration = Duration::from_secs(1);
 const RATE_STEPS: f64 = 5.0;
 
 /// The measurements of this node.
+#[derive(Default)]
 pub(super) struct Measurements {
-    /// True while slow subscriptions are measured.
-    pub looks_for_slow: AtomicBool,
-    rules: SlowSubscriptions,
     /// The figures at the last step.
     last: parking_lot::Mutex<(Option<Instant>, BTreeMap<String, TopicMetrics>)>,
 }
-
-impl Measurements {
-    pub fn new(modules: &config::Modules) -> Measurements {
-        let is_on = modules.loaded.get(SLOW_MODULE).copied().unwrap_or(false);
-        let rules = modules.slow_subscriptions.clone();
-        Measurements { looks_for_slow: AtomicBool::new(is_on), rules, last: parking_lot::Mutex::default() }
-    }
-}
-
-/// The module of EMQ X 4.4 that looks for slow subscriptions.
-pub(super) const SLOW_MODULE: &str = "emqx_mod_slow_subs";
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(super) enum MeasuredQuestion {
@@ -63,7 +49,7 @@ impl Question for MeasuredQuestion {
             MeasuredQuestion::SlowSubscriptions => json!(node.local_slow_subscriptions().await),
             MeasuredQuestion::ForgetSlowSubscriptions => {
                 node.ask_all(ShardCommand::ForgetSlow).await;
-                json!(node.measurements.looks_for_slow.load(Ordering::Relaxed))
+                json!(node.slow_rules().is_some())
             }
         }
     }
@@ -82,6 +68,13 @@ impl Measured for Operator {
     }
 
     async fn measure_topic(&self, topic: String) -> Result<()> {
+        if !self.measures_topics() {
+            return Err(Refusal::new(
+                Code::Unknown,
+                "module_not_loaded",
+                "emqx_mod_topic_metrics is unloaded",
+            ));
+        }
         let (is_known, count) = {
             let lists = self.access_control.lists();
             (lists.watched_topics().contains(&topic), lists.watched_topics().len())
@@ -128,16 +121,24 @@ impl Operator {
     }
 
     /// Tells the shards what to measure, if that has changed.
-    pub(super) async fn apply_measuring(&self) {
-        let topics = self.access_control.lists().watched_topics().clone();
-        let Measurements { looks_for_slow, rules, .. } = &self.measurements;
-        let slow = looks_for_slow.load(Ordering::Relaxed).then(|| rules.clone());
-        let wanted = Measuring { topics, slow };
+    pub(crate) async fn apply_measuring(&self) {
         let mut traces = self.traces.lock().await;
+        let topics = self.measures_topics().then(|| self.access_control.lists().watched_topics().clone());
+        let wanted = Measuring { topics: topics.unwrap_or_default(), slow: self.slow_rules() };
         if *traces.measuring != wanted {
             traces.measuring = Arc::new(wanted);
             self.send_traces(traces).await;
         }
+    }
+
+    fn measures_topics(&self) -> bool {
+        self.settings_in_force().modules.loaded.is_on("emqx_mod_topic_metrics")
+    }
+
+    /// The rules for slow subscriptions; `None` while their module is off.
+    fn slow_rules(&self) -> Option<SlowSubscriptions> {
+        let modules = &self.settings_in_force().modules;
+        modules.loaded.is_on("emqx_mod_slow_subs").then(|| modules.slow_subscriptions.clone())
     }
 
     async fn change_topics(&self, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<()> {
@@ -185,10 +186,7 @@ impl Operator {
 
     /// The slow subscriptions of this node; `None` if it does not look for them.
     async fn local_slow_subscriptions(&self) -> Option<Vec<SlowSubscription>> {
-        let Measurements { looks_for_slow, rules, .. } = &self.measurements;
-        if !looks_for_slow.load(Ordering::Relaxed) {
-            return None;
-        }
+        let rules = self.slow_rules()?;
         let mut all: Vec<Slow> = self.ask_all(ShardCommand::Slow).await.into_iter().flatten().collect();
         all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
         let json = |slow: Slow| SlowSubscription {

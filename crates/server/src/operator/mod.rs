@@ -50,13 +50,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 
 use admin::api;
 use admin::api::certificates::Certificate;
-use config::{LogTo, Settings, SharedStrategy, Values};
+use config::{LogTo, Settings, SharedStrategy};
 use discovery::DiscoveryHandle;
 use login::AccessControl;
-use login::passwords::{LegacyHash, UserHash};
 use parking_lot::RwLock;
 use platform::Clock;
 use platform::disk::Disk;
+use tokio::sync::watch;
 
 use crate::audit::Audit;
 use crate::control::message::ControlHandle;
@@ -66,6 +66,7 @@ use crate::drop_alarms::NodeDrops;
 use crate::host::ProcessorTime;
 use crate::http_ports::HttpPort;
 use crate::listeners::Listeners;
+use crate::plugins::{LiveSettings, PluginsHandle};
 use crate::pressure::Gauge;
 use crate::problems::Problems;
 use crate::retained::RetainedStore;
@@ -92,26 +93,18 @@ pub struct Operator {
     pub(crate) control: ControlHandle,
     pub(crate) shards: Vec<ShardHandle>,
     pub(crate) listeners: Arc<Listeners>,
-    pub(crate) http_ports: Vec<Arc<HttpPort>>,
+    pub(crate) http_ports: RwLock<Vec<Arc<HttpPort>>>,
     retained: Arc<RwLock<RetainedStore>>,
     /// Number of retained messages, for readers without the lock.
     retained_count: Arc<AtomicU64>,
     delayed: Arc<Delayed>,
     /// `broker.shared_subscription_strategy`, and that of single groups.
     shared_strategies: (SharedStrategy, BTreeMap<String, SharedStrategy>),
-    /// The modules and plugins at the start, and their lists.
-    modules: config::Modules,
+    plugins: PluginsHandle,
     measurements: Measurements,
-    /// Locked while a list of modules changes.
-    changing_modules: tokio::sync::Mutex<()>,
     access_control: Arc<AccessControl>,
-    /// Algorithm of the password hashes that are imported from 4.4.
-    legacy_hash: LegacyHash,
-    user_hash: UserHash,
-    first_accounts: FirstAccounts,
     dashboard_sessions: parking_lot::Mutex<admin::http::sessions::Sessions>,
-    /// `management.max_row_limit`.
-    row_limit: usize,
+    first_accounts: RwLock<FirstAccounts>,
     /// `mqtt.session_quorum_wait`.
     quorum_wait: std::time::Duration,
     pub(crate) transfer: Transfer,
@@ -141,8 +134,8 @@ pub struct Operator {
     /// Highest value of each gauge since the start.
     peaks: parking_lot::Mutex<BTreeMap<&'static str, u64>>,
     last_hour: parking_lot::Mutex<LastHour>,
-    /// Lines and variables of the configuration.
-    settings: Values,
+    /// The settings of the start, with the changes of plugins since.
+    settings: watch::Sender<Arc<Settings>>,
     http_certificates: parking_lot::Mutex<Vec<Certificate>>,
     /// The times that the processors had worked at the last look.
     processor_time: parking_lot::Mutex<ProcessorTime>,
@@ -156,29 +149,27 @@ impl Operator {
         shards: Vec<ShardHandle>,
         listeners: Arc<Listeners>,
         discovery: Arc<DiscoveryHandle>,
+        plugins: PluginsHandle,
     ) -> Operator {
+        let (in_force, live_settings) = watch::channel(Arc::new(settings.clone()));
         let setting = |name| settings.values.entry(name).map(|(word, _)| word);
         Operator {
             name: settings.node.name.clone(),
             control: shared.control.clone(),
             shards,
             listeners,
-            http_ports: settings.management.listeners.iter().cloned().map(HttpPort::new).collect(),
+            http_ports: RwLock::default(),
             retained: shared.retained.clone(),
             retained_count: shared.retained.read().count(),
             delayed: shared.delayed.clone(),
             shared_strategies: (settings.broker.shared_strategy, settings.broker.shared_strategy_of.clone()),
-            modules: settings.modules.clone(),
-            measurements: Measurements::new(&settings.modules),
-            changing_modules: tokio::sync::Mutex::default(),
+            plugins,
+            measurements: Measurements::default(),
             access_control: shared.access_control.clone(),
-            legacy_hash: LegacyHash::of(settings),
-            user_hash: UserHash::of(settings),
-            first_accounts: FirstAccounts::new(&settings.management),
             dashboard_sessions: parking_lot::Mutex::default(),
-            row_limit: settings.management.row_limit,
+            first_accounts: RwLock::new(FirstAccounts::new(&settings.management)),
             quorum_wait: settings.broker.session_quorum_wait,
-            transfer: Transfer::new(settings, shared.control.clone(), shared.retained.clone()),
+            transfer: Transfer::new(live_settings, shared.control.clone(), shared.retained.clone()),
             drops: Arc::default(),
             problems: control.alarms().problems(),
             comparison: tokio::sync::Mutex::default(),
@@ -197,11 +188,25 @@ impl Operator {
             root: settings.root.clone(),
             trace_dir: settings.node.data_dir.join("trace"),
             peaks: parking_lot::Mutex::default(),
-            settings: settings.values.clone(),
+            settings: in_force,
             http_certificates: parking_lot::Mutex::default(),
             last_hour: parking_lot::Mutex::new(LastHour::new(Clock::epoch().0)),
             processor_time: parking_lot::Mutex::default(),
         }
+    }
+
+    pub(crate) fn settings_in_force(&self) -> Arc<Settings> {
+        self.settings.borrow().clone()
+    }
+
+    pub(crate) fn live_settings(&self) -> LiveSettings {
+        self.settings.subscribe()
+    }
+
+    /// Replaces the settings after a change of a plugin.
+    pub(crate) fn put_in_force(&self, settings: Arc<Settings>) {
+        self.first_accounts.write().renew(&settings.management);
+        self.settings.send_replace(settings);
     }
 
     pub fn set_phase(&self, phase: Phase) {
@@ -219,7 +224,7 @@ impl Operator {
     }
 
     /// Sends a command to all shards, and returns the answers.
-    async fn ask_all<T>(&self, command: impl Fn(Reply<T>) -> ShardCommand) -> Vec<T> {
+    pub(crate) async fn ask_all<T>(&self, command: impl Fn(Reply<T>) -> ShardCommand) -> Vec<T> {
         let asked: Vec<_> = self.shards.iter().map(|shard| shard.ask(&command)).collect();
         let mut all = Vec::new();
         for answer in asked {
@@ -235,6 +240,6 @@ impl api::Node for Operator {
     }
 
     fn row_limit(&self) -> usize {
-        self.row_limit
+        self.settings.borrow().management.row_limit
     }
 }

@@ -22,7 +22,7 @@ pub(super) enum SettingsQuestion {
 
 impl Question for SettingsQuestion {
     async fn answer(self, node: &Operator) -> Value {
-        let values = node.settings.clone();
+        let values = node.settings_in_force().values.clone();
         match self {
             SettingsQuestion::Settings => {
                 json!(values.listed().into_iter().map(|one| setting_json(one, &values)).collect::<Vec<_>>())

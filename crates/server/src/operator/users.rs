@@ -1,11 +1,11 @@
 //! Passwords of users and client ids, including the users of the configuration.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use admin::api::users::{Secret, UserJson, Users};
 use admin::api::{Listing, Page, Refusal, Result};
 use config::BuiltInUser;
+use login::passwords::{LegacyHash, UserHash};
 use login::{Kind, ScramKeys, User, passwords};
 use platform::Clock;
 use serde_json::json;
@@ -62,7 +62,8 @@ impl Operator {
 
     /// Creates the record of a user. `None` if the secret is too long or has an invalid format.
     async fn hash_secret(&self, secret: Secret) -> Option<User> {
-        let (legacy, new) = (self.legacy_hash, self.user_hash);
+        let settings = self.settings_in_force();
+        let (legacy, new) = (LegacyHash::of(&settings), UserHash::of(&settings));
         // Hashing is slow by design, so another thread does it.
         let hashed = tokio::task::spawn_blocking(move || {
             Some(match secret {
@@ -96,17 +97,33 @@ impl Operator {
         }
     }
 
+    /// Sets the passwords whose lines in the configuration have changed.
+    pub async fn update_configured_users(&self, before: &[BuiltInUser], users: &[BuiltInUser]) {
+        for BuiltInUser { is_client, name, password } in users {
+            let old = before.iter().find(|old| old.is_client == *is_client && old.name == *name);
+            if old.is_none_or(|old| old.password.reveal() == password.reveal()) {
+                continue;
+            }
+            let kind = if *is_client { Kind::ClientId } else { Kind::Username };
+            if let Err(why) =
+                self.write_user(kind, name, Secret::Password(password.reveal().to_owned())).await
+            {
+                tracing::error!(
+                    name,
+                    why = why.message,
+                    "a user of the configuration keeps the old password"
+                );
+            }
+        }
+    }
+
     /// Creates the users and applications of the configuration again each time that this node has left a cluster and deleted its data.
-    pub async fn recreate_configured_users(
-        self: Arc<Self>,
-        users: Vec<BuiltInUser>,
-        applications: Option<PathBuf>,
-        is_alone: Arc<Notify>,
-    ) {
+    pub async fn recreate_configured_users(self: Arc<Self>, is_alone: Arc<Notify>) {
         loop {
             is_alone.notified().await;
-            self.create_configured_users(&users).await;
-            if let Some(file) = &applications {
+            let settings = self.settings_in_force();
+            self.create_configured_users(&settings.access.users).await;
+            if let Some(file) = &settings.management.bootstrap_apps_file {
                 self.create_configured_applications(file).await;
             }
         }

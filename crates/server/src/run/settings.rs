@@ -40,7 +40,7 @@ pub(super) fn cluster_setup(settings: &Settings, name: NodeName, saved: &SavedSt
     }
 }
 
-pub(super) fn broker_settings(settings: &Settings) -> broker::Settings {
+pub(crate) fn broker_settings(settings: &Settings) -> broker::Settings {
     let Settings { broker, modules, retainer, access, .. } = settings;
     broker::Settings {
         shared_strategy: broker.shared_strategy,

@@ -226,7 +226,7 @@ impl Conn {
         if has_tls_begun {
             pending.begin(HandshakeStep::Connect, &self.listener, now);
             // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
-            if pending.names.is_none() && self.listener.identity.is_from_certificates() {
+            if pending.names.is_none() {
                 let certificate = self.stream.peer_certificate();
                 pending.names = certificate.map(|der| Arc::new(self.listener.identity.of_certificate(&der)));
             }

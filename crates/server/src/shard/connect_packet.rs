@@ -18,7 +18,7 @@ use crate::identity::Names;
 use crate::listener::Listener;
 use login::{
     AccessControl, ClientProfile, Decision, Denial, Exchange, Grant, LoginRequest, RightsQuestion,
-    SlowAnswer, SlowCheck,
+    SlowAnswer, SlowCheck, Sources,
 };
 
 /// The next step for a connection whose client has not logged in.
@@ -58,7 +58,7 @@ pub struct AcceptedConnect<'a> {
 
 /// The connection that has sent the CONNECT.
 #[derive(Clone)]
-pub struct ConnectSource<'a> {
+pub struct ConnectSource<'a, 's> {
     pub listener: &'a Listener,
     pub peer: SocketAddr,
     /// Client id and user name from the client's certificate, if the listener uses them.
@@ -67,6 +67,8 @@ pub struct ConnectSource<'a> {
     pub earlier: Option<SlowAnswer>,
     /// State of an earlier [`ConnectOutcome::Asked`].
     pub exchange: Option<&'a Exchange>,
+    /// The sources of logins and rights of its shard.
+    pub sources: &'s Sources,
 }
 
 /// Largest CONNECT that a listener accepts.
@@ -83,12 +85,12 @@ pub fn is_complete(bytes: &[u8], listener: &Listener) -> bool {
 /// Handles the input of a connection until its client has logged in. Answers to refused clients are written to `out`.
 pub fn read<'a>(
     bytes: &'a [u8],
-    source: ConnectSource<'a>,
+    source: ConnectSource<'a, '_>,
     shard: usize,
     shared: &Shared,
     out: &mut OutputBuffer,
 ) -> ConnectOutcome<'a> {
-    let ConnectSource { listener, peer, names, .. } = source;
+    let ConnectSource { listener, peer, names, sources, .. } = source;
     let (mut connect, mut length) = match decode(bytes, length_max(listener), out) {
         Ok(Some(decoded)) => decoded,
         Ok(None) => return ConnectOutcome::Incomplete,
@@ -141,19 +143,20 @@ pub fn read<'a>(
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
     };
-    let grant = match admit(&request, &connect, listener, source.earlier, shared) {
+    let grant = match admit(&request, &connect, listener, source.earlier, sources, shared) {
         Ok(Admitted::Now(grant)) => grant,
         Ok(Admitted::Later(check)) => {
             return ConnectOutcome::Check { capabilities: ClientCapabilities::from(&connect), check };
         }
         Err(reason) => return denied(&connect, reason, client_id, out),
     };
-    let profile = shared.access_control.asks_about_rights().then(|| {
+    // The names of a certificate cannot be had later, when a back end is loaded.
+    let profile = (sources.asks_about_rights() || names.is_some()).then(|| {
         let profile = request.profile();
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
         Arc::new(ClientProfile { mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
     });
-    let will_right = profile.as_ref().and_then(|client| {
+    let will_right = profile.as_ref().filter(|_| sources.asks_about_rights()).and_then(|client| {
         ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
@@ -262,6 +265,7 @@ fn admit(
     connect: &Connect<'_>,
     listener: &Listener,
     earlier: Option<SlowAnswer>,
+    sources: &Sources,
     shared: &Shared,
 ) -> Result<Admitted, Reason> {
     if shared.is_closed.load(Ordering::Acquire) {
@@ -271,7 +275,7 @@ fn admit(
     if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);
     }
-    match shared.access_control.decide(request, &listener.zone, earlier) {
+    match sources.decide(request, &listener.zone, earlier) {
         Decision::Allow(grant) => Ok(Admitted::Now(grant)),
         Decision::Later(check) => Ok(Admitted::Later(check)),
         Decision::Deny(denial) => Err(match denial {

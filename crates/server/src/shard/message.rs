@@ -174,6 +174,12 @@ pub enum ShardCommand {
     Ban { kind: Kind, who: String },
     /// Checks the rights of all clients again.
     RecheckRights,
+    /// Takes the sources of logins and rights that are in force now.
+    RenewSources(Reply<()>),
+    /// The answers of new sources about the will of a connected client.
+    WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<RightAnswer> },
+    /// Replaces the settings of the machine.
+    Configure { settings: Box<broker::Settings>, reply: Reply<()> },
     /// The clients for which most memory is used.
     LargestClients { count: usize, reply: Reply<LargestClients> },
     /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.

@@ -124,7 +124,10 @@ pub struct Worker {
     flapping: Flapping,
     /// Number of questions so far that took time, about logins and rights.
     login_checks: u64,
-    /// Clients whose rights back ends know. Empty if none does.
+    /// The sources of logins and rights. They change by a command, together with those of the machine.
+    sources: Arc<login::Sources>,
+    stale_wills: rights::StaleWills,
+    /// Clients whose rights back ends know, and clients with certificates.
     asked_clients: HashMap<u32, AskedClient>,
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, Authenticated>,
@@ -173,6 +176,8 @@ impl Worker {
             listeners: Slab::new(),
             shard,
             effects,
+            sources: shared.access_control.sources(),
+            stale_wills: rights::StaleWills::default(),
             shared,
             read_buffer: vec![0; READ_BYTES],
             received_frames: ReceivedFrames::default(),

@@ -17,6 +17,9 @@ impl Keys {
     /// Reads lines of the form `IDENTITY:KEY`. The key is the text itself, as in EMQ X: `1234` has four bytes. If the file is
     /// missing, there are no keys, and the log has a warning.
     pub fn read(psk: &Psk) -> Result<Keys, TlsError> {
+        if !psk.is_loaded {
+            return Ok(Keys(HashMap::new()));
+        }
         if !psk.file.exists() {
             tracing::warn!(file = %psk.file.display(), "psk_ciphers are set, and there is no file of keys");
             return Ok(Keys(HashMap::new()));

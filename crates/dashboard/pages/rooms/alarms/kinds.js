@@ -161,6 +161,11 @@ function kinds() {
       text: t("Clients that only this system knows are refused. Connected ones stay."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
     },
+    shipped_acl_unanswered: {
+      title: t("A shipped setting for rights has never worked"),
+      text: t("A login system is also asked about rights, and has never answered. The other sources decide."),
+      todo: t("If the system is for logins only, remove the line that the alarm names, and reload the plugin."),
+    },
     data_lane_lag: {
       title: t("Messages between nodes are late"),
       text: t("They wait for more than 5 seconds."),

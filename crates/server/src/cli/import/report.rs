@@ -82,7 +82,7 @@ impl Report {
 
     /// Removes from the data what had no effect in the old node, and counts the rest.
     pub fn describe(&mut self, settings: &Settings, data: &mut Data) {
-        let is_on = |name: &str| settings.modules.plugins.get(name).copied().unwrap_or(false);
+        let is_on = |name: &str| settings.modules.plugins.is_listed_on(name);
         let mut leave_out = |kind: &str, why: &str, names: BTreeSet<String>| {
             if !names.is_empty() {
                 self.left_out.insert(format!("{kind} ({why})"), names);

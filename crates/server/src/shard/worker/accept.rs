@@ -118,9 +118,7 @@ impl Worker {
             Ok(header) => {
                 let header = header.unwrap_or_default();
                 pending.peer = header.peer.unwrap_or(pending.peer);
-                if let Some(name) = header.common_name
-                    && conn.listener.identity.is_from_certificates()
-                {
+                if let Some(name) = header.common_name {
                     pending.names = Some(Arc::new(conn.listener.identity.of_common_name(&name)));
                 }
                 pending.begin(HandshakeStep::first(&mut conn.stream), &conn.listener, now);

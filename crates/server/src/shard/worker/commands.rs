@@ -116,6 +116,17 @@ impl Worker {
                 }
             }
             ShardCommand::RecheckRights => shard.recheck(now, fx),
+            ShardCommand::RenewSources(reply) => {
+                self.renew_sources();
+                answer(reply, ());
+            }
+            ShardCommand::WillAnswered { connection, round, client, answers } => {
+                self.will_answered(connection, round, &client, &answers);
+            }
+            ShardCommand::Configure { settings, reply } => {
+                shard.set_settings(*settings);
+                answer(reply, ());
+            }
             ShardCommand::LargestClients { count, reply } => {
                 answer(reply, shard.greediest(count, |conn| fx.outs[conn.0 as usize].out.len()));
             }

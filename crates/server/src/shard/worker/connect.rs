@@ -31,6 +31,7 @@ impl Worker {
             names: names.as_deref(),
             earlier,
             exchange: exchange.as_deref(),
+            sources: &self.sources,
         };
         match connect_packet::read(bytes, source, self.number, &self.shared, &mut out) {
             ConnectOutcome::Incomplete if bytes.len() > listener.connect_bytes_max() => {

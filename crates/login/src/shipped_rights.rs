@@ -1,0 +1,91 @@
+//! A URL or query for rights that is still the shipped one and was never answered.
+//!
+//! Many installations of EMQ X 4.4 set up logins only, and 4.4 passes over the failure of the shipped line for rights. This node does
+//! so until the first answer. From then on a failure is an outage, also after a restart (ADR 0029).
+
+use std::fs::File;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use broker::access::{Operation, Verdict};
+use config::ShippedLine;
+use parking_lot::Mutex;
+
+use crate::back_end::{BackEnd, ClientProfile, Fault};
+use crate::gate::Gate;
+
+/// A shipped line for rights until its first answer.
+pub(crate) struct Trial {
+    /// A gate of its own: the failures of this line must not pause the logins.
+    pub gate: Gate,
+    line: ShippedLine,
+    /// An empty file that records the first answer.
+    marker: PathBuf,
+    is_answered: AtomicBool,
+    first_error: Mutex<Option<String>>,
+}
+
+/// A shipped line for rights that has only failed so far.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct UnansweredRights {
+    pub back_end: &'static str,
+    pub line: ShippedLine,
+    pub error: String,
+}
+
+impl Trial {
+    /// Returns `None` if the line was answered before, or if the disk cannot tell.
+    pub fn new(back_end: &Arc<dyn BackEnd>, line: ShippedLine, data_dir: &Path) -> Option<Trial> {
+        let marker = data_dir.join(format!("{}.answered", line.key));
+        matches!(marker.try_exists(), Ok(false)).then(|| Trial {
+            gate: Gate::new(back_end.clone()),
+            line,
+            marker,
+            is_answered: AtomicBool::new(false),
+            first_error: Mutex::default(),
+        })
+    }
+
+    pub fn is_over(&self) -> bool {
+        self.is_answered.load(Ordering::Relaxed)
+    }
+
+    /// Asks the back end. A failure before the first answer leaves the decision to the next source.
+    pub async fn right(
+        &self,
+        client: &ClientProfile,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<Option<Verdict>, Fault> {
+        let answer = self.gate.right(client, operation, topic).await;
+        match &answer {
+            _ if self.is_over() => {}
+            Ok(None) if !self.gate.back_end.looks_up_rights_of(client) => {}
+            Ok(_) => {
+                self.is_answered.store(true, Ordering::Relaxed);
+                if let Err(error) = self.write_marker() {
+                    let file = self.marker.display();
+                    tracing::error!(%file, %error, "the first answer about rights cannot be recorded");
+                }
+            }
+            Err(fault) => {
+                self.first_error.lock().get_or_insert_with(|| fault.why().to_owned());
+                return Ok(None);
+            }
+        }
+        answer
+    }
+
+    /// Blocks the thread of the back ends, once in the life of an installation.
+    fn write_marker(&self) -> io::Result<()> {
+        File::create(&self.marker)?;
+        self.marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
+    }
+
+    pub fn unanswered(&self) -> Option<UnansweredRights> {
+        let error = self.first_error.lock().clone().filter(|_| !self.is_over())?;
+        Some(UnansweredRights { back_end: self.gate.back_end.name(), line: self.line.clone(), error })
+    }
+}

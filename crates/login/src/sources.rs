@@ -1,0 +1,196 @@
+//! The sources of logins and rights that are in force. A change of a plugin replaces them as a whole (ADR 0029).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use broker::access::{Access, Operation, Subject, Verdict};
+use config::Settings;
+use parking_lot::RwLock;
+use platform::Clock;
+
+use crate::asking::OpenBackEnd;
+use crate::built_in_users::BuiltInUsers;
+use crate::explain::{self, Source, Trail};
+use crate::method::Method;
+use crate::{Lists, RuleFile};
+
+/// An immutable snapshot of the login methods and the sources of rights.
+#[derive(Default)]
+pub struct Sources {
+    /// Counts the replacements. A login that began with earlier sources begins again.
+    pub(crate) generation: u32,
+    pub(crate) lists: Arc<RwLock<Lists>>,
+    /// Changes with every change of the rights in `lists`.
+    pub(crate) version: Arc<AtomicU32>,
+    pub(crate) rules: Arc<RuleFile>,
+    pub(crate) back_ends: Vec<Arc<OpenBackEnd>>,
+    pub(crate) methods: Vec<Arc<dyn Method>>,
+    /// The sources of rights with their names in `acl_order`, in the order in which they are asked.
+    pub(crate) right_sources: Vec<(&'static str, RightSource)>,
+    /// True if a back end is among the sources of rights.
+    pub(crate) asks_about_rights: bool,
+    /// True if the plugin `emqx_auth_mnesia` is on.
+    pub(crate) has_built_in: bool,
+    /// A back end that fails refuses clients that no other one lets in.
+    pub(crate) refuses_on_error: bool,
+}
+
+/// A source of rights to publish and subscribe.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RightSource {
+    /// Rights that were granted or denied by command.
+    BuiltIn,
+    /// The rules of `acl_file`.
+    File,
+    /// A back end, by its number.
+    BackEnd(usize),
+}
+
+impl Sources {
+    /// Returns the next generation, in the order of the settings.
+    pub(crate) fn next(
+        &self,
+        settings: &Settings,
+        rules: Arc<RuleFile>,
+        back_ends: Vec<Arc<OpenBackEnd>>,
+    ) -> Sources {
+        let (mut methods, mut right_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
+        let has_built_in = settings.modules.plugins.is_on("emqx_auth_mnesia");
+        if has_built_in {
+            methods.push(Arc::new(BuiltInUsers::new(self.lists.clone())));
+            right_sources.push(("mnesia", RightSource::BuiltIn));
+        }
+        for (number, open) in back_ends.iter().enumerate() {
+            methods.push(open.clone());
+            if open.knows_rights() {
+                right_sources.push((open.name(), RightSource::BackEnd(number)));
+            }
+        }
+        right_sources.push(("file", RightSource::File));
+        let place =
+            |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
+        methods.sort_by_key(|method| place(&settings.back_ends.auth_order, method.name()));
+        right_sources.sort_by_key(|(name, _)| place(&settings.back_ends.acl_order, name));
+        Sources {
+            generation: self.generation.wrapping_add(1),
+            lists: self.lists.clone(),
+            version: self.version.clone(),
+            asks_about_rights: back_ends.iter().any(|open| open.knows_rights()),
+            rules,
+            back_ends,
+            methods,
+            right_sources,
+            has_built_in,
+            refuses_on_error: settings.back_ends.refuses_on_error,
+        }
+    }
+
+    /// Returns whether back ends are asked about rights.
+    #[inline]
+    pub fn asks_about_rights(&self) -> bool {
+        self.asks_about_rights
+    }
+
+    /// Decides whether a client may publish or subscribe, by the sources that this node has itself.
+    fn authorize(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
+        let answer = |source| self.right_here(source, who, operation, topic, &mut Trail::default());
+        granted(who, operation, topic)
+            .or_else(|| self.sources_for(who).find_map(answer))
+            .unwrap_or(who.no_match)
+    }
+
+    /// Returns the sources that are asked about the rights of a client, in their order.
+    pub(crate) fn sources_for<'a>(&'a self, who: &'a Subject<'_>) -> impl Iterator<Item = RightSource> + 'a {
+        let of_name = |name: &String| self.right_sources.iter().find(|(known, _)| known == name);
+        let named = who.sources.iter().filter_map(of_name);
+        let all = self.right_sources.iter().filter(|_| who.sources.is_empty());
+        named.chain(all).map(|(_, source)| *source)
+    }
+
+    /// Asks one source of rights. Back ends have no answer here.
+    pub(crate) fn right_here(
+        &self,
+        source: RightSource,
+        who: &Subject<'_>,
+        operation: Operation,
+        topic: &str,
+        trail: &mut Trail<'_>,
+    ) -> Option<Verdict> {
+        match source {
+            RightSource::BuiltIn => {
+                let lists = self.lists.read();
+                let Some((kind, right)) = lists.first(who, operation, topic) else {
+                    let text = || "No right that was granted or denied by command applies.".into();
+                    trail.note(Source::Right, None, text);
+                    return None;
+                };
+                trail.note(Source::Right, Some(right.verdict()), || explain::right(kind, right));
+                Some(right.verdict())
+            }
+            RightSource::File => {
+                let file = &self.rules;
+                let Some((number, rule)) = file.rules.first(who, operation, topic) else {
+                    trail.note(Source::AclFile, None, || "No rule of acl.conf applies.".into());
+                    return None;
+                };
+                trail.note(Source::AclFile, Some(rule.verdict), || file.sources[number].clone());
+                Some(rule.verdict)
+            }
+            RightSource::BackEnd(_) => None,
+        }
+    }
+}
+
+/// Answers a shard's questions about publishing and subscribing. The shard gets new sources by a command, so they never change in the
+/// middle of a packet.
+pub struct Authorizer(pub Arc<Sources>);
+
+impl Access for Authorizer {
+    fn ask(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
+        self.0.authorize(who, operation, topic)
+    }
+
+    fn always(&self, who: &Subject<'_>, operation: Operation) -> Option<Verdict> {
+        if who.grant.is_some_and(|grant| grant.is_superuser) {
+            return Some(Verdict::Allow);
+        }
+        let depends = |source| match source {
+            RightSource::BackEnd(_) => true,
+            RightSource::BuiltIn => self.0.lists.read().has_rights_for(who),
+            RightSource::File => false,
+        };
+        if who.grant.is_some_and(|grant| grant.rights.is_some()) || self.0.sources_for(who).any(depends) {
+            return None;
+        }
+        if !self.0.sources_for(who).any(|source| source == RightSource::File) {
+            return Some(who.no_match);
+        }
+        self.0.rules.rules.always(who, operation)
+    }
+
+    fn version(&self) -> u32 {
+        self.0.version.load(Ordering::Acquire)
+    }
+
+    fn needs_back_end(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> bool {
+        if !self.0.asks_about_rights || granted(who, operation, topic).is_some() {
+            return false;
+        }
+        let decides = |source: &RightSource| {
+            matches!(source, RightSource::BackEnd(_))
+                || self.0.right_here(*source, who, operation, topic, &mut Trail::default()).is_some()
+        };
+        let first = self.0.sources_for(who).find(decides);
+        matches!(first, Some(RightSource::BackEnd(_)))
+    }
+}
+
+/// Returns the verdict of the facts that came with a client's login.
+pub(crate) fn granted(who: &Subject<'_>, operation: Operation, topic: &str) -> Option<Verdict> {
+    let grant = who.grant?;
+    if grant.is_superuser {
+        return Some(Verdict::Allow);
+    }
+    let now_secs = Clock::epoch().0 as f64 / 1_000.0;
+    grant.rights.as_ref().map(|rights| rights.verdict(who, operation, topic, now_secs))
+}
