@@ -17,6 +17,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// A back end whose settings name files. It looks at them when it is asked.
 pub struct Reloading {
     name: &'static str,
+    /// A copy, as shards read it and must not wait for the lock.
+    time_limit: Duration,
     source: BackEndSource,
     state: Mutex<State>,
 }
@@ -38,8 +40,8 @@ impl Reloading {
     pub fn new(source: BackEndSource) -> Result<Reloading, String> {
         let (versions, looked_at) = (versions(&source), Instant::now());
         let open = crate::open_one(&source)?;
-        let name = open.name();
-        Ok(Reloading { name, source, state: Mutex::new(State { open, versions, looked_at }) })
+        let (name, time_limit) = (open.name(), open.time_limit());
+        Ok(Reloading { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
     }
 
     /// Returns the back end for the next question. Questions under way keep the one that they have.
@@ -81,7 +83,7 @@ impl BackEnd for Reloading {
     }
 
     fn time_limit(&self) -> Duration {
-        self.state.lock().open.time_limit()
+        self.time_limit
     }
 
     fn login<'a>(

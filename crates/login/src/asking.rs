@@ -223,6 +223,11 @@ impl AccessControl {
         (who.no_match, false)
     }
 
+    /// Returns the time after which any back end has answered a question or failed.
+    pub fn back_end_time_limit(&self) -> Duration {
+        self.sources.load().back_ends.iter().map(|open| open.gate.time_limit()).max().unwrap_or_default()
+    }
+
     /// Returns the figures of all back ends.
     pub fn back_ends(&self) -> Vec<BackEndFigures> {
         self.sources.load().back_ends.iter().map(|open| open.figures()).collect()

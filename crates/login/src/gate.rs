@@ -129,6 +129,15 @@ impl Gate {
         answer
     }
 
+    /// Returns the time after which each question has its answer or its error.
+    pub fn time_limit(&self) -> Duration {
+        self.answer_limit().saturating_add(WAIT_LIMIT)
+    }
+
+    fn answer_limit(&self) -> Duration {
+        self.back_end.time_limit().max(ANSWER_LIMIT_MIN)
+    }
+
     pub fn figures(&self) -> BackEndFigures {
         let health = self.health.lock();
         let Figures { questions, errors, microseconds } = &self.figures;
@@ -191,7 +200,7 @@ impl Gate {
         let Ok(_turn) = tokio::time::timeout(WAIT_LIMIT, self.free.acquire()).await else {
             return Err(Fault::NoAnswer("it answers too slowly for so many questions".into()));
         };
-        let limit = self.back_end.time_limit().max(ANSWER_LIMIT_MIN);
+        let limit = self.answer_limit();
         self.may_ask()?;
         let began = Instant::now();
         let answer = match tokio::time::timeout(limit, ask()).await {

@@ -79,10 +79,8 @@ const RESERVED_CLIENTS: usize = 1 << 16;
 const READ_BYTES: usize = 64 << 10;
 /// Time after which publishers or peers that wait for a sibling shard are tried again.
 const RETRY: Duration = Duration::from_millis(5);
-/// Maximum time for a login check, including the wait for a free thread.
+/// Maximum time for a login check, including the wait for a free thread. The time limit of a back end is added to it.
 const CHECK_LIMIT_MS: u64 = 15_000;
-/// The same if one of the user's own systems is asked. It answers or fails before.
-const ASKED_CHECK_LIMIT_MS: u64 = 35_000;
 /// Maximum time for a closing connection to take its last output.
 const LINGER_MS: u64 = 2_000;
 /// Interval between two checks for connections that have exceeded a time limit.

@@ -129,7 +129,8 @@ impl Worker {
     /// Starts a login check that takes time. [`Worker::login_checked`] gets its answer.
     fn start_login_check(&mut self, at: u32, capabilities: ClientCapabilities, check: SlowCheck, now: Now) {
         self.login_checks += 1;
-        let limit = if check.is_asked() { ASKED_CHECK_LIMIT_MS } else { CHECK_LIMIT_MS };
+        let of_back_end = check.is_asked().then(|| self.shared.access_control.back_end_time_limit());
+        let limit = CHECK_LIMIT_MS + of_back_end.unwrap_or_default().as_millis() as u64;
         let (id, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
         let done = move |answer| {
             home.send(ShardMessage::LoginChecked { connection: at, check: id, answer });
