@@ -109,7 +109,7 @@ impl Accounts for Operator {
 impl Operator {
     /// Binds the key of a session to the present password of a user. All nodes compute the same digest.
     pub(super) fn session_proof(&self, key: &str, name: &str) -> Option<Digest> {
-        let FirstAccounts { user: (first, _), user_password, .. } = &self.first_accounts;
+        let FirstAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
         match self.access_control.lists().account(AccountKind::User, name) {
             Some(account) => Some(digest(&[key, name, &account.hash])),
             // The hash of this account has another salt on each node.
