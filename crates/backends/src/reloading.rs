@@ -1,7 +1,5 @@
 //! Opens a back end anew when a file that its settings name has changed: a password, another secret, a key, a certificate.
 
-use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +7,7 @@ use broker::access::{Operation, Verdict};
 use config::BackEndSource;
 use login::{Answering, BackEnd, ClientProfile, LoginAnswer};
 use parking_lot::Mutex;
+use platform::file_versions::FileVersions;
 use tokio::time::Instant;
 
 /// Shortest time between two looks at the files.
@@ -26,19 +25,15 @@ pub struct Reloading {
 struct State {
     open: Arc<dyn BackEnd>,
     /// The files as they were before `open` or its failed successor has read them.
-    versions: Vec<Option<Version>>,
+    versions: FileVersions,
     looked_at: Instant,
 }
-
-/// Device, inode, size, and the time of the last change in seconds and nanoseconds. Unlike the time of the last write, programs
-/// that copy or unpack files cannot set it.
-type Version = (u64, u64, u64, i64, i64);
 
 impl Reloading {
     /// # Errors
     /// A text for the operator: the back end cannot be opened.
     pub fn new(source: BackEndSource) -> Result<Reloading, String> {
-        let (versions, looked_at) = (versions(&source), Instant::now());
+        let (versions, looked_at) = (FileVersions::of(&source.files), Instant::now());
         let open = crate::open_one(&source)?;
         let (name, time_limit) = (open.name(), open.time_limit());
         Ok(Reloading { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
@@ -49,7 +44,7 @@ impl Reloading {
         let mut state = self.state.lock();
         if state.looked_at.elapsed() >= PAUSE {
             state.looked_at = Instant::now();
-            let versions = versions(&self.source);
+            let versions = FileVersions::of(&self.source.files);
             if versions != state.versions {
                 state.versions = versions;
                 match crate::open_one(&self.source) {
@@ -67,14 +62,6 @@ impl Reloading {
         }
         state.open.clone()
     }
-}
-
-fn versions(source: &BackEndSource) -> Vec<Option<Version>> {
-    let version = |path: &Path| {
-        let file = std::fs::metadata(path).ok()?;
-        Some((file.dev(), file.ino(), file.size(), file.ctime(), file.ctime_nsec()))
-    };
-    source.files.iter().map(|path| version(path)).collect()
 }
 
 impl BackEnd for Reloading {

@@ -6,6 +6,7 @@
 use std::cell::RefCell;
 use std::io;
 use std::net::TcpListener;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -14,8 +15,9 @@ use std::time::Duration;
 use admin::http::{self, Limits};
 use config::{HttpListener, HttpTls, ListenAddress};
 use login::AccountKind;
+use platform::file_versions::FileVersions;
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
 use crate::certs;
@@ -112,8 +114,9 @@ impl HttpPorts {
     fn start(&self, listener: &HttpListener) {
         let (port, operator) = (HttpPort::new(listener.clone()), self.operator.clone());
         operator.http_ports.write().push(port.clone());
+        let files = FileVersions::of(&tls_files(listener));
         let opened = try_open(&port, &operator);
-        let task = self.thread.spawn(serve(port.clone(), opened, operator));
+        let task = self.thread.spawn(serve(port.clone(), opened, files, operator));
         self.served.borrow_mut().push((port, task));
     }
 }
@@ -140,10 +143,7 @@ fn try_open(port: &HttpPort, operator: &Operator) -> Option<(TcpListener, Limits
         Ok(opened) => {
             port.is_open.store(true, Ordering::Relaxed);
             tracing::info!(listener = name, %address, "an HTTP port is open");
-            let certfile = port.listener.tls.as_ref().map(|tls| &tls.certfile);
-            if let Some(certificate) = certfile.and_then(|file| certs::read(name, file)) {
-                operator.note_http_certificate(certificate);
-            }
+            note_certificate(&port.listener, operator);
             operator.control.deactivate(&alarm);
             return Some(opened);
         }
@@ -154,20 +154,59 @@ fn try_open(port: &HttpPort, operator: &Operator) -> Option<(TcpListener, Limits
     None
 }
 
-async fn serve(port: Arc<HttpPort>, opened: Option<(TcpListener, Limits)>, operator: Arc<Operator>) {
+async fn serve(
+    port: Arc<HttpPort>,
+    opened: Option<(TcpListener, Limits)>,
+    files: FileVersions,
+    operator: Arc<Operator>,
+) {
     let (socket, limits) = match opened {
         Some(opened) => opened,
         None => open_when_free(&port, &operator).await,
     };
     let listener = &port.listener;
-    let router = http::router(operator, kind_of(listener));
-    if let Err(error) = http::serve(socket, router, limits, std::future::pending()).await {
+    let router = http::router(operator.clone(), kind_of(listener));
+    let never = renew_certificates(listener, files, limits.tls.clone(), &operator);
+    if let Err(error) = http::serve(socket, router, limits, never).await {
         tracing::error!(listener = listener.name, %error, "an HTTP port cannot be polled");
     }
 }
 
+/// Replaces the configuration of an HTTPS port whenever its files change. Never returns.
+async fn renew_certificates(
+    listener: &HttpListener,
+    mut files: FileVersions,
+    current: Option<watch::Sender<Arc<rustls::ServerConfig>>>,
+    operator: &Operator,
+) {
+    let (Some(tls), Some(current)) = (&listener.tls, current) else { return std::future::pending().await };
+    loop {
+        tls::watch::changed(&mut files, || tls_files(listener)).await;
+        let outcome = server_tls(tls).map(|config| {
+            current.send_replace(config);
+            note_certificate(listener, operator);
+        });
+        tls::watch::report(&listener.name, outcome.map_err(|why| why.to_string()));
+    }
+}
+
+fn tls_files(listener: &HttpListener) -> Vec<PathBuf> {
+    listener
+        .tls
+        .iter()
+        .flat_map(|tls| [&tls.certfile, &tls.keyfile].into_iter().chain(&tls.cacertfile))
+        .cloned()
+        .collect()
+}
+
+fn note_certificate(HttpListener { name, tls, .. }: &HttpListener, operator: &Operator) {
+    if let Some(certificate) = tls.as_ref().and_then(|tls| certs::read(name, &tls.certfile)) {
+        operator.note_http_certificate(certificate);
+    }
+}
+
 fn bind(HttpPort { listener, connections, .. }: &HttpPort) -> io::Result<(TcpListener, Limits)> {
-    let tls = listener.tls.as_ref().map(server_tls).transpose()?;
+    let tls = listener.tls.as_ref().map(server_tls).transpose()?.map(watch::Sender::new);
     let socket = listen::bind_exclusive(listener.address)?;
     // Connections inherit the option. The system then closes those whose clients do not read.
     socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(listener.send_timeout))?;

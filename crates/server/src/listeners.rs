@@ -1,32 +1,31 @@
 //! All listeners of this node. They are bound before anything serves and opened once the node is ready. Operators can stop, start
 //! and restart them. Connected clients are not affected by that.
 
-use std::collections::BTreeMap;
+mod settings;
+
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use admin::api::certificates::Certificate;
 use arc_swap::ArcSwapOption;
 use parking_lot::Mutex;
+use platform::file_versions::FileVersions;
 
 use crate::certs;
 use crate::control::message::{AlarmCommand, ControlHandle};
-use crate::identity::Identity;
 use crate::listen::{self, ListenSocket, SocketFile};
 use crate::listener::Listener;
 use crate::quic;
 use crate::ready::{Ready, StartError};
-use crate::shard::flapping::FlappingPolicy;
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
-use crate::shard::rate_limit::{RateLimits, TokenBucket};
 use crate::tls::TlsError;
-use crate::tls::client_auth::{ClientAuth, RevocationLists};
+use crate::tls::client_auth::RevocationLists;
 use crate::tls::listener::{ListenerTls, OcspStapling, ServerTls};
-use crate::tls::watch::WatchedFiles;
-use crate::websocket::{Origins, WebRules};
-use config::{ListenAddress, Protocol, Settings, Zone};
+use crate::tls::watch;
+use config::{ListenAddress, Protocol, Settings};
+pub(crate) use settings::UnusableListeners;
+use settings::{RoutingQuotas, listener, routing_quotas, tls_settings};
 
 /// The listeners of the settings.
 pub struct Listeners {
@@ -42,7 +41,7 @@ struct Entry {
     /// The TLS settings, for reloading the certificates.
     tls: Option<ListenerTls>,
     /// The files of `tls`, as they were at the start.
-    files: Option<WatchedFiles>,
+    files: Option<FileVersions>,
     /// Replaces the field of `tls`, as the plugin `emqx_psk_file` can change it.
     psk: Mutex<Option<config::Psk>>,
     /// The port of a QUIC listener, which has no sockets in the shards.
@@ -182,9 +181,13 @@ impl Listeners {
             let Some(mut files) = entry.files.clone() else { continue };
             let (listeners, shards, control) = (self.clone(), shards.clone(), control.clone());
             watches.spawn_local(async move {
+                let entry = &listeners.all[at];
                 loop {
-                    files.changed().await;
-                    listeners.use_changed_files(&listeners.all[at], &shards).await;
+                    watch::changed(&mut files, || {
+                        entry.current_tls().map(|tls| tls.files()).unwrap_or_default()
+                    })
+                    .await;
+                    listeners.use_changed_files(entry, &shards).await;
                     control.tell(AlarmCommand::ListenerFaults(listeners.faults()));
                 }
             });
@@ -194,19 +197,13 @@ impl Listeners {
 
     async fn use_changed_files(&self, entry: &Entry, shards: &[ShardHandle]) {
         let _changing = self.changing.lock().await;
-        let listener = entry.listener.id.as_str();
         let has_fault = entry.fault.lock().is_some();
         let outcome = if has_fault {
             entry.reopen(self.quic.as_ref(), shards).await
         } else {
-            entry.read_certificates().await.map_err(NotChanged::Failed)
+            entry.read_certificates().await
         };
-        match outcome {
-            Err(NotChanged::Failed(why)) => {
-                tracing::warn!(listener, why, "changed TLS files cannot be used, and nothing changes")
-            }
-            _ => tracing::info!(listener, "changed TLS files are in use"),
-        }
+        watch::report(&entry.listener.id, outcome);
     }
 
     /// Returns the port of a listener; 0 for a Unix socket.
@@ -249,7 +246,7 @@ impl Listeners {
         if !matches!(*entry.state.lock(), State::Stopped) {
             return Err(NotChanged::Already);
         }
-        entry.reopen(self.quic.as_ref(), shards).await?;
+        entry.reopen(self.quic.as_ref(), shards).await.map_err(NotChanged::Failed)?;
         tracing::info!(listener = id, "a listener was started");
         Ok(entry.listener.clone())
     }
@@ -259,7 +256,7 @@ impl Listeners {
     pub async fn restart(&self, id: &str, shards: &[ShardHandle]) -> Result<Arc<Listener>, NotChanged> {
         let _changing = self.changing.lock().await;
         let entry = self.find(id)?;
-        entry.reopen(self.quic.as_ref(), shards).await?;
+        entry.reopen(self.quic.as_ref(), shards).await.map_err(NotChanged::Failed)?;
         tracing::info!(listener = id, "a listener was restarted");
         Ok(entry.listener.clone())
     }
@@ -367,7 +364,7 @@ impl Entry {
             let (listener, ciphers) = (from.full_name(), unknown.join(", "));
             tracing::warn!(listener, ciphers, "cipher suites that are not spoken here are left out");
         }
-        let files = tls.as_ref().map(|tls| WatchedFiles::new(tls.files()));
+        let files = tls.as_ref().map(|tls| FileVersions::of(&tls.files()));
         let mut fault = None;
         let config = match tls.as_ref().map(|tls| tls.config(from.protocol == Protocol::Quic)).transpose() {
             Ok(config) => config.map(Arc::new),
@@ -419,10 +416,13 @@ impl Entry {
         self.fault.lock().as_ref().map(message)
     }
 
+    fn current_tls(&self) -> Option<ListenerTls> {
+        Some(ListenerTls { psk: self.psk.lock().clone(), ..self.tls.clone()? })
+    }
+
     /// Reloads the certificates for new clients. If files are unusable, nothing changes.
     async fn read_certificates(&self) -> Result<(), String> {
-        let (Some(files), Some(current)) = (self.tls.clone(), &self.listener.tls) else { return Ok(()) };
-        let files = ListenerTls { psk: self.psk.lock().clone(), ..files };
+        let (Some(files), Some(current)) = (self.current_tls(), &self.listener.tls) else { return Ok(()) };
         let is_quic = self.quic.is_some();
         // Revocation lists can be large and must not block the control thread.
         let id = self.listener.id.clone();
@@ -447,12 +447,8 @@ impl Entry {
     }
 
     /// Replaces the sockets and reloads the certificates. The UDP port of QUIC stays bound.
-    async fn reopen(
-        &self,
-        threads: Option<&quic::Threads>,
-        shards: &[ShardHandle],
-    ) -> Result<(), NotChanged> {
-        self.read_certificates().await.map_err(NotChanged::Failed)?;
+    async fn reopen(&self, threads: Option<&quic::Threads>, shards: &[ShardHandle]) -> Result<(), String> {
+        self.read_certificates().await?;
         let bound = match &*self.state.lock() {
             State::Open { .. } | State::Stopped if self.quic.is_some() => Some(Ok(Bound::default())),
             // The node is not ready yet: its sockets are new.
@@ -460,10 +456,9 @@ impl Entry {
             State::Open { .. } => Some(bind_additional(&self.listener, shards.len())),
             State::Stopped => Some(bind(&self.listener, shards.len())),
         };
-        let failed = |why| NotChanged::Failed(explain(&why, &self.listener.address));
-        let bound = bound.transpose().map_err(failed)?;
+        let bound = bound.transpose().map_err(|why| explain(&why, &self.listener.address))?;
         let Some((file, sockets)) = bound else { return Ok(()) };
-        self.open_quic(threads, shards).map_err(NotChanged::Failed)?;
+        self.open_quic(threads, shards)?;
         *self.state.lock() = State::Open { _file: file };
         *self.fault.lock() = None;
         for (shard, socket) in shards.iter().zip(sockets) {
@@ -511,160 +506,4 @@ fn bind_additional(listener: &Listener, shards: usize) -> io::Result<Bound> {
         ListenAddress::Path(path) => listen::bind_unix_replacing(path, listener.backlog, shards)
             .map(|(file, sockets)| (Some(file), sockets)),
     }
-}
-
-fn listener(
-    settings: &Settings,
-    from: &config::Listener,
-    tls: Option<ArcSwapOption<ServerTls>>,
-    quotas: &RoutingQuotas,
-    shards: usize,
-) -> Result<Listener, String> {
-    let web = from.websocket.as_ref().map(|web| {
-        Arc::new(WebRules {
-            path: web.path.clone(),
-            subprotocols: web.subprotocols.clone(),
-            subprotocol_required: web.fail_if_no_subprotocol,
-            message_bytes_max: web.max_frame_size.map_or(1 << 24, |bytes| bytes as usize),
-            origins: web
-                .origins
-                .as_ref()
-                .map(|origins| Origins { allowed: origins.allowed.clone(), absence: origins.allow_absence }),
-            // These headers are ignored if the load balancer sends a PROXY header.
-            address_header: header(&web.proxy_address_header, from),
-            port_header: header(&web.proxy_port_header, from),
-        })
-    });
-    Ok(Listener {
-        id: from.full_name().into(),
-        protocol: from.protocol,
-        address: from.address.clone(),
-        backlog: from.backlog,
-        acceptors: shards as u64,
-        access: from.access.clone(),
-        connections_max: from.max_connections as u64,
-        connections_per_second_max: from.max_conn_rate.map_or(0, u64::from),
-        nodelay: from.nodelay.unwrap_or(true),
-        recv_buffer_bytes: from.recbuf,
-        send_buffer_bytes: from.sndbuf,
-        proxy_timeout: from.proxy_protocol,
-        handshake_timeout: from.tls.as_ref().map_or(from.zone.idle_timeout, |tls| tls.handshake_timeout),
-        connect_timeout: from
-            .websocket
-            .as_ref()
-            .and_then(|web| web.idle_timeout)
-            .unwrap_or(from.zone.idle_timeout),
-        send_timeout: from.send_timeout_close.then_some(from.send_timeout),
-        rate_limits: RateLimits {
-            messages: from.zone.conn_messages_in.or(from.zone.publish_limit),
-            bytes: [from.zone.conn_bytes_in, from.rate_limit],
-            routing: from.zone.conn_messages_routing,
-            routing_all: quotas.get(&from.zone.name).cloned(),
-        },
-        flapping: from.zone.enable_flapping_detect.then(|| {
-            let (connects_max, within, banned_for) = settings.access.flapping;
-            FlappingPolicy { connects_max, within, banned_for }
-        }),
-        zone: Arc::clone(&from.zone),
-        identity: Identity {
-            is_login: from.tls.as_ref().is_some_and(|tls| tls.certificate_is_login),
-            username: from.peer_cert_as_username,
-            client_id: from.peer_cert_as_clientid,
-        },
-        tls,
-        weak_tls: Default::default(),
-        web,
-        counts: Default::default(),
-    })
-}
-
-/// Message quotas that all connections of a zone share, over all its listeners, by the name of the zone.
-type RoutingQuotas = BTreeMap<String, Arc<Mutex<TokenBucket>>>;
-
-fn routing_quotas(settings: &Settings) -> RoutingQuotas {
-    let quota = |zone: &Zone| Some(Arc::new(Mutex::new(TokenBucket::new(zone.overall_messages_routing?))));
-    settings.zones.iter().filter_map(|(name, zone)| Some((name.clone(), quota(zone)?))).collect()
-}
-
-/// Returns the name of a header with the client's address or port; empty if it must be ignored.
-fn header(name: &str, from: &config::Listener) -> String {
-    if from.proxy_protocol.is_some() { String::new() } else { name.to_owned() }
-}
-
-/// Listeners with unusable TLS, with a message for each.
-#[derive(Default)]
-pub(crate) struct UnusableListeners {
-    /// These keep the node from starting.
-    pub fatal: Vec<String>,
-    /// These stay closed while the others serve.
-    pub closed: Vec<String>,
-}
-
-impl UnusableListeners {
-    /// Checks the TLS files of the settings. Files that the first start creates may be missing.
-    pub fn of(settings: &Settings) -> UnusableListeners {
-        let created = settings.certificate_dirs();
-        let is_created_later = |file: &Path| created.iter().any(|dir| !dir.exists() && file.starts_with(dir));
-        let mut found = UnusableListeners::default();
-        for from in &settings.listeners {
-            let Some(tls) = &from.tls else { continue };
-            if tls.certificates.iter().any(|(cert, key)| is_created_later(cert) || is_created_later(key)) {
-                continue;
-            }
-            let message = |why: &dyn std::fmt::Display| {
-                format!("{} listener on {}: {why}", from.full_name(), from.address)
-            };
-            match tls_settings(tls, from.protocol).map(|tls| tls.config(from.protocol == Protocol::Quic)) {
-                Ok(Ok(_)) => {}
-                Ok(Err(why @ TlsError::File { .. })) => found.closed.push(message(&why)),
-                Ok(Err(why @ TlsError::Config(_))) => found.fatal.push(message(&why)),
-                Err(why) => found.fatal.push(message(&why)),
-            }
-        }
-        if found.closed.len() == settings.listeners.len() {
-            found.fatal.append(&mut found.closed);
-        }
-        found
-    }
-}
-
-fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Result<ListenerTls, String> {
-    let client_auth = match (&from.cacertfile, from.verify_peer) {
-        (_, false) => None,
-        (None, true) => return Err("verify_peer needs a cacertfile to check against".to_owned()),
-        (Some(cacertfile), true) => Some(ClientAuth {
-            cacertfile: cacertfile.clone(),
-            last: from.partial_chain,
-            required: from.fail_if_no_peer_cert,
-            depth: usize::from(from.depth),
-            usages: from.ext_key_usage.clone(),
-            refuse_weak: from.refuse_weak,
-            revoked: from.revoked.as_ref().map(|lists| RevocationLists {
-                file: lists.file.clone(),
-                urls: lists.urls.clone(),
-                fetched: Arc::default(),
-            }),
-        }),
-    };
-    let stapled = from.stapling.as_ref().filter(|_| !from.certificates.is_empty()).map(|how| OcspStapling {
-        issuer: how.issuer.clone(),
-        url: how.url.clone(),
-        every: how.every,
-        limit: how.limit,
-        staple: Arc::default(),
-    });
-    let quic = protocol == Protocol::Quic;
-    Ok(ListenerTls {
-        stapled,
-        certificates: from.certificates.clone(),
-        password: from.key_password.clone(),
-        versions: if quic { vec!["tlsv1.3".to_owned()] } else { from.versions.clone() },
-        ciphers: from.ciphers.clone(),
-        prefers_own_order: from.honor_cipher_order,
-        resumption: from.reuse_sessions,
-        cacertfile: from.cacertfile.clone(),
-        psk: from.psk.clone(),
-        refuse_weak: from.refuse_weak,
-        client_auth,
-    })
 }

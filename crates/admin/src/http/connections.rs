@@ -31,8 +31,8 @@ pub struct Limits {
     pub connections_max: usize,
     /// Counts the open connections.
     pub connections: Arc<AtomicU64>,
-    /// `None`: plain HTTP.
-    pub tls: Option<Arc<rustls::ServerConfig>>,
+    /// The configuration for new connections, which a renewal replaces; `None`: plain HTTP.
+    pub tls: Option<tokio::sync::watch::Sender<Arc<rustls::ServerConfig>>>,
 }
 
 /// Serves a port, whose socket does not block, until `stop` is ready. Further connections wait in the accept queue.
@@ -44,7 +44,6 @@ pub async fn serve(
 ) -> std::io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     let permits = Arc::new(Semaphore::new(limits.connections_max.max(1)));
-    let acceptor = limits.tls.clone().map(TlsAcceptor::from);
     tokio::pin!(stop);
     // Its drop ends each connection after its present request.
     let (_is_open, closed) = watch::channel(());
@@ -66,11 +65,12 @@ pub async fn serve(
                 continue;
             }
         };
+        let acceptor = limits.tls.as_ref().map(|tls| TlsAcceptor::from(tls.borrow().clone()));
         let own = stream.local_addr().map(|own| own.ip());
         let is_this_host =
             address.ip().to_canonical().is_loopback() || own.is_ok_and(|own| own == address.ip());
         let peer = Peer { address, is_this_host, is_encrypted: acceptor.is_some() };
-        let (router, acceptor) = (router.clone(), acceptor.clone());
+        let router = router.clone();
         let closed = closed.clone();
         let counted = Counted::new(&limits.connections);
         tokio::spawn(async move {

@@ -207,11 +207,10 @@ export const cluster = {
   "Add a node, or raise node.max_memory if the host has more.": "请增加节点；如果主机有更多内存，也可调大 node.max_memory。",
   "A listener is closed": "监听器已关闭",
   "Another program has its port, or it has no valid certificate.": "端口被其他程序占用，或没有有效的证书。",
-  "End the other program: the listener opens by itself. Or correct the certificate, and start the listener.":
-    "请结束占用端口的程序，监听器会自动开启；或更正证书后开启监听器。",
+  "End the other program, or correct the certificate: the listener opens by itself.": "结束另一个程序或更正证书：监听器会自动打开。",
   "A certificate expires": "证书即将过期",
   "Devices refuse the connection when it has expired.": "证书过期后，设备会拒绝连接。",
-  "Replace its files, then reload the certificates.": "请替换证书文件，然后重新加载证书。",
+  "Replace its files. The node reads them by itself.": "替换证书文件，节点会自动读取。",
   "The disk is nearly full": "磁盘空间不足",
   "Less than a tenth of the disk with the node's data is free, and less than 5 GB.":
     "节点数据所在磁盘的可用空间不足十分之一，且少于 5 GB。",

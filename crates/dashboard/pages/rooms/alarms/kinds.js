@@ -125,7 +125,7 @@ function kinds() {
     listener_closed: {
       title: t("A listener is closed"),
       text: t("Another program has its port, or it has no valid certificate."),
-      todo: t("End the other program: the listener opens by itself. Or correct the certificate, and start the listener."),
+      todo: t("End the other program, or correct the certificate: the listener opens by itself."),
       more: listeners,
     },
     listener_stopped: {
@@ -148,7 +148,7 @@ function kinds() {
     certificate_expires: {
       title: t("A certificate expires"),
       text: t("Devices refuse the connection when it has expired."),
-      todo: t("Replace its files, then reload the certificates."),
+      todo: t("Replace its files. The node reads them by itself."),
       more: listeners,
     },
     low_disk_space: {
