@@ -40,7 +40,7 @@ dist: ## all files of a release, in _rel/dist; a tag v1.2.3 has to match the ver
 
 cluster: ## three nodes on this host, joined; sends a message across them
 	@tools/setup.sh build
-	@tools/release.sh quick
+	@tools/release.sh trial
 	@tools/cluster.sh start
 
 cluster-stop: ## ends what `make cluster` started

@@ -1,9 +1,10 @@
 #!/usr/bin/env bash
 # Builds an installation that can be moved and copied; a copy is a second node.
 #
-# Usage: tools/release.sh [quick]
+# Usage: tools/release.sh [quick|trial]
 # Without `quick` the program has all optimisations, and the installation is _rel/emqx. With `quick` it compiles in a fraction of
-# the time and runs slower: _rel/quick/emqx is for `make cluster` and the tests.
+# the time and runs slower: _rel/quick/emqx is for the tests. `trial`, for `make cluster`, puts a program without optimisations and
+# without the driver for MongoDB there.
 #
 # Data and logs of a node, and files of etc/ that a user has changed, are never overwritten. A file of etc/ is
 # updated only if it equals the copy in .etc, which is the file as the last release wrote it.
@@ -11,13 +12,20 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
 
+features=
 case ${1:-} in
 "") to=_rel profile=release folder=release ;;
 quick) to=_rel/quick profile=dev folder=debug ;;
-*) die "usage: tools/release.sh [quick]" ;;
+trial)
+	[[ -z ${PROGRAM_IS_BUILT:-} ]] || exec tools/release.sh quick
+	to=_rel/quick profile=trial folder=trial features=--no-default-features
+	# The build of OpenSSL ignores the profile.
+	export CFLAGS="-O0 ${CFLAGS:-}"
+	;;
+*) die "usage: tools/release.sh [quick|trial]" ;;
 esac
 # The tests have built the program already.
-[[ -n ${PROGRAM_IS_BUILT:-} ]] || $CARGO build --profile $profile --locked -p flockmq ${JOBS:+-j "$JOBS"}
+[[ -n ${PROGRAM_IS_BUILT:-} ]] || $CARGO build --profile $profile --locked -p flockmq $features ${JOBS:+-j "$JOBS"}
 out=$to/emqx was=$to/.etc
 mkdir -p $out/{bin,etc,data,log} $was
 

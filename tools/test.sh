@@ -87,7 +87,7 @@ build() {
 	if tests --no-run; then export PROGRAM_IS_BUILT=1; fi
 }
 
-need_release() { [[ -n ${RELEASE_IS_NEW:-} ]] || { tools/release.sh quick >"$logs/release.log" 2>&1 || { tail -n 40 "$logs/release.log"; die "tools/release.sh quick failed"; }; RELEASE_IS_NEW=1; }; }
+need_release() { [[ -n ${RELEASE_IS_NEW:-} ]] || { tools/release.sh quick >"$logs/release.log" 2>&1 || { tail -n 40 "$logs/release.log"; die "tools/release.sh quick failed"; }; RELEASE_IS_NEW=1; export PROGRAM_IS_BUILT=1; }; }
 
 scripts() { # FOLDER NAME...
 	local folder=$1 f n=1 all=()
