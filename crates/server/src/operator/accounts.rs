@@ -42,19 +42,6 @@ impl FirstAccounts {
         }
     }
 
-    /// Takes new settings. An unchanged password keeps its hash, and so the logins of the dashboard stay valid.
-    pub fn renew(&mut self, settings: &Management) {
-        let before = std::mem::replace(self, FirstAccounts::new(settings));
-        for (new, old, first) in [
-            (&mut self.application.1, before.application.1, &settings.first_application),
-            (&mut self.user.1, before.user.1, &settings.first_user),
-        ] {
-            if passwords::verify(&old.hash, first.password.reveal().as_bytes()) {
-                new.hash = old.hash;
-            }
-        }
-    }
-
     fn of(&self, kind: AccountKind) -> &(String, Account) {
         match kind {
             AccountKind::Application => &self.application,
@@ -109,8 +96,9 @@ impl Accounts for Operator {
 impl Operator {
     /// Binds the key of a session to the present password of a user. All nodes compute the same digest.
     pub(super) fn session_proof(&self, key: &str, name: &str) -> Option<Digest> {
+        let lists = self.access_control.lists();
         let FirstAccounts { user: (first, _), user_password, .. } = &*self.first_accounts.read();
-        match self.access_control.lists().account(AccountKind::User, name) {
+        match lists.account(AccountKind::User, name) {
             Some(account) => Some(digest(&[key, name, &account.hash])),
             // The hash of this account has another salt on each node.
             None => (first == name).then(|| digest(&[key, name, user_password.reveal()])),

@@ -205,7 +205,7 @@ impl Operator {
 
     /// Replaces the settings after a change of a plugin.
     pub(crate) fn put_in_force(&self, settings: Arc<Settings>) {
-        self.first_accounts.write().renew(&settings.management);
+        *self.first_accounts.write() = FirstAccounts::new(&settings.management);
         self.settings.send_replace(settings);
     }
 
