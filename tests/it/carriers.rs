@@ -42,7 +42,7 @@ pub fn client_config(authority: &Path, own: Option<(&Path, &Path)>) -> Arc<Clien
     for certificate in CertificateDer::pem_file_iter(authority).expect("an authority") {
         roots.add(certificate.expect("PEM")).expect("a certificate");
     }
-    let builder = ClientConfig::builder().with_root_certificates(roots);
+    let builder = client_builder(rustls::DEFAULT_VERSIONS).with_root_certificates(roots);
     let config = match own {
         None => builder.with_no_client_auth(),
         Some((cert, key)) => {
@@ -125,4 +125,11 @@ impl<S: Carrier> Carrier for Web<S> {
     fn set_timeout(&mut self, limit: Duration) {
         self.socket.get_mut().set_timeout(limit);
     }
+}
+
+pub fn client_builder(
+    versions: &[&'static rustls::SupportedProtocolVersion],
+) -> rustls::ConfigBuilder<ClientConfig, rustls::WantsVerifier> {
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+    ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).unwrap()
 }

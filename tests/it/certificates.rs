@@ -585,7 +585,9 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
     set("ocsp_refresh_interval", "1s");
     node.start();
     let stapled = Arc::new(OcspRecorder::default());
-    let config = ClientConfig::builder().dangerous().with_custom_certificate_verifier(stapled.clone());
+    let config = crate::carriers::client_builder(rustls::DEFAULT_VERSIONS)
+        .dangerous()
+        .with_custom_certificate_verifier(stapled.clone());
     let config = Arc::new(config.with_no_client_auth());
     crate::node::until("an answer is stapled", || {
         let _ = tls(connected(&node, 2), &config);

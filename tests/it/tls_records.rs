@@ -19,7 +19,7 @@ fn clients(authority: &Authority) -> Vec<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add(PemObject::from_pem_file(&authority.file).unwrap()).unwrap();
     let client = |version, fragment| {
-        let builder = ClientConfig::builder_with_protocol_versions(&[version]);
+        let builder = crate::carriers::client_builder(&[version]);
         let mut config = builder.with_root_certificates(roots.clone()).with_no_client_auth();
         config.max_fragment_size = fragment;
         config

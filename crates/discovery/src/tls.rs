@@ -47,6 +47,11 @@ impl std::fmt::Display for TlsError {
 
 impl std::error::Error for TlsError {}
 
+/// Returns the cryptography for a configuration.
+pub fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
+}
+
 /// Installs the cryptographic provider of the process. Call it once at start.
 pub fn install_provider() {
     let _ = rustls::crypto::aws_lc_rs::default_provider().install_default();
@@ -56,10 +61,12 @@ pub fn install_provider() {
 pub fn server(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
     let chain = chain(&files.certfile)?;
     let key = key(&files.keyfile)?;
-    let builder = ServerConfig::builder_with_protocol_versions(&versions(&files.versions)?);
+    let builder = ServerConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions(&files.versions)?)
+        .map_err(|e| TlsError::Config(e.to_string()))?;
     let builder = match (&files.cacertfile, files.verify_peer) {
         (Some(path), true) => {
-            let verifier = WebPkiClientVerifier::builder(Arc::new(roots(path)?));
+            let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider());
             let verifier = if files.peer_required { verifier } else { verifier.allow_unauthenticated() };
             builder.with_client_cert_verifier(verifier.build().map_err(|e| TlsError::Config(e.to_string()))?)
         }
@@ -75,7 +82,9 @@ pub fn server(files: &TlsFiles) -> Result<Arc<ServerConfig>, TlsError> {
 /// Returns the TLS configuration of a client. Without `verify_peer` any certificate is accepted (`verify_none` of 4.4); links
 /// between nodes still prove the cookie.
 pub fn client(files: &TlsFiles) -> Result<Arc<ClientConfig>, TlsError> {
-    let builder = ClientConfig::builder_with_protocol_versions(&versions(&files.versions)?);
+    let builder = ClientConfig::builder_with_provider(provider())
+        .with_protocol_versions(&versions(&files.versions)?)
+        .map_err(|e| TlsError::Config(e.to_string()))?;
     let builder = match (&files.cacertfile, files.verify_peer) {
         (Some(path), true) => builder.with_root_certificates(roots(path)?),
         (None, true) => {

@@ -195,7 +195,11 @@ async fn first_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
 /// Returns the ClientHello of a TLS connection.
 fn tls_hello() -> Option<Vec<u8>> {
     let no_authorities = rustls::RootCertStore::empty();
-    let config = rustls::ClientConfig::builder().with_root_certificates(no_authorities).with_no_client_auth();
+    let config = rustls::ClientConfig::builder_with_provider(discovery::tls::provider())
+        .with_safe_default_protocol_versions()
+        .ok()?
+        .with_root_certificates(no_authorities)
+        .with_no_client_auth();
     let name = ServerName::try_from("localhost").ok()?;
     let mut hello = Vec::new();
     rustls::ClientConnection::new(Arc::new(config), name).ok()?.write_tls(&mut hello).ok()?;

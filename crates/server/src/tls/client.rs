@@ -56,7 +56,7 @@ enum State {
 }
 
 /// The server side of a connection in one of the libraries. Records for the client are appended to `output`.
-trait Engine: Send {
+trait Engine: Send + Sync {
     /// Takes all of `input`. Returns false if the client has ended the stream. Not to be called again after that, or after an error.
     fn receive(
         &mut self,

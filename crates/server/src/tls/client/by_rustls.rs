@@ -92,16 +92,18 @@ impl RustlsEngine {
 impl Engine for RustlsEngine {
     fn receive(
         &mut self,
-        mut input: &mut [u8],
+        input: &mut [u8],
         text: &mut PlainText<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool> {
         let mut partial = std::mem::take(&mut self.partial);
         let is_continued = !partial.is_empty();
-        if is_continued {
+        let input = if is_continued {
             partial.extend_from_slice(input);
-            input = &mut partial;
-        }
+            &mut partial[..]
+        } else {
+            input
+        };
         let error = match self.process(input, text, output) {
             Ok(None) => return Ok(false),
             Ok(Some(used)) if input.len() - used > PARTIAL_BYTES_MAX => {
