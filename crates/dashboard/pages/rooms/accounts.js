@@ -13,6 +13,7 @@ import { Table } from "../parts/table.js";
 import { href } from "../route.js";
 import { useStore } from "../store.js";
 import { t } from "../words.js";
+import { given } from "./client.js";
 
 /**
  * @typedef {"viewer" | "operator" | "administrator"} Role
@@ -179,8 +180,8 @@ function Applications() {
     });
   /** @type {import("../parts/table.js").Column<Application>[]} */
   const columns = [
-    { title: t("Id"), cell: (one) => html`<b>${one.app_id}</b><br /><small>${one.name}</small>`, by: (one) => one.app_id },
-    { title: t("Description"), cell: (one) => one.desc || "–" },
+    { title: t("Id"), cell: (one) => html`<b>${one.app_id}</b><br /><small>${given(one.name)}</small>`, by: (one) => one.app_id },
+    { title: t("Description"), cell: (one) => given(one.desc) || "–" },
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
     { title: t("Expires"), cell: (one) => (typeof one.expired === "number" ? time(one.expired * 1000) : t("no end")) },
     { title: t("State"), cell: stateOf },

@@ -556,8 +556,8 @@ export const descriptions = {
   "Gives a client the quota of its listener again.": "恢复客户端所在监听器的配额。",
   "Changes the keep-alive of a connected client. Fields: interval (seconds; 0 is no limit).":
     "修改在线客户端的保活时间。字段：interval（秒；0 表示不限）。",
-  "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches).":
-    "列出集群的订阅。过滤：clientid、topic、share（组名）、qos、_match_topic（过滤器能匹配的主题）。",
+  "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text).":
+    "列出集群的订阅。过滤：clientid、topic、share（组名）、qos、_match_topic（过滤器能匹配的主题，或能匹配其文本的过滤器）。",
   "Lists the subscriptions of one client.": "列出某客户端的订阅。",
   "Lists the subscriptions of one node, with the same filters.": "列出指定节点的订阅，过滤条件相同。",
   "Lists the subscriptions of one client on one node.": "列出指定节点上某客户端的订阅。",
@@ -570,8 +570,8 @@ export const descriptions = {
   "Lists the nodes that have subscribers for one topic filter.": "列出有某主题过滤器订阅者的节点。",
   "Lists the shared groups of the cluster with their members, at most 1,000 on each node.":
     "列出集群的共享组及其成员，每个节点最多 1,000 个。",
-  "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties.":
-    "发布消息。字段：topic 或 topics (以逗号分隔)、payload、encoding (plain、base64)、qos、retain、clientid、properties、user_properties。",
+  "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids).":
+    "发布消息。字段：topic 或 topics (以逗号分隔)、payload、encoding (plain、base64)、qos、retain、clientid、properties、user_properties、return (返回消息 ID)。",
   "Publishes the messages of a list.": "批量发布消息。",
   "Lists the listeners of all running nodes.": "列出所有运行中节点的监听器。",
   "Lists the listeners of one node.": "列出指定节点的监听器。",
@@ -599,13 +599,13 @@ export const descriptions = {
   "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason.":
     "封禁客户端 ID、用户名或地址，并结束其会话。字段：as (clientid、username、peerhost)、who、until、by、reason。",
   "Removes a ban.": "解除封禁。",
-  "Lists the client ids that have a password. Filter: _like_clientid.": "列出设有密码的客户端 ID。过滤：_like_clientid。",
+  "Lists the client ids that have a password. Filters: clientid, _like_clientid.": "列出设有密码的客户端 ID。过滤：clientid、_like_clientid。",
   "Returns one client id that has a password.": "返回一个设有密码的客户端 ID。",
   "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them.":
     "为客户端 ID 添加密码。字段：clientid、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",
   "Changes the password of a client id. Fields: password.": "修改客户端 ID 的密码。字段：password。",
   "Removes the password of a client id.": "删除客户端 ID 的密码。",
-  "Lists the users. Filter: _like_username.": "列出用户。过滤：_like_username。",
+  "Lists the users. Filters: username, _like_username.": "列出用户。过滤：username、_like_username。",
   "Returns one user.": "返回一个用户。",
   "Adds a user. Fields: username, password, or password_hash as exported by EMQ X 4.4; or a list of them.":
     "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",
