@@ -198,3 +198,19 @@ fn a_back_end_that_a_zone_names_is_not_unloaded() {
     change(&node, "unload", "emqx_auth_jwt").has("zone.external.auth_sources").fails();
     assert!(enters(&node, &token("s", "{}")));
 }
+
+#[test]
+fn nobody_slips_through_while_a_back_end_is_reloaded() {
+    let mut node = Node::new();
+    let _service = service(&node, node.port(6));
+    node.start();
+    use_paths(&node, "/login", "/only/a");
+    let mut joe = node.connect("joe").login("joe", "p").open();
+    std::thread::scope(|scope| {
+        let reloads = scope.spawn(|| (0..10).for_each(|_| use_paths(&node, "/login", "/only/a")));
+        while !reloads.is_finished() {
+            assert!((0..50).all(|_| may_publish(&mut joe, "a") && !may_publish(&mut joe, "b")));
+            assert!(enters(&node, "p") && !enters(&node, "wrong"));
+        }
+    });
+}

@@ -6,7 +6,7 @@ use std::process::Command;
 use crate::logins_of_4_4::{names_stay_secret, publish};
 use crate::node::{Node, until};
 use crate::plugins::{change, configure, service};
-use crate::process::{free_port, mysql, postgresql, redis};
+use crate::process::{Process, conda, free_port, mysql, postgresql, redis};
 
 const REFUSED: &str = "not acknowledged, 0x89";
 
@@ -54,6 +54,14 @@ fn is_tolerated_until_it_has_worked(name: &str, lines: &str, key: &str, mut set_
     node.kill();
     node.start();
     assert_eq!(attempt(&node, "a"), REFUSED, "the first answer is on disk");
+
+    let descriptors = || fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap().count();
+    let before = descriptors();
+    for _ in 0..6 {
+        reload(&node, &text);
+        attempt(&node, "a");
+    }
+    until("the replaced back ends have closed their connections", || descriptors() <= before + 2);
 }
 
 fn sql_lines(port: u16, database: &str) -> String {
@@ -89,6 +97,41 @@ fn redis_without_the_permission_to_read_rights() {
     is_tolerated_until_it_has_worked("redis", &format!("server = 127.0.0.1:{port}"), "acl_cmd", |answers| {
         redis::run(port, &["ACL", "SETUSER", "default", if answers { "+hgetall" } else { "-hgetall" }]);
     });
+}
+
+#[test]
+fn mongodb_without_the_permission_to_read_rights() {
+    let Some(program) = conda::program("mongod") else { return };
+    let port = free_port();
+    let start = |more: &str| {
+        let dir = tempfile::tempdir().unwrap();
+        let options = format!(
+            "--dbpath . --bind_ip 127.0.0.1 --port {port} --nounixsocket --wiredTigerCacheSizeGB 0.25 {more}"
+        );
+        let options: Vec<_> = options.split(' ').collect();
+        (Process::start(&program, &options, dir.path(), "mongod").listening(port), dir)
+    };
+    let mut node = Node::new();
+    node.env("EMQX_AUTH__MONGO__SERVER", &format!("127.0.0.1:{port}"));
+    let server = start("--auth");
+    node.start();
+    let [mut first, second] = ["1", "2"].map(|id| node.connect(id).username("u").open());
+    let nameless = node.client("nameless");
+    change(&node, "load", "emqx_auth_mongo").ok();
+    assert_eq!(publish(nameless, "a"), "allowed", "this needs no query, so it is no answer");
+    let mut topics = (0..).map(|number| format!("a/{number}"));
+    let mut has_alarm = || {
+        first.publish(&topics.next().unwrap(), "x", 1);
+        node.ctl(&["alarms", "list"]).out.contains("auth.mongo.acl_query.selector")
+    };
+    until("the alarm is raised", &mut has_alarm);
+    drop(server);
+    let server = start("--noauth");
+    until("the alarm ends", || !has_alarm());
+    drop(server);
+    let _server = start("--auth");
+    change(&node, "reload", "emqx_auth_mongo").ok();
+    assert_eq!(publish(second, "a"), REFUSED);
 }
 
 /// The shipped URL has port 80, so the test runs itself in a network of its own.
