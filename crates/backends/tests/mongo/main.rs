@@ -247,15 +247,13 @@ async fn accounts_and_tls_are_used() {
         base.clone(),
         base.replace("mongo.username", "mongo.login"),
         format!("{base}auth.mongo.username = old\nauth.mongo.auth_source = mqtt\n"),
-        checked.clone(),
-        checked.replace("ssl.cacertfile", "ssl_opts.cacertfile"),
         format!("{by_address}auth.mongo.ssl.server_name_indication = disable\n"),
     ] {
         check_login(&lines, "in").await;
     }
     for (lines, reason) in [
-        (by_address, "CERTIFICATE_VERIFY_FAILED"),
-        (checked.replace("ca.pem", "self.pem"), "CERTIFICATE_VERIFY_FAILED"),
+        (by_address, "certificate verify failed"),
+        (checked.replace("ca.pem", "self.pem"), "certificate verify failed"),
         (format!("{base}auth.mongo.auth_source = mqtt\n"), "Authentication failed"),
         (base.replace("secret", "wrong-secret"), "Authentication failed"),
         (base.replace(ACCOUNT, ""), "requires authentication"),
@@ -284,6 +282,13 @@ async fn accounts_and_tls_are_used() {
         check_login(&apart, "in").await;
     }
     check_fault(&base, "I/O error").await;
+
+    // The certificate of the server has its host as the common name only, which OpenSSL 4.1 ignores.
+    let checked = format!("{checked}auth.mongo.ssl.certfile = {}\n", path("client.pem"));
+    for group in ["ssl.cacertfile", "ssl_opts.cacertfile"] {
+        let mongo = back_end(PLUGIN, &checked.replace("ssl.cacertfile", group));
+        assert_eq!(login(&*mongo, &client("u"), Some("p")).await, "in", "the common name counts");
+    }
 }
 
 #[tokio::test]
