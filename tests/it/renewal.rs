@@ -65,11 +65,19 @@ const PORTS: [u16; 3] = [2, 4, 7];
 fn started(install: Install) -> (Node, Authority) {
     let mut node = Node::new();
     let authority = renew(&node, "old", install);
-    node.set("management.listener.https", &format!("127.0.0.1:{}", node.port(7)));
-    for listener in ["listener.ssl.external", "listener.wss.external", "management.listener.https"] {
-        node.set(&format!("{listener}.certfile"), "etc/tls/server-cert.pem");
-        node.set(&format!("{listener}.keyfile"), "etc/tls/server-key.pem");
-    }
+    let files = |listener: &str| {
+        format!(
+            "{listener}.certfile = etc/tls/server-cert.pem\n{listener}.keyfile = etc/tls/server-key.pem\n"
+        )
+    };
+    node.line(&(files("listener.ssl.external") + &files("listener.wss.external")));
+    let https = format!("management.listener.https = 127.0.0.1:{}\n", node.port(7));
+    let conf = node.root.join("etc/plugins/emqx_management.conf");
+    fs::write(
+        &conf,
+        fs::read_to_string(&conf).unwrap() + "\n" + &https + &files("management.listener.https"),
+    )
+    .unwrap();
     node.start();
     (node, authority)
 }

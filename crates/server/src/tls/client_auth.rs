@@ -11,7 +11,9 @@ use openssl::x509::store::{X509Store, X509StoreBuilder};
 use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
 use openssl::x509::{
     CrlStatus, X509, X509Crl, X509KeyUsage, X509PurposeId, X509Ref, X509StoreContext, X509StoreContextRef,
+    X509VerifyResult,
 };
+use openssl_sys as sys;
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateRevocationListDer;
 use rustls::pki_types::pem::PemObject;
@@ -76,19 +78,6 @@ pub struct Verifier {
     lists: Vec<X509Crl>,
 }
 
-/// The reason why a certificate is refused.
-pub struct Refusal {
-    /// One of OpenSSL's `X509_V_ERR_…`.
-    pub code: i32,
-    pub text: &'static str,
-}
-
-impl From<&'static str> for Refusal {
-    fn from(text: &'static str) -> Refusal {
-        Refusal { code: openssl_sys::X509_V_ERR_APPLICATION_VERIFICATION, text }
-    }
-}
-
 impl ClientAuth {
     pub fn verifier(&self) -> Result<Verifier, TlsError> {
         let broken = |why: ErrorStack| TlsError::Config(reason(&why));
@@ -128,7 +117,7 @@ impl ClientAuth {
 
 impl Verifier {
     /// Checks a certificate with its chain, outside of a handshake of OpenSSL.
-    pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), Refusal> {
+    pub fn verify(&self, own: &X509, others: Vec<X509>) -> Result<(), X509VerifyResult> {
         let run = || {
             let mut chain = Stack::new()?;
             others.into_iter().try_for_each(|other| chain.push(other))?;
@@ -136,40 +125,38 @@ impl Verifier {
                 if context.verify_cert()? {
                     return Ok(self.check(context));
                 }
-                Ok(Err(Refusal { code: context.error().as_raw(), text: context.error().error_string() }))
+                Ok(Err(context.error()))
             })
         };
-        run().unwrap_or_else(|_| Err("the certificate cannot be checked".into()))
+        run().unwrap_or_else(|_| refuse(sys::X509_V_ERR_UNSPECIFIED))
     }
 
     /// Applies the listener's own rules to a path that the library has found valid.
-    pub fn check(&self, verified: &X509StoreContextRef) -> Result<(), Refusal> {
+    pub fn check(&self, verified: &X509StoreContextRef) -> Result<(), X509VerifyResult> {
         let path: Vec<X509> = verified.chain().into_iter().flatten().map(X509Ref::to_owned).collect();
         // Nobody checks the signature on the trusted certificate itself, so it may be weak.
         let (Some(own), Some((_, signed))) = (path.first(), path.split_last()) else {
-            return Err("there is no certificate".into());
+            return refuse(sys::X509_V_ERR_UNSPECIFIED);
         };
         // A client proves possession of its key by a signature (RFC 8446 §4.4.2.2).
         let may_sign = own.key_usage().is_none_or(|usage| usage.contains(X509KeyUsage::DIGITAL_SIGNATURE));
         if !may_sign || !self.is_made_for_all(own) {
-            return Err("the certificate is made for something else".into());
+            return refuse(sys::X509_V_ERR_INVALID_PURPOSE);
         }
         let hash =
             |it: &X509| it.signature_algorithm().object().nid().signature_algorithms().map(|it| it.digest);
         if signed.iter().any(|it| matches!(hash(it), Some(Nid::MD2 | Nid::MD4 | Nid::MD5))) {
-            return Err("the certificate is signed with MD5, which can be forged".into());
+            return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK);
         }
-        let is_strong = |it: &X509| {
-            it.to_der().is_ok_and(|der| Weaknesses::of_certificate(&der) == Weaknesses::default())
-        };
-        if self.rules.refuse_weak && !signed.iter().all(is_strong) {
-            return Err("the certificate is signed with SHA-1 or has a short key".into());
+        for der in signed.iter().filter(|_| self.rules.refuse_weak).filter_map(|it| it.to_der().ok()) {
+            match Weaknesses::of_certificate(&der) {
+                Weaknesses { signature: true, .. } => return refuse(sys::X509_V_ERR_CA_MD_TOO_WEAK),
+                Weaknesses { key: true, .. } => return refuse(sys::X509_V_ERR_EE_KEY_TOO_SMALL),
+                _ => {}
+            }
         }
         if self.has_revoked_authority(path) {
-            return Err(Refusal {
-                code: openssl_sys::X509_V_ERR_CERT_REVOKED,
-                text: "an authority is revoked",
-            });
+            return refuse(sys::X509_V_ERR_CERT_REVOKED);
         }
         Ok(())
     }
@@ -209,6 +196,10 @@ impl Verifier {
     }
 }
 
+fn refuse(code: i32) -> Result<(), X509VerifyResult> {
+    Err(ffi::verify_result(code))
+}
+
 impl RevocationLists {
     fn lists(&self) -> Result<Vec<X509Crl>, TlsError> {
         let mut lists = Vec::new();
@@ -233,7 +224,7 @@ pub fn parse_lists(bytes: &[u8]) -> Option<Vec<X509Crl>> {
         vec![CertificateRevocationListDer::from(bytes)]
     };
     let lists = lists.iter().map(|list| X509Crl::from_der(list).ok()).collect::<Option<Vec<_>>>()?;
-    (!lists.is_empty()).then_some(lists)
+    (!lists.is_empty() && lists.iter().all(ffi::has_known_version)).then_some(lists)
 }
 
 #[cfg(test)]

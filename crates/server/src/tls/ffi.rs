@@ -1,19 +1,20 @@
 //! Functions of OpenSSL for which the `openssl` crate has no safe wrapper. Each function here wraps one.
 #![allow(unsafe_code, reason = "calls into C; each block says why its pointers are good")]
 
-use std::ffi::{CStr, c_int, c_long};
+use std::ffi::{CString, c_int, c_long};
 
 use foreign_types::{ForeignType, ForeignTypeRef};
 use openssl::asn1::{Asn1GeneralizedTimeRef, Asn1TimeRef};
 use openssl::error::ErrorStack;
 use openssl::ssl::SslContextBuilder;
 use openssl::x509::store::{X509Store, X509StoreBuilderRef, X509StoreRef};
-use openssl::x509::{X509Crl, X509Ref};
+use openssl::x509::{X509Crl, X509Ref, X509VerifyResult};
 use openssl_sys as sys;
 
 const SSL_CTRL_SET_CLIENT_SIGALGS_LIST: c_int = 102;
 
 unsafe extern "C" {
+    fn X509_CRL_get_version(list: *const sys::X509_CRL) -> c_long;
     fn X509_STORE_add_crl(store: *mut sys::X509_STORE, list: *mut sys::X509_CRL) -> c_int;
     fn X509_STORE_up_ref(store: *mut sys::X509_STORE) -> c_int;
 }
@@ -23,7 +24,8 @@ fn checked(outcome: impl Into<c_long>) -> Result<(), ErrorStack> {
 }
 
 /// Sets the signature schemes that clients may use: their names in RFC 8446 §4.2.3, separated by colons.
-pub fn set_client_signatures(context: &mut SslContextBuilder, names: &CStr) -> Result<(), ErrorStack> {
+pub fn set_client_signatures(context: &mut SslContextBuilder, names: &str) -> Result<(), ErrorStack> {
+    let names = CString::new(names).unwrap_or_default();
     let names = names.as_ptr().cast_mut().cast();
     // SAFETY: the library only reads the names, up to their NUL.
     checked(unsafe { sys::SSL_CTX_ctrl(context.as_ptr(), SSL_CTRL_SET_CLIENT_SIGALGS_LIST, 0, names) })
@@ -41,6 +43,18 @@ pub fn add_to_chain(context: &mut SslContextBuilder, certificate: &X509Ref) -> R
 pub fn add_revocation_list(store: &mut X509StoreBuilderRef, list: &X509Crl) -> Result<(), ErrorStack> {
     // SAFETY: both live through the call; the store counts a reference of its own.
     checked(unsafe { X509_STORE_add_crl(store.as_ptr(), list.as_ptr()) })
+}
+
+/// Returns whether a revocation list has version 1 or 2. The parser takes any.
+pub fn has_known_version(list: &X509Crl) -> bool {
+    // SAFETY: only reads a field.
+    matches!(unsafe { X509_CRL_get_version(list.as_ptr()) }, 0 | 1)
+}
+
+/// Wraps one of the codes `X509_V_ERR_…`.
+pub fn verify_result(code: c_int) -> X509VerifyResult {
+    // SAFETY: since OpenSSL 1.1 the text of any code is a constant.
+    unsafe { X509VerifyResult::from_raw(code) }
 }
 
 /// Returns another reference to the same store.

@@ -1,6 +1,5 @@
 //! The configuration of OpenSSL for a listener, for the clients that rustls cannot serve: see docs/adr/0028.
 
-use std::ffi::CStr;
 use std::sync::Arc;
 
 use openssl::error::ErrorStack;
@@ -8,7 +7,6 @@ use openssl::ssl::{
     NameType, SslContext, SslContextBuilder, SslMethod, SslMode, SslOptions, SslSessionCacheMode,
     SslVerifyMode,
 };
-use openssl::x509::X509VerifyResult;
 
 use super::certificates::{ServerCertificate, reason};
 use super::client_auth::Verifier;
@@ -17,9 +15,10 @@ use super::psk::Keys;
 use super::suites::Suites;
 use super::{TlsError, ffi};
 
-/// Signature schemes for clients with `node.weak_tls = deny`.
-const STRONG_SIGNATURES: &CStr = c"ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha256:rsa_pkcs1_sha256:\
+/// Signature schemes (RFC 8446 §4.2.3), in order of preference. The library's own list lacks SHA-1 at any security level.
+const STRONG_SIGNATURES: &str = "ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha256:rsa_pkcs1_sha256:\
     ecdsa_secp384r1_sha384:rsa_pss_rsae_sha384:rsa_pkcs1_sha384:ecdsa_secp521r1_sha512:rsa_pss_rsae_sha512:rsa_pkcs1_sha512";
+const WEAK_SIGNATURES: &str = "ecdsa_sha1:rsa_pkcs1_sha1";
 /// Groups for the key exchange. The library's own list has finite fields too, whose cost a stranger could impose on the node.
 const GROUPS: &str = "X25519MLKEM768:SecP256r1MLKEM768:SecP384r1MLKEM1024:X25519:P-256:P-384:P-521";
 
@@ -87,6 +86,7 @@ impl Parts<'_> {
             context.set_options(SslOptions::NO_TICKET);
         }
         context.set_num_tickets(tls.resumes_sessions().into())?;
+        context.set_sigalgs_list(&format!("{STRONG_SIGNATURES}:{WEAK_SIGNATURES}"))?;
         if tls.refuse_weak {
             ffi::set_client_signatures(context, STRONG_SIGNATURES)?;
         }
@@ -121,11 +121,7 @@ fn verify(context: &mut SslContextBuilder, verifier: Arc<Verifier>) -> Result<()
         if !is_good || seen.error_depth() > 0 {
             return is_good;
         }
-        let fits = verifier.check(seen).is_ok();
-        if !fits {
-            seen.set_error(X509VerifyResult::APPLICATION_VERIFICATION);
-        }
-        fits
+        verifier.check(seen).map_err(|refusal| seen.set_error(refusal)).is_ok()
     });
     Ok(())
 }

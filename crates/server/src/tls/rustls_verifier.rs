@@ -90,15 +90,13 @@ impl ClientCertVerifier for ClientVerifier {
             return Ok(ClientCertVerified::assertion());
         };
         // The variant selects the alert, which is all that the owner of a device gets to see.
-        Err(Error::InvalidCertificate(match refusal.code {
+        Err(Error::InvalidCertificate(match refusal.as_raw() {
             openssl_sys::X509_V_ERR_CERT_HAS_EXPIRED => CertificateError::Expired,
             openssl_sys::X509_V_ERR_CERT_REVOKED => CertificateError::Revoked,
             openssl_sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY
             | openssl_sys::X509_V_ERR_DEPTH_ZERO_SELF_SIGNED_CERT
             | openssl_sys::X509_V_ERR_SELF_SIGNED_CERT_IN_CHAIN => CertificateError::UnknownIssuer,
-            _ => CertificateError::Other(OtherError(
-                Box::<dyn std::error::Error + Send + Sync>::from(refusal.text).into(),
-            )),
+            _ => CertificateError::Other(OtherError(Arc::new(refusal))),
         }))
     }
 

@@ -4,6 +4,7 @@ use std::io::{self, Cursor, Read, Write};
 
 use openssl::error::ErrorStack;
 use openssl::ssl::{Error, ErrorCode, Ssl, SslContextRef, SslStream, SslVersion};
+use openssl::x509::X509VerifyResult;
 
 use super::{Engine, PlainText, invalid};
 use crate::tls::certificates::reason;
@@ -75,12 +76,16 @@ impl Engine for OpensslEngine {
     ) -> io::Result<bool> {
         self.idle_bytes += input.len();
         let stop = self.with_pipes(input, output, |engine| engine.read_all(text));
+        let verdict = self.stream.ssl().verify_result();
         match stop.code() {
             ErrorCode::WANT_READ if self.idle_bytes > IDLE_BYTES_MAX => {
                 Err(invalid("too many records without data"))
             }
             ErrorCode::WANT_READ => Ok(true),
             ErrorCode::ZERO_RETURN => Ok(false),
+            _ if verdict != X509VerifyResult::OK => {
+                Err(invalid(format!("invalid peer certificate: {verdict}")))
+            }
             _ => Err(invalid(stop.ssl_error().map_or_else(|| stop.to_string(), reason))),
         }
     }

@@ -3,9 +3,9 @@
 use std::io;
 use std::sync::Arc;
 
-use rustls::ServerConfig;
 use rustls::server::{ServerConnectionData, UnbufferedServerConnection};
 use rustls::unbuffered::{ConnectionState, EncodeError, EncodeTlsData, EncryptError, WriteTraffic};
+use rustls::{CertificateError, ServerConfig};
 
 use super::{Engine, PlainText, invalid};
 
@@ -38,7 +38,7 @@ impl RustlsEngine {
         loop {
             let status = self.tls.process_tls_records(&mut input[used..]);
             used += status.discard;
-            match status.state.map_err(invalid)? {
+            match status.state.map_err(explained)? {
                 ConnectionState::ReadTraffic(mut records) => {
                     while let Some(record) = records.next_record().transpose().map_err(invalid)? {
                         used += record.discard;
@@ -149,4 +149,14 @@ fn encode(mut data: EncodeTlsData<'_, ServerConnectionData>, output: &mut Vec<u8
         output.resize(start + needed.required_size, 0);
     }
     data.encode(&mut output[start..]).map(drop).map_err(io::Error::other)
+}
+
+/// rustls would print the debug form of OpenSSL's reason.
+fn explained(error: rustls::Error) -> io::Error {
+    match error {
+        rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {
+            invalid(format!("invalid peer certificate: {why}"))
+        }
+        error => invalid(error),
+    }
 }
