@@ -55,12 +55,13 @@ pub struct Banned {
     pub until: Option<u64>,
 }
 
-fn parse_kind(word: &str) -> Result<Kind> {
+fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
     match Kind::parse(word) {
         Some(kind) if kind != Kind::All => Ok(kind),
-        _ => {
+        _ if request.is_classic() => {
             Err(Refusal::bad_parameter("value of 'as' must be one of: ['clientid', 'username', 'peerhost']"))
         }
+        _ => Err(Refusal::bad_parameter(format!("{word} is none of clientid, username, peerhost"))),
     }
 }
 
@@ -76,7 +77,7 @@ async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
         let word = if request.is_classic() { message } else { "missing_parameter" };
         return Err(Refusal::new(Code::MissingParameter, word, message));
     };
-    let kind = parse_kind(kind.as_str().unwrap_or_default())?;
+    let kind = parse_kind(kind.as_str().unwrap_or_default(), &request)?;
     for (name, time) in fields.iter_mut().filter(|(name, _)| ["at", "until"].contains(&name.as_str())) {
         let unreadable = || Refusal::bad_parameter(format!("{name} must be seconds since 1970"));
         *time = lenient::optional_time(time).ok_or_else(unreadable)?.into();
@@ -103,7 +104,7 @@ async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
 }
 
 async fn unban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let kind = parse_kind(&request.path_part("as"))?;
+    let kind = parse_kind(&request.path_part("as"), &request)?;
     match node.unban(kind, request.path_part("who")).await? {
         true => Answer::ok(),
         false => Err(Refusal::new(Code::BadParameter, "not_found", "there is no such ban")),

@@ -73,12 +73,12 @@ impl Request {
         let path = with_dots(path, parts.uri.path());
         let Query::<Vec<(String, String)>>(query) =
             Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
-        let is_view = parts.method == Method::GET;
+        let body_selects = port.is_some() && [Method::GET, Method::DELETE].contains(&parts.method);
         let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
         let (status, text) = match tokio::time::timeout(BODY_TIMEOUT, body).await {
             Ok(Ok(body)) => {
-                // As in 4.4 filters may be in the body too, and the first field of a name counts.
-                let in_body = if is_view { fields_as_text(&body) } else { Vec::new() };
+                // On the ports filters may be in the body too, as in 4.4. The first field of a name counts.
+                let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
                 let query = query.into_iter().chain(in_body).rev().collect();
                 return Ok(Request { own_name, row_limit, path, query, body, port });
             }
