@@ -69,9 +69,14 @@ await step("denials are counted and explained", async () => {
   await open("clients");
   await row("sensor").locator(".badge.bad", { hasText: "73" }).waitFor();
   const { last_at, ...denied } = (await get("clients/sensor"))[0].acl_denied;
-  assert.deepEqual(denied, { publish: 72, subscribe: 1, last_action: "subscribe", last_topic: "locked/+" });
+  assert.deepEqual(denied, { publish: 72, subscribe: 1, last_action: "subscribe", last_topic: "locked/+", last_qos: 0, last_retain: false });
   await connect(b, "sensor");
   assert.equal((await get("clients/sensor"))[0].acl_denied, undefined);
+
+  await send("POST", "acl", { clientid: "keeper", topic: "state", action: "pub", access: "deny", retain: true });
+  await assert.rejects((await connect(a, "keeper")).publishAsync("state", "x", { qos: 1, retain: true }));
+  await open("clients/keeper");
+  await shows("Denied. A right of its client id");
 });
 
 await step("Try MQTT connects, subscribes and publishes", async () => {

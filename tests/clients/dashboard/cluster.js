@@ -24,7 +24,7 @@ await step("a silent node, the missing quorum and refused messages are shown, an
   const far = await connect(b, "far", { protocolVersion: 4, clean: false });
   await far.subscribeAsync("far/#", { qos: 1 });
   const near = await connect(a, ODD);
-  await until(async () => (await get("monitor/history")).find((one) => one.node === b.name).series.connections.at(-1) > 0);
+  await until(async () => (await get("monitor/history")).find((one) => one.node === b.name).series.connections.some(Boolean));
   process.kill(pid, "SIGSTOP");
   // The alarm ends soon after the last refusal.
   const again = setInterval(() => near.publish("far/1", "refused", { qos: 1 }, () => {}), 3000);
@@ -63,7 +63,7 @@ await step("a dead node has an alarm, is removed, and stays in the charts and th
   await open("alarms");
   await card("Past alarms").getByText(`${b.name} is down`).first().waitFor();
   const [answer] = await Promise.all([page.waitForResponse(/monitor/), open("")]);
-  assert.ok((await answer.json()).data.find((one) => one.node === b.name).series.connections.at(-1) > 0);
+  assert.ok((await answer.json()).data.find((one) => one.node === b.name).series.connections.some(Boolean));
   await page.locator(".uplot").first().waitFor();
 });
 

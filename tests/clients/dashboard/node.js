@@ -96,6 +96,13 @@ await step("a plugin is loaded, reloaded and unloaded, and a failure names its n
   assert.ok(client.connected);
 });
 
+await step("the dashboard outlives the reload of its own plugin", async () => {
+  await open("plugins");
+  await act("Reload", row("emqx_dashboard"));
+  await open("accounts/audit");
+  await row(`${a.name}/plugins/emqx_dashboard/reload`, "done").waitFor();
+});
+
 await step("a module is reloaded, unloaded and loaded", async () => {
   const [module, client, rules] = [row("emqx_mod_acl_internal"), await connect(a, "ruled"), a.read("etc/acl.conf")];
   await open("plugins");

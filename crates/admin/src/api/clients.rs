@@ -144,6 +144,8 @@ pub struct Denials {
     pub last_action: DeniedAction,
     /// The first 256 characters of the topic or filter.
     pub last_topic: String,
+    pub last_qos: u8,
+    pub last_retain: bool,
     /// Milliseconds since 1970.
     pub last_at: u64,
 }

@@ -132,8 +132,8 @@ function Applications() {
   /** @param {Partial<Application>} one @returns {import("../parts/dialog.js").Field[]} */
   const fields = ({ name, desc, role, expired }) => [
     roleField(role),
-    { name: "name", label: t("Name"), value: name },
-    { name: "desc", label: t("Description"), value: desc },
+    { name: "name", label: t("Name"), value: given(name ?? "") },
+    { name: "desc", label: t("Description"), value: given(desc ?? "") },
     { name: "end", label: t("Expires"), type: "date", value: dayOf(expired), note: t("Empty: no end.") },
   ];
   const add = () =>
@@ -244,7 +244,7 @@ function showSecret(id, secret) {
 
 /** The path with its names decoded. @param {Change} change */
 function pathOf({ path }) {
-  const short = path.replace("/api/v4/", "");
+  const short = path.replace("/api/v4/", "").replace(/\/=(\.\.?)(?=\/|$)/g, "/$1");
   try {
     return decodeURIComponent(short);
   } catch {

@@ -19,7 +19,8 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  *   keepalive: number, expiry_interval: number, zone: string, mountpoint: string, subscriptions_cnt: number, max_subscriptions: number,
  *   inflight: number, max_inflight: number, mqueue_len: number, max_mqueue: number, mqueue_dropped: number, awaiting_rel: number,
  *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials }} Client
- * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_at: number }} Denials
+ * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_qos: number,
+ *   last_retain: boolean, last_at: number }} Denials
  * @typedef {import("../answer.js").Live<Client[]>} Answer
  */
 
@@ -41,9 +42,12 @@ function List() {
         location.hash = href(["clients", id]);
       },
     });
-  const about = { n: number(found.meta?.count) };
+  const { meta, data = [] } = found;
+  // The API does not count a filtered list, but its last page shows the number.
+  const total = !meta ? -1 : meta.count < 0 && !meta.hasnext ? (meta.page - 1) * meta.limit + data.length : meta.count;
+  const about = { n: number(total) };
   const counted = found.meta?.silent?.length ? t("{n} found on the nodes that have answered", about) : t("{n} found", about);
-  const count = found.meta && found.meta.count >= 0 ? counted : "";
+  const count = total >= 0 ? counted : "";
   const actions = html`<span class="note">${count}</span><button onClick=${why}>${t("Check access")}</button>`;
   return html`
     <${Page} title=${t("Clients")} actions=${actions}>

@@ -118,6 +118,7 @@ function askChange(plugin, change, nodes, then) {
             note(t("On {node} the change counts from its next start.", { node }), { isError: true });
           remaining.delete(node);
         } catch (error) {
+          // The answer may begin with a code and the name of the node.
           const cause = /** @type {Error} */ (error).message.replace(/^\w+ on \S+: /, "");
           failures.push(`${node}: ${cause}`);
         }

@@ -22,7 +22,10 @@ import { t } from "../words.js";
 export function Why({ id, isKnown, denied }) {
   const asked = useRoute().query;
   /** @type {Record<string, string>} */
-  const defaults = denied && !asked.action ? { action: denied.last_action, topic: denied.last_topic } : {};
+  const defaults =
+    denied && !asked.action
+      ? { action: denied.last_action, topic: denied.last_topic, qos: String(denied.last_qos), retain: String(denied.last_retain) }
+      : {};
   const query = { ...defaults, ...asked };
   const action = query.action || "connect";
   const { username, ip_address, topic, qos, retain } = query;

@@ -207,7 +207,8 @@ export const cluster = {
   "Add a node, or raise node.max_memory if the host has more.": "请增加节点；如果主机有更多内存，也可调大 node.max_memory。",
   "A listener is closed": "监听器已关闭",
   "Another program has its port, or it has no valid certificate.": "端口被其他程序占用，或没有有效的证书。",
-  "End the other program, or correct the certificate: the listener opens by itself.": "结束另一个程序或更正证书：监听器会自动打开。",
+  "End the other program, or correct the certificate: the listener opens by itself.":
+    "结束另一个程序或更正证书：监听器会自动打开。",
   "A certificate expires": "证书即将过期",
   "Devices refuse the connection when it has expired.": "证书过期后，设备会拒绝连接。",
   "Replace its files. The node reads them by itself.": "替换证书文件，节点会自动读取。",
@@ -242,9 +243,9 @@ export const cluster = {
     "所有程序使用的内存总和超过 os_mon.sysmem_high_watermark。",
   "Find the program that uses it, or add memory.": "请找出占用内存的程序，或增加内存。",
   "High CPU usage": "CPU 使用率过高",
-  "For a minute they worked more than os_mon.cpu_high_watermark allows, for all programs together.":
+  "For a minute the processors worked more than os_mon.cpu_high_watermark allows, for all programs together.":
     "所有程序的 CPU 使用率总和在一分钟内超过 os_mon.cpu_high_watermark。",
-  "Find the program that uses them. If it is FlockMQ, add a node or processors.":
+  "Find the program that uses the CPU. If it is FlockMQ, add a node or processors.":
     "请找出占用 CPU 的程序。如果是 FlockMQ，请增加节点或 CPU。",
   "The clocks differ": "时钟不一致",
   "The clocks of two nodes are more than a minute apart.": "两个节点的时钟相差超过一分钟。",
@@ -289,7 +290,7 @@ export const cluster = {
   "{node} has left the cluster.": "{node} 已离开集群。",
   "For a node that is gone for good. A node that is only stopped returns by itself when it starts.":
     "用于不再恢复的节点。仅停止的节点在启动后会自动回到集群。",
-  "{node} (stopped)": "{node}（已停止）",
+  "{node} (no answer)": "{node}（无响应）",
   "Remove {node}?": "移除 {node}？",
   "Its sessions, its delayed messages and all messages that wait for it are lost.":
     "该节点的会话、延迟消息以及等待发往它的所有消息都会丢失。",

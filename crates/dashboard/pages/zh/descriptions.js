@@ -599,7 +599,8 @@ export const descriptions = {
   "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason.":
     "封禁客户端 ID、用户名或地址，并结束其会话。字段：as (clientid、username、peerhost)、who、until、by、reason。",
   "Removes a ban.": "解除封禁。",
-  "Lists the client ids that have a password. Filters: clientid, _like_clientid.": "列出设有密码的客户端 ID。过滤：clientid、_like_clientid。",
+  "Lists the client ids that have a password. Filters: clientid, _like_clientid.":
+    "列出设有密码的客户端 ID。过滤：clientid、_like_clientid。",
   "Returns one client id that has a password.": "返回一个设有密码的客户端 ID。",
   "Adds a password for a client id. Fields: clientid, password, or password_hash as exported by EMQ X 4.4; or a list of them.":
     "为客户端 ID 添加密码。字段：clientid、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",

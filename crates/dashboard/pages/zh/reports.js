@@ -1,9 +1,8 @@
 /** Chinese of the texts that nodes report. `reported.js` explains the placeholders. */
 
 export const reports = {
-
   // Settings and plugins.
-  "default": "默认值",
+  default: "默认值",
   "`{key}` for this zone.": "此 Zone 的 `{key}`。",
   "Older name of `{key}`.": "`{key}` 的旧名称。",
   "EMQ X Internal ACL Module": "acl.conf 访问规则",
@@ -24,15 +23,15 @@ export const reports = {
   "Retained messages": "保留消息",
 
   // Decisions about access.
-  "ban": "封禁",
-  "user": "用户",
-  "right": "访问规则",
-  "login": "认证",
-  "zone": "Zone",
-  "node": "节点",
+  ban: "封禁",
+  user: "用户",
+  right: "访问规则",
+  login: "认证",
+  zone: "Zone",
+  node: "节点",
   "client id": "客户端 ID",
   "user name": "用户名",
-  "address": "地址",
+  address: "地址",
   "its client id": "其客户端 ID",
   "its user name": "其用户名",
   "all clients": "所有客户端",
@@ -55,8 +54,10 @@ export const reports = {
   "No ban applies.": "未被封禁。",
   "enable_ban is off in this zone.": "此 Zone 关闭了 enable_ban。",
   "It has proved who it is.": "它已证明身份。",
-  "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.": "此 Zone 开启了 bypass_auth_plugins，仅由 allow_anonymous 决定。",
-  "allow_anonymous = false_quick_deny refuses clients without a user name.": "allow_anonymous = false_quick_deny 拒绝没有用户名的客户端。",
+  "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.":
+    "此 Zone 开启了 bypass_auth_plugins，仅由 allow_anonymous 决定。",
+  "allow_anonymous = false_quick_deny refuses clients without a user name.":
+    "allow_anonymous = false_quick_deny 拒绝没有用户名的客户端。",
   "{name} is asked, and lets it in if its password is right.": "将询问 {name}，密码正确即可连接。",
   "It has a password here, and gets in if it sends the right one.": "它设有内置密码，密码正确即可连接。",
   "A login method lets it in.": "某个认证方式接受了它。",
@@ -70,8 +71,10 @@ export const reports = {
   "It is within the limits of the zone {zone}.": "未超出 Zone {zone} 的限制。",
   "max_qos_allowed of the zone {zone} is {n}.": "Zone {zone} 的 max_qos_allowed 为 {n}。",
   "{key} is off in the zone {zone}.": "Zone {zone} 关闭了 {key}。",
-  "The client id is not allowed in the zone {zone}: max_clientid_len is {n}.": "Zone {zone} 不接受此客户端 ID：max_clientid_len 为 {n}。",
-  "The topic is invalid, or above max_topic_levels of the zone {zone}, {n}.": "主题无效，或超过 Zone {zone} 的 max_topic_levels（{n}）。",
+  "The client id is not allowed in the zone {zone}: max_clientid_len is {n}.":
+    "Zone {zone} 不接受此客户端 ID：max_clientid_len 为 {n}。",
+  "The topic is invalid, or above max_topic_levels of the zone {zone}, {n}.":
+    "主题无效，或超过 Zone {zone} 的 max_topic_levels（{n}）。",
   "The topic is invalid.": "主题无效。",
   "The zone {zone} refuses it: {why}.": "Zone {zone} 拒绝：{why}。",
 
@@ -153,7 +156,8 @@ export const reports = {
   "of a publisher refused, as the disk or the memory for replicated sessions is full": "被拒绝：复制会话的磁盘或内存已满",
   "of the HTTP API refused, as the node is busy": "（来自 HTTP API）被拒绝：节点繁忙",
   "refused, as a publisher exceeds max_packet_size": "被拒绝：超过 max_packet_size",
-  "of a publisher refused, as the delay is invalid or the mount point makes the topic too long": "被拒绝：延迟无效，或加上挂载点后主题过长",
+  "of a publisher refused, as the delay is invalid or the mount point makes the topic too long":
+    "被拒绝：延迟无效，或加上挂载点后主题过长",
   "of a publisher refused, as there is no room for more delayed messages": "被拒绝：延迟消息已达上限",
   "of a publisher not retained, as a limit of the retainer is reached": "未被保留：已达保留消息的限制",
 
@@ -164,22 +168,31 @@ export const reports = {
   "{+why}. It opens when the files are valid": "{+why}。文件有效后自动开启",
   "port {n} is in use": "端口 {n} 被占用",
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
-  "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks": "{name} 无响应（{error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
-  "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names": "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件",
+  "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
+    "{name} 无响应（{error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
+  "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names":
+    "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件",
   "The certificate of {user} {+verb}: {end}. Replace its files": "{user} 的证书{+verb}：{end}。请更换文件",
-  "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {name} is for logins only, remove that setting ({origin}) and run `{command}`": "{key} 仍是出厂值且从未得到响应（{error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
+  "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {name} is for logins only, remove that setting ({origin}) and run `{command}`":
+    "{key} 仍是出厂值且从未得到响应（{error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
   "has expired": "已过期",
-  "expires": "即将过期",
+  expires: "即将过期",
   "{id} has reached max_connections ({n}) and refuses new clients": "{id} 已达 max_connections（{n}），拒绝新客户端",
   "An operator has stopped {id}: `{command}` opens it": "运维人员停止了 {id}：可用 `{command}` 开启",
   "connection congested": "连接拥塞",
-  "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is cleared: {command}": "磁盘未能保存记录（{error}）。节点会重写直到成功；此前断电会丢失记录。请检查磁盘错误（dmesg、smartctl），如有则更换。此告警须手动解除：{command}",
-  "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)": "无法写入记录（{error}）。写入成功前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间或检查磁盘错误（dmesg）",
-  "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until it does. Look for its errors (dmesg)": "磁盘无响应。恢复前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请检查磁盘错误（dmesg）",
-  "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has": "其他成员会补齐记录，但仅存于本节点的延迟消息和会话除外",
+  "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is cleared: {command}":
+    "磁盘未能保存记录（{error}）。节点会重写直到成功；此前断电会丢失记录。请检查磁盘错误（dmesg、smartctl），如有则更换。此告警须手动解除：{command}",
+  "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)":
+    "无法写入记录（{error}）。写入成功前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间或检查磁盘错误（dmesg）",
+  "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until it does. Look for its errors (dmesg)":
+    "磁盘无响应。恢复前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请检查磁盘错误（dmesg）",
+  "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has":
+    "其他成员会补齐记录，但仅存于本节点的延迟消息和会话除外",
   "The record store was damaged ({files}) and is mended. No record is missing": "存储曾损坏（{files}），已修复，没有记录丢失",
-  "The last write to the record store is incomplete ({files}). If the host lost power, {+kinds} of its last second may be missing; if only the process was killed, nothing is missing that was acknowledged. {+rest}": "存储的最后一次写入不完整（{files}）。若主机断电，最后一秒的{+kinds}可能丢失；若只是进程被终止，已确认的数据没有丢失。{+rest}",
-  "The record store was damaged ({files}) by a power cut or a failing disk. Some {+kinds} may be missing; all records that could be read are there. {+rest}": "存储因断电或磁盘故障而损坏（{files}）。部分{+kinds}可能丢失；可读的记录都已保留。{+rest}",
+  "The last write to the record store is incomplete ({files}). If the host lost power, {+kinds} of its last second may be missing; if only the process was killed, nothing is missing that was acknowledged. {+rest}":
+    "存储的最后一次写入不完整（{files}）。若主机断电，最后一秒的{+kinds}可能丢失；若只是进程被终止，已确认的数据没有丢失。{+rest}",
+  "The record store was damaged ({files}) by a power cut or a failing disk. Some {+kinds} may be missing; all records that could be read are there. {+rest}":
+    "存储因断电或磁盘故障而损坏（{files}）。部分{+kinds}可能丢失；可读的记录都已保留。{+rest}",
   "{+text}. The damaged parts are in {path}": "{+text}。损坏的部分在 {path}",
   "retained messages": "保留消息",
   "retained messages, {+rest}": "保留消息、{+rest}",
@@ -190,48 +203,66 @@ export const reports = {
   "users, bans and rights": "用户、封禁和访问规则",
   "{n}% cpu usage": "CPU 使用率 {n}%",
   "System memory usage is higher than {n}%": "系统内存使用率高于 {n}%",
-  "{free} of {all} are available on the disk of {path}. When it is full, publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement. Make room there": "{path} 所在磁盘共 {all}，剩余 {free}。写满后，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间",
+  "{free} of {all} are available on the disk of {path}. When it is full, publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement. Make room there":
+    "{path} 所在磁盘共 {all}，剩余 {free}。写满后，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间",
   "the node starts, and its listeners are not open yet": "节点正在启动，监听器尚未开启",
   "the node stops": "节点正在停止",
   "the node has not finished joining its cluster": "节点尚未完成加入集群",
   "all listeners are closed": "所有监听器都已关闭",
 
   // Alarms of the cluster.
-  "The clock of {node} is {n} s {+side} that of this node. Set both by NTP: of two writes the later one by these clocks wins, and bans and messages expire by them": "{node} 的时钟比本节点{+side} {n} 秒。请用 NTP 校时：写入的先后以及封禁和消息的过期都取决于时钟",
+  "The clock of {node} is {n} s {+side} that of this node. Set both by NTP: of two writes the later one by these clocks wins, and bans and messages expire by them":
+    "{node} 的时钟比本节点{+side} {n} 秒。请用 NTP 校时：写入的先后以及封禁和消息的过期都取决于时钟",
   "ahead of": "快",
-  "behind": "慢",
+  behind: "慢",
   "Partition occurs at node {node}": "与节点 {node} 之间发生网络分区",
-  "Messages for {node} wait: neither this node nor that one can connect to the other. `{command}` says why": "发往 {node} 的消息积压：两个节点互相无法连接。运行 `{command}` 查看原因",
-  "Messages for {node} wait for {n} s: that node or the network is too slow. `{command}` says more": "发往 {node} 的消息已等待 {n} 秒：该节点或网络太慢。运行 `{command}` 查看详情",
+  "Messages for {node} wait: neither this node nor that one can connect to the other. `{command}` says why":
+    "发往 {node} 的消息积压：两个节点互相无法连接。运行 `{command}` 查看原因",
+  "Messages for {node} wait for {n} s: that node or the network is too slow. `{command}` says more":
+    "发往 {node} 的消息已等待 {n} 秒：该节点或网络太慢。运行 `{command}` 查看详情",
   "{node} was stopped": "{node} 已被停止",
-  "{node} is down: {+why}. Start it, or run `{command}` if it is gone for good": "{node} 已宕机：{+why}。请启动它；若已永久下线，请执行 `{command}`",
-  "This node refuses clients: the cluster of {member} misses a member named {own}, and this node does not have its data. Run `{join}` here. If this node is meant to stay alone, run `{remove}` on {other}, or `emqx_ctl cluster leave` here": "本节点拒绝客户端：{member} 的集群缺少名为 {own} 的成员，而本节点没有它的数据。请在此执行 `{join}`。若要独立运行，请在 {other} 上执行 `{remove}`，或在此执行 `emqx_ctl cluster leave`",
+  "{node} is down: {+why}. Start it, or run `{command}` if it is gone for good":
+    "{node} 已宕机：{+why}。请启动它；若已永久下线，请执行 `{command}`",
+  "This node refuses clients: the cluster of {member} misses a member named {own}, and this node does not have its data. Run `{join}` here. If this node is meant to stay alone, run `{remove}` on {other}, or `emqx_ctl cluster leave` here":
+    "本节点拒绝客户端：{member} 的集群缺少名为 {own} 的成员，而本节点没有它的数据。请在此执行 `{join}`。若要独立运行，请在 {other} 上执行 `{remove}`，或在此执行 `emqx_ctl cluster leave`",
   "this node has not reached it": "本节点未能连上它",
   "it was stopped": "它已被停止",
   "its process has ended without an orderly stop": "其进程异常退出",
   "nothing arrives from it, so its host or the network has failed": "收不到它的数据，其主机或网络出现故障",
   "its process has ended, and a new one runs at its address": "其进程已退出，该地址上运行着新进程",
   "it is no longer in the cluster of this node": "它已不在本节点的集群中",
-  "cluster.state in the data directory was damaged or missing, and is restored from its copy. Nothing is lost. Look for errors of the disk (dmesg, smartctl)": "数据目录中的 cluster.state 损坏或缺失，已从副本恢复，没有丢失数据。请检查磁盘错误（dmesg、smartctl）",
-  "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and a new identity. If it was a member of a cluster, run `emqx_ctl cluster join` with the name of another member; otherwise `{command}`": "数据目录中的 cluster.state 已损坏且没有可读副本。本节点保留数据，以新身份独立运行。若它曾属于集群，请用另一成员的名称执行 `emqx_ctl cluster join`；否则执行 `{command}`",
+  "cluster.state in the data directory was damaged or missing, and is restored from its copy. Nothing is lost. Look for errors of the disk (dmesg, smartctl)":
+    "数据目录中的 cluster.state 损坏或缺失，已从副本恢复，没有丢失数据。请检查磁盘错误（dmesg、smartctl）",
+  "cluster.state in the data directory is damaged and has no readable copy. This node runs alone, with its data and a new identity. If it was a member of a cluster, run `emqx_ctl cluster join` with the name of another member; otherwise `{command}`":
+    "数据目录中的 cluster.state 已损坏且没有可读副本。本节点保留数据，以新身份独立运行。若它曾属于集群，请用另一成员的名称执行 `emqx_ctl cluster join`；否则执行 `{command}`",
   "This node refuses persistent sessions and messages for them: {+why}": "本节点拒绝持久会话及发给它们的消息：{+why}",
-  "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start these nodes or run `emqx_ctl durable found`": "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`emqx_ctl cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `emqx_ctl durable found`",
-  "This node refuses messages for persistent sessions, as the {+what} of {node} is nearly full. Clients can still take theirs. Make room there, or end the sessions with the longest queues": "{node} 的{+what}将满，本节点拒绝发给持久会话的消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话",
-  "disk": "磁盘",
-  "memory": "内存",
+  "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start these nodes or run `emqx_ctl durable found`":
+    "本节点拒绝持久会话及所有 QoS 1、2 消息：它没有数据或成员列表，其集群可能不可达。`emqx_ctl cluster discovery` 显示无响应的节点。若是新集群，请启动这些节点或执行 `emqx_ctl durable found`",
+  "This node refuses messages for persistent sessions, as the {+what} of {node} is nearly full. Clients can still take theirs. Make room there, or end the sessions with the longest queues":
+    "{node} 的{+what}将满，本节点拒绝发给持久会话的消息。客户端仍可接收已有消息。请释放空间，或结束队列最长的会话",
+  disk: "磁盘",
+  memory: "内存",
   "it takes too long": "耗时过长",
-  "its disk does not take them ({+error}). Make room there, or look for its errors (dmesg)": "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",
-  "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck": "无法选出领导者。`emqx_ctl durable status` 显示哪个节点的磁盘卡住",
-  "it has no quorum without {nodes}. Start these nodes or mend the network. If they are lost for good, `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had": "缺少 {nodes}，无法形成多数派。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
-  "This node has no replica of the sessions yet. It waits for {nodes}: start or upgrade these nodes, or remove them": "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
-  "{node} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it": "{node} 运行旧版本：复制会话收不到其客户端的 QoS 1、2 消息。请升级",
-  "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of subscriptions may be lost. Its former copy is in data/backup. This alarm stays until it is cleared: {command}": "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。原副本在 data/backup。此告警须手动解除：{command}",
-  "The copies of the sessions on {nodes} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays until it is cleared: {command}": "{nodes} 上的会话副本被删除、损坏或从备份恢复，其余副本不足多数派。集群使用剩余最长的副本继续运行，仅存于前者的消息和订阅已丢失。此告警须手动解除：{command}",
+  "its disk does not take them ({+error}). Make room there, or look for its errors (dmesg)":
+    "磁盘无法写入（{+error}）。请释放空间或检查磁盘错误（dmesg）",
+  "the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck":
+    "无法选出领导者。`emqx_ctl durable status` 显示哪个节点的磁盘卡住",
+  "it has no quorum without {nodes}. Start these nodes or mend the network. If they are lost for good, `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had":
+    "缺少 {nodes}，无法形成多数派。请启动这些节点或修复网络。若已永久丢失，`emqx_ctl cluster force-leave` 可让其余节点继续运行，但仅存于其上的消息会丢失",
+  "This node has no replica of the sessions yet. It waits for {nodes}: start or upgrade these nodes, or remove them":
+    "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
+  "{node} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it":
+    "{node} 运行旧版本：复制会话收不到其客户端的 QoS 1、2 消息。请升级",
+  "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of subscriptions may be lost. Its former copy is in data/backup. This alarm stays until it is cleared: {command}":
+    "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。原副本在 data/backup。此告警须手动解除：{command}",
+  "The copies of the sessions on {nodes} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays until it is cleared: {command}":
+    "{nodes} 上的会话副本被删除、损坏或从备份恢复，其余副本不足多数派。集群使用剩余最长的副本继续运行，仅存于前者的消息和订阅已丢失。此告警须手动解除：{command}",
   "{+why}. `emqx_ctl durable status` shows the progress": "{+why}。`emqx_ctl durable status` 显示进度",
   "it is getting a copy of them from the leader": "正在从领导者获取副本",
   "it has no copy of them yet": "还没有副本",
   "its copy is catching up": "副本正在追赶",
-  "The replicated sessions have {n} of {all} copies: {+why}. A further failure may stop them or lose messages": "复制会话应有 {all} 个副本，现有 {n} 个：{+why}。再有故障可能导致不可用或丢失消息",
+  "The replicated sessions have {n} of {all} copies: {+why}. A further failure may stop them or lose messages":
+    "复制会话应有 {all} 个副本，现有 {n} 个：{+why}。再有故障可能导致不可用或丢失消息",
   "{+node} does not answer": "{+node} 无响应",
   "{+node} does not answer, {+rest}": "{+node} 无响应，{+rest}",
   "{+node} is behind or its disk is stuck": "{+node} 落后或磁盘卡住",
@@ -239,7 +270,8 @@ export const reports = {
   "a member has no vote yet": "有成员尚无投票权",
 
   // Links and events of the cluster.
-  "The network works again, and `emqx_ctl cluster heal` merges the two sides.": "网络已恢复，可用 `emqx_ctl cluster heal` 合并两侧。",
+  "The network works again, and `emqx_ctl cluster heal` merges the two sides.":
+    "网络已恢复，可用 `emqx_ctl cluster heal` 合并两侧。",
   "Its cookie is another one (node.cookie).": "它的 cookie 不同（node.cookie）。",
   "TLS fails: one of the two nodes does not accept the certificate of the other.": "TLS 失败：一方不接受对方的证书。",
   "The two versions have no protocol in common.": "两个版本没有共同的协议。",
@@ -262,7 +294,8 @@ export const reports = {
   "{node} was stopped.": "{node} 已被停止。",
   "The network may be split: nothing arrives from {nodes}.": "可能发生了网络分区：收不到 {nodes} 的数据。",
   "All sides of the network split are together again.": "网络分区已全部合并。",
-  "The network works again. `emqx_ctl cluster heal` merges the sides of the split.": "网络已恢复，可用 `emqx_ctl cluster heal` 合并分区。",
+  "The network works again. `emqx_ctl cluster heal` merges the sides of the split.":
+    "网络已恢复，可用 `emqx_ctl cluster heal` 合并分区。",
   "{own} joins the cluster of {node}.": "{own} 加入 {node} 的集群。",
   "{own} leaves its cluster.": "{own} 离开集群。",
   "{own} was removed from its cluster, says {node}.": "据 {node} 通知，{own} 已被移出集群。",
@@ -281,15 +314,15 @@ export const reports = {
   "the answer names no node": "响应中没有节点",
 
   // The doctor.
-  "certificate": "证书",
-  "clock": "时钟",
-  "discovery": "自动发现",
-  "messages": "消息",
-  "name": "名称",
-  "port": "端口",
-  "process": "进程",
-  "time": "时间",
-  "version": "版本",
+  certificate: "证书",
+  clock: "时钟",
+  discovery: "自动发现",
+  messages: "消息",
+  name: "名称",
+  port: "端口",
+  process: "进程",
+  time: "时间",
+  version: "版本",
   "way back": "反向连接",
   "own name": "本节点名称",
   "own certificate": "本节点证书",
@@ -297,27 +330,35 @@ export const reports = {
   "the examination was not through in time": "诊断超时",
   "try again; the network is very slow": "网络很慢，请重试",
   "{host} cannot be resolved on this machine: {+error}": "本机无法解析 {host}：{+error}",
-  "other nodes reach this one by the host in node.name: enter it in DNS or /etc/hosts, or use an IP address": "其他节点通过 node.name 中的主机名访问本节点：请将它加入 DNS 或 /etc/hosts，或使用 IP 地址",
+  "other nodes reach this one by the host in node.name: enter it in DNS or /etc/hosts, or use an IP address":
+    "其他节点通过 node.name 中的主机名访问本节点：请将它加入 DNS 或 /etc/hosts，或使用 IP 地址",
   "{host} is this machine ({address})": "{host} 是本机（{address}）",
   "{host} is {address}, which is no address of this machine": "{host} 解析为 {address}，不是本机地址",
   "unless a NAT leads here, correct node.name, DNS or /etc/hosts": "除非经 NAT 转到本机，请修正 node.name、DNS 或 /etc/hosts",
   "that is no node name": "这不是节点名",
-  "a node name is Name@Host; Name has letters, digits, _ and - only; Host is an IP address or a full host name": "节点名形如 Name@Host；Name 只含字母、数字、_ 和 -；Host 是 IP 地址或完整主机名",
+  "a node name is Name@Host; Name has letters, digits, _ and - only; Host is an IP address or a full host name":
+    "节点名形如 Name@Host；Name 只含字母、数字、_ 和 -；Host 是 IP 地址或完整主机名",
   "that is this node": "这是本节点",
   "{host} cannot be resolved: {+error}": "无法解析 {host}：{+error}",
   "check the spelling; enter the host in DNS or /etc/hosts of this machine": "请检查拼写，或将主机加入 DNS 或本机的 /etc/hosts",
   "{node} reaches this node": "{node} 能连到本节点",
   "{node} does not reach this node: {+error}": "{node} 连不到本节点：{+error}",
-  "over there, this node's name must resolve to this machine, and a firewall must let its port through": "对方须能把本节点名称解析到本机，且防火墙须放行其端口",
+  "over there, this node's name must resolve to this machine, and a firewall must let its port through":
+    "对方须能把本节点名称解析到本机，且防火墙须放行其端口",
   "{node} got no answer from this node": "{node} 未收到本节点的响应",
-  "a firewall drops packets from there to this node's port, or this node's name resolves to another machine there": "防火墙丢弃了对方发往本节点端口的数据包，或对方把本节点名称解析到了别的机器",
+  "a firewall drops packets from there to this node's port, or this node's name resolves to another machine there":
+    "防火墙丢弃了对方发往本节点端口的数据包，或对方把本节点名称解析到了别的机器",
   "the port mapper (epmd) at {address} knows no node of that name": "{address} 上的 epmd 没有该节点",
   "no port mapper (epmd) at {address}: {+error}": "{address} 上没有 epmd：{+error}",
   "{address} accepts connections": "{address} 接受连接",
-  "it is in epmd mode (port {port}, WITH_EPMD is set there), this node in ekka mode: start both the same way": "对方为 epmd 模式（端口 {port}，设置了 WITH_EPMD），本节点为 ekka 模式：请用相同方式启动",
-  "it is in ekka mode (port {port}, WITH_EPMD is not set there), this node in epmd mode: start both the same way": "对方为 ekka 模式（端口 {port}，未设置 WITH_EPMD），本节点为 epmd 模式：请用相同方式启动",
-  "start the node there (emqx start), correct its name (the number at its end decides the port), or let the port through the firewall there": "请启动该节点（emqx start）、修正名称（末尾数字决定端口），或在其防火墙放行端口",
-  "start the node there with WITH_EPMD=1, and let port 4369 and its own through": "请用 WITH_EPMD=1 启动该节点，并放行 4369 及其自身端口",
+  "it is in epmd mode (port {port}, WITH_EPMD is set there), this node in ekka mode: start both the same way":
+    "对方为 epmd 模式（端口 {port}，设置了 WITH_EPMD），本节点为 ekka 模式：请用相同方式启动",
+  "it is in ekka mode (port {port}, WITH_EPMD is not set there), this node in epmd mode: start both the same way":
+    "对方为 ekka 模式（端口 {port}，未设置 WITH_EPMD），本节点为 epmd 模式：请用相同方式启动",
+  "start the node there (emqx start), correct its name (the number at its end decides the port), or let the port through the firewall there":
+    "请启动该节点（emqx start）、修正名称（末尾数字决定端口），或在其防火墙放行端口",
+  "start the node there with WITH_EPMD=1, and let port 4369 and its own through":
+    "请用 WITH_EPMD=1 启动该节点，并放行 4369 及其自身端口",
   "start the machine, or let the port through a firewall between the two": "请启动该机器，或在两者间的防火墙放行端口",
   "a node answers": "有节点响应",
   "a node answers, version {version}": "有节点响应，版本 {version}",
@@ -329,40 +370,49 @@ export const reports = {
   "the cookies fit": "cookie 一致",
   "it is {name}@{host}": "对方是 {name}@{host}",
   "the clocks are {n} s apart": "时钟相差 {n} 秒",
-  "let both machines keep their time by NTP; the later write wins, by these clocks": "请让两台机器用 NTP 校时；按时钟较晚的写入生效",
+  "let both machines keep their time by NTP; the later write wins, by these clocks":
+    "请让两台机器用 NTP 校时；按时钟较晚的写入生效",
   "the port is open, but nothing answers": "端口已开放，但没有响应",
   "the node there hangs, or another program has its port: see log/ there": "该节点卡住，或端口被其他程序占用：请查看其 log/",
   "something else answers: {what}": "响应来自其他程序：{what}",
-  "another program has the port, or an EMQ X runs there: nodes of the two cannot be in one cluster": "端口被其他程序占用，或那里运行的是 EMQ X：两者不能组成集群",
+  "another program has the port, or an EMQ X runs there: nodes of the two cannot be in one cluster":
+    "端口被其他程序占用，或那里运行的是 EMQ X：两者不能组成集群",
   "it uses TLS, this node does not": "对方使用 TLS，本节点没有",
   "this node uses TLS, it does not": "本节点使用 TLS，对方没有",
   "set cluster.proto_dist to inet_tls on both, or on neither": "双方的 cluster.proto_dist 须都是或都不是 inet_tls",
-  "the certificates in node.ssl_dist_optfile must be signed by an authority that the other side has in its cacertfile": "node.ssl_dist_optfile 中的证书须由对方 cacertfile 中的 CA 签发",
+  "the certificates in node.ssl_dist_optfile must be signed by an authority that the other side has in its cacertfile":
+    "node.ssl_dist_optfile 中的证书须由对方 cacertfile 中的 CA 签发",
   "it speaks no version of the protocol that this node, which speaks {ours}, knows": "对方不支持本节点的协议版本（{ours}）",
   "it speaks versions {low} to {high} of the protocol, this node {ours}": "对方支持协议版本 {low} 到 {high}，本节点为 {ours}",
   "upgrade the older one; neighbouring versions understand one another": "请升级较旧的一方；相邻版本互相兼容",
   "the cookies differ": "cookie 不一致",
-  "set node.cookie to the same on both (or node.cookie_accept while changing it) and restart": "请把双方的 node.cookie 设为相同（更换期间可用 node.cookie_accept）并重启",
+  "set node.cookie to the same on both (or node.cookie_accept while changing it) and restart":
+    "请把双方的 node.cookie 设为相同（更换期间可用 node.cookie_accept）并重启",
   "the node there is called {other}, not {node}": "该节点名为 {other}，不是 {node}",
-  "use that name, or correct node.name there: the number at the end of a name decides its port": "请使用该名称，或修正对方的 node.name：名称末尾的数字决定端口",
+  "use that name, or correct node.name there: the number at the end of a name decides its port":
+    "请使用该名称，或修正对方的 node.name：名称末尾的数字决定端口",
   "it ended {day}": "已于 {day} 过期",
   "it ends {day}": "将于 {day} 过期",
   "valid until {day}": "有效期至 {day}",
   "renew it; a new file is read without a restart": "请续期；新文件无需重启即可生效",
   "the name servers do not answer": "域名服务器无响应",
   "it has {have} addresses only, and cluster.proto_dist asks for {want}": "它只有 {have} 地址，而 cluster.proto_dist 要求 {want}",
-  "{address} refused: nothing listens there, or a firewall rejects the connection": "{address} 连接被拒绝：没有程序监听，或被防火墙拒绝",
+  "{address} refused: nothing listens there, or a firewall rejects the connection":
+    "{address} 连接被拒绝：没有程序监听，或被防火墙拒绝",
   "{address} no answer: the host is down, or a firewall drops the connection": "{address} 无响应：主机宕机，或被防火墙丢弃",
-  "{address} unreachable: there is no route to the host, or a firewall rejects the connection": "{address} 不可达：没有路由，或被防火墙拒绝",
+  "{address} unreachable: there is no route to the host, or a firewall rejects the connection":
+    "{address} 不可达：没有路由，或被防火墙拒绝",
   "{address} a firewall or a route of this host forbids the connection": "{address} 本机的防火墙或路由禁止此连接",
   "two processes run as this member, and the one that was started first is refused": "有两个进程以此成员身份运行，先启动的被拒绝",
   "was its data directory copied? Stop one of them": "数据目录是否被复制过？请停止其中一个",
   "messages for it wait: neither node can connect to the other": "发给它的消息积压：两个节点互相无法连接",
-  "mend what is wrong above, or run the doctor over there: one direction is enough": "请解决上述问题，或在对方运行诊断：单向连通即可",
+  "mend what is wrong above, or run the doctor over there: one direction is enough":
+    "请解决上述问题，或在对方运行诊断：单向连通即可",
   "{strategy} rests until the next start, because this node left its cluster": "本节点已离开集群，{strategy} 暂停到下次启动",
   "{strategy} is switched off by `emqx_ctl cluster discovery off`": "{strategy} 已被 `emqx_ctl cluster discovery off` 关闭",
   "`emqx_ctl cluster discovery on`, or a join, ends that at once": "执行 `emqx_ctl cluster discovery on` 或加入集群即可立即恢复",
   "`emqx_ctl cluster discovery on`, or a join, ends that": "执行 `emqx_ctl cluster discovery on` 或加入集群即可恢复",
   "{strategy}: the first round goes on": "{strategy}：第一轮发现进行中",
-  "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer": "未发现可组成集群的节点：请检查查询内容，以及返回的名称是否为有响应的节点",
+  "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer":
+    "未发现可组成集群的节点：请检查查询内容，以及返回的名称是否为有响应的节点",
 };

@@ -129,8 +129,6 @@ pub struct Operator {
     /// Directory of the files of traces on all nodes.
     trace_dir: PathBuf,
     peer_hours: parking_lot::Mutex<PeerHours>,
-    /// Root of the installation.
-    root: PathBuf,
     /// Highest value of each gauge since the start.
     peaks: parking_lot::Mutex<BTreeMap<&'static str, u64>>,
     last_hour: parking_lot::Mutex<LastHour>,
@@ -185,7 +183,6 @@ impl Operator {
             log_file: settings.log.dir.join(&settings.log.file),
             traces: tokio::sync::Mutex::default(),
             peer_hours: parking_lot::Mutex::default(),
-            root: settings.root.clone(),
             trace_dir: settings.node.data_dir.join("trace"),
             peaks: parking_lot::Mutex::default(),
             settings: in_force,

@@ -22,14 +22,15 @@ pub(super) enum SettingsQuestion {
 
 impl Question for SettingsQuestion {
     async fn answer(self, node: &Operator) -> Value {
-        let values = node.settings_in_force().values.clone();
+        let settings = node.settings_in_force();
         match self {
             SettingsQuestion::Settings => {
-                json!(values.listed().into_iter().map(|one| setting_json(one, &values)).collect::<Vec<_>>())
+                let values = &settings.values;
+                json!(values.listed().into_iter().map(|one| setting_json(one, values)).collect::<Vec<_>>())
             }
             SettingsQuestion::PendingSettings => {
-                let root = node.root.clone();
-                json!(tokio::task::spawn_blocking(move || pending(&values, &root)).await.ok())
+                let compare = move || pending(&settings.values, &settings.root);
+                json!(tokio::task::spawn_blocking(compare).await.ok())
             }
         }
     }
@@ -57,7 +58,7 @@ fn pending(values: &Values, root: &Path) -> PendingSettings {
         source: source(in_files.origin),
     };
     let place = |problem: Problem| match problem.origin {
-        None => problem.key.unwrap_or_else(|| "etc".to_owned()),
+        None => problem.key.or_else(|| syntax_error_place(&problem.text)).unwrap_or_else(|| "etc".to_owned()),
         origin => source(origin),
     };
     let (edits, errors) = match config::load(root, &Environment::of_process()) {
@@ -65,6 +66,12 @@ fn pending(values: &Values, root: &Path) -> PendingSettings {
         Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(place).collect()),
     };
     PendingSettings { edits, errors }
+}
+
+/// A syntax error has its place only in its text, whose form is that of EMQ X.
+fn syntax_error_place(text: &str) -> Option<String> {
+    let (file, rest) = text.strip_prefix("Syntax error in ")?.split_once(" after line ")?;
+    Some(format!("{file}:{}", rest.split(' ').next()?))
 }
 
 fn setting_json(setting: ListedSetting, values: &Values) -> SettingJson {

@@ -33,11 +33,12 @@ impl DenialTable {
     pub fn note(&mut self, client: &str, operation: Operation, topic: &str, at: u64) {
         let key = self.hasher.hash_one(client);
         let mut denials = self.take(key).unwrap_or_default();
-        let (count, action) = match operation.is_publish() {
-            true => (&mut denials.publish, DeniedAction::Publish),
-            false => (&mut denials.subscribe, DeniedAction::Subscribe),
+        let (count, action, qos, retain) = match operation {
+            Operation::Publish { qos, retain } => (&mut denials.publish, DeniedAction::Publish, qos, retain),
+            Operation::Subscribe { qos } => (&mut denials.subscribe, DeniedAction::Subscribe, qos, false),
         };
         *count += 1;
+        (denials.last_qos, denials.last_retain) = (qos as u8, retain);
         (denials.last_action, denials.last_at) = (action, at);
         denials.last_topic.clear();
         denials.last_topic.extend(topic.chars().take(TOPIC_CHARS_MAX));

@@ -179,8 +179,8 @@ function kinds() {
     },
     high_cpu_usage: {
       title: t("High CPU usage"),
-      text: t("For a minute they worked more than os_mon.cpu_high_watermark allows, for all programs together."),
-      todo: t("Find the program that uses them. If it is FlockMQ, add a node or processors."),
+      text: t("For a minute the processors worked more than os_mon.cpu_high_watermark allows, for all programs together."),
+      todo: t("Find the program that uses the CPU. If it is FlockMQ, add a node or processors."),
     },
     cluster_state_damaged: {
       title: t("The list of members was damaged"),

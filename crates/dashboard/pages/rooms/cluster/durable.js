@@ -64,7 +64,7 @@ export function DurableSessions() {
     },
   ];
   return html`
-    <${Card} title=${t("Sessions on disk")}>
+    <${Card} title=${t("Sessions on disk")} wide>
       <${Silent} silent=${state.meta?.silent} />
       <${Table} caption=${t("Sessions on disk")} rows=${nodes} columns=${columns} />
     <//>

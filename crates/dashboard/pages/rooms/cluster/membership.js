@@ -95,7 +95,10 @@ export function askRemove(others, running, then) {
         label: t("Node"),
         type: "select",
         value: others[0],
-        choices: others.map((node) => ({ value: node, label: running.includes(node) ? node : t("{node} (stopped)", { node }) })),
+        choices: others.map((node) => ({
+          value: node,
+          label: running.includes(node) ? node : t("{node} (no answer)", { node }),
+        })),
       },
     ],
     yes: t("Continue"),
