@@ -21,8 +21,8 @@ pub fn memory() -> (u64, u64) {
     (resident * page, virtual_size * page)
 }
 
-/// Gives up the memory of code that this process has run, such as that of its start. The system maps the program's file again where
-/// code is called.
+/// Gives up the memory of code and constants that this process has used, such as those of its start. The system maps the program's
+/// file again where they are needed.
 pub fn release_code() {
     advise_code(libc::MADV_DONTNEED);
 }
@@ -31,8 +31,9 @@ pub fn release_code() {
 fn advise_code(advice: i32) {
     let Ok(program) = std::fs::read_link("/proc/self/exe") else { return };
     let maps = std::fs::read_to_string("/proc/self/maps").unwrap_or_default();
-    let code =
-        maps.lines().filter(|line| line.contains(" r-xp ") && line.ends_with(&*program.to_string_lossy()));
+    // The first segment has the constants. Other read-only ones were written by the loader, and must stay.
+    let is_unwritten = |line: &&str| line.contains(" r-xp ") || line.contains(" r--p 00000000 ");
+    let code = maps.lines().filter(is_unwritten).filter(|line| line.ends_with(&*program.to_string_lossy()));
     for line in code {
         let (range, _) = line.split_once(' ').unwrap_or_default();
         let mut ends = range.split('-').filter_map(|end| usize::from_str_radix(end, 16).ok());
