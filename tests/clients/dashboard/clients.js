@@ -103,8 +103,13 @@ await step("Try MQTT connects, subscribes and publishes", async () => {
     await click("Disconnect");
     await until(async () => (await get("clients/browser")).length === 0);
   }
+  await page.getByText("Last will, another address").click();
+  await fill({ address: `ws://localhost:${a.port + 3}/devices`, version: ["5"], topic: "up/will", payload: "gone" }, page);
+  await click("Connect");
+  await card("Publish").waitFor();
+  await send("DELETE", "clients/browser");
+  await until(() => device.got.includes("up/will gone"));
   await send("POST", "banned", { as: "clientid", who: "browser" });
-  await fill({ listener: [`ws://127.0.0.1:${a.port + 3}/devices`], version: ["5"] }, page);
   await click("Connect");
   await shows("This client id, user name or address is banned.");
 });

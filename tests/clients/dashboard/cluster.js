@@ -1,6 +1,6 @@
 // The cluster: its state, a silent node, a dead one, and changes of the membership.
 import assert from "node:assert/strict";
-import { a, act, b, card, click, confirm, connect, get, inChinese, loaded, logIn, ODD, open, page, picture, row, shows, showsChinese, step, submit, until } from "./browser.js";
+import { a, act, b, card, click, confirm, connect, get, http, inChinese, loaded, logIn, ODD, open, page, picture, row, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const pid = Number(await b.emqx("pid"));
 const members = () => get("cluster?problems=false");
@@ -92,4 +92,14 @@ await step("a node switches its discovery, joins and leaves", async () => {
   await act("Leave the cluster");
   await until(async () => (await members()).running_nodes.length === 1);
   assert.deepEqual((await members()).stopped_nodes, []);
+});
+
+// All other steps need the shipped password.
+await step("the shipped password is replaced", async () => {
+  await page.goto("about:blank");
+  await page.context().clearCookies();
+  await page.goto("/");
+  await logIn();
+  await act("Set a new password", page, { password: "my-own-1", again: "my-own-1" });
+  assert.deepEqual([(await http("nodes")).status, (await http("nodes", { login: "admin:my-own-1" })).status], [401, 200]);
 });

@@ -34,9 +34,7 @@ await step("each page fits, and has no fault that axe finds", async () => {
       await page.locator("aside nav").getByRole("link", { name: title, exact: true }).click();
       await heading(title).waitFor();
       await loaded();
-      // The two themes differ only in their colours.
-      const options = { resultTypes: ["violations"], ...(colorScheme === "dark" && { runOnly: ["cat.color"] }) };
-      const found = await page.evaluate(`axe.run(${JSON.stringify(options)}).then((result) => result.violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
+      const found = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then((result) => result.violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
       assert.deepEqual(found, [], `${title}, ${colorScheme}`);
       for (const width of colorScheme === "light" ? WIDTHS : []) {
         await page.setViewportSize({ width, height: 900 });

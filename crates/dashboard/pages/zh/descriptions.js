@@ -330,13 +330,14 @@ export const descriptions = {
     "密钥集（JWKS）的 URL。令牌用其 `kid` 指定的密钥验证。",
   "Time after which the node fetches the key set again. It also does so when a token names an unknown key.":
     "重新获取密钥集的间隔。令牌指定未知密钥时也会获取。",
+  "Time limit for fetching the key set, with DNS and TLS.": "获取密钥集的时限，包括 DNS 和 TLS。",
   "Field of the CONNECT packet with the token: `password` or `username`.": "CONNECT 中携带令牌的字段：`password` 或 `username`。",
-  "File with the public key of tokens that are signed with RSA (at least 2,048 bits) or with ECDSA, in PEM format.":
-    "RSA（至少 2,048 位）或 ECDSA 令牌的公钥文件，PEM 格式。",
+  "File with the public key of tokens that are signed with RSA, ECDSA or EdDSA, in PEM format.":
+    "RSA、ECDSA 或 EdDSA 令牌的公钥文件，PEM 格式。",
   "`on`: a token must have the claims of the lines `auth.jwt.verify_claims.NAME`.":
     "`on`：令牌必须具有 `auth.jwt.verify_claims.NAME` 指定的声明。",
-  "Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id.":
-    "此声明必须具有的值。`%u` 是用户名，`%c` 是客户端 ID。",
+  "Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id. `aud` may be a list that has this text.":
+    "此声明必须具有的值。`%u` 是用户名，`%c` 是客户端 ID。`aud` 可以是包含该值的列表。",
   "Claim with the rights of the client: an object with lists of topic filters, `pub`, `sub` and `all`.":
     "携带客户端权限的声明：含主题过滤器列表 `pub`、`sub` 和 `all` 的对象。",
   "Addresses of the directory servers, separated by commas. The first that answers is used.":
@@ -348,6 +349,7 @@ export const descriptions = {
     "搜索客户端所用的账号。除非使用 `bind_as_user`，它须有权读取密码哈希。",
   "Password of this account.": "此账号的密码。",
   "Time for an answer.": "响应时限。",
+  "Time limit for a new connection, with DNS, TLS and the login of the node.": "建立连接的时限，包括 DNS、TLS 和节点登录。",
   "`true`: TLS from the first byte (`ldaps`). STARTTLS is not available.":
     "`true`：从第一个字节起使用 TLS（`ldaps`）。不支持 STARTTLS。",
   "Certificate of the node, if the servers want one.": "节点的证书，服务器要求时使用。",
@@ -362,8 +364,8 @@ export const descriptions = {
     "客户端条目的对象类，未设置 `auth.ldap.filters` 时使用。",
   "Entry at which the search for a client begins; entries below are found too. `${user}` is the user name, and `${username_attr}` and `${device_dn}` are these settings.":
     "搜索客户端的起始条目，包含其下级。`${user}` 是用户名，`${username_attr}` 和 `${device_dn}` 是对应的配置。",
-  "Attribute that a client's entry must have with the value of the same number. The numbers are sorted as text: 10 comes before 2.":
-    "客户端条目须具有的属性，其值由同编号的配置给出。编号按文本排序：10 在 2 之前。",
+  "Attribute that a client's entry must have with the value of the same number. The numbers are sorted as text: 10 comes before 2. It may have the placeholders of `auth.ldap.custom_base_dn`.":
+    "客户端条目须具有的属性，其值由同编号的配置给出。编号按文本排序：10 在 2 之前。可使用 `auth.ldap.custom_base_dn` 的占位符。",
   "Value of this attribute, with the placeholders of `auth.ldap.custom_base_dn`.":
     "此属性的值，占位符同 `auth.ldap.custom_base_dn`。",
   "Joins the filters up to this one with the next. The last one has no such line.":
@@ -394,9 +396,8 @@ export const descriptions = {
   "Database with the collections.": "集合所在的数据库。",
   "Database with the node's user. Without a line: `admin`.": "节点所用用户所在的数据库。未设置时为 `admin`。",
   "`on` or `true`: the connections use TLS.": "`on` 或 `true`：连接使用 TLS。",
-  "Private key of the node's certificate. It must be in the file of the certificate, so this line is the same or is not there.":
-    "节点证书的私钥。它必须在证书文件中，因此此项与证书相同或不设置。",
-  "Certificate of the node with its private key, if the servers want one.": "节点的证书及私钥，服务器要求时使用。",
+  "Private key of the node's certificate, unless it is in the file of the certificate.":
+    "节点证书的私钥；已在证书文件中时无需设置。",
   "Certificates of the authorities that may vouch for the servers, besides those of the system.":
     "系统证书之外，用于验证服务器的 CA 证书。",
   "`true`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read the hashes.":
@@ -425,7 +426,7 @@ export const descriptions = {
   "Account of the node in the database. It needs to read the tables of the queries, and nothing else.":
     "节点的数据库账号。只需要读取所查询的表。",
   "Name of the database.": "数据库名称。",
-  "Time limit for an answer, such as `5s`.": "响应时限，如 `5s`。",
+  "Time limit for an answer. Without a line: 15 seconds.": "响应时限。未设置时为 15 秒。",
   "`on`: the connections are encrypted. A server without TLS is refused.": "`on`：加密连接。拒绝不支持 TLS 的服务器。",
   "Certificates of the authorities that may vouch for the server. Without a file, those of the system count.":
     "用于验证服务器的 CA 证书。未设置时使用系统证书。",
@@ -444,6 +445,7 @@ export const descriptions = {
   "Address of the server, or of a proxy such as PgBouncer. Of several, separated by commas, the first that answers is used.":
     "服务器或 PgBouncer 等代理的地址。多个以逗号分隔，使用第一个有响应的。",
   "Name of the database. Without it, the name of the user.": "数据库名称。未设置时同用户名。",
+  "Time limit for an answer.": "响应时限。",
   "Private key of the node, if the server wants a certificate.": "节点的私钥，服务器要求证书时使用。",
   "Certificate for this key.": "此私钥对应的证书。",
   "Query for the password hash of a client, and the salt in a second column. A client without a row is unknown. Its names are `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always with the quotes.":
@@ -531,6 +533,8 @@ export const descriptions = {
   "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps.":
     "返回所有运行中节点最近一小时的负载，每 10 秒一个点。`since`（毫秒时间戳）排除更早的点。",
   "Returns the same for one node.": "同上，针对指定节点。",
+  "Returns the same with the steps that this node has kept of members that are down, removed or restarted.":
+    "同上，并包含本节点为已宕机、移除或重启的成员保存的数据点。",
   "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped).":
     "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。",
   "Finds a client on any node.": "在所有节点上查找客户端。",
@@ -661,12 +665,14 @@ export const descriptions = {
   "Lists the plugins of all running nodes; on the Unix socket those of this node.":
     "列出所有运行中节点的插件；经 Unix 套接字时只列本节点。",
   "Lists the plugins of one node.": "列出指定节点的插件。",
-  "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts from the next start of a node.":
-    "在所有运行中节点上切换插件；经 Unix 套接字时只针对本节点。`change` 为 load、unload 或 reload。节点下次启动时生效。",
+  "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin.":
+    "在所有运行中节点上切换插件；经 Unix 套接字时只针对本节点。`change` 为 load、unload 或 reload。立即生效；load 和 reload 会读取插件的配置文件。",
   "Switches a plugin on one node.": "在指定节点上切换插件。",
   "Lists the settings of this node with their values, defaults and places. Secrets are ******.":
     "列出本节点的配置及其值、默认值和来源。密钥显示为 ******。",
   "Lists the settings of one node.": "列出指定节点的配置。",
+  "Reads the configuration files of one node, and lists the edits that are not in effect yet.":
+    "读取指定节点的配置文件，列出尚未生效的修改。",
   "Returns that no usage data is sent.": "返回遥测状态：不发送使用数据。",
   "Refuses to send usage data. Fields: enabled.": "拒绝开启使用数据的发送。字段：enabled。",
   "Returns the usage data that EMQ X 4.4 would send. FlockMQ sends none.": "返回 EMQ X 4.4 会发送的使用数据。FlockMQ 不发送。",
