@@ -11,6 +11,7 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use crate::client::{Client, Connect, Packet};
 use crate::node::{Node, until};
 use crate::process::Process;
+use crate::wire::{Wire, bytes};
 
 const NOT_AUTHORIZED: u8 = 0x87;
 const UNAVAILABLE: u8 = 0x88;
@@ -108,6 +109,21 @@ fn a_web_service_decides_who_connects_and_what_clients_may_do() {
     assert!(!lines.iter().any(|line| line.contains("closed")), "{lines:?}");
     assert_eq!(node.connect("s").login("stranger", "x").refused(), NOT_AUTHORIZED, "nobody knows it");
     assert_eq!(node.connect("a").login("ann", "x").refused(), NOT_AUTHORIZED);
+}
+
+#[test]
+fn a_denial_holds_in_a_subscribe_with_more_filters_than_the_cache_has_entries() {
+    let mut node = with_web_service();
+    node.set("acl_cache_max_size", "2");
+    let _service = service(&node);
+    node.start();
+    let mut joe = Wire::on(crate::certificates::connected(&node, 0));
+    assert_eq!(joe.send("10 * 'MQTT' 04 c2 003c 'joe' 'joe' 'x'").packet(), bytes("20 02 00 00"));
+    assert_eq!(joe.send("82 * 0001 'closed' 00").packet(), bytes("90 * 0001 80"));
+    let many = "82 * 0002 'open/a' 00 'open/b' 00 'open/c' 00 'closed' 00 'shut' 00 'shut' 00";
+    for _ in 0..2 {
+        assert_eq!(joe.send(many).packet(), bytes("90 * 0002 00 00 00 80 80 80"));
+    }
 }
 
 #[test]

@@ -34,7 +34,9 @@ impl Permissions {
         if !client.zone.enable_acl {
             return Verdict::Allow;
         }
-        self.refresh(client);
+        if !client.rights.is_of(self.rules.version()) {
+            self.refresh_within_packet(client);
+        }
         let verdict = client
             .rights
             .to(operation)
@@ -44,6 +46,15 @@ impl Permissions {
             Verdict::Deny => stats.client_acl_deny += 1,
         }
         verdict
+    }
+
+    /// Another thread may have changed the rules since the back ends were asked about this packet. Their answers stay until
+    /// the next packet, which begins with [`Permissions::refresh`].
+    #[cold]
+    fn refresh_within_packet(&self, client: &mut Client) {
+        if !client.acl_cache.as_ref().is_some_and(|cache| cache.serves_packet()) {
+            self.renew_rights(client);
+        }
     }
 
     #[cold]
@@ -66,7 +77,7 @@ impl Permissions {
             stats.client_acl_cache_hit += 1;
             return verdict;
         }
-        let awaited = client.acl_cache.as_mut().and_then(|cache| cache.take_awaited(operation, topic));
+        let awaited = client.acl_cache.as_ref().and_then(|cache| cache.awaited(operation, topic));
         let (verdict, may_be_cached) = match awaited {
             Some(answer) => (answer.verdict, answer.may_be_cached),
             None => (self.rules.ask(&client.subject(), operation, topic), true),
@@ -97,7 +108,7 @@ impl Permissions {
         now: Now,
     ) -> bool {
         let is_known = |cache: &AclCache| {
-            cache.is_awaited(operation, topic) || cache.find(operation, topic, now).is_some()
+            cache.awaited(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
         };
         client.zone.enable_acl
             && client.rights.to(operation).is_none()

@@ -13,8 +13,20 @@ use super::{Operation, Verdict};
 #[derive(Debug, Default)]
 pub(crate) struct AclCache {
     entries: VecDeque<Entry>,
-    /// Answers of back ends for the packet that waits for them. Each serves one question, even if the cache is off or full.
+    /// Answers of back ends for the current packet. They count even if the cache is off or full.
     awaited: Vec<Answer>,
+    packet: Stage,
+}
+
+/// The state of the current packet of a client whose rights back ends know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Stage {
+    #[default]
+    Waiting,
+    /// The right for its only topic is known.
+    OneKnown,
+    /// The rights for its topics are known. No entry may be evicted meanwhile: its topic would be checked without the back ends.
+    SeveralKnown,
 }
 
 /// An answer about a topic or filter.
@@ -57,20 +69,28 @@ impl AclCache {
         self.entries.iter().filter(|e| e.until > now).map(answer).collect()
     }
 
-    /// Replaces the answers for the packet that waits.
-    pub(crate) fn set_awaited(&mut self, answers: Vec<Answer>) {
-        self.awaited = answers;
+    /// Forgets the answers for a packet that has been handled.
+    pub(crate) fn begin_packet(&mut self) {
+        if std::mem::take(&mut self.packet) != Stage::Waiting {
+            self.awaited = Vec::new();
+        }
     }
 
-    pub(crate) fn is_awaited(&self, operation: Operation, topic: &str) -> bool {
-        self.awaited.iter().any(|answer| answer.operation == operation && answer.topic == topic)
+    pub(crate) fn serves_packet(&self) -> bool {
+        self.packet != Stage::Waiting
     }
 
-    /// Takes the answer of a back end.
-    pub(crate) fn take_awaited(&mut self, operation: Operation, topic: &str) -> Option<Answer> {
-        let at =
-            self.awaited.iter().position(|answer| answer.operation == operation && answer.topic == topic)?;
-        Some(self.awaited.swap_remove(at))
+    pub(crate) fn set_stage(&mut self, stage: Stage) {
+        self.packet = stage;
+    }
+
+    /// Adds answers for the packet that waits. It asks again if an entry has expired meanwhile.
+    pub(crate) fn add_awaited(&mut self, mut answers: Vec<Answer>) {
+        self.awaited.append(&mut answers);
+    }
+
+    pub(crate) fn awaited(&self, operation: Operation, topic: &str) -> Option<&Answer> {
+        self.awaited.iter().find(|answer| answer.operation == operation && answer.topic == topic)
     }
 
     pub(crate) fn find(&self, operation: Operation, topic: &str, now: Now) -> Option<Verdict> {
@@ -86,7 +106,11 @@ impl AclCache {
         rules: AclCacheRules,
         now: Now,
     ) {
-        if rules.entries_max == 0 {
+        if self.packet == Stage::SeveralKnown {
+            self.entries.retain(|entry| entry.until > now);
+        }
+        let is_full = self.entries.len() >= rules.entries_max;
+        if rules.entries_max == 0 || (is_full && self.packet == Stage::SeveralKnown) {
             return;
         }
         while self.entries.len() >= rules.entries_max {

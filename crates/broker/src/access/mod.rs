@@ -5,7 +5,7 @@ mod cache;
 mod grant;
 pub mod rules;
 
-pub(crate) use cache::AclCache;
+pub(crate) use cache::{AclCache, Stage};
 pub use cache::{Answer, CachedAnswer};
 pub use config::Verdict;
 pub use grant::{Grant, TokenRights};

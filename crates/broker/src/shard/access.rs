@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{Access, Answer, Operation, Rights, Verdict};
+use crate::access::{Access, Answer, Operation, Rights, Stage, Verdict};
 use crate::client::{ConnId, State};
 use crate::delayed;
 use crate::effects::Effects;
@@ -56,11 +56,17 @@ impl Shard {
     ) -> Vec<(Operation, String)> {
         let Some(slot) = self.clients.at(conn) else { return Vec::new() };
         self.permissions.refresh(&mut self.clients[slot]);
+        if let Some(cache) = &mut self.clients[slot].acl_cache {
+            cache.begin_packet();
+        }
         let client = &self.clients[slot];
         let State::Connected { session, .. } = &client.state else { return Vec::new() };
-        let is_missing =
-            |operation, topic: &str| self.permissions.needs_back_end(client, operation, topic, now);
-        match packet {
+        let mut checks = 0;
+        let mut is_missing = |operation, topic: &str| {
+            checks += 1;
+            self.permissions.needs_back_end(client, operation, topic, now)
+        };
+        let missing = match packet {
             Packet::Publish(publish) => {
                 let topic = session.topic_of(publish).unwrap_or_default();
                 let delayed = delayed::target(topic).filter(|_| self.settings.delayed);
@@ -77,13 +83,17 @@ impl Shard {
                 wanted.filter(|(operation, filter)| is_missing(*operation, filter)).collect()
             }
             _ => Vec::new(),
+        };
+        if let Some(cache) = self.clients[slot].acl_cache.as_mut().filter(|_| missing.is_empty()) {
+            cache.set_stage(if checks > 1 { Stage::SeveralKnown } else { Stage::OneKnown });
         }
+        missing
     }
 
     /// Takes the answers of back ends to [`Shard::missing_rights`]. The packet can be handed in again.
     pub fn note_rights(&mut self, conn: ConnId, answers: Vec<Answer>) {
         if let Some(slot) = self.clients.at(conn) {
-            self.clients[slot].acl_cache.get_or_insert_default().set_awaited(answers);
+            self.clients[slot].acl_cache.get_or_insert_default().add_awaited(answers);
         }
     }
 
