@@ -56,7 +56,7 @@ const CANDIDATES_MAX: usize = 256;
 pub struct DiscoveryHandle {
     last: Mutex<Option<(DiscoveryAnswer, Instant)>>,
     start_round: Notify,
-    has_heard_all: AtomicBool,
+    may_found: AtomicBool,
 }
 
 impl DiscoveryHandle {
@@ -65,10 +65,9 @@ impl DiscoveryHandle {
         self.start_round.notify_one();
     }
 
-    /// True if the last round has shown that no older cluster is out of reach: each node that was named has answered, or its host
-    /// has refused the connection.
-    pub fn has_heard_all(&self) -> bool {
-        self.has_heard_all.load(Ordering::Relaxed)
+    /// True if, in the last round, another node that was named is a member, or each has answered or refused the connection.
+    pub fn may_found(&self) -> bool {
+        self.may_found.load(Ordering::Relaxed)
     }
 
     /// Returns the result of the last round.
@@ -275,7 +274,7 @@ impl<N: Node> Discoverer<N> {
         if here.stays_out {
             self.strategy.withdraw().await;
             *self.handle.last.lock() = None;
-            self.handle.has_heard_all.store(true, Ordering::Relaxed);
+            self.handle.may_found.store(true, Ordering::Relaxed);
             self.end_first_round();
             return RETRY_PAUSE;
         }
@@ -311,7 +310,7 @@ impl<N: Node> Discoverer<N> {
         round.set_remark(self.strategy.remark());
         self.log(&round);
         self.warn_if_alone(&round);
-        self.handle.has_heard_all.store(has_all_names && round.has_heard_all(), Ordering::Relaxed);
+        self.handle.may_found.store(has_all_names && round.may_found(), Ordering::Relaxed);
         let (is_incomplete, join_failed) = (round.is_incomplete(), round.join_failed());
         *self.handle.last.lock() = Some((round.answer(), Instant::now()));
         // The listeners wait for the first join, up to `cluster.join_wait`. Then they close the channel.

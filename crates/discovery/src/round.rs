@@ -161,12 +161,15 @@ impl Round {
         self.outcomes.iter().any(|(_, outcome)| matches!(outcome, CandidateOutcome::JoinFailed(_)))
     }
 
-    /// True if no candidate may belong to an older cluster than that of this node.
-    pub fn has_heard_all(&self) -> bool {
-        use CandidateOutcome::{JoinFailed, Silent};
-        let is_open =
-            |outcome| matches!(outcome, JoinFailed(_) | Silent(_)) && outcome != Silent(Cause::NodeDown);
-        !self.outcomes.iter().any(|(_, outcome)| is_open(*outcome))
+    /// True if the node may take its cluster for the only one. A silent candidate may belong to an older cluster, but lists of seeds
+    /// often name hosts that do not exist yet. So it counts only while no other candidate is a member.
+    pub fn may_found(&self) -> bool {
+        let has_company = self.outcomes.iter().any(|(_, outcome)| *outcome == CandidateOutcome::Member);
+        self.outcomes.iter().all(|(_, outcome)| match outcome {
+            CandidateOutcome::JoinFailed(_) => false,
+            CandidateOutcome::Silent(cause) => has_company || *cause == Cause::NodeDown,
+            _ => true,
+        })
     }
 
     /// True if a node may be missing, so that the next round should start soon.
@@ -270,6 +273,14 @@ mod tests {
         let found: Vec<_> = replies.iter().filter_map(candidate).collect();
         let decision = cluster::discovery::decide(here.rank, false, &found);
         (Round::new(&here, replies, &decision, "the list".into(), None, String::new()), decision)
+    }
+
+    #[test]
+    fn a_silent_seed_holds_back_a_node_until_another_seed_is_with_it() {
+        let silent = ("c@h", Reply::Silent(Cause::TimedOut));
+        assert!(!round(&[silent], &[]).0.may_found());
+        assert!(round(&[("c@h", Reply::Silent(Cause::NodeDown))], &[]).0.may_found());
+        assert!(round(&[("b@h", Reply::Member), silent], &["b@h"]).0.may_found());
     }
 
     #[test]

@@ -171,7 +171,7 @@ impl Host {
     pub fn look_around(&mut self, memory: &Gauge) {
         let Some((replica, _)) = &mut self.running else { return };
         replica.set_room(Room { backlog_max: memory.replicated_queues_max(), ..self.journal.state().room });
-        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.has_heard_all()));
+        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
     }
 
     /// A node that has served without a log is in its cluster already.

@@ -45,7 +45,7 @@ impl<M: Machine, T> Group<M, T> {
         self.out.push(Effect::Event(why));
     }
 
-    /// Sets whether this node may begin a log. It may not while its cluster could be out of reach, also if other new nodes are with it.
+    /// Sets whether this node may begin a log. It may not while its cluster could be out of reach.
     pub fn set_may_found(&mut self, may_found: bool) {
         self.may_found = may_found;
     }
