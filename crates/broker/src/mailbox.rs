@@ -63,6 +63,8 @@ struct Contents {
     /// Bytes of the messages in all queues.
     bytes: usize,
     dropped: u64,
+    /// Messages by which a queue may exceed its limit, until the mailbox has been empty.
+    allowance: u16,
     /// Retained messages that new subscriptions are still owed.
     replays: VecDeque<Replay>,
 }
@@ -94,6 +96,9 @@ impl Mailbox {
             contents.dropped += 1;
             return Pushed::Refused;
         }
+        if contents.bytes == 0 {
+            contents.allowance = 0;
+        }
         contents.count_in(&queued);
         let queue = if zone.mqueue_priorities.is_empty() {
             // The client's last zone had priorities: messages that have waited since go first.
@@ -107,7 +112,8 @@ impl Mailbox {
             contents.ranked.get_or_insert_default().queue(priority)
         };
         queue.push_back(queued);
-        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max) {
+        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(contents.allowance.into()))
+        {
             return Pushed::Kept;
         }
         if let Some(oldest) = queue.pop_front() {
@@ -115,6 +121,14 @@ impl Mailbox {
         }
         contents.dropped += 1;
         Pushed::Displaced
+    }
+
+    /// Makes room for a message that another member of a shared group has left. Whole queues come at once then, so the limit would
+    /// drop messages however fast the client is.
+    pub(crate) fn allow_inherited(&mut self) {
+        if let Some(contents) = &mut self.0 {
+            contents.allowance = contents.allowance.saturating_add(1);
+        }
     }
 
     /// Adds a message that displaces none and is not refused. The caller has to look for room.
@@ -127,6 +141,7 @@ impl Mailbox {
     /// True if a message of that topic would displace none.
     pub(crate) fn has_room(&self, topic: &str, zone: &Zone) -> bool {
         let (Some(contents), Some(max)) = (&self.0, zone.max_mqueue_len) else { return true };
+        let max = max.saturating_add(contents.allowance.into());
         if zone.mqueue_priorities.is_empty() {
             return contents.plain.len() < max;
         }

@@ -69,3 +69,23 @@ fn expired_messages_do_not_come_because_a_node_has_died() {
     let mut client = node.connect("device").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
     gets(node, &mut client, 1..=1);
 }
+
+#[test]
+fn a_connected_member_inherits_more_messages_than_its_queue_holds() {
+    for (durability, heir_at) in [("quorum", 0), ("memory", 0), ("memory", 1)] {
+        let nodes = crate::node::cluster_with(heir_at + 1, |node| {
+            node.set("mqtt.session_durability", durability);
+            node.set("zone.external.max_mqueue_len", "10");
+        });
+        // The zone of this listener has a long queue.
+        let internal = || crate::client::Connect::new(([127, 0, 0, 1], nodes[0].port(1)).into(), "gone");
+        let mut member = internal().expiry(600).open();
+        member.subscribe(GROUP, 1).acknowledge_by_hand();
+        publish_with_qos(&nodes[0], 1);
+        let mut heir = busy(&nodes[heir_at], 600, 1);
+        // A clean start ends the session.
+        internal().open().close();
+        until("the heir has all", || nodes[heir_at].json(&["clients", "show", "busy"])["mqueue_len"] == 99);
+        heir.message();
+    }
+}

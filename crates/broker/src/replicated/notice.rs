@@ -27,6 +27,8 @@ pub(crate) enum Notice {
     Routed(u64),
     Answer(Address, Answer),
     Deliver(Address, Item),
+    /// The next delivery comes from a member of a shared group that has gone.
+    Inherits(Address),
     /// The connection has lost its session.
     Displaced(Address, Cause),
     /// A will for this shard's subscribers in memory. One shard of the cluster also retains it, and gives it to shared groups.

@@ -10,6 +10,7 @@ use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Step};
 use crate::frame::Publication;
+use crate::frame::Reach;
 use crate::groups::Pick;
 use crate::mailbox::{Pushed, QueuedMessage};
 use crate::replicated::queue::packet_id;
@@ -65,11 +66,12 @@ impl Shard {
     }
 
     /// Delivers a message to the picked member of a shared group here. With `shared_dispatch_ack_enabled`, a member whose mailbox
-    /// is full is passed over if another one has room.
+    /// is full is passed over if another one has room. With [`Reach::Picks`] the message comes from a member that has gone.
     pub(super) fn deliver_to_member<const FOLLOWED: bool>(
         &mut self,
         group: u32,
         pick: Pick,
+        reach: Reach,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
@@ -88,10 +90,19 @@ impl Shard {
                 member = other;
             }
         }
+        if matches!(reach, Reach::Picks(_)) {
+            self.allow_inherited(member.session());
+        }
         let mut options = member.options();
         options.retain_as_published &= message.retain;
         let via = Via { group: tag, ..Via::default() };
         self.hand_over::<FOLLOWED>(member.session(), options, via, message, cache, fx);
+    }
+
+    pub(super) fn allow_inherited(&mut self, slot: u32) {
+        if let Some(client) = self.clients.get_mut(slot).filter(|client| client.is_connected()) {
+            client.mailbox.allow_inherited();
+        }
     }
 
     fn has_room_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {

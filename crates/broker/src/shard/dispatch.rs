@@ -120,7 +120,9 @@ impl Shard {
                 continue;
             }
             match candidate.own {
-                Some(own) => self.deliver_to_member::<FOLLOWED>(own, pick, message, cache, fx),
+                Some(own) => {
+                    self.deliver_to_member::<FOLLOWED>(own, pick, Reach::Everyone, message, cache, fx)
+                }
                 None => picks.push((candidate.place, n, pick)),
             }
         }

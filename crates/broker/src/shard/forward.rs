@@ -101,7 +101,9 @@ impl Shard {
                 continue;
             };
             match candidate.own {
-                Some(group) => self.deliver_to_member::<FOLLOWED>(group, pick, message, cache, fx),
+                Some(group) => {
+                    self.deliver_to_member::<FOLLOWED>(group, pick, frame.head.reach, message, cache, fx)
+                }
                 None => {
                     picks.push((candidate.place, groups.len(), pick));
                     groups.push(here);

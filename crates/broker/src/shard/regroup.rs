@@ -44,7 +44,7 @@ impl Shard {
             Some(own) => {
                 fx.follow(&view);
                 let mut cache = EncodeCache::with_message(message.clone());
-                self.deliver_to_member::<true>(own, pick, &view, &mut cache, fx);
+                self.deliver_to_member::<true>(own, pick, Reach::Picks(hops_left), &view, &mut cache, fx);
             }
             None => {
                 let picks = RemotePicks::from_elem((candidate.place, 0, pick), 1);

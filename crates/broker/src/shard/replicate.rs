@@ -55,6 +55,7 @@ impl Shard {
                     self.outbox.unopened.insert(serial, Unopened { slot, attached, items: Vec::new() });
                 }
                 Notice::Answer(to, answer) => self.log_answered(to.slot, to.serial, answer, now, fx),
+                Notice::Inherits(to) => self.allow_inherited(to.slot),
                 Notice::Deliver(to, item) => self.deliver_logged(to.slot, to.serial, item, fx),
                 Notice::Displaced(to, cause) => {
                     self.open_now(to.serial, now, fx);

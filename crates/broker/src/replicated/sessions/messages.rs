@@ -59,15 +59,11 @@ impl Sessions {
             messages.extend(from_fn(|| others.take_frame_like(bytes, read)).take(RUN_MAX - 1));
         }
         let publication = Publication { messages: &messages, view: encoded.message(), seen };
-        let hops = match frame.head.reach {
-            Reach::Picks(hops) => hops,
-            Reach::Everyone => {
-                self.queue_plain(publication);
-                HOPS_MAX
-            }
-        };
+        if matches!(frame.head.reach, Reach::Everyone) {
+            self.queue_plain(publication);
+        }
         for (name, filter, pick) in frame.picks() {
-            self.queue_shared(&shared_key(name, filter), pick, hops, publication);
+            self.queue_shared(&shared_key(name, filter), pick, frame.head.reach, publication);
         }
         messages.clear();
         self.messages = messages;
@@ -89,7 +85,7 @@ impl Sessions {
         let keys: Vec<String> =
             self.filters.groups.keys().map(|key| &**key).filter(matches).map(Into::into).collect();
         for key in keys {
-            self.queue_shared(&key, Pick::Sticky(self.at.index), 0, publication);
+            self.queue_shared(&key, Pick::Sticky(self.at.index), Reach::Picks(0), publication);
         }
         for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
             let is_in_charge = self.at.is_author && shard == 0;
@@ -101,7 +97,7 @@ impl Sessions {
     pub(super) fn requeue_shared(&mut self, key: &str, pick: Pick, hops: u8, message: &Message) {
         let publication =
             Publication { messages: slice::from_ref(message), view: &message.view(), seen: u64::MAX };
-        self.queue_shared(key, pick, hops, publication);
+        self.queue_shared(key, pick, Reach::Picks(hops), publication);
     }
 
     pub(super) fn queue_retained(&mut self, slot: u32, message: Message, options: u32, since: u64) {
@@ -128,11 +124,17 @@ impl Sessions {
         self.targets = targets;
     }
 
-    fn queue_shared(&mut self, key: &str, pick: Pick, hops: u8, publication: Publication<'_>) {
+    fn queue_shared(&mut self, key: &str, pick: Pick, reach: Reach, publication: Publication<'_>) {
         let member = self.filters.groups.get(key).map(|members| match pick {
             Pick::Index(index) => members.nth(index.into()),
             Pick::Sticky(token) => members.nth_connected(token),
         });
+        let hops = if let Reach::Picks(hops) = reach { hops } else { HOPS_MAX };
+        if let (Some(member), Reach::Picks(1..)) = (member, reach)
+            && let Some(address) = self.table[member.session()].address_at(self.at.own)
+        {
+            self.tell(address.shard, Notice::Inherits(address));
+        }
         match (member, hops.checked_sub(1)) {
             (Some(member), _) => self.queue(member, tag_of(key), publication),
             (None, Some(hops)) if self.at.is_author => {
