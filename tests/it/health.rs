@@ -137,6 +137,25 @@ fn a_node_whose_listener_is_stopped_sends_new_clients_to_the_others() {
 }
 
 #[test]
+fn other_stopped_listeners_do_not_hide_the_one_that_clients_need() {
+    let nodes = cluster_with(2, |_| {});
+    let stop = |at: usize, kind: &str| {
+        nodes[at].ctl(&["listeners", "stop", &format!("mqtt:{kind}:external")]).ok();
+    };
+    let statuses = |path| [0, 1].map(|at: usize| request(&nodes[at], "GET", path, "").0);
+    stop(0, "ws");
+    stop(1, "ws");
+    stop(0, "tcp");
+    until("only the second is ready", || statuses("/ready") == [503, 200]);
+    stop(1, "ssl");
+    until("neither does better", || statuses("/ready") == [200, 200]);
+    until("each port has its node", || {
+        statuses("/ready?listener=mqtt:tcp:external") == [503, 200]
+            && statuses("/ready?listener=mqtt:ssl:external") == [200, 503]
+    });
+}
+
+#[test]
 fn a_node_whose_disk_hangs_sends_new_clients_to_the_others() {
     let mut nodes = cluster(1);
     let mut node = Node::new();

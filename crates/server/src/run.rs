@@ -319,6 +319,9 @@ impl RunningNode {
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
         crate::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
+        if let count @ 1.. = self.shared.delayed.count() {
+            tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
+        }
 
         stop::waits_for("other nodes to take over the replicated sessions");
         hand_over::before_stop(&self.shards, began).await;

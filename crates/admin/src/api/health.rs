@@ -15,13 +15,13 @@ use super::request::Request;
 
 pub(super) fn endpoints<N: Health>() -> Vec<Endpoint<N>> {
     endpoint_table! {
-        GET "/ready" ready, "Tells a load balancer whether the node should get new clients: 200 or 503, and its problems as text. With `?ignore=cluster` a node that only waits for other members is ready." -> Text where ["ignore"];
+        GET "/ready" ready, "Tells a load balancer whether the node should get new clients: 200 or 503, and its problems as text. With `?ignore=cluster` a node that only waits for other members is ready." -> Text where ["ignore", "listener"];
     }
 }
 
 pub trait Health: Send + Sync + 'static {
-    /// Whether this node should get new clients. Takes up to half a second.
-    fn readiness(&self) -> impl Future<Output = Readiness> + Send;
+    /// Whether this node should get new clients, of that listener if one is named. Takes up to half a second.
+    fn readiness(&self, listener: Option<&str>) -> impl Future<Output = Readiness> + Send;
 
     /// The problems of all members, the most urgent first. Takes up to a second.
     fn problems(&self) -> impl Future<Output = Vec<Problem>> + Send;
@@ -64,7 +64,7 @@ pub enum Readiness {
 
 async fn ready<N: Health>(node: Arc<N>, request: Request) -> Result<Answer> {
     let with_problems = |all: Vec<String>| format!("ready, with problems: {}\n", all.join("; "));
-    Ok(match node.readiness().await {
+    Ok(match node.readiness(request.query("listener")).await {
         Readiness::Ready(all) if all.is_empty() => Answer::Text(StatusCode::OK, "ready\n".into()),
         Readiness::Ready(all) => Answer::Text(StatusCode::OK, with_problems(all)),
         Readiness::AwaitsCluster(all) if request.query("ignore") == Some("cluster") => {
@@ -84,7 +84,7 @@ mod tests {
     use crate::api::fake::{FakeNode, check_endpoints};
 
     impl Health for FakeNode {
-        async fn readiness(&self) -> Readiness {
+        async fn readiness(&self, _: Option<&str>) -> Readiness {
             Readiness::Ready(Vec::new())
         }
 

@@ -95,6 +95,9 @@ impl NodeData {
         self.release_lock();
         self.retained.write().wipe();
         self.access.wipe();
+        if let count @ 1.. = self.delayed.count() {
+            tracing::warn!(count, "delayed messages will not be published, as the node changes its cluster");
+        }
         if let Err(error) = self.delayed.wipe() {
             tracing::error!(%error, "delayed messages cannot be deleted, and will be published");
         }

@@ -28,8 +28,8 @@ const COMPARISON_AGE_MAX: Duration = Duration::from_millis(500);
 #[derive(Clone, Copy)]
 pub(super) struct Comparison {
     at: Instant,
-    /// The worst impact at the member that does best; `None` if no other member is open to clients.
-    best: Option<Impact>,
+    /// Another member is open to clients, and would serve them better.
+    is_other_better: bool,
 }
 
 /// The part of the answer to [`NodesQuestion::Broker`] that tells whether a node lets clients in.
@@ -42,7 +42,10 @@ struct Admission {
 }
 
 impl Health for Operator {
-    async fn readiness(&self) -> Readiness {
+    async fn readiness(&self, listener: Option<&str>) -> Readiness {
+        if listener.is_some_and(|id| !self.listeners.each().any(|(it, is_open)| is_open && *it.id == id)) {
+            return Readiness::Unready(vec!["no listener of that name is open".into()]);
+        }
         if let Some(reason) = self.why_closed() {
             return Readiness::Unready(vec![reason.into()]);
         }
@@ -51,9 +54,7 @@ impl Health for Operator {
         match rows.first().map(|row| row.impact) {
             Some(Impact::Unavailable) => Readiness::AwaitsCluster(texts),
             // If all members are full, the consumer that could empty them has to get in somewhere.
-            Some(own @ (Impact::RefusesClients | Impact::RefusesMessages))
-                if self.best_of_others().await.is_some_and(|best| best < own) =>
-            {
+            Some(Impact::RefusesClients | Impact::RefusesMessages) if self.is_other_better().await => {
                 Readiness::Unready(texts)
             }
             _ => Readiness::Ready(texts),
@@ -107,18 +108,19 @@ impl Operator {
         answers.unwrap_or_default().into_iter().map(|(node, alarms)| (node, alarms.ok())).collect()
     }
 
-    /// See [`Comparison::best`]. Callers that come at the same time share one round of questions.
-    async fn best_of_others(&self) -> Option<Impact> {
+    /// See [`Comparison::is_other_better`]. Callers that come at the same time share one round of questions.
+    async fn is_other_better(&self) -> bool {
         let mut last = self.comparison.lock().await;
         if let Some(last) = last.filter(|last| last.at.elapsed() < COMPARISON_AGE_MAX) {
-            return last.best;
+            return last.is_other_better;
         }
-        let best = tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, self.compare()).await;
-        last.insert(Comparison { at: Instant::now(), best: best.ok().flatten() }).best
+        let found = tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, self.compare()).await;
+        last.insert(Comparison { at: Instant::now(), is_other_better: found == Ok(Some(true)) })
+            .is_other_better
     }
 
     /// A member that does not answer in time would not serve a client better.
-    async fn compare(&self) -> Option<Impact> {
+    async fn compare(&self) -> Option<bool> {
         let admissions =
             self.ask_within::<Admission>(COMPARISON_LIMIT, Scope::Cluster, NodesQuestion::Broker);
         let (admissions, alarms) = tokio::join!(admissions, self.active_alarms(COMPARISON_LIMIT));
@@ -126,11 +128,15 @@ impl Operator {
             *node != self.name
                 && admission.as_ref().is_ok_and(|it| it.node_status == "Running" && !it.is_closed)
         });
-        let worst = |node: String| {
-            let alarms = alarms.iter().find(|(name, _)| *name == node)?.1.as_ref()?;
-            let impacts = alarms.iter().filter_map(|alarm| row_of(&alarm.name)).map(|row| row.impact);
-            Some(impacts.max().unwrap_or(Impact::AtRisk))
-        };
-        open.filter_map(|(node, _)| worst(node)).min()
+        let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
+        let own = alarms_of(&self.name)?;
+        let is_better = |other| worst_beyond(own, other) > worst_beyond(other, own).max(Impact::Loss);
+        Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
     }
+}
+
+/// The worst impact of the alarms that the other node lacks. A listener that is stopped everywhere must not hide a full disk.
+fn worst_beyond(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
+    let own = alarms.iter().filter(|alarm| other.iter().all(|it| it.name != alarm.name));
+    own.filter_map(|alarm| row_of(&alarm.name)).map(|row| row.impact).max().unwrap_or(Impact::AtRisk)
 }
