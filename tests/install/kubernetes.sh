@@ -28,7 +28,7 @@ refused() { # WORDS VALUE=...
 echo "-- the chart"
 helm lint --strict --quiet $chart
 [[ $(sed -n 's/^appVersion: //p' $chart/Chart.yaml) == $(sed -n 's/^version = "\(.*\)"/\1/p' Cargo.toml) ]] || fail "appVersion in Chart.yaml is not the version in Cargo.toml"
-helm template emqx $chart | diff deploy/kubernetes/emqx.yaml - || fail "run: helm template emqx $chart >deploy/kubernetes/emqx.yaml"
+helm template emqx $chart | diff -B deploy/kubernetes/emqx.yaml - || fail "run: helm template emqx $chart >deploy/kubernetes/emqx.yaml"
 "$tools/bin/kubectl" kustomize deploy/kubernetes >"$DIR/manifests.yaml"
 valid "$DIR/manifests.yaml"
 

@@ -28,14 +28,18 @@ got=$(device -W 2 2>/dev/null || true)
 [[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
 
 echo "-- a queue that fills the disk, through restarts"
-head -c 200000 /dev/zero >"$DIR/large"
-taken=$(on s1 mosquitto_pub -h "$(mqtt_host)" -V 5 -q 1 -t t -f "$DIR/large" --repeat 500 -d 2>&1 | grep -c 'PUBACK.*RC:0')
+# Each message begins with its number, as a refused one may arrive too (docs/operate/sessions.md).
+head -c 200000 /dev/zero | tr '\0' x >"$DIR/large"
+on s1 bash -c 'for n in $(seq 500); do
+	{ printf %03d "$n"; cat "$2"; } | mosquitto_pub -h "$1" -V 5 -q 1 -t t -s -d 2>&1 | grep "PUBACK.*RC:0" >/dev/null && printf "%03d\n" "$n"
+done; true' - "$(mqtt_host)" "$DIR/large" >"$DIR/taken"
+taken=$(wc -l <"$DIR/taken")
 ((taken > 150 && taken < 300)) || fail "$taken messages of 200 kB were taken on a disk of 100 MiB"
 until_ok 10 has_alarm
 stop s1 && start s1
 echo "-- another program takes the rest of the disk"
 cat /dev/zero >"$disk/fill" 2>/dev/null || true
-got=$(device -F %l -W 8 2>/dev/null | grep -c 200000) || true
+got=$(device -W 8 2>/dev/null | cut -c 1-3 | sort -u | grep -cxFf "$DIR/taken") || true
 ((got == taken)) || fail "the consumer got $got of $taken messages"
 journal_is_short() { (($(du -sm "$disk/replica" | cut -f1) < 20)); }
 until_ok 20 journal_is_short
