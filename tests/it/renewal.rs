@@ -131,4 +131,7 @@ fn authorities_and_revocation_lists_follow_their_files() {
     until("the lists count", || admitted() == [false, true, false]);
     fs::write(&root.file, [&root.file, &other.file].map(|file| fs::read(file).unwrap()).concat()).unwrap();
     until("the authority counts", || admitted() == [false, true, true]);
+    fs::write(node.root.join("etc/server-key.pem"), "").unwrap();
+    fs::write(&lists, root.revoke(&[71, 72]) + &other.revoke(&[])).unwrap();
+    until("a list counts while the key is invalid", || admitted() == [false, false, true]);
 }

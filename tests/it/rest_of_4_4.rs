@@ -106,6 +106,7 @@ fn each_right_of_a_list_has_a_result_of_its_own() {
         (right("topic", json!("#/a")), "{error,bad_topic}"),
         (right("username", json!("")), "{error,login}"),
         (right("username", json!(null)), "{error,login}"),
+        (json!({"user": "joe", "topic": "t", "action": "pub", "access": "allow"}), "{error,login}"),
         (json!(7), "{error,topic}"),
         (right("topic", json!("last")), "ok"),
     ];

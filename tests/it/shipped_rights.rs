@@ -45,9 +45,10 @@ fn is_tolerated_until_it_has_worked(name: &str, lines: &str, key: &str, mut set_
     until("the alarm ends without the line", || !alarms(&node).contains(&key));
 
     reload(&node, &text);
-    assert_eq!(attempt(&node, "closed"), "denied");
+    assert_eq!(client.publish_with("closed", "x", 1, false, vec![]), 0x87);
     set_answering(true);
     until("the back end decides", || attempt(&node, "closed") == "allowed");
+    assert_eq!(publish(client, "closed"), "allowed", "the verdict of the other sources has left the cache");
     until("the alarm ends", || !alarms(&node).contains(&key));
     set_answering(false);
     assert_eq!(attempt(&node, "a"), REFUSED);

@@ -145,7 +145,7 @@ impl<D: Database> Sql<D> {
             [] => Ok(false),
             [row] if row.len() == 1 => match &row[0] {
                 value if *value == D::SUPERUSER => Ok(true),
-                Value::Decimal(digits) if digits == "1" => Ok(true),
+                Value::Decimal(digits) if digits == "1" && D::SUPERUSER == Value::Integer(1) => Ok(true),
                 // As in 4.4, a value of another type gives no rights.
                 value if value.number() == Some(1) => {
                     let why = format!(
@@ -197,7 +197,7 @@ fn stored_password(table: &Table, names_columns: bool) -> Result<Option<HashAndS
     }
     let column = |index: usize| table.columns.get(index).map_or("", String::as_str);
     // With `select count(*)` everybody would have the password 0.
-    if matches!(row[0], Value::Integer(_)) {
+    if matches!(row[0], Value::Integer(_) | Value::Decimal(_)) {
         return Err(format!("the column {} must be text or bytes, but has another type", column(0)));
     }
     let salt = row.get(1).map_or(Ok(None), |salt| salt.bytes(column(1)))?;

@@ -123,7 +123,14 @@ impl AccessControl {
         for source in &settings.back_ends.all {
             match opened.iter().find(|new| new.name() == source.name) {
                 Some(new) => {
-                    let trial = |line| shipped_rights::Trial::new(new, line, &settings.node.data_dir);
+                    let trial = |line| {
+                        shipped_rights::Trial::new(
+                            new,
+                            line,
+                            &settings.node.data_dir,
+                            current.version.clone(),
+                        )
+                    };
                     all.push(self.asking()?.open(new.clone(), source.shipped_rights().and_then(trial)));
                 }
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),

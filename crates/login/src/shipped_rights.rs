@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
 use broker::access::{Operation, Verdict};
 use config::ShippedLine;
@@ -24,6 +24,8 @@ pub(crate) struct Trial {
     /// An empty file that records the first answer.
     marker: PathBuf,
     is_answered: AtomicBool,
+    /// The version of all rights. A new one empties the caches of the clients.
+    rights_version: Arc<AtomicU32>,
     first_error: Mutex<Option<String>>,
 }
 
@@ -37,13 +39,19 @@ pub struct UnansweredRights {
 
 impl Trial {
     /// Returns `None` if the line was answered before, or if the disk cannot tell.
-    pub fn new(back_end: &Arc<dyn BackEnd>, line: ShippedLine, data_dir: &Path) -> Option<Trial> {
+    pub fn new(
+        back_end: &Arc<dyn BackEnd>,
+        line: ShippedLine,
+        data_dir: &Path,
+        rights_version: Arc<AtomicU32>,
+    ) -> Option<Trial> {
         let marker = data_dir.join(format!("{}.answered", line.key));
         matches!(marker.try_exists(), Ok(false)).then(|| Trial {
             gate: Gate::new(back_end.clone()),
             line,
             marker,
             is_answered: AtomicBool::new(false),
+            rights_version,
             first_error: Mutex::default(),
         })
     }
@@ -65,11 +73,17 @@ impl Trial {
             Ok(None) if !self.gate.back_end.looks_up_rights_of(client) => {}
             Ok(_) => {
                 self.is_answered.store(true, Ordering::Relaxed);
+                if self.first_error.lock().is_some() {
+                    // The other sources have decided in its place so far.
+                    self.rights_version.fetch_add(1, Ordering::Release);
+                }
                 if let Err(error) = self.write_marker() {
                     let file = self.marker.display();
                     tracing::error!(%file, %error, "the first answer about rights cannot be recorded");
                 }
             }
+            // The unusable rows of this client may be denials. They do not end the trial, or one client could lock out all.
+            Err(Fault::BadAnswer(_)) => {}
             Err(fault) => {
                 self.first_error.lock().get_or_insert_with(|| fault.why().to_owned());
                 return Ok(None);

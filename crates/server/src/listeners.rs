@@ -21,7 +21,7 @@ use crate::ready::{Ready, StartError};
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 use crate::tls::TlsError;
 use crate::tls::client_auth::RevocationLists;
-use crate::tls::listener::{ListenerTls, OcspStapling, ServerTls};
+use crate::tls::listener::{ListenerTls, OcspStapling};
 use crate::tls::watch;
 use config::{ListenAddress, Protocol, Settings};
 pub(crate) use settings::UnusableListeners;
@@ -300,7 +300,7 @@ impl Listeners {
         })
     }
 
-    /// Installs a revocation list that was fetched. Returns false if it is unusable; the previous one stays in force.
+    /// Installs a revocation list that was fetched. Returns false if a file of the listener is unusable.
     pub async fn update_revocation_list(&self, at: usize, url: &str, list: Vec<u8>) -> bool {
         let _changing = self.changing.lock().await;
         let Some(entry) = self.all.get(at) else { return true };
@@ -313,8 +313,7 @@ impl Listeners {
         let outcome = entry.read_certificates().await;
         if let Err(why) = &outcome {
             let (shown, _) = config::value::without_login(url);
-            tracing::warn!(listener = %entry.listener.id, url = shown, %why, "a revocation list does not count");
-            revoked.fetched.put(url, before);
+            tracing::warn!(listener = %entry.listener.id, url = shown, %why, "a revocation list may not count, as a file cannot be used");
         }
         outcome.is_ok()
     }
@@ -420,18 +419,22 @@ impl Entry {
         Some(ListenerTls { psk: self.psk.lock().clone(), ..self.tls.clone()? })
     }
 
-    /// Reloads the certificates for new clients. If files are unusable, nothing changes.
+    /// Reloads the certificates for new clients. The old contents of unusable files stay in use.
     async fn read_certificates(&self) -> Result<(), String> {
         let (Some(files), Some(current)) = (self.current_tls(), &self.listener.tls) else { return Ok(()) };
         let is_quic = self.quic.is_some();
         // Revocation lists can be large and must not block the control thread.
         let id = self.listener.id.clone();
-        let read =
-            tokio::task::spawn_blocking(move || (files.config(is_quic), certificates(&id, &files))).await;
-        let (config, certificates) = read.map_err(|why| why.to_string())?;
-        let config: ServerTls = config.map_err(|why| why.to_string())?;
-        current.store(Some(Arc::new(config)));
-        *self.certificates.lock() = certificates;
+        let read = move || match files.config(is_quic) {
+            Ok(config) => (Some(config), Ok(certificates(&id, &files))),
+            Err(why) => (files.config_with_last_certificates(is_quic), Err(why.to_string())),
+        };
+        let (config, certificates) =
+            tokio::task::spawn_blocking(read).await.map_err(|why| why.to_string())?;
+        if let Some(config) = config {
+            current.store(Some(Arc::new(config)));
+        }
+        *self.certificates.lock() = certificates?;
         Ok(())
     }
 

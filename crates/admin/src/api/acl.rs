@@ -180,7 +180,12 @@ fn is_for_all(item: &Value) -> bool {
 fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
     let text = |name: &str| item[name].as_str().unwrap_or_default();
     let has_holder = is_for_all(item) || is_name(text("clientid")) || is_name(text("username"));
+    // A misspelt `username` or `clientid` must not give the right to everybody.
+    let is_misspelt =
+        |name: &String| ["user", "client", "login", "who"].iter().any(|it| name.to_lowercase().contains(it));
+    let means_one = is_for_all(item) && item.as_object().is_some_and(|fields| fields.keys().any(is_misspelt));
     let checks = [
+        (!means_one, "login", "the field for the name is username or clientid"),
         (has_holder, "login", "a name of 1 to 65535 bytes without NUL is needed"),
         (!text("topic").is_empty(), "topic", "a topic filter is needed"),
         (["pub", "sub", "pubsub"].contains(&text("action")), "action", "action is pub, sub or pubsub"),

@@ -216,7 +216,11 @@ fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap
 fn fields_as_text(body: &[u8]) -> Vec<(String, String)> {
     let fields: serde_json::Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    fields.into_iter().map(|(name, value)| (name, text(value))).collect()
+    fields
+        .into_iter()
+        .filter(|(_, value)| !value.is_null())
+        .map(|(name, value)| (name, text(value)))
+        .collect()
 }
 
 /// Escapes line ends and tabs inside of strings. Shell scripts put them there, and 4.4 accepts that.

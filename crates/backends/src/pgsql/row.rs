@@ -11,6 +11,10 @@ const BYTEA: Oid = 17;
 const INT8: Oid = 20;
 const INT2: Oid = 21;
 const INT4: Oid = 23;
+const FLOAT4: Oid = 700;
+const FLOAT8: Oid = 701;
+const NUMERIC: Oid = 1700;
+const VOID: Oid = 2278;
 
 /// Returns the values of a row whose columns have these types; `None`: it is malformed.
 pub fn values(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
@@ -27,6 +31,9 @@ fn value(kind: Oid, text: &[u8]) -> Option<Value> {
     Some(match kind {
         BOOL => Value::Boolean(text == b"t"),
         INT2 | INT4 | INT8 => Value::Integer(str::from_utf8(text).ok()?.parse().ok()?),
+        FLOAT4 | FLOAT8 | NUMERIC => Value::Decimal(str::from_utf8(text).ok()?.into()),
+        // Its empty text would be a password.
+        VOID => Value::Null,
         BYTEA => Value::of_bytes(bytea(text)?),
         _ => Value::of_bytes(text.to_vec()),
     })

@@ -7,7 +7,7 @@ pub enum Value {
     Null,
     Boolean(bool),
     Integer(i64),
-    /// The digits of MySQL's `decimal`.
+    /// The digits of another number.
     Decimal(String),
     Text(String),
     /// Bytes that are not UTF-8.

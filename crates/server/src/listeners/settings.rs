@@ -170,5 +170,6 @@ pub(super) fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Re
         psk: from.psk.clone(),
         refuse_weak: from.refuse_weak,
         client_auth,
+        last_valid: Arc::default(),
     })
 }

@@ -11,6 +11,7 @@ use super::{TlsError, ffi};
 use config::text_file;
 
 /// A certificate of a listener with its chain and key. The certificate itself comes first in the chain.
+#[derive(Clone, Debug)]
 pub struct ServerCertificate {
     pub chain: Vec<X509>,
     pub key: PKey<Private>,

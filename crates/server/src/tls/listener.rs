@@ -45,6 +45,8 @@ pub struct ListenerTls {
     pub stapled: Option<OcspStapling>,
     /// Rules for client certificates; `None`: clients need none.
     pub client_auth: Option<ClientAuth>,
+    /// The certificates of the last configuration.
+    pub last_valid: Arc<Mutex<Option<Vec<ServerCertificate>>>>,
 }
 
 /// Settings of OCSP stapling, and the last response.
@@ -116,9 +118,28 @@ impl ListenerTls {
     pub fn config(&self, is_quic: bool) -> Result<ServerTls, TlsError> {
         // Check the settings first: an operator cannot repair them by replacing files.
         let suites = Suites::new(self)?;
-        let files = self.read()?;
-        let first = files.own.first().map(|own| own.chain[0].clone());
-        let rustls = rustls_config::new(self, &suites, &files);
+        self.config_with(self.read_own()?, &suites, is_quic)
+    }
+
+    /// Makes a configuration with the last valid certificates, and the other files as they are now. A renewal that is stuck must
+    /// not hold up revocations.
+    pub fn config_with_last_certificates(&self, is_quic: bool) -> Option<ServerTls> {
+        let own = self.last_valid.lock().clone()?;
+        self.config_with(own, &Suites::new(self).ok()?, is_quic).ok()
+    }
+
+    fn config_with(
+        &self,
+        own: Vec<ServerCertificate>,
+        suites: &Suites,
+        is_quic: bool,
+    ) -> Result<ServerTls, TlsError> {
+        let files = Files {
+            own: own.clone(),
+            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
+            keys: self.psk.as_ref().map(Keys::read).transpose()?,
+        };
+        let rustls = rustls_config::new(self, suites, &files);
         let config = if is_quic {
             let mut config = rustls?;
             config.alpn_protocols = vec![crate::quic::ALPN.into()];
@@ -128,12 +149,13 @@ impl ListenerTls {
             let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
             ServerTls::Stream(Arc::new(StreamTls {
                 rustls,
-                openssl: openssl_config::new(self, &suites, files)?,
+                openssl: openssl_config::new(self, suites, files)?,
             }))
         };
         if let Some(stapled) = &self.stapled {
-            stapled.staple.certificate.send_replace(first);
+            stapled.staple.certificate.send_replace(own.first().map(|first| first.chain[0].clone()));
         }
+        *self.last_valid.lock() = Some(own);
         Ok(config)
     }
 
@@ -153,7 +175,7 @@ impl ListenerTls {
         self.resumption && self.client_auth.is_none()
     }
 
-    fn read(&self) -> Result<Files, TlsError> {
+    fn read_own(&self) -> Result<Vec<ServerCertificate>, TlsError> {
         let password = self.password.as_ref().map(Secret::reveal);
         // Without `verify_peer` the authorities only complete the chains, so an unusable file is ignored.
         let authorities = self.cacertfile.as_ref().and_then(|file| chain(file).ok()).unwrap_or_default();
@@ -161,11 +183,7 @@ impl ListenerTls {
             .certificates
             .iter()
             .map(|(cert, key)| ServerCertificate::read(cert, key, password, &authorities));
-        Ok(Files {
-            own: own.collect::<Result<_, _>>()?,
-            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
-            keys: self.psk.as_ref().map(Keys::read).transpose()?,
-        })
+        own.collect()
     }
 
     /// Returns the names in `ciphers` that are no supported cipher suite.

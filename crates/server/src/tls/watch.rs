@@ -25,6 +25,8 @@ async fn next_look(files: Vec<PathBuf>) -> FileVersions {
 pub fn report(listener: &str, outcome: Result<(), String>) {
     match outcome {
         Ok(()) => tracing::info!(listener, "changed TLS files are in use"),
-        Err(why) => tracing::warn!(listener, why, "changed TLS files cannot be used, and nothing changes"),
+        Err(why) => {
+            tracing::warn!(listener, why, "changed TLS files cannot be used, and the old ones stay in use")
+        }
     }
 }
