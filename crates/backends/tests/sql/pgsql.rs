@@ -295,7 +295,7 @@ async fn check_types(server: &Server, port: u16) {
         ("select false, null, 7::bigint, null, 2::real, 'a'", "deny"),
         ("select b'1', '127.0.0.1'::inet, null, null, '3'::char(2), 'a'", "allow"),
         ("select 1, '127.0.0.0/8'::cidr, null, null, 3, 'a'::bytea", "allow"),
-        ("select 1, null, '7', null, 2.5, 'a'", "access = \"2.5\""),
+        ("select 1, null, '7', null, 2.5, 'a'", "access = 2.5"),
         ("select 1, null, '7', null, 3, decode('ff', 'hex')", "the column topic is not UTF-8"),
     ];
     check_rights(PLUGIN, &lines, &rights).await;

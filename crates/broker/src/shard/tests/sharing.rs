@@ -248,7 +248,8 @@ fn a_group_message_for_a_member_that_moves_is_not_lost_when_it_unsubscribes_or_e
             harness.unsubscribe(new, "$share/g/t");
         }
         harness.wait(2_000);
-        assert_eq!(harness.payloads(if ends { heir } else { new }), ["x"], "{ends}");
+        assert_eq!(harness.payloads(heir), ["x"], "{ends}");
+        assert!(ends || harness.payloads(new).is_empty(), "the member that has left gets no copy");
     }
 }
 
