@@ -246,7 +246,7 @@ impl Shard {
         }
     }
 
-    /// Reports the messages that end with a session. Those of shared groups go to other members.
+    /// Reports the messages that end with a session. Messages of shared groups go to other members.
     fn report_abandoned(&mut self, slot: u32) {
         let client = &self.clients[slot];
         if let State::Disconnected(kept) = &client.state {

@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use super::Operator;
 use super::ask::Question;
 
-/// Time limit for the other nodes. Those of earlier versions never answer.
+/// Time limit for the other nodes. Nodes of earlier versions never answer.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Searches for unknown keys at a time. Anybody can send such a key.

@@ -104,7 +104,7 @@ impl Lanes {
 }
 
 impl DataLane {
-    /// The number of messages that wait for sessions of a silent peer. Those of QoS 1 for shared groups go to other members.
+    /// The number of messages that wait for sessions of a silent peer. QoS 1 messages of shared groups go to other members.
     pub(super) fn kept_messages(&self) -> u64 {
         if self.absence != Some(Absence::OutOfReach) {
             return 0;
