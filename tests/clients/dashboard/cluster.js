@@ -16,6 +16,8 @@ async function warns(at, ...texts) {
 await step("the replicas are shown with their roles, and the doctor examines the links", async () => {
   await open("cluster");
   for (const name of ["Leader", "Voter"]) await page.getByRole("cell", { name, exact: true }).waitFor();
+  // The alarm about the messages that an earlier step has dropped lasts for some seconds.
+  await until(async () => !JSON.stringify(await get("alarms/activated")).includes("messages_"));
   await click("Examine");
   await shows(/All \d+ checks are fine/);
 });
