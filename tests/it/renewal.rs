@@ -121,7 +121,7 @@ fn authorities_and_revocation_lists_follow_their_files() {
     let (node, root) = node_with_client_auth(&[("crlfile", "etc/lists.pem")]);
     let lists = node.root.join("etc/lists.pem");
     fs::write(&lists, root.revoke(&[72])).unwrap();
-    until("it opens", || node.console().contains("Alarm listener_closed is deactivated"));
+    until("it opens", || std::net::TcpStream::connect(("127.0.0.1", node.port(2))).is_ok());
     let other = Authority::new(&node.root, "other");
     let [first, second] = numbered(&root);
     let clients = [first, second, config(&root.file, &other.issue("guest", &[]))];
