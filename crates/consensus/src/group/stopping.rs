@@ -30,8 +30,13 @@ impl<M: Machine, T> Group<M, T> {
             let status = self.peers.status(node, now.at);
             status.is_some_and(|status| status.regard.map_or(may_go, |regard| regard.consent >= needed))
         };
+        // The leader may count on a voter whose death only this node has noticed.
+        let is_mistaken = |leader| {
+            let has_consented = self.peers.last_status(leader).is_some_and(|status| status.regard.is_some());
+            has_consented && 2 * running.clone().count() <= voters.len()
+        };
         let is_released = || {
-            self.leader(now).is_some_and(|leader| gives(leader, Consent::Granted))
+            self.leader(now).is_some_and(|leader| gives(leader, Consent::Granted) && !is_mistaken(leader))
                 && running.clone().all(|node| gives(node, Consent::Heard))
         };
         self.proposals.waiting.is_empty() && (!has_successor || is_released())
