@@ -355,6 +355,10 @@ pub struct Broker {
     pub enable_session_registry: bool,
     /// Nodes that vote on replicated sessions.
     pub session_replicas: usize,
+    /// Time after which one of two nodes goes on alone.
+    pub session_alone_after: Option<Duration>,
+    /// Bytes a second for nodes that catch up.
+    pub session_move_rate: Option<u64>,
     /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
     pub session_quorum_wait: Duration,
     /// Strategy of shared groups.

@@ -131,6 +131,12 @@ zone! {
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = limit, Integer,
             "zone.$name.max_mqueue_len" = "1000" ships "zone.external.max_mqueue_len = 1000" "zone.internal.max_mqueue_len = 10000";
+        /// Maximum size of the messages in that queue; 0 is no limit.
+        max_mqueue_bytes: Option<u64> = size_limit, ByteSize,
+            "zone.$name.max_mqueue_bytes" = "0";
+        /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
+        mqueue_overflow: Overflow = overflow, OneOf(&["drop_oldest", "refuse"]),
+            "zone.$name.mqueue_overflow" = "drop_oldest";
         /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
         /// first.
         mqueue_priorities: Vec<(String, u8)> = priorities, Text,
@@ -287,6 +293,15 @@ pub enum SessionDurability {
     Quorum,
 }
 
+/// Reaction of a full queue to a further message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overflow {
+    /// The oldest message is dropped.
+    DropOldest,
+    /// The publisher is refused.
+    Refuse,
+}
+
 /// Reaction to a packet that an access rule denies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum DenyAction {
@@ -417,6 +432,10 @@ fn limit(text: &str) -> Result<Option<usize>, String> {
     Ok(Some(number(text)?).filter(|number| *number > 0))
 }
 
+fn size_limit(text: &str) -> Result<Option<u64>, String> {
+    Ok(Some(value::byte_size(text)?).filter(|bytes| *bytes > 0))
+}
+
 /// A limit of packet identifiers, of which MQTT has 65,535.
 fn packet_ids(text: &str) -> Result<Option<u16>, String> {
     let number: u32 = number(text)?;
@@ -466,6 +485,10 @@ fn session_durability(text: &str) -> Result<SessionDurability, String> {
         "quorum" => SessionDurability::Quorum,
         _ => SessionDurability::Memory,
     })
+}
+
+fn overflow(text: &str) -> Result<Overflow, String> {
+    Ok(if text == "refuse" { Overflow::Refuse } else { Overflow::DropOldest })
 }
 
 fn deny_action(text: &str) -> Result<DenyAction, String> {

@@ -138,6 +138,9 @@ pub(super) fn broker(reader: &mut Reader) -> Broker {
         sys_heartbeat: reader.duration("broker.sys_heartbeat"),
         enable_session_registry: reader.flag("broker.enable_session_registry"),
         session_replicas: reader.string("mqtt.session_replicas").parse().unwrap_or(3),
+        session_alone_after: (reader.string("mqtt.session_alone_after") != "off")
+            .then(|| reader.duration("mqtt.session_alone_after")),
+        session_move_rate: reader.size("mqtt.session_move_rate").filter(|rate| *rate > 0),
         session_quorum_wait: reader.duration("mqtt.session_quorum_wait"),
         shared_strategy: strategy(&reader.string("broker.shared_subscription_strategy")),
         shared_strategy_of: of_group,

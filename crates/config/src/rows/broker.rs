@@ -45,6 +45,11 @@ pub(super) const ROWS: &[Row] = rows! {
     /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
     /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
     "mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3";
+    /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
+    /// for the other node.
+    "mqtt.session_alone_after": DurationOr["off"] = "off";
+    /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
+    "mqtt.session_move_rate": ByteSize = "100MB";
     "broker.session_locking_strategy": OneOf["local", "leader", "quorum", "all"] = "quorum" ships "quorum" => NoEffect("a client id has one home; nothing is locked");
     /// Choice of the member of a shared group that gets a message.
     "broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin" ships "random";
