@@ -21,7 +21,8 @@ emqxLoadedModules: ""
 # Restarts the pods, one by one, when their configuration changes.
 recreatePods: true
 
-# Retained messages, users, rights and bans, which every pod stores.
+# Persistent sessions with their queues, retained messages, users, rights and bans, which every pod stores. One queue may have 1 GB.
+# Choose the size at the installation: `helm upgrade` cannot change it.
 persistence:
   enabled: true
   size: 1Gi

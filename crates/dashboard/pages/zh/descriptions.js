@@ -143,6 +143,9 @@ export const descriptions = {
     "未设 clean session 的 MQTT 3.1 或 3.1.1 客户端断开后，会话保留的时间。",
   "Maximum number of messages in the queue of an absent or slow client; 0 is no limit.":
     "离线或慢速客户端的队列长度上限；0 表示不限。",
+  "Maximum size of the messages in that queue; 0 is no limit.": "该队列中消息的总大小上限；0 表示不限。",
+  "Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.":
+    "队列已满时的处理方式：丢弃最旧的消息，或拒绝发布者。只有 `quorum` 会话可以拒绝。",
   "Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered first.":
     "队列中主题的优先级，如 `topic/1=10,topic/2=8`。优先级高的先投递。",
   "Place of topics without a priority: before or after all others.": "未设优先级的主题排在最前还是最后。",
@@ -269,6 +272,10 @@ export const descriptions = {
     "在所有节点上查找客户端 ID，使客户端从任一节点都能找到会话。off：只在本节点查找。",
   "Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.":
     "`mqtt.session_durability = quorum` 时参与投票的节点数（集群足够大时）。须过半运行：3 个可容忍丢失 1 个，5 个可容忍 2 个。其他节点保存副本但不投票。",
+  "Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits for the other node.":
+    "双节点集群中，一个节点等待多久后独自继续提供复制会话。此后消息可能重复。`off` 表示一直等待另一个节点。",
+  "Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.":
+    "节点每秒从磁盘发给正在追赶的节点的字节数，不含新消息；0 表示不限。",
   "Choice of the member of a shared group that gets a message.": "共享组中选择接收成员的策略。",
   "`broker.shared_subscription_strategy` for one group.": "单个组的 `broker.shared_subscription_strategy`。",
   "Sends a QoS 1 or 2 message for a shared group to a member that is connected and has room in its queue, if there is one.":
