@@ -3,7 +3,7 @@
 use std::net::TcpStream;
 
 use crate::carriers::{client_config, tls};
-use crate::node::{Node, until};
+use crate::node::{Node, sessions_of_4_4, until};
 
 /// `check_conf` refuses these lines, and its message contains all of these texts.
 fn refused(lines: &[&str], texts: &[&str]) {
@@ -193,6 +193,30 @@ fn a_missing_login_plugin_is_an_error() {
     std::fs::write(&plugins, "{emqx_exhook, true}.\n{emqx_auth_mnesia, true}.\n").expect("written");
     node.emqx(&["check_conf"]).has("emqx_exhook is switched on and not available").fails();
     node.emqx(&["start"]).has("emqx_exhook is switched on and not available").fails();
+}
+
+#[test]
+fn check_conf_names_the_risks_of_a_file_without_the_lines_for_sessions() {
+    let node = Node::new();
+    let has_no_warning = || {
+        let said = node.emqx(&["check_conf"]);
+        assert!(!said.ok().contains("WARNING"), "{said:?}");
+    };
+    has_no_warning();
+    sessions_of_4_4(&node);
+    let said = node.emqx(&["check_conf"]);
+    said.has("a restart loses persistent sessions and their acknowledged messages")
+        .has("zone external drops its oldest messages beyond 1000,")
+        .has("zone internal drops its oldest messages beyond 10000,");
+    let warnings = said.ok().lines().filter(|line| line.starts_with("WARNING"));
+    warnings.flat_map(|line| line.split('`').skip(1).step_by(2)).for_each(|advice| node.line(advice));
+    has_no_warning();
+
+    node.set("zone.external.mqueue_overflow", "refuse");
+    node.set("zone.internal.session_durability", "memory");
+    has_no_warning();
+    node.set("zone.internal.mqueue_overflow", "refuse");
+    node.emqx(&["check_conf"]).has("zone.internal.mqueue_overflow = refuse has no effect").ok();
 }
 
 #[test]

@@ -405,6 +405,23 @@ pub fn status_line(running: &[&Node], stopped: &[&Node]) -> String {
     }
 }
 
+/// Replaces the shipped lines for sessions by those of EMQ X 4.4: sessions are in memory, and a queue has 1,000 messages.
+pub fn sessions_of_4_4(node: &Node) {
+    let mut text = fs::read_to_string(node.conf()).expect("the release has etc/emqx.conf");
+    for (shipped, old) in [
+        ("mqtt.session_durability = quorum", ""),
+        ("mqtt.session_alone_after = 10s", ""),
+        ("zone.external.max_mqueue_bytes = 1GB", ""),
+        ("zone.internal.max_mqueue_bytes = 1GB", ""),
+        ("zone.external.max_mqueue_len = 0", "zone.external.max_mqueue_len = 1000"),
+        ("zone.internal.max_mqueue_len = 0", "zone.internal.max_mqueue_len = 10000"),
+    ] {
+        assert!(text.contains(shipped), "{shipped} is not shipped");
+        text = text.replacen(shipped, old, 1);
+    }
+    fs::write(node.conf(), text).expect("etc/emqx.conf can be written");
+}
+
 /// Starts a cluster of `n` nodes.
 pub fn cluster(n: usize) -> Vec<Node> {
     cluster_with(n, |_| {})

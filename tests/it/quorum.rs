@@ -16,10 +16,11 @@ use std::ops::RangeInclusive;
 use serde_json::Value;
 
 use crate::client::{Client, Packet};
-use crate::node::{Node, cluster_with, until};
+use crate::node::{Node, cluster_with, sessions_of_4_4, until};
 
 fn replicating(node: &Node) {
     node.set("mqtt.session_durability", "quorum");
+    node.set("mqtt.session_alone_after", "off");
 }
 
 /// Starts a cluster whose first node is the leader.

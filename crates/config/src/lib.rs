@@ -16,6 +16,7 @@ mod read;
 #[cfg(test)]
 mod reference;
 mod rows;
+mod session_risks;
 mod settings;
 pub mod shipped;
 pub mod ssl_dist;
@@ -40,7 +41,9 @@ pub use switches::{Switch, SwitchFile, Switches};
 pub use table::{Effect, Group, Kind, Row};
 pub use value::{ListenAddress, Rate, Secret};
 pub use values::Values;
-pub use zone::{Anonymous, DefaultPriority, DenyAction, Overflow, QueueLimit, SessionDurability, Verdict, Zone};
+pub use zone::{
+    Anonymous, DefaultPriority, DenyAction, Overflow, QueueLimit, SessionDurability, Verdict, Zone,
+};
 
 /// Returns true if these are the cipher suites of the shipped files.
 pub fn are_shipped_ciphers(names: &[String]) -> bool {

@@ -143,7 +143,7 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
 }
 
 #[test]
-fn an_unmodified_configuration_of_4_4_is_accepted_and_opens_its_listeners() {
+fn the_shipped_configuration_is_accepted_and_opens_its_listeners() {
     let lines = |group: &str| -> String {
         shipped(group).iter().map(|(key, value)| format!("## as shipped\n{key} = {value}\n\n")).collect()
     };
@@ -176,11 +176,18 @@ fn an_unmodified_configuration_of_4_4_is_accepted_and_opens_its_listeners() {
     );
     assert_eq!((zone.allow_anonymous, zone.enable_acl, zone.enable_ban), (Anonymous::Allow, true, true));
     assert_eq!(zone.mqueue_default_priority, DefaultPriority::Highest);
-    assert_eq!(**zone, Zone::default());
+    let durable = Zone {
+        session_durability: crate::SessionDurability::Quorum,
+        max_mqueue_len: None,
+        max_mqueue_bytes: Some(1 << 30),
+        ..Zone::default()
+    };
+    assert_eq!(**zone, durable);
+    assert_eq!(settings.broker.session_alone_after, Some(Duration::from_secs(10)));
     let inner = &settings.listeners[1].zone;
     assert_eq!(
-        (inner.max_inflight, inner.max_mqueue_len, inner.bypass_auth_plugins),
-        (Some(128), Some(10_000), true)
+        (inner.max_inflight, inner.max_mqueue_len, inner.max_mqueue_bytes, inner.bypass_auth_plugins),
+        (Some(128), None, Some(1 << 30), true)
     );
     assert_eq!(settings.broker.shared_strategy, SharedStrategy::Random);
     assert_eq!(settings.access.flapping, (30, Duration::from_secs(60), Duration::from_secs(300)));
@@ -190,7 +197,21 @@ fn an_unmodified_configuration_of_4_4_is_accepted_and_opens_its_listeners() {
 }
 
 #[test]
-fn the_files_of_a_release_have_exactly_the_active_lines_of_4_4() {
+fn a_file_without_lines_for_sessions_means_those_of_4_4() {
+    let lines = shipped("core")
+        .into_iter()
+        .filter(|(key, _)| !key.starts_with("mqtt.session_") && !key.contains("max_mqueue"));
+    let text: String = lines.map(|(key, value)| format!("{key} = {value}\n")).collect();
+    let settings = Installation::with(&text).settings(&[]);
+    let zone = &settings.listeners[0].zone;
+    assert_eq!(**zone, Zone::default());
+    assert_eq!(zone.session_durability, crate::SessionDurability::Memory);
+    assert_eq!((zone.max_mqueue_len, zone.max_mqueue_bytes), (Some(1000), None));
+    assert_eq!(settings.broker.session_alone_after, None);
+}
+
+#[test]
+fn the_files_of_a_release_have_exactly_the_shipped_lines() {
     let active = |path: &str| -> BTreeSet<(String, String)> {
         let text = fs::read_to_string(repository().join("release").join(path)).unwrap();
         let lines = input::lines(&text, path);

@@ -130,10 +130,10 @@ zone! {
             "zone.$name.session_expiry_interval" = "2h" ships "zone.external.session_expiry_interval = 2h";
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
         max_mqueue_len: Option<usize> = limit, Integer,
-            "zone.$name.max_mqueue_len" = "1000" ships "zone.external.max_mqueue_len = 1000" "zone.internal.max_mqueue_len = 10000";
+            "zone.$name.max_mqueue_len" = "1000" ships "zone.external.max_mqueue_len = 0" "zone.internal.max_mqueue_len = 0";
         /// Maximum size of the messages in that queue; 0 is no limit.
         max_mqueue_bytes: Option<u64> = size_limit, ByteSize,
-            "zone.$name.max_mqueue_bytes" = "0";
+            "zone.$name.max_mqueue_bytes" = "0" ships "zone.external.max_mqueue_bytes = 1GB" "zone.internal.max_mqueue_bytes = 1GB";
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
         mqueue_overflow: Overflow = overflow, OneOf(&["drop_oldest", "refuse"]),
             "zone.$name.mqueue_overflow" = "drop_oldest";
@@ -230,7 +230,7 @@ zone! {
         /// acknowledged when it is there.
         session_durability: SessionDurability = session_durability, OneOf(&["memory", "local", "quorum"]),
             "zone.$name.session_durability"
-            else "mqtt.session_durability" = "memory";
+            else "mqtt.session_durability" = "memory" ships "quorum";
         /// Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its
         /// connection ends without the answer, so that it tries again.
         session_quorum_wait: Duration = duration, Kind::Duration,
@@ -353,14 +353,18 @@ impl Zone {
     }
 }
 
-/// The shipped lines for the zone `external`.
+/// The lines that EMQ X 4.4.19 ships for the zone `external`.
 struct Shipped;
+
+/// Settings that have their default in the files of EMQ X 4.4.19, and another value in those of FlockMQ.
+const CHANGED_SINCE_4_4: [&str; 3] =
+    ["mqtt.session_durability", "zone.$name.max_mqueue_len", "zone.$name.max_mqueue_bytes"];
 
 impl Source for Shipped {
     fn text(&self, declared: &'static str) -> Option<String> {
         let key = declared.replace("$name", "external");
         let line = row(declared).shipped_lines().find(|(name, _)| *name == key);
-        line.map(|(_, text)| text.to_owned())
+        line.filter(|_| !CHANGED_SINCE_4_4.contains(&declared)).map(|(_, text)| text.to_owned())
     }
 
     fn refuse(&mut self, declared: &'static str, why: &str) {
@@ -547,7 +551,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_is_the_shipped_zone_external() {
+    fn the_default_is_the_zone_external_of_4_4() {
         let zone = Zone::default();
         assert_eq!(
             (&*zone.name, zone.max_inflight, zone.max_awaiting_rel),

@@ -178,7 +178,8 @@ fn check_conf(install: &Install) -> ExitCode {
         Ok((settings, found)) => {
             let mut lines = vec![texts::conf_is_ok(&settings)];
             lines.extend(found.login);
-            lines.extend(found.warnings.iter().map(|line| format!("WARNING: {line}")));
+            let warnings = [found.warnings, settings.session_risks()].concat();
+            lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
             lines.extend(texts::without_effect(&settings, |key| settings.matters(key)));
             print(&lines.join("\n"));
             // The node would start, but without some of the listeners.

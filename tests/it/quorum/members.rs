@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::node::{cluster, copy_folder};
+use crate::node::copy_folder;
 
 #[test]
 fn two_nodes_restart_in_turn_without_a_refusal() {
@@ -82,7 +82,7 @@ fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away()
 
 #[test]
 fn a_node_without_the_setting_writes_to_the_sessions_of_the_others() {
-    let mut nodes = cluster(2);
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     nodes[0].stop();
     replicating(&nodes[0]);
     nodes[0].start();

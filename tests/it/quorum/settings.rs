@@ -42,6 +42,7 @@ fn a_single_voter_goes_on_without_its_learners() {
 #[test]
 fn one_zone_may_replicate_its_sessions_while_another_does_not() {
     let mut node = Node::new();
+    sessions_of_4_4(&node);
     node.set("zone.external.session_durability", "quorum");
     node.start();
     let internal =

@@ -1,11 +1,10 @@
 //! A running cluster switches from `memory` to `quorum`, node by node.
 
 use super::*;
-use crate::node::cluster;
 
 /// Each node has one absent session with three messages.
 fn with_sessions(count: usize) -> Vec<Node> {
-    let nodes = cluster(count);
+    let nodes = cluster_with(count, sessions_of_4_4);
     for (n, node) in nodes.iter().enumerate() {
         absent(node, &format!("device-{n}"), "t", 1);
     }
@@ -35,7 +34,7 @@ fn durable_adopt_replicates_all_sessions_before_any_node_restarts() {
 
 #[test]
 fn durable_adopt_fails_while_a_member_is_down() {
-    let mut nodes = cluster(2);
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     nodes[1].kill();
     assert!(nodes[0].ctl(&["durable", "adopt"]).fails().contains(&nodes[1].name));
 }
@@ -56,7 +55,7 @@ fn a_node_that_stops_for_the_switch_replicates_its_sessions_by_itself() {
 
 #[test]
 fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
-    let mut nodes = cluster(2);
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     absent(&nodes[1], "device", "t", 1);
     let (mut publisher, payload) = (nodes[1].client("publisher"), |n: u32| format!("{:>50000}", n / 3));
     (0..900).for_each(|n| publisher.publish("t", &payload(n), 1));

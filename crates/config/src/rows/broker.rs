@@ -47,7 +47,7 @@ pub(super) const ROWS: &[Row] = rows! {
     "mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3";
     /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
     /// for the other node.
-    "mqtt.session_alone_after": DurationOr["off"] = "off";
+    "mqtt.session_alone_after": DurationOr["off"] = "off" ships "10s";
     /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
     "mqtt.session_move_rate": ByteSize = "100MB";
     "broker.session_locking_strategy": OneOf["local", "leader", "quorum", "all"] = "quorum" ships "quorum" => NoEffect("a client id has one home; nothing is locked");

@@ -58,6 +58,7 @@ impl Report {
             }
             Err(why) => report.faults.extend(why.lines().map(&shown)),
         }
+        notes.extend(settings.session_risks());
         notes.extend(texts::without_effect(settings, |key| !settings.values.is_as_shipped(key)));
         report.notes.extend(notes.iter().map(|note| shown(note)));
         if settings.node.cookie == Secret::new("emqxsecretcookie".to_owned()) {
