@@ -90,7 +90,8 @@ named emqx-0.headless.iot.svc.cluster.local "${k8s[@]}" EMQX_CLUSTER__K8S__ADDRE
 echo "-- compose.yaml"
 export EMQX_NODE_COOKIE=a-secret
 docker-compose -f deploy/compose.yaml config >"$DIR/compose.yaml"
-for n in 1 2 3; do
+service() {
+	local n=$1
 	# The engine's DNS knows the names of the services.
 	container emqx$n s$n "$(/usr/bin/python3 - emqx$n "$DIR/compose.yaml" "$($NET addr s1)" "$($NET addr s2)" "$($NET addr s3)" <<-'T'
 		import json, sys, yaml
@@ -99,8 +100,21 @@ for n in 1 2 3; do
 		print(json.dumps(services[name] | {"extra_hosts": dict(zip(services, addresses))}))
 	T
 	)"
-done
+}
+for n in 1 2 3; do service $n; done
 three() { healthy emqx$1 && [[ $(inside emqx$1 emqx_ctl cluster status) == "$(status emqx@emqx1 emqx@emqx2 emqx@emqx3)" ]]; }
 for n in 1 2 3; do until_ok 30 three $n || fail "emqx$n is not in the cluster: $(cat "$DIR/emqx$n/said")"; done
 passes emqx1 s1 s3
+
+echo "-- new containers, one by one, keep the messages for a device"
+device() { $NET exec cli mosquitto_sub -h "$($NET addr s1)" -i device -c -q 1 -t orders "$@"; }
+device -E
+seq 1500 | $NET exec cli mosquitto_pub -h "$($NET addr s2)" -q 1 -t orders -l
+for n in 1 2 3; do
+	stops emqx$n
+	rm -r "$DIR/emqx$n"
+	service $n
+	until_ok 30 healthy emqx$n || fail "emqx$n is not healthy: $(cat "$DIR/emqx$n/said")"
+done
+[[ $(device -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
 for n in 1 2 3; do stops emqx$n; done

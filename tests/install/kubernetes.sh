@@ -131,7 +131,7 @@ run() {
 	done
 	# Kubernetes knows the address of a pod only when its containers start.
 	publish
-	for pod in "${@%=*}"; do until_ok 30 in_pod "$pod" startupProbe && until_ok 5 in_pod "$pod" readinessProbe; done
+	for pod in "${@%=*}"; do until_ok 30 in_pod "$pod" startupProbe && until_ok 30 in_pod "$pod" readinessProbe; done
 }
 # in_pod POD SCRIPT [ARGUMENT...] : runs a script that pod.py has made, in the container: a probe, a hook, or `exec COMMAND...`.
 in_pod() {
@@ -178,6 +178,8 @@ passes() {
 	echo "ok: a message from $1 to $2"
 }
 publish_until_gone() { client pub "$1" -t news -m "from $1"; gone "$2"; }
+device() { client sub "$1" -i device -c -t orders "${@:2}"; } # POD ARGUMENT...
+is_unready() { ! in_pod "$1" readinessProbe; }
 
 echo "-- kubectl apply -k deploy/kubernetes"
 api up fake
@@ -204,6 +206,15 @@ until_ok 10 $NET exec cli curl -fsS -u admin:a-secret "http://$(fqdn "" emqx-2):
 client pub emqx-0 -t state -r -m one
 keep one emqx-0 emqx-1 emqx-2
 
+echo "-- a rolling restart, while messages wait for a device"
+device emqx-2 -E
+seq 1500 | client pub emqx-0 -t orders -l
+for pod in emqx-2=s3 emqx-1=s2 emqx-0=s1; do
+	end ${pod%=*}
+	run $pod
+done
+members emqx-0 emqx-1 emqx-2
+
 echo "-- a container crashes, and is started again"
 crash emqx-1
 run emqx-1=s2
@@ -224,12 +235,14 @@ members emqx-0 emqx-1 emqx-2
 keep two emqx-2
 passes emqx-2 emqx-1
 
-echo "-- a network split: the probes succeed on both sides"
+echo "-- a network split: no pod is restarted, and only the majority gets clients"
+all_vote() { [[ $(in_pod emqx-1 exec emqx_ctl durable status | grep ^Voters:) == *emqx-0*emqx-1*emqx-2* ]]; }
+until_ok 30 all_vote
 $NET partition s1 s3,s4
 members emqx-0
-for pod in emqx-0 emqx-1; do
-	for probe in livenessProbe readinessProbe; do in_pod $pod $probe >/dev/null || fail "the $probe of $pod fails"; done
-done
+until_ok 15 is_unready emqx-0 || fail "a pod without a quorum is ready"
+until_ok 15 in_pod emqx-1 readinessProbe || fail "a pod of the majority is not ready"
+for pod in emqx-0 emqx-1; do in_pod $pod livenessProbe >/dev/null || fail "the livenessProbe of $pod fails"; done
 $NET heal
 
 echo "-- all pods end at once, and start at other addresses"
@@ -237,6 +250,7 @@ end emqx-0 emqx-1 emqx-2
 run emqx-0=s4 emqx-1=s1 emqx-2=s2
 members emqx-0 emqx-1 emqx-2
 keep two emqx-0 emqx-1 emqx-2
+[[ $(device emqx-1 -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
 # A pod that starts before any address is in the slices looks for Endpoints too, and does without them.
 ! grep -v -e '" 20[01] -$' -e '/endpoints/emqx-headless HTTP/1.1" 403 -$' "$K8S_DIR/log" || fail "discovery asks for more than the Role allows"
 

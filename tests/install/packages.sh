@@ -55,6 +55,7 @@ emqx_4_4() {
 	local tree=$DIR/4.4 conf=$DIR/4.4/etc/emqx scripts
 	mkdir -p "$tree"/{DEBIAN,usr/lib/{emqx/{bin,releases},systemd/system},var/{lib,log}/emqx} "$conf/certs"
 	dpkg-deb --fsys-tarfile "$DIR"/packages/new.deb | tar xO ./usr/share/emqx/etc/emqx.conf | grep -v '^#' >"$conf/emqx.conf"
+	sed -Ei '/^mqtt.session_|max_mqueue_bytes/d; s/(max_mqueue_len =) 0/\1 1000/' "$conf/emqx.conf"
 	echo '{allow, all}.' >"$conf/acl.conf"
 	openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost \
 		-keyout "$conf/certs/key.pem" -out "$conf/certs/cert.pem" 2>/dev/null

@@ -16,6 +16,11 @@ until_ok 10 on s1 sh -c './emqx ctl routes list | grep -q hello'
 on s1 mosquitto_pub -t hello/world -m hi
 wait $subscriber
 [[ $(cat "$DIR/got") == hi ]] || fail "the message did not arrive"
+on s1 mosquitto_sub -i device -c -q 1 -t orders -E
+on s1 mosquitto_pub -q 1 -t orders -m kept
+on s1 ./emqx stop
+on s1 env EMQX_NODE_NAME=emqx@s1.emqx.io ./emqx start
+prints kept on s1 mosquitto_sub -i device -c -q 1 -t orders -C 1 -W 20
 
 echo "-- s2: the archive"
 tools/dist.sh "$DIR/dist" >"$DIR/said" || fail "tools/dist.sh: $(cat "$DIR/said")"

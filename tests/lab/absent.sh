@@ -5,7 +5,7 @@ set -euo pipefail
 lab 3
 n1=emqx@s1.emqx.io n2=emqx@s2.emqx.io n3=emqx@s3.emqx.io
 # With one shard all publishers share the lanes.
-node s1 $n1 node.shards=1; node s2 $n2; node s3 $n3
+node s1 $n1 node.shards=1 "${IN_MEMORY[@]}"; node s2 $n2 "${IN_MEMORY[@]}"; node s3 $n3 "${IN_MEMORY[@]}"
 for h in s1 s2 s3; do start $h; done
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join $n1; done
 whole=$(status $n1 $n2 $n3)

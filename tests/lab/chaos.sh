@@ -16,7 +16,8 @@ round=0
 
 make_cluster() {
 	local h settings=(mqtt.session_durability="$DURABILITY" "${LOSSLESS[@]}")
-	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS")
+	# The checker allows no duplicates of QoS 2, which a node that goes on alone may cause.
+	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS" mqtt.session_alone_after=off)
 	cc -shared -fPIC -o "$DIR/faults.so" tests/it/{failing_sync,wrong_clock}.c -ldl
 	preload=$DIR/faults.so
 	for h in "${hosts[@]}"; do

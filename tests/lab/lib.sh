@@ -9,6 +9,8 @@ no_emqx_variables
 export LAB=fmq$$
 NET=tests/lab/net.sh
 DIR=$TARGET_DIR/lab/$$
+# Settings for tests of sessions in memory, as a file of EMQ X 4.4 has them.
+IN_MEMORY=(mqtt.session_durability=memory zone.external.max_mqueue_len=1000 zone.external.max_mqueue_bytes=0)
 
 skip() { echo "$*"; exit 77; }
 

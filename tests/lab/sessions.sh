@@ -4,7 +4,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3
 n1=emqx@s1.emqx.io n2=emqx@s2.emqx.io n3=emqx@s3.emqx.io
-node s1 $n1; node s2 $n2; node s3 $n3
+node s1 $n1 "${IN_MEMORY[@]}"; node s2 $n2 "${IN_MEMORY[@]}"; node s3 $n3 "${IN_MEMORY[@]}"
 for h in s1 s2 s3; do start $h; done
 says "Join the cluster successfully." ctl s2 cluster join $n1
 says "Join the cluster successfully." ctl s3 cluster join $n1

@@ -15,6 +15,8 @@ done
 began=$SECONDS
 start s1
 ((SECONDS - began <= 4)) || fail "a dead seed holds up the start: $((SECONDS - began)) s"
+# The silent seed may have the sessions of this cluster, so the node refuses QoS 1 until the operator decides.
+says "" ctl s1 durable found
 retain s1 of/s1 one
 start s2
 prints "$(status $s1 $s2)" ctl s2 cluster status

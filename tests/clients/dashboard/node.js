@@ -32,7 +32,7 @@ await step("settings show the changed lines, pending edits and broken files", as
   await shows("The nodes use the values in their files.", "zone.external.max_mqueue_len");
   // These are the lines of lib.sh and dashboard.sh.
   const changed = `dashboard.listener.http listener.ssl.external listener.tcp.external listener.tcp.internal listener.ws.external
-    listener.ws.external.mqtt_path listener.wss.external management.listener.http module.slow_subs.threshold mqtt.session_durability
+    listener.ws.external.mqtt_path listener.wss.external management.listener.http module.slow_subs.threshold
     node.cookie node.dist_use_interface node.name zone.external.max_mqueue_len`;
   assert.deepEqual(await card("Settings of all nodes").locator("td b").allTextContents(), changed.split(/\s+/));
   assert.doesNotMatch(await page.locator("main").innerText(), /`/);
@@ -45,7 +45,7 @@ await step("settings show the changed lines, pending edits and broken files", as
     const pending = ["cluster.autoclean", "mqtt.max_packet_size", "node.cookie", "zone.new.max_inflight"];
     assert.deepEqual(await card("Pending edits").locator("td b").allTextContents(), pending);
     assert.doesNotMatch(await page.content(), /hidden-|cookie-of-the-tests/);
-    await inChinese(() => showsChinese("settings", "持久会话的存放位置"));
+    await inChinese(() => showsChinese("settings", "离线或慢速客户端的队列长度上限"));
     b.write("etc/emqx.conf", `node.cookie hidden-2\n${before}`);
     await click("Refresh");
     await shows(`${b.name} would not start with its files. Errors: etc/emqx.conf:1.`);
