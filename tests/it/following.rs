@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use serde_json::{Value, json};
 
 use crate::client::LIMIT;
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, sessions_of_4_4, until};
 
 /// Sends a request to the HTTP API. Returns the data of the answer.
 fn ask(node: &Node, request: &str, body: &Value) -> Value {
@@ -81,8 +81,21 @@ fn a_message_is_followed_over_two_nodes_until_its_acknowledgement() {
 }
 
 #[test]
+fn a_message_for_a_replicated_session_has_a_step_that_says_so() {
+    let nodes = cluster(1);
+    nodes[0].connect("away").expiry(600).open().subscribe("kept", 1);
+    ask(&nodes[0], "POST /api/v4/messages/trace", &json!({"clientid": "giver"}));
+    nodes[0].client("giver").publish("kept", "x", 1);
+    until("the step is there", || {
+        let seen = ask(&nodes[0], "GET /api/v4/messages/trace", &json!({}));
+        seen.to_string().contains("it is handed to the replicated sessions")
+    });
+}
+
+#[test]
 fn a_message_that_nobody_gets_has_a_step_that_says_why() {
     let mut node = Node::new();
+    sessions_of_4_4(&node);
     let rules = node.conf().with_file_name("own.acl");
     std::fs::write(&rules, "{deny, all, publish, [\"secret\"]}.\n{allow, all}.\n").unwrap();
     node.set("acl_file", &rules.display().to_string());

@@ -239,6 +239,9 @@ impl Follower {
                 ("matched", None, None, format!("{} matches, with {targets} subscribers here", cut(filter)))
             }
             Step::Unwanted => ("no_subscribers", None, None, "no client subscribes to its topic".to_owned()),
+            Step::Forwarded { to, .. } if to.is_log() => {
+                ("forwarded", None, None, "it is handed to the replicated sessions".to_owned())
+            }
             Step::Forwarded { to, is_absent: false } => {
                 ("forwarded", None, Some(key(to)), "it goes to {}".to_owned())
             }

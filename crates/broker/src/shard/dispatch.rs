@@ -131,7 +131,7 @@ impl Shard {
             let all =
                 places.iter().map(|place| (*place, false)).chain(absent.iter().map(|place| (*place, true)));
             for (to, is_absent) in all.chain(picks.iter().map(|(place, ..)| (*place, false))) {
-                if to.is_peer() && !to.is_log() {
+                if to.is_peer() {
                     fx.step(Step::Forwarded { to, is_absent });
                 }
             }

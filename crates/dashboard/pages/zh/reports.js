@@ -111,6 +111,7 @@ export const reports = {
   "it is retained for later subscribers": "已为之后的订阅者保留",
   "{filter} matches, with {n} subscribers here": "匹配 {filter}，此处有 {n} 个订阅者",
   "no client subscribes to its topic": "没有客户端订阅该主题",
+  "it is handed to the replicated sessions": "已交给复制会话",
   "it goes to {+to}": "转发到 {+to}",
   "it waits for {node}, which is out of reach": "等待不可达的 {node}",
   "it waits until {client} can take it": "等待 {client} 接收",
