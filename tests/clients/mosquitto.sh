@@ -51,7 +51,7 @@ for v in mqttv31 mqttv311 mqttv5; do
 	kept=(-V $v -i "kept-$run-$v" -c -q 1 -t "q/$run")
 	[[ $v == mqttv5 ]] && kept+=(-x 600)
 	sub "${kept[@]}" -E
-	routed "q/$run"
+	# The SUBACK of a replicated session has waited for all nodes.
 	for m in 1 2 3; do pub -V $v -q 1 -t "q/$run" -m $m; done
 	[[ $(sub "${kept[@]}" -C 3 | tr '\n' ' ') == "1 2 3 " ]] || die "the session's queue did not come in order"
 	sub -V $v -i "kept-$run-$v" -q 0 -t "none/$run" -E

@@ -165,7 +165,9 @@ fn a_node_is_ready_only_while_it_should_get_new_clients() {
         node.start();
     });
     let ready = |node: &Node| request(node, "GET", "/ready", "");
-    assert_eq!(ready(&node), (200, "ready\n".to_owned()));
+    until_unready("sessions_not_founded");
+    node.ctl(&["durable", "found"]).ok();
+    until("the node is ready", || ready(&node) == (200, "ready\n".to_owned()));
     let (status, said) = request(&node, "GET", "/status", "");
     assert_eq!((status, said), (200, format!("Node {} is started\nemqx is running", node.name)));
     // The stop waits for clients to take their last bytes.

@@ -9,13 +9,14 @@ mod websocket;
 
 use std::time::Instant;
 
-use crate::node::{Node, cluster};
+use crate::node::{Node, cluster, cluster_with, sessions_of_4_4};
 use crate::wire::Wire;
 
 /// The nodes to which the two sides of a scenario connect.
 struct Places<'a> {
     publisher: &'a Node,
     subscriber: &'a Node,
+    is_in_memory: bool,
 }
 
 impl Places<'_> {
@@ -78,11 +79,19 @@ fn run(places: &Places) {
 fn statements_hold_on_one_node() {
     let mut node = Node::new();
     node.start();
-    run(&Places { publisher: &node, subscriber: &node });
+    run(&Places { publisher: &node, subscriber: &node, is_in_memory: false });
 }
 
 #[test]
 fn statements_hold_across_nodes() {
     let nodes = cluster(3);
-    run(&Places { publisher: &nodes[0], subscriber: &nodes[2] });
+    run(&Places { publisher: &nodes[0], subscriber: &nodes[2], is_in_memory: false });
+}
+
+#[test]
+fn statements_hold_with_sessions_in_memory() {
+    for count in [1, 3] {
+        let nodes = cluster_with(count, sessions_of_4_4);
+        run(&Places { publisher: &nodes[0], subscriber: &nodes[count - 1], is_in_memory: true });
+    }
 }

@@ -88,12 +88,12 @@ fn the_log_names_the_protocol_of_a_connection_without_connect() {
 #[test]
 fn a_storm_of_bad_packets_does_not_fill_the_log() {
     let node = node("warning");
-    let packet = [bytes(&format!("{V311} 'storm'")), bytes("82 * 0001")].concat();
+    let packet = |n| [bytes(&format!("{V311} 'storm{n}'")), bytes("82 * 0001")].concat();
     let connect = |_| TcpStream::connect(node.mqtt()).expect("the node listens");
     // All connections exist before the first one sends, so that a slow machine also has all errors within few seconds.
     let mut sockets: Vec<TcpStream> = (0..400).map(connect).collect();
-    for socket in &mut sockets {
-        socket.write_all(&packet).expect("sent");
+    for (n, socket) in sockets.iter_mut().enumerate() {
+        socket.write_all(&packet(n)).expect("sent");
     }
     until("the log says how many lines are left out", || node.console().contains("lines were dropped"));
 }

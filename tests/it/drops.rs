@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Client, prop};
 use crate::health::{has_metric, reports};
-use crate::node::{Node, cluster_with, until};
+use crate::node::{Node, cluster_with, sessions_of_4_4, until};
 
 fn node_with(settings: &[(&str, &str)]) -> Node {
     let mut node = Node::new();
@@ -89,7 +89,7 @@ fn the_queues_of_replicated_sessions_report_their_drops_once() {
 
 #[test]
 fn a_stop_reports_the_queues_in_memory_and_what_waits_for_a_silent_node() {
-    let mut nodes = cluster_with(2, |_| {});
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     for (node, id, filter) in [(0, "near", "a"), (1, "far", "b"), (1, "member", "$share/g/c")] {
         nodes[node].connect(id).expiry(600).open().subscribe(filter, 1);
     }
@@ -109,7 +109,10 @@ fn a_stop_reports_the_queues_in_memory_and_what_waits_for_a_silent_node() {
 
 #[test]
 fn messages_that_a_subscriber_cannot_take_are_reported() {
-    let node = &node_with(&[("zone.external.force_shutdown_policy", "20|0MB")]);
+    let node = &node_with(&[
+        ("mqtt.session_durability", "memory"),
+        ("zone.external.force_shutdown_policy", "20|0MB"),
+    ]);
     let mut publisher = node.client("publisher");
     let mut small = node.connect("small").prop(prop::PACKET_SIZE_MAX, prop::u32(200)).open();
     small.subscribe("large", 1);

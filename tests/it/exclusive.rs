@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::client::{Client, Connect, Level, Packet};
-use crate::node::{Node, cluster_with, until};
+use crate::node::{Node, cluster_with, sessions_of_4_4, until};
 
 /// Quota exceeded.
 const TAKEN: u8 = 0x97;
@@ -167,7 +167,10 @@ fn one_of_two_simultaneous_requests_on_two_nodes_succeeds() {
 
 #[test]
 fn an_offline_session_keeps_its_exclusive_filter_also_when_it_moves() {
-    let nodes = cluster_with(2, exclusive);
+    let nodes = cluster_with(2, |node| {
+        sessions_of_4_4(node);
+        exclusive(node);
+    });
     let mut other = nodes[1].client("other");
     let mut kept = nodes[0].connect("kept").expiry(600).open();
     assert_eq!(ask(&mut kept, "$exclusive/t"), 1);

@@ -33,6 +33,9 @@ impl Zones {
             ("tight.server_keepalive", "30"),
             ("tight.max_subscriptions", "2"),
             ("tight.idle_timeout", "1s"),
+            // Limits for each priority, and `force_shutdown_policy`, apply only to sessions in memory.
+            ("loose.session_durability", "memory"),
+            ("paced.session_durability", "memory"),
             ("loose.upgrade_qos", "on"),
             ("loose.ignore_loop_deliver", "true"),
             ("loose.response_information", "answers/here"),

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::node::{Node, cluster, cluster_with, copy_folder, quoted, status_line, until};
+use crate::node::{Node, cluster, cluster_with, copy_folder, quoted, sessions_of_4_4, status_line, until};
 
 fn two() -> (Node, Node) {
     let (mut a, mut b) = (Node::new(), Node::new());
@@ -298,7 +298,7 @@ fn membership_survives_restarts_in_every_order() {
 
 #[test]
 fn a_member_starts_without_waiting_for_the_others() {
-    let mut nodes = cluster(2);
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     nodes[1].stop();
     nodes[0].stop();
     let begin = Instant::now();
@@ -456,7 +456,7 @@ fn the_doctor_reports_a_member_that_runs_twice_on_both_sides() {
     });
     twin.ctl(&["cluster", "doctor", &nodes[0].name]).has("another process runs under its name").fails();
     until("its log says so", || twin.console().contains("does another process run as this node"));
-    nodes[1].ctl(&["cluster", "doctor", &nodes[0].name]).ok();
+    until("the later process is healthy", || nodes[1].ctl(&["cluster", "doctor", &nodes[0].name]).code == 0);
     twin.stop();
     until("it is over", || nodes[0].ctl(&["cluster", "doctor"]).code == 0);
 }

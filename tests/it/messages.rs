@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use crate::client::{Client, Level, Packet, prop};
-use crate::node::{Node, cluster, cluster_with, until};
+use crate::node::{Node, cluster, cluster_with, sessions_of_4_4, until};
 use crate::wire::{Wire, bytes};
 
 #[test]
@@ -427,7 +427,7 @@ fn a_sys_interval_of_zero_is_a_short_interval() {
 
 #[test]
 fn routes_to_a_killed_node_disappear_at_once_and_return_with_it() {
-    let mut nodes = cluster(3);
+    let mut nodes = cluster_with(3, sessions_of_4_4);
     let mut on_dying = nodes[1].connect("on-dying").expiry(600).open();
     on_dying.subscribe("only/there", 1);
     let mut on_living = nodes[2].client("on-living");

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::client::{Level, Packet, prop};
-use crate::node::{Node, until};
+use crate::node::{Node, sessions_of_4_4, until};
 
 const LIMIT: u64 = 96 << 20;
 const SERVER_BUSY: u8 = 0x89;
@@ -31,6 +31,7 @@ fn counter(node: &Node, name: &str) -> u64 {
 #[test]
 fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     let mut node = Node::new();
+    sessions_of_4_4(&node);
     small(&node);
     node.start();
     let stats = node.json(&["broker", "stats"]);
@@ -91,6 +92,8 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
 #[test]
 fn messages_from_peers_evict_the_client_with_the_most_waiting_bytes() {
     let (mut free, mut short) = (Node::new(), Node::new());
+    sessions_of_4_4(&free);
+    sessions_of_4_4(&short);
     small(&short);
     free.start();
     short.start();
@@ -124,7 +127,10 @@ fn messages_from_peers_evict_the_client_with_the_most_waiting_bytes() {
 
 #[test]
 fn a_consumer_takes_a_queue_that_has_filled_its_node_to_another_one() {
-    let nodes = crate::node::cluster_with(2, small);
+    let nodes = crate::node::cluster_with(2, |node| {
+        sessions_of_4_4(node);
+        small(node);
+    });
     nodes[0].connect("device").expiry(3600).open().subscribe("t", 1).ping();
     let (mut publisher, payload) = (nodes[0].client("publisher"), "x".repeat(50_000));
     let mut taken = 0;

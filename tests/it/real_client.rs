@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 
-use crate::node::cluster;
+use crate::node::{cluster, until};
 
 const LIMIT: Duration = Duration::from_secs(10);
 
@@ -117,8 +117,11 @@ macro_rules! test_level {
                 assert!(!kept_events.connected());
                 client.subscribe("q/#", QoS::AtLeastOnce).unwrap();
                 kept_events.subscribed();
-                client.disconnect().unwrap();
                 nodes[1].routes("q/#", &nodes[0]);
+                client.disconnect().unwrap();
+                until("the client has left", || {
+                    nodes[0].ctl(&["clients", "show", "kept"]).out.contains("connected=false")
+                });
                 publisher.publish("q/1", QoS::AtLeastOnce, false, "waited").unwrap();
                 acks.acked();
                 let (_client, kept_events) = open(kept);

@@ -47,7 +47,10 @@ pub fn a_message_of_qos_2_stays_with_the_member_that_has_received_it(at: &Places
     };
     let mut first = member("sb 1");
     first.send(SUBSCRIBE).gets("90 * 0001 {} 02");
-    at.known("sb");
+    // A replicated member has no route to its node, and its SUBACK waits for all nodes.
+    if at.is_in_memory {
+        at.known("sb");
+    }
     publish(1, "finished");
     publish(2, "never finished");
     publish(3, "refused");
