@@ -94,7 +94,7 @@ impl Client {
             clean_start: info.clean_start,
             created_at: info.created_at,
             connected_at: info.connected_at,
-            mqueue_len: self.mailbox.len(),
+            mqueue_len: self.mailbox.waiting(),
             mqueue_dropped: self.mailbox.dropped(),
         }
     }
@@ -135,7 +135,7 @@ impl Client {
             subscriptions_max: zone.max_subscriptions.unwrap_or(0),
             inflight,
             inflight_max,
-            mqueue_len: self.mailbox.len(),
+            mqueue_len: self.mailbox.waiting(),
             mqueue_max: zone.max_mqueue_len.unwrap_or(0),
             mqueue_dropped: self.mailbox.dropped(),
             awaiting_rel,

@@ -41,13 +41,14 @@ macro_rules! reasons {
 
 reasons! {
     // The client is the subscriber.
-    QueueFull = "messages_dropped/queue_full", "dropped, as the queue of a subscriber is full (max_mqueue_len)";
+    QueueFull = "messages_dropped/queue_full", "dropped, as the queue of a subscriber is full (max_mqueue_len, max_mqueue_bytes)";
     SlowReader = "messages_dropped/slow_reader", "of QoS 0 dropped, as a subscriber reads too slowly";
     TooLarge = "messages_dropped/too_large", "dropped, as a subscriber does not accept packets of that size";
     ForceShutdown = "messages_dropped/force_shutdown", "dropped with a session that force_shutdown_policy has ended";
     Evicted = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
     NodeLost = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
     InDoubt = "messages_dropped/in_doubt", "of QoS 2 dropped with a member of a shared group that may have got them";
+    Damaged = "messages_dropped/damaged", "dropped, as no disk has an intact copy";
     NodeStopped = "messages_dropped/node_stopped", "dropped from memory, as this node has stopped or changed its cluster";
     // A node stands in place of the client, see `DropReason::names_nodes`.
     NodeQueueFull = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
@@ -58,6 +59,7 @@ reasons! {
     Quota = "messages_refused/quota", "refused, as a publisher has used up its quota";
     NoQuorum = "messages_refused/no_quorum", "of a publisher refused, as no quorum of disks has confirmed them in time";
     NoRoom = "messages_refused/no_room", "of a publisher refused, as the disk or the memory for replicated sessions is full";
+    QueueRefuses = "messages_refused/subscriber_full", "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)";
     Busy = "messages_refused/busy", "of the HTTP API refused, as the node is busy";
     PacketTooLarge = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
     InvalidTopic = "messages_refused/invalid_topic", "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";

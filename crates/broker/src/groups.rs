@@ -369,12 +369,8 @@ pub(crate) fn choose(
     let by_index = |(candidate, index)| (candidate, Pick::Index(index));
     match group.strategy {
         SharedStrategy::Random => nth_member(group.eligible(), |count| rng.below(count)).map(by_index),
-        SharedStrategy::HashClientId => {
-            nth_member(group.eligible(), |count| stable_hash(publisher.client) % count).map(by_index)
-        }
-        SharedStrategy::HashTopic => {
-            nth_member(group.eligible(), |count| stable_hash(publisher.topic) % count).map(by_index)
-        }
+        SharedStrategy::HashClientId => by_hash(group, publisher.client),
+        SharedStrategy::HashTopic => by_hash(group, publisher.topic),
         SharedStrategy::RoundRobin => {
             let next = |count| {
                 let next = match picks.find(group.key) {
@@ -402,6 +398,13 @@ pub(crate) fn choose(
             chosen.or_else(|| nth_member(group.eligible(), |count| rng.below(count))).map(by_index)
         }
     }
+}
+
+/// The log gives a message with an index to any member that has room, so it gets a token.
+fn by_hash(group: &GroupTargets, key: &[u8]) -> Option<(Candidate, Pick)> {
+    let hash = stable_hash(key);
+    let (candidate, index) = nth_member(group.eligible(), |count| hash % count)?;
+    Some((candidate, if candidate.place.is_log() { Pick::Sticky(hash >> 32) } else { Pick::Index(index) }))
 }
 
 /// Random numbers from a seed (SplitMix64). Good enough to spread messages, not for secrets.

@@ -65,6 +65,9 @@ struct Contents {
     dropped: u64,
     /// Messages by which a queue may exceed its limit, until the mailbox has been empty.
     allowance: u16,
+    /// Messages of a replicated session that are only in the log, and whether new ones of QoS 0 have to wait for them.
+    elsewhere: u32,
+    holds_qos0: bool,
     /// Retained messages that new subscriptions are still owed.
     replays: VecDeque<Replay>,
 }
@@ -213,7 +216,45 @@ impl Mailbox {
 
     /// True if QoS 0 messages wait, which later ones must not overtake.
     pub(crate) fn has_qos0(&self) -> bool {
+        self.0.as_ref().is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0)
+    }
+
+    /// The same without those in the log.
+    pub(crate) fn has_own_qos0(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.qos0 > 0)
+    }
+
+    /// True if older messages of QoS 0 may still come from the log.
+    pub(crate) fn holds_qos0(&self) -> bool {
+        self.0.as_ref().is_some_and(|contents| contents.holds_qos0)
+    }
+
+    pub(crate) fn set_elsewhere(&mut self, messages: usize, holds_qos0: bool) {
+        if self.0.is_some() || messages > 0 {
+            let contents = self.0.get_or_insert_default();
+            (contents.elsewhere, contents.holds_qos0) = (messages.try_into().unwrap_or(u32::MAX), holds_qos0);
+        }
+    }
+
+    /// The messages that wait here and in the log.
+    pub(crate) fn waiting(&self) -> usize {
+        self.len() + self.0.as_ref().map_or(0, |contents| contents.elsewhere as usize)
+    }
+
+    /// Drops the oldest message of the lowest priority if there are more bytes than `max`, unless it is the only one.
+    pub(crate) fn drop_above(&mut self, max: u64) -> bool {
+        let is_above = self.bytes() as u64 > max && self.len() > 1;
+        let Some(contents) = self.0.as_mut().filter(|_| is_above) else { return false };
+        let ranked = contents
+            .ranked
+            .iter_mut()
+            .flat_map(|ranked| ranked.queues.iter_mut().rev().map(|(_, queue)| queue));
+        let oldest = ranked.chain([&mut contents.plain]).find_map(Queue::pop_front);
+        if let Some(oldest) = oldest {
+            contents.count_out(&oldest);
+        }
+        contents.dropped += 1;
+        true
     }
 
     /// True if neither messages nor replays wait.
@@ -274,6 +315,7 @@ impl Mailbox {
             return;
         }
         match &mut self.0 {
+            Some(contents) if contents.elsewhere > 0 => {}
             Some(contents) if contents.dropped > 0 => {
                 **contents = Contents { dropped: contents.dropped, ..Contents::default() }
             }

@@ -4,19 +4,24 @@
 //! | file | task |
 //! |---|---|
 //! | `request`, `run`, `notice` | what shards and replica say to each other |
-//! | `session`, `queue` | one session, and its messages |
+//! | `session`, `queue`, `backlog`, `item` | one session, and the addresses of its messages |
 //! | `table`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
-//! | `image` | checkpoints and snapshots |
+//! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
-//! | `outbox` | the side of a shard, whose inputs are in `shard/attach.rs`, `shard/replicate.rs` and `shard/adopt.rs` |
+//! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
 
+mod backlog;
+pub(crate) mod feed;
 mod filters;
 mod image;
+mod import;
+pub(crate) mod item;
 mod lazy;
 mod listing;
 pub(crate) mod notice;
 pub(crate) mod outbox;
+mod patrol;
 pub(crate) mod queue;
 mod replica;
 pub(crate) mod request;
@@ -25,8 +30,11 @@ mod run;
 mod session;
 mod sessions;
 mod table;
+mod walk;
 
+pub use import::{Import, Known};
 pub use notice::Notices;
+pub use patrol::{QueueFigures, Survey};
 pub use replica::{Figures, Output, Replica};
 pub use request::Batch;
 pub use sessions::Sessions;

@@ -28,6 +28,7 @@ mod deliver;
 mod dispatch;
 mod ending;
 mod exclusive;
+mod fetch;
 mod follow;
 mod forward;
 mod handoff;

@@ -2,17 +2,18 @@
 
 use std::collections::VecDeque;
 
+use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType};
 use raft::{Config, RawNode, StateRole};
 
-use crate::Effect;
-use crate::codec;
+use crate::archive::Span;
 use crate::frame::{Frame, RaftMessage};
 use crate::id::{Dice, GroupId, ReplicaId};
-use crate::journal::{Head, Journal, Record, Turn};
+use crate::journal::{Head, Journal, State, Turn};
 use crate::ledger::Ledger;
-use crate::log::{Log, Replicas};
+use crate::log::{Log, Replicas, rest_of};
 use crate::plan::Change;
+use crate::{Effect, NodeKey, codec};
 
 pub(crate) const TICK_MS: u64 = 50;
 /// Ticks without a word after which a leader, or its quorum, counts as gone.
@@ -85,6 +86,10 @@ impl Engine {
 
     pub fn log(&self) -> &Log {
         self.raw.store()
+    }
+
+    pub fn log_mut(&mut self) -> &mut Log {
+        self.raw.mut_store()
     }
 
     pub fn term(&self) -> u64 {
@@ -237,7 +242,7 @@ impl Engine {
         self.raw.transfer_leader(to.0);
     }
 
-    /// Offers the snapshot of a leader. Returns true if it replaces the log: it has to be in the journal before the next round.
+    /// Offers the snapshot of a leader. Returns true if it replaces the log: it has to be in a checkpoint before the next round.
     pub fn restore(&mut self, head: &Head, leader: ReplicaId, term: u64) -> bool {
         let (msg_type, from, to) = (MessageType::MsgSnapshot, leader.0, self.id().0);
         let mut message = Message { msg_type, from, to, term, ..Message::default() };
@@ -262,12 +267,6 @@ impl Engine {
         Head { group: self.group, index, term, replicas, ledger: ledger.clone() }
     }
 
-    /// The record with which a checkpoint begins now.
-    pub fn begin(&self, ledger: &Ledger) -> Record<'_> {
-        let log = self.log();
-        Record::Begin(self.head(ledger), Turn::new(self.id(), &log.state, log.since(self.applied)))
-    }
-
     /// Writes and sends what Raft asks for. Returns the entries to apply before the next call; `None` if there was nothing to do.
     pub fn round(&mut self, journal: &mut Journal, now: u64, out: &mut Vec<Effect>) -> Option<Vec<Entry>> {
         while let Some((_, round, messages)) =
@@ -287,16 +286,15 @@ impl Engine {
         if ready.must_sync() {
             let (state, written) = (self.raw.raft.hard_state(), &self.log().state);
             let is_vote = (state.term, state.vote) != (written.term, written.vote);
-            let turn = Turn::new(self.id(), &state, ready.entries().iter());
-            journal.append_sharing(&Record::Turn(turn), ready.entries(), out);
+            let locations = journal.append_turn(State::new(self.id(), &state), ready.entries(), out);
             self.last_sync = journal.sync(now, out);
             if is_vote {
                 self.vote_sync = self.last_sync;
             }
             let log = self.raw.mut_store();
             log.state = state;
-            for entry in ready.take_entries() {
-                assert!(log.append(entry), "Raft leaves no gap in its log");
+            for (entry, at) in ready.take_entries().into_iter().zip(locations) {
+                assert!(log.append(entry, at), "Raft leaves no gap in its log");
             }
         }
         // A leader sends entries while it writes them. But a single voter leads before its term is on disk, and could use it again.
@@ -320,16 +318,63 @@ impl Engine {
         self.applied > self.log().state.commit
     }
 
-    /// The record that says how far the log is applied. It needs no sync. A node that starts without a quorum then knows as much.
-    pub fn commit_record(&mut self) -> Record<'static> {
+    /// The state that says how far the log is applied. It needs no sync. A node that starts without a quorum then knows as much.
+    pub fn note_commit(&mut self) -> State {
         self.raw.mut_store().state.commit = self.applied.max(self.log().state.commit);
-        Record::Turn(Turn::new(self.id(), &self.log().state, std::iter::empty()))
+        State::new(self.id(), &self.log().state)
     }
 
-    /// Drops entries up to `index` from memory, if they are applied, while there are more bytes than `kept`.
-    pub fn trim(&mut self, index: u64, kept: usize) {
+    /// Forgets entries up to `index`, if they are applied, while there are more bytes than `kept`.
+    pub fn trim(&mut self, index: u64, kept: u64) {
         let applied = self.raw.raft.raft_log.applied;
-        self.raw.mut_store().trim(index.min(applied), kept);
+        self.log_mut().archive.trim(index.min(applied), kept);
+    }
+
+    /// Drops applied entries from memory while there are more bytes than `kept`.
+    pub fn unload(&mut self, kept: u64) {
+        let applied = self.raw.raft.raft_log.applied;
+        self.log_mut().unload(applied, kept);
+    }
+
+    /// Sends restored entries to the replicas that wait for them. Returns the spans that are needed next.
+    pub fn send_archived(&mut self, follows: impl Fn(NodeKey) -> bool) -> Vec<Span> {
+        let next_of =
+            |raw: &RawNode<Log>, id: ReplicaId| raw.raft.prs().get(id.0).map_or(0, |own| own.next_idx);
+        let is_behind =
+            |id: &ReplicaId| self.log().is_unloaded(next_of(&self.raw, *id)) && follows(id.node());
+        let mut wanted = Vec::new();
+        for id in self.log().replicas.all().filter(is_behind).collect::<Vec<_>>() {
+            let mut next = 0;
+            while next < next_of(&self.raw, id) {
+                next = next_of(&self.raw, id);
+                if self.log().restored_from(next).is_some() {
+                    self.raw.raft.send_append(id.0);
+                }
+            }
+            wanted.push(next);
+        }
+        let log = self.log_mut();
+        log.restored.retain(|span| wanted.iter().any(|next| rest_of(span, *next).is_some()));
+        wanted.retain(|next| log.is_unloaded(*next) && log.restored_from(*next).is_none());
+        wanted.into_iter().filter_map(|next| log.archive.span_of(next).cloned()).collect()
+    }
+
+    /// Takes the records of a span. If one is damaged, the replicas that need it get a snapshot.
+    pub fn restore_span(&mut self, span: &Span, records: &[Bytes]) {
+        let (archive, mut entries) = (&self.log().archive, Vec::new());
+        let mut next = span.entries.start.max(archive.base + 1);
+        for entry in
+            records.iter().filter_map(|record| Turn::decode(record)).flat_map(|(turn, _)| turn.entries)
+        {
+            if next < span.entries.end && (entry.index, entry.term) == (next, archive.term(next)) {
+                entries.push(Entry::from(&entry));
+                next += 1;
+            }
+        }
+        if next < span.entries.end {
+            return self.trim(span.entries.end - 1, 0);
+        }
+        self.log_mut().restored.push(entries);
     }
 
     /// The last entry that a leader knows all replicas to have. If a confirmation was lost, it goes on behind the one before.

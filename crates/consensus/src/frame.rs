@@ -1,5 +1,7 @@
 //! Frames between the nodes. The messages of Raft have an encoding of ours, so that `protobuf` parses nothing from the network.
 
+use std::collections::BTreeSet;
+
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
@@ -7,6 +9,7 @@ use crate::codec::{self, Raw};
 use crate::id::{GroupId, ReplicaId};
 use crate::journal::Head;
 use crate::ledger::Proposal;
+use crate::lineage::Prefix;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Frame<'a> {
@@ -25,13 +28,40 @@ pub(crate) enum Frame<'a> {
         index: u64,
         parts: u64,
     },
+    Wanted(GroupId, Wanted),
+    /// The answer, with the blobs that the sender has.
+    Found {
+        ticket: u64,
+        blobs: Vec<Raw<'a>>,
+    },
+}
+
+/// A request for blobs that are damaged at its sender.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Wanted {
+    pub ticket: u64,
+    /// The last entry that the sender has applied.
+    pub applied: u64,
+    /// See [`crate::Machine::locate`].
+    pub hint: Option<u32>,
+    pub sums: BTreeSet<u64>,
 }
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Part<'a> {
-    Begin(Head),
+    BeginFormat1(Head),
     Piece(#[serde(borrow)] Raw<'a>),
-    End { leader: ReplicaId, term: u64 },
+    End {
+        leader: ReplicaId,
+        term: u64,
+    },
+    Begin {
+        head: Head,
+        ancestors: Vec<Prefix>,
+        bytes: u64,
+    },
+    /// Bytes of the sender's journal, with their addresses there.
+    Extents(Vec<(u64, Raw<'a>)>),
 }
 
 /// The state of a node, which it tells all others regularly and when it changes.
@@ -95,12 +125,12 @@ pub struct Marks {
 /// An entry of Raft's log.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct RaftEntry<'a> {
-    index: u64,
-    term: u64,
+    pub index: u64,
+    pub term: u64,
     /// The data is a [`crate::plan::Change`]. Raft keeps it in the context of the entry.
-    is_change: bool,
+    pub is_change: bool,
     #[serde(borrow)]
-    data: Raw<'a>,
+    pub data: Raw<'a>,
 }
 
 impl<'a> From<&'a Entry> for RaftEntry<'a> {

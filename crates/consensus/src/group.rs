@@ -1,9 +1,14 @@
 //! The part of one node in the group. Inputs are methods. [`Group::turn`] does the work that they have caused.
 
 mod apply;
+mod catch_up;
+mod checkpoints;
 mod divergence;
 mod founding;
+mod install;
 mod lead;
+mod loads;
+mod reads;
 mod report;
 mod room;
 mod snapshots;
@@ -17,16 +22,20 @@ use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
 use crate::id::{Dice, GroupId, ReplicaId};
 use crate::journal::Journal;
 use crate::ledger::{Ledger, Proposal};
+use crate::lineage::Lineage;
 use crate::notes::{Heard, Moment, Notes};
 use crate::peers::Peers;
 use crate::proposals::Proposals;
-use crate::{Effect, Event, Machine, NodeKey, Now, Recovery, Standing, Uptime};
+use crate::{Effect, Event, Fork, Machine, NodeKey, Now, Recovery, Standing, Uptime};
 use apply::Clock;
+use checkpoints::Checkpoints;
+use install::Incoming;
 use lead::Leadership;
+use loads::Loads;
+use reads::Reads;
 pub use report::{Report, Role};
-use room::Measured;
 pub use room::{Room, Shortage};
-use snapshots::{Checkpoint, Incoming};
+use snapshots::Outgoing;
 
 /// Milliseconds between two statuses while nothing changes.
 const STATUS_MS: u64 = 200;
@@ -44,9 +53,12 @@ pub struct Setup {
     pub is_wanted: bool,
     /// The number of voters, while this node leads.
     pub voters: usize,
-    /// Bytes of entries after which a checkpoint is written, unless it would be larger. At most as many are kept in memory for replicas
-    /// that are down.
-    pub log_bytes: usize,
+    /// Bytes of entries after which a checkpoint of a small state is written. The other limits of the log follow from it.
+    pub log_bytes: u64,
+    /// Bytes a second that a leader sends from its disk.
+    pub move_rate: Option<u64>,
+    /// Milliseconds after which one of two nodes goes on without the other.
+    pub alone_after: Option<u64>,
     /// The latest version of the machine's rules that this node knows, counted from 0. Each entry names the latest one that all
     /// replicas know.
     pub rules: u8,
@@ -65,7 +77,10 @@ pub struct Group<M: Machine, T> {
     ledger: Ledger,
     clock: Clock,
     journal: Journal,
-    checkpoint: Checkpoint<M::Image>,
+    lineage: Lineage,
+    checkpoints: Checkpoints<M::Image>,
+    reads: Reads,
+    loads: Loads,
     proposals: Proposals<T>,
     peers: Peers,
     heard: Heard,
@@ -77,12 +92,15 @@ pub struct Group<M: Machine, T> {
     incoming: Option<Incoming<M::Loader>>,
     /// The time since which it is up to this node to found the next generation.
     heir_since: Option<u64>,
+    /// The time since which the other one of two nodes is silent.
+    alone_since: Option<u64>,
     /// The term of a leader whose log contradicts this one, and since when.
     contradicted: Option<(u64, u64)>,
     /// See [`Group::set_may_found`].
     may_found: bool,
     room: Room,
-    measured: Option<Measured>,
+    /// The bytes of a snapshot for which the disk has no room.
+    unfit_snapshot: Option<u64>,
     /// At the last tick.
     lacked_disk: bool,
     marks: Marks,
@@ -96,7 +114,8 @@ pub struct Group<M: Machine, T> {
 impl<M: Machine, T> Group<M, T> {
     /// Starts with the contents of the journal. [`Group::set_nodes`] has to be called before the first turn.
     pub fn new(setup: Setup, recovery: Recovery<M>, now: Now) -> Group<M, T> {
-        let Recovery { machine, journal, complete, is_damaged, is_torn, is_copy, notes, .. } = recovery;
+        let Recovery { machine, journal, stored, is_damaged, is_torn, is_copy, notes, salvaged, out } =
+            recovery;
         let mut dice = Dice(setup.seed);
         let mut group = Group {
             setup,
@@ -106,9 +125,12 @@ impl<M: Machine, T> Group<M, T> {
             machine,
             ledger: Ledger::default(),
             clock: Clock::default(),
+            lineage: Lineage::default(),
+            checkpoints: Checkpoints::new(journal.end, 0),
             journal,
-            checkpoint: Checkpoint::new(),
-            proposals: Proposals::new(),
+            reads: Reads::default(),
+            loads: Loads::default(),
+            proposals: Proposals::new(salvaged),
             peers: Peers::default(),
             heard: notes.heard.clone(),
             noted: notes.heard,
@@ -116,20 +138,21 @@ impl<M: Machine, T> Group<M, T> {
             own_term: 0,
             incoming: None,
             heir_since: None,
+            alone_since: None,
             contradicted: None,
             may_found: true,
             room: Room::default(),
-            measured: None,
+            unfit_snapshot: None,
             lacked_disk: false,
             marks: Marks::default(),
             is_stopping: false,
             told: None,
             tick_at: 0,
-            out: Vec::new(),
+            out,
         };
-        match complete {
+        match stored {
             Some(stored) => {
-                let has_others = stored.log.replicas.all().count() > 1 || stored.log.has_changes();
+                let has_others = stored.has_others || stored.log.has_changes();
                 group.resume(stored, notes.written, now);
                 if is_damaged || (is_torn && has_others) {
                     group.give_up_id(Event::Damaged, now);
@@ -147,10 +170,13 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Ends the part of this node, which changes its cluster. Returns an empty journal, and the effects that make it so.
-    pub fn wipe(mut self, empty: M) -> (Recovery<M>, Vec<Effect>) {
-        self.journal.clear(&mut self.out);
-        let mut recovery = Recovery::new(empty);
-        recovery.journal = self.journal;
+    /// `import`: the part of its state that it brings into the next cluster.
+    pub fn wipe(mut self, empty: M, import: Option<Fork>) -> (Recovery<M>, Vec<Effect>) {
+        import.into_iter().for_each(|fork| self.set_aside(fork));
+        self.clear_journal();
+        self.journal.is_used = false;
+        let recovery =
+            Recovery { journal: self.journal, salvaged: self.proposals.salvaged, ..Recovery::new(empty, 0) };
         (recovery, self.out)
     }
 
@@ -217,8 +243,8 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// The answer to [`Effect::Sync`].
-    pub fn synced(&mut self, number: u64) {
-        self.journal.synced(number, &mut self.out);
+    pub fn synced(&mut self, address: u64) {
+        self.journal.synced(address);
     }
 
     /// Takes a frame of another node. Malformed ones are dropped.
@@ -249,7 +275,9 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
             Frame::Received { index, parts } => self.parts_received(from, index, parts, now),
-            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) => {}
+            Frame::Wanted(group, wanted) if self.id() == Some(group) => self.find_for(from, wanted),
+            Frame::Found { ticket, blobs } => self.found_by(from, ticket, &blobs),
+            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) | Frame::Wanted(..) => {}
         }
     }
 
@@ -257,7 +285,8 @@ impl<M: Machine, T> Group<M, T> {
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message()) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // Entries must not pile up in front of a disk that takes none.
-        let has_room = engine.is_leader() || !self.journal.is_stuck(now.at);
+        let has_room =
+            engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
         // The status of the sender may show that this replica must not vote.
         if !is_addressed || !has_room || self.peers.last_status(from).is_none() {
             return;
@@ -277,10 +306,11 @@ impl<M: Machine, T> Group<M, T> {
         let is_tick = now.at >= self.tick_at;
         if is_tick {
             self.tick_at = now.at + TICK_MS;
+            self.lacked_disk = self.lacks_disk();
             self.found_if_due(now);
-            self.measure(now);
             self.tick(now);
         }
+        self.send_archived(now);
         for _ in 0..ROUNDS_MAX {
             let has_worked = self.round(now);
             self.note_role();
@@ -291,28 +321,32 @@ impl<M: Machine, T> Group<M, T> {
             }
         }
         self.change_replicas(is_tick, now);
+        self.advance_loads(now);
         self.send_snapshots(now);
-        self.write_checkpoint(now);
+        self.confirm_parts(now);
         self.trim_log();
+        self.write_checkpoint(now);
+        self.reads.end_turn(&mut self.journal, now, &mut self.out);
         self.tell_status(now);
     }
 
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        let has_work = self.engine.as_ref().is_some_and(|engine| engine.has_round(&self.journal));
+        let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_round(&self.journal));
+        let mut snapshots = self.leadership.iter().flat_map(|leadership| leadership.snapshots.values());
+        let has_work = (has_round && !self.checkpoints.is_required()) || snapshots.any(Outgoing::has_work);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at })
     }
 
     fn tick(&mut self, now: Now) {
-        self.incoming.take_if(|incoming| incoming.is_overdue(now));
         let (is_superseded, notes) = (self.is_superseded(now), self.notes(now));
-        let Some(engine) = &mut self.engine else { return };
+        let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else { return };
         if !is_superseded {
             engine.tick(&mut self.dice);
         }
         // Notes must not pile up in front of a disk that takes none.
         if engine.has_unwritten_commit() || (notes.heard != self.noted && !self.journal.is_stuck(now.at)) {
-            self.journal.append_noting(&engine.commit_record(), &notes, &mut self.out);
+            self.journal.append_notes(engine.note_commit(), &notes, &mut self.out);
             self.noted = notes.heard;
         }
     }
@@ -347,7 +381,7 @@ impl<M: Machine, T> Group<M, T> {
             is_wanted: self.setup.is_wanted,
             has_leader: self.leader(now).is_some(),
             is_stopping: self.is_stopping,
-            is_stuck: self.journal.is_stuck(now.at),
+            is_stuck: self.is_stuck(now),
             marks: self.marks,
             last: self.engine.as_ref().map_or((0, 0), Engine::last),
             applied: self.engine.as_ref().map_or((0, 0), Engine::last_applied),
@@ -376,6 +410,15 @@ impl<M: Machine, T> Group<M, T> {
         let heard = self.heard.of(node).filter(|heard| heard.group == self.id());
         let (replica, applied) = heard.map_or((ReplicaId(0), 0), |heard| (heard.replica, heard.applied));
         Regard { replica, applied, consent: self.consent(node, now) }
+    }
+
+    fn is_stuck(&self, now: Now) -> bool {
+        self.journal.is_stuck(now.at) || self.checkpoints.is_overdue(now)
+    }
+
+    fn clear_journal(&mut self) {
+        (self.checkpoints, self.incoming) = (Checkpoints::new(self.journal.end, 0), None);
+        self.out.push(Effect::Clear);
     }
 
     fn id(&self) -> Option<GroupId> {

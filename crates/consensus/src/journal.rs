@@ -1,57 +1,72 @@
-//! The journal of a replica: numbered records that are only appended. A checkpoint is a `Begin`, pieces of an image, and an `End`.
-//! Turns may lie between them. The last complete checkpoint and the turns behind its `Begin` are the replica.
+//! The journal of a replica, in format 2 (ADR 0033): records that are only appended, and a checkpoint beside them. The checkpoint, the
+//! blobs that it names and the records behind its address are the replica. `recovery.rs` reads them.
 
 use std::collections::VecDeque;
-use std::ops::Range;
 
 use bytes::Bytes;
 use raft::eraftpb::{Entry, HardState};
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{self, Raw};
+use crate::archive::Archive;
 use crate::frame::RaftEntry;
 use crate::id::{GroupId, ReplicaId};
 use crate::ledger::Ledger;
+use crate::lineage::Lineage;
 use crate::log::{Log, Replicas};
 use crate::notes::Notes;
-use crate::{Effect, Machine};
+use crate::{Effect, codec};
 
+/// The first byte of a checkpoint.
+pub(crate) const FORMAT: u8 = 2;
+/// The bytes of a record begin so far behind its address. The driver has its length and checksum there.
+pub const RECORD_HEADER_BYTES: u64 = 20;
+/// The first byte of a record: a [`Turn`] and perhaps [`Notes`], or blobs that are in no entry.
+const TURN: u8 = 0;
+const BLOBS: u8 = 1;
 /// A disk counts as stuck when a sync has taken so long.
-const STUCK_MS: u64 = 2_000;
+pub(crate) const STUCK_MS: u64 = 2_000;
 /// Entries with fewer bytes are quicker to copy than to share.
 const SHARED_BYTES_MIN: usize = 512;
-
-#[derive(Serialize, Deserialize)]
-pub(crate) enum Record<'a> {
-    Turn(#[serde(borrow)] Turn<'a>),
-    /// With the entries that are not applied yet.
-    Begin(Head, Turn<'a>),
-    Piece(Raw<'a>),
-    End,
-}
-
-#[derive(Deserialize)]
-struct Noted<'a>(#[serde(borrow)] Record<'a>, #[serde(deserialize_with = "codec::or_default")] Notes);
 
 /// The state of Raft, and new entries.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Turn<'a> {
-    replica: ReplicaId,
-    term: u64,
-    vote: u64,
-    commit: u64,
+    pub state: State,
     #[serde(borrow)]
-    entries: Vec<RaftEntry<'a>>,
+    pub entries: Vec<RaftEntry<'a>>,
 }
 
 impl<'a> Turn<'a> {
-    pub fn new(replica: ReplicaId, state: &HardState, entries: impl Iterator<Item = &'a Entry>) -> Turn<'a> {
-        let entries = entries.map(RaftEntry::from).collect();
-        Turn { replica, term: state.term, vote: state.vote, commit: state.commit, entries }
+    /// `None` for other records.
+    pub fn decode(record: &'a [u8]) -> Option<(Turn<'a>, Option<Notes>)> {
+        let mut bytes = record.strip_prefix(&[TURN])?;
+        Some((codec::take(&mut bytes)?, codec::take(&mut bytes)))
     }
 }
 
-/// Everything that a checkpoint or a snapshot has beside the image of the machine.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct State {
+    pub replica: ReplicaId,
+    pub term: u64,
+    pub vote: u64,
+    pub commit: u64,
+}
+
+impl State {
+    pub fn new(replica: ReplicaId, &HardState { term, vote, commit, .. }: &HardState) -> State {
+        State { replica, term, vote, commit }
+    }
+}
+
+/// The addresses of an entry: of its record, of the next record, and of its data.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct Location {
+    pub record: u64,
+    pub end: u64,
+    pub data: u64,
+}
+
+/// Everything that a snapshot has beside the image of the machine.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub group: GroupId,
@@ -62,202 +77,132 @@ pub(crate) struct Head {
     pub ledger: Ledger,
 }
 
+/// The first piece of a checkpoint. Those of the image follow.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Opening<'a> {
+    /// Of the first record that is later than the checkpoint.
+    pub address: u64,
+    pub head: Head,
+    pub lineage: Lineage,
+    pub notes: Notes,
+    pub archive: Archive,
+    /// With the entries that are not applied yet.
+    #[serde(borrow)]
+    pub turn: Turn<'a>,
+    pub locations: Vec<Location>,
+}
+
+impl<'a> Opening<'a> {
+    pub fn new(address: u64, head: Head, replica: ReplicaId, log: &'a Log) -> Opening<'a> {
+        let (entries, locations) =
+            log.located_since(head.index).map(|(e, at)| (RaftEntry::from(e), *at)).unzip();
+        let (turn, (lineage, notes)) =
+            (Turn { state: State::new(replica, &log.state), entries }, Default::default());
+        Opening { address, head, lineage, notes, archive: log.archive.clone(), turn, locations }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![FORMAT];
+        codec::put(&mut bytes, self);
+        bytes
+    }
+}
+
 /// The writing side.
 #[derive(Default)]
 pub(crate) struct Journal {
-    /// The records that exist.
-    pub records: Range<u64>,
-    /// The records before this one are on disk.
+    /// The address of the next record.
+    pub end: u64,
+    /// It has records or a checkpoint.
+    pub is_used: bool,
+    /// The records before this address are on disk.
     synced: u64,
     /// Syncs under way, with the times at which they were asked for.
     syncs: VecDeque<(u64, u64)>,
-    /// The `Begin` of the latest checkpoint.
-    begin: u64,
-    /// The records of a complete checkpoint that is not on disk yet. Older ones go when it is.
-    unsynced_checkpoint: Option<Range<u64>>,
-    /// Bytes of the latest image, and of the turns since it began.
-    pub image_bytes: usize,
-    pub turn_bytes: usize,
-    /// Bytes of all turns so far.
-    pub all_turn_bytes: usize,
-    /// Bytes of the records before the latest `Begin`, until they go.
-    earlier_bytes: usize,
+    tickets: u64,
 }
 
 impl Journal {
-    pub fn append(&mut self, record: &Record<'_>, out: &mut Vec<Effect>) {
-        self.append_sharing(record, &[], out);
+    pub fn behind(end: u64) -> Journal {
+        Journal { end, is_used: end > 0, ..Journal::default() }
     }
 
-    /// The same with notes behind the record.
-    pub fn append_noting(&mut self, record: &Record<'_>, notes: &Notes, out: &mut Vec<Effect>) {
-        self.push(record, vec![codec::encode(&(record, notes)).into()], out);
-    }
-
-    /// The same for a record that has these entries. Their data is not copied.
-    pub fn append_sharing(&mut self, record: &Record<'_>, entries: &[Entry], out: &mut Vec<Effect>) {
-        let shared = entries.iter().map(|entry| &entry.data).filter(|data| data.len() >= SHARED_BYTES_MIN);
-        self.push(record, codec::encode_sharing(record, shared), out);
-    }
-
-    fn push(&mut self, record: &Record<'_>, pieces: Vec<Bytes>, out: &mut Vec<Effect>) {
-        let number = self.records.end;
-        self.count(number, record, pieces.iter().map(|piece| piece.len()).sum());
-        self.records.end += 1;
-        out.push(Effect::Append(number, pieces));
-    }
-
-    fn count(&mut self, number: u64, record: &Record<'_>, bytes: usize) {
-        match record {
-            Record::Turn(_) => {
-                self.turn_bytes += bytes;
-                self.all_turn_bytes += bytes;
+    /// Writes a [`Turn`] without a copy of large entries. Returns their locations.
+    pub fn append_turn(&mut self, state: State, entries: &[Entry], out: &mut Vec<Effect>) -> Vec<Location> {
+        let (record, mut pieces, mut open) = (self.end, Vec::new(), Vec::with_capacity(128));
+        let (mut open_at, mut locations) = (record + RECORD_HEADER_BYTES, Vec::with_capacity(entries.len()));
+        codec::put(&mut open, &(TURN, state, entries.len()));
+        for entry in entries {
+            let RaftEntry { index, term, is_change, data } = entry.into();
+            codec::put(&mut open, &(index, term, is_change, data.0.len()));
+            locations.push(Location { record, end: 0, data: open_at + open.len() as u64 });
+            if is_change || data.0.len() < SHARED_BYTES_MIN {
+                open.extend_from_slice(data.0);
+            } else {
+                open_at += (open.len() + data.0.len()) as u64;
+                pieces.extend([std::mem::take(&mut open).into(), entry.data.clone()]);
             }
-            Record::Begin(..) => {
-                self.earlier_bytes = self.bytes();
-                (self.begin, self.image_bytes, self.turn_bytes) = (number, 0, bytes);
-            }
-            Record::Piece(_) => self.image_bytes += bytes,
-            Record::End => self.unsynced_checkpoint = Some(self.begin..number + 1),
+        }
+        pieces.push(open.into());
+        self.push(pieces, out);
+        locations.iter_mut().for_each(|location| location.end = self.end);
+        locations
+    }
+
+    pub fn append_notes(&mut self, state: State, notes: &Notes, out: &mut Vec<Effect>) {
+        let mut record = vec![TURN];
+        codec::put(&mut record, &(Turn { state, entries: Vec::new() }, notes));
+        self.push(vec![record.into()], out);
+    }
+
+    /// The address that the bytes of the next [`Journal::append_blobs`] get.
+    pub fn next_blob(&self) -> u64 {
+        self.end + RECORD_HEADER_BYTES + 1
+    }
+
+    pub fn append_blobs(&mut self, bytes: Vec<u8>, out: &mut Vec<Effect>) {
+        if !bytes.is_empty() {
+            self.push(vec![Bytes::from_static(&[BLOBS]), bytes.into()], out);
         }
     }
 
-    /// Bytes of the records that exist.
-    pub fn bytes(&self) -> usize {
-        self.earlier_bytes + self.image_bytes + self.turn_bytes
+    fn push(&mut self, pieces: Vec<Bytes>, out: &mut Vec<Effect>) {
+        let address = self.end;
+        self.end += RECORD_HEADER_BYTES + pieces.iter().map(|piece| piece.len() as u64).sum::<u64>();
+        self.is_used = true;
+        out.push(Effect::Append(address, pieces));
     }
 
-    /// Asks for a sync. Returns its number.
+    /// Asks for a sync. Returns the address up to which it reaches.
     pub fn sync(&mut self, now: u64, out: &mut Vec<Effect>) -> u64 {
-        self.syncs.push_back((self.records.end, now));
-        out.push(Effect::Sync(self.records.end));
-        self.records.end
+        self.syncs.push_back((self.end, now));
+        out.push(Effect::Sync(self.end));
+        self.end
     }
 
-    pub fn synced(&mut self, number: u64, out: &mut Vec<Effect>) {
-        self.synced = self.synced.max(number);
-        self.syncs.retain(|(sync, _)| *sync > number);
-        if let Some(checkpoint) = self.unsynced_checkpoint.take_if(|records| records.end <= number) {
-            self.trim(checkpoint.start, out);
-            if checkpoint.start == self.begin {
-                self.earlier_bytes = 0;
-            }
+    /// The same, unless an earlier one reaches an address.
+    pub fn sync_up_to(&mut self, address: u64, now: u64, out: &mut Vec<Effect>) {
+        if self.syncs.back().map_or(self.synced, |(last, _)| *last) < address {
+            self.sync(now, out);
         }
     }
 
-    fn trim(&mut self, first: u64, out: &mut Vec<Effect>) {
-        if first > self.records.start {
-            out.push(Effect::Trim(first));
-            self.records.start = first;
-        }
+    pub fn synced(&mut self, address: u64) {
+        self.synced = self.synced.max(address);
+        self.syncs.retain(|(sync, _)| *sync > address);
     }
 
-    /// Removes all records.
-    pub fn clear(&mut self, out: &mut Vec<Effect>) {
-        self.trim(self.records.end, out);
-        *self = Journal { records: self.records.clone(), ..Journal::default() };
+    /// A number by which the driver answers an effect.
+    pub fn ticket(&mut self) -> u64 {
+        self.tickets += 1;
+        self.tickets
     }
 
-    pub fn is_synced(&self, number: u64) -> bool {
-        self.synced >= number
+    pub fn is_synced(&self, address: u64) -> bool {
+        self.synced >= address
     }
 
     pub fn is_stuck(&self, now: u64) -> bool {
         self.syncs.front().is_some_and(|(_, since)| now >= since + STUCK_MS)
-    }
-}
-
-/// A replica as its journal describes it.
-pub(crate) struct Stored<L> {
-    pub head: Head,
-    pub replica: ReplicaId,
-    pub log: Log,
-    pub loader: L,
-}
-
-impl<L> Stored<L> {
-    /// Returns false if the turn does not fit the earlier ones.
-    fn add(&mut self, turn: &Turn<'_>) -> bool {
-        let fits = turn.entries.iter().all(|entry| self.log.append(entry.into()));
-        let commit = turn.commit.clamp(self.head.index, self.log.last());
-        if fits {
-            self.log.state = HardState { term: turn.term, vote: turn.vote, commit, ..HardState::default() };
-            self.replica = turn.replica;
-        }
-        fits
-    }
-}
-
-/// Reads the journal at a start.
-pub struct Recovery<M: Machine> {
-    pub(crate) machine: M,
-    pub(crate) journal: Journal,
-    pub(crate) complete: Option<Stored<M::Loader>>,
-    begun: Option<Stored<M::Loader>>,
-    /// Records are missing behind the complete checkpoint.
-    pub(crate) is_damaged: bool,
-    /// The last write was incomplete.
-    pub(crate) is_torn: bool,
-    /// See [`Recovery::copied`].
-    pub(crate) is_copy: bool,
-    pub(crate) notes: Notes,
-}
-
-impl<M: Machine> Recovery<M> {
-    /// `machine` is empty.
-    pub fn new(machine: M) -> Recovery<M> {
-        let (journal, complete, begun, is_damaged, is_torn, is_copy, notes) = Default::default();
-        Recovery { machine, journal, complete, begun, is_damaged, is_torn, is_copy, notes }
-    }
-
-    /// Takes the next record that exists. Returns false if a later version has written it: the node must not start then.
-    pub fn record(&mut self, number: u64, bytes: &[u8]) -> bool {
-        if self.journal.records.is_empty() {
-            self.journal.records.start = number;
-        } else if self.journal.records.end != number {
-            self.damaged();
-        }
-        self.journal.records.end = number + 1;
-        let Some(Noted(record, notes)) = codec::decode(bytes) else {
-            self.damaged();
-            return bytes.first() <= Some(&crate::FORMAT);
-        };
-        self.journal.count(number, &record, bytes.len());
-        // No moment has the time 0 since 1970.
-        if notes.written.unix > 0 {
-            self.notes = notes;
-        }
-        match record {
-            Record::Turn(turn) => {
-                self.begun.take_if(|begun| !begun.add(&turn));
-                self.is_damaged = self.is_damaged || self.complete.as_mut().is_none_or(|all| !all.add(&turn));
-            }
-            Record::Begin(head, turn) => {
-                let log = Log::after(head.index, head.term, head.replicas.clone());
-                let mut begun = Stored { head, replica: turn.replica, log, loader: self.machine.loader() };
-                self.begun = begun.add(&turn).then_some(begun);
-            }
-            Record::Piece(piece) => drop(self.begun.take_if(|begun| !M::load(&mut begun.loader, piece.0))),
-            Record::End => match self.begun.take() {
-                Some(begun) => (self.complete, self.is_damaged) = (Some(begun), false),
-                None => (self.journal.unsynced_checkpoint, self.is_damaged) = (None, true),
-            },
-        }
-        true
-    }
-
-    /// Records may be missing behind those taken so far.
-    fn damaged(&mut self) {
-        (self.is_damaged, self.begun) = (true, None);
-    }
-
-    /// The last write is incomplete. A power cut does that, but so does damage to a write that was synced.
-    pub fn torn(&mut self) {
-        self.is_torn = true;
-    }
-
-    /// The files are not those that were written. If they are a backup, they lack entries that the replica has confirmed.
-    pub fn copied(&mut self) {
-        self.is_copy = true;
     }
 }

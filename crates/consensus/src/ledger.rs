@@ -83,6 +83,12 @@ impl Ledger {
         is_next
     }
 
+    /// Makes a proposal the next one of its node.
+    pub fn expect<B>(&mut self, &Proposal { node, run, number, .. }: &Proposal<B>) {
+        self.origins
+            .extend(number.checked_sub(1).map(|number| (node, Origin { run, number, is_lost: false })));
+    }
+
     /// False if an earlier ledger has a later proposal of some node.
     pub fn includes(&self, earlier: &Ledger) -> bool {
         let includes = |(node, old): (&NodeKey, &Origin)| {

@@ -5,32 +5,44 @@
 //! [`Group`] is the machine. Its driver brings frames, time and the members of the cluster, and carries out its [`Effect`]s.
 #![forbid(unsafe_code)]
 
+mod archive;
+mod blob;
 pub mod codec;
 mod effect;
 mod engine;
+mod entry;
+mod format_1;
 mod frame;
 mod group;
 mod id;
 mod journal;
 mod ledger;
+mod lineage;
 mod log;
 mod machine;
 mod notes;
 mod peers;
 mod plan;
 mod proposals;
+mod recovery;
 
+pub use blob::{Blob, Contents, Draft, Live, Moves, Written};
 pub use bytes::Bytes;
-pub use effect::{Effect, Event};
+pub use effect::{Checkpoint, Effect, Event, Read};
+pub use format_1::Conversion;
 pub use frame::Marks;
 pub use group::{Group, Report, Role, Room, Setup, Shortage};
 pub use id::NodeKey;
-pub use journal::Recovery;
-pub use machine::{Machine, Position, Size};
+pub use journal::RECORD_HEADER_BYTES;
+pub use lineage::Fork;
+pub use machine::{Image, Machine, Position, Size, Work};
 pub use peers::Standing;
+pub use recovery::Recovery;
 
-/// The format of frames, journal and entries.
+/// The format of frames and entries.
 const FORMAT: u8 = 1;
+/// A node that knows these [`Setup::rules`] also knows the snapshots of format 2, and the frames for damaged blobs.
+pub const FORMAT_2_RULES: u8 = 2;
 
 /// A moment by both clocks of a node, in milliseconds.
 #[derive(Clone, Copy, Debug, Default)]

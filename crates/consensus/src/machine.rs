@@ -1,6 +1,8 @@
 //! The interface of the replicated state machine.
 
-use crate::NodeKey;
+use std::collections::BTreeSet;
+
+use crate::{Blob, Draft, Fork, Live, Moves, NodeKey, Written};
 
 /// The entry that is being applied.
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,46 +18,83 @@ pub struct Position {
     pub is_author: bool,
     /// The version of the rules by which all replicas apply this entry, see [`crate::Setup::rules`].
     pub rules: u8,
+    /// The address that the bytes of [`Machine::finish`] get.
+    pub new_blobs: u64,
 }
 
 /// The bytes of a state, roughly.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Size {
-    /// An image has no more.
-    pub all: usize,
-    /// The part that goes by itself if nothing is added.
-    pub backlog: usize,
+    pub image: u64,
+    /// A blob may count many times.
+    pub blobs: u64,
+    /// The memory that becomes free by itself if nothing is added.
+    pub backlog: u64,
 }
 
-/// A deterministic state: the same entries give the same state, also if an image takes the place of the first ones.
+/// The reasons for a checkpoint beside the length of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Work {
+    /// Bytes of the journal that may not be needed any more.
+    pub freed: u64,
+    /// Work that a start would have to repeat, like so many bytes of log.
+    pub effort: u64,
+}
+
+impl std::ops::Add for Work {
+    type Output = Work;
+
+    fn add(self, other: Work) -> Work {
+        Work { freed: self.freed + other.freed, effort: self.effort + other.effort }
+    }
+}
+
+/// The state at one moment. The machine goes on while it is read.
+pub trait Image {
+    /// The next piece of about 256 KiB. Its blobs are added to `live`.
+    fn next_piece(&mut self, live: &mut Live) -> Option<Vec<u8>>;
+}
+
+/// A deterministic state: the same entries give the same state, also if an image takes the place of the first ones. Only the addresses
+/// of its blobs differ between replicas.
 pub trait Machine {
-    /// The state at one moment, in pieces of about 256 KiB. The machine goes on while they are taken.
-    type Image: Iterator<Item = Vec<u8>>;
-    /// A state that is being put together from such pieces.
+    type Image: Image;
+    /// A state that is being put together from the pieces of an image.
     type Loader;
 
+    /// Begins an entry, whose rules may differ from those of the last one.
+    fn begin(&mut self, position: Position);
     /// Applies a proposal. `seen`: the last entry that its node had applied when it was made.
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: &[u8], position: Position);
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position);
     /// The process of a node has ended, or the leader does not hear it.
     fn lose(&mut self, node: NodeKey, position: Position);
-    /// Does what is due. Called at the end of each entry.
-    fn expire(&mut self, position: Position);
+    /// Ends an entry, and does what is due. Returns the bytes of the new blobs that are not part of the entry.
+    fn finish(&mut self, position: Position) -> Vec<u8>;
     /// The time of the log at which the machine needs an entry.
     fn due_at(&self) -> Option<u64>;
-    /// Counts towards the next checkpoint, like so many bytes of log: state that has gone since the last call, and work that a start
-    /// would have to repeat.
-    fn take_work(&mut self) -> usize;
+    /// The rules of the last entry.
+    fn rules(&self) -> u8;
+    /// This node goes on alone, and the other one may do the same. They have different values of `is_first`.
+    fn fork(&mut self, is_first: bool);
+    /// Proposals that bring the urgent part of this state into a history that replaces it. The driver imports the rest.
+    fn salvage(&self, fork: Fork) -> Vec<Vec<u8>>;
 
-    /// Takes a walk through the state.
+    fn take_work(&mut self) -> Work;
+    /// Called in each turn.
     fn size(&self) -> Size;
-    /// Proposals that bring the contents of this state into another one, from which its history has diverged.
-    fn salvage(&self) -> Vec<Vec<u8>>;
+    /// Finds blobs of the state by their checksums. `hint` names a part of the state that has them.
+    fn locate(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob>;
+    /// The lowest address of the blobs that have left the state, but may still be loaded.
+    fn first_lent(&self) -> Option<u64>;
 
     fn image(&self) -> Self::Image;
+    /// Needs rules below [`crate::FORMAT_2_RULES`].
+    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = Draft> + Send>;
     /// Begins an empty state.
     fn loader(&self) -> Self::Loader;
     /// Adds the next piece of an image. Returns false if it is malformed.
-    fn load(loader: &mut Self::Loader, piece: &[u8]) -> bool;
+    fn load(loader: &mut Self::Loader, piece: &[u8], moves: &Moves) -> bool;
+    fn load_format_1(loader: &mut Self::Loader, piece: Written<'_>) -> bool;
     /// Replaces the state.
     fn install(&mut self, loader: Self::Loader);
 }

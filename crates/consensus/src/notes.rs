@@ -1,4 +1,4 @@
-//! Facts that a node keeps in its journal beside the log (ADR 0024). They follow a record, where earlier versions overlook them.
+//! Facts that a node keeps in its journal beside the log (ADR 0024).
 
 use serde::{Deserialize, Serialize};
 

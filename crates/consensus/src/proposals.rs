@@ -27,10 +27,13 @@ pub(crate) struct Proposals<T> {
     sent: usize,
     sent_bytes: usize,
     resend_at: u64,
+    /// [`crate::Machine::salvage`] until this node is part of the next history, and then the number of its last proposal.
+    pub salvaged: Vec<Vec<u8>>,
+    last_salvaged: u64,
 }
 
 impl<T> Proposals<T> {
-    pub fn new() -> Proposals<T> {
+    pub fn new(salvaged: Vec<Vec<u8>>) -> Proposals<T> {
         let waiting = [Waiting { tag: None, seen: 0, bytes: Bytes::new() }].into();
         Proposals {
             waiting,
@@ -40,11 +43,27 @@ impl<T> Proposals<T> {
             sent: 0,
             sent_bytes: 0,
             resend_at: 0,
+            salvaged,
+            last_salvaged: 0,
         }
     }
 
     pub fn push(&mut self, tag: Option<T>, seen: u64, bytes: Vec<u8>) {
         self.waiting.push_back(Waiting { tag, seen, bytes: bytes.into() });
+    }
+
+    /// The salvaged state goes first, as the proposals that wait were made for it.
+    pub fn push_salvaged(&mut self) {
+        if !self.salvaged.is_empty() {
+            (self.sent, self.last_salvaged) = (0, self.applied + self.salvaged.len() as u64);
+        }
+        for bytes in self.salvaged.drain(..).rev() {
+            self.waiting.push_front(Waiting { tag: None, seen: 0, bytes: bytes.into() });
+        }
+    }
+
+    pub fn is_salvaging(&self) -> bool {
+        !self.salvaged.is_empty() || self.applied < self.last_salvaged
     }
 
     /// The next proposal for the leader of this term, with its number.
@@ -61,7 +80,7 @@ impl<T> Proposals<T> {
     /// So many proposals are applied. They are fewer than before if another history has replaced that of this node.
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {
-            self.sent = 0;
+            (self.sent, self.last_salvaged) = (0, self.last_salvaged.saturating_sub(self.applied - applied));
             self.push(None, 0, Vec::new());
         }
         let count = applied.saturating_sub(self.applied).min(self.waiting.len() as u64);

@@ -2,28 +2,29 @@
 //! `shard/worker/replicating.rs`.
 
 pub mod hand_over;
+mod imports;
 mod journal;
-mod stamp;
 mod status;
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Batch, Output, Replica, Sessions};
+use broker::replicated::{Batch, Known, Output, Replica, Sessions};
 use broker::routes::Place;
 use config::{SessionDurability, Settings};
-use consensus::{NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
+use consensus::{Bytes, Fork, NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
-pub use journal::{Job, Journal, back_up};
+pub use journal::{Job, Journal, Tell, back_up};
 pub use status::Alarms;
 
 use crate::pressure::Gauge;
 use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
-const LOG_BYTES: usize = 16 << 20;
+const LOG_BYTES: u64 = 32 << 20;
 
 /// The cluster as the control thread sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,10 +50,16 @@ pub struct Other {
 pub enum ReplicaMessage {
     Batch(Batch),
     View(Box<View>),
-    /// The records before this one are on disk.
+    /// The answers to effects.
     Synced(u64),
-    /// The node changes its cluster. Answers when the journal is empty.
-    Wipe(Reply<()>),
+    WasRead(u64, Vec<Bytes>),
+    CheckpointWritten(u64, bool),
+    /// These two are answered with `None` while the log takes no import. A proposal is answered when it is applied.
+    BeginImport(Reply<Option<Known>>),
+    Import(Vec<u8>, Reply<Option<()>>),
+    ImportProgress(Option<imports::Progress>),
+    /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.
+    Wipe(Option<Fork>, Reply<()>),
     /// True once clients may connect.
     IsReady(Reply<bool>),
     /// The node is about to stop or leave, or is not any more. True if the others can do without it.
@@ -90,9 +97,13 @@ pub struct Host {
     /// Until then: the contents of the journal, and batches.
     recovery: Option<Recovery<Sessions>>,
     early: Vec<Batch>,
-    settings: broker::Settings,
     is_wanted: bool,
     voters: usize,
+    alone_after: Option<Duration>,
+    move_rate: Option<u64>,
+    /// Waiting for the proposals of an import.
+    pub importers: VecDeque<Reply<Option<()>>>,
+    pub import: Option<imports::Progress>,
     /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
     /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,
@@ -106,7 +117,6 @@ impl Host {
         journal: Journal,
         recovery: Recovery<Sessions>,
         all: &Settings,
-        settings: broker::Settings,
         discovery: Arc<DiscoveryHandle>,
     ) -> Host {
         Host {
@@ -114,10 +124,13 @@ impl Host {
             running: None,
             recovery: Some(recovery),
             early: Vec::new(),
-            settings,
             is_wanted: is_wanted(all),
             discovery: (all.cluster.discovery.is_automatic() && is_wanted(all)).then_some(discovery),
             voters: all.broker.session_replicas,
+            alone_after: all.broker.session_alone_after,
+            move_rate: all.broker.session_move_rate,
+            importers: VecDeque::new(),
+            import: None,
             wake_at: None,
             alarms: Alarms::default(),
         }
@@ -154,9 +167,11 @@ impl Host {
                 is_wanted,
                 voters,
                 log_bytes: LOG_BYTES,
+                move_rate: self.move_rate,
+                alone_after: self.alone_after.map(|time| time.as_millis() as u64),
                 rules: Sessions::RULES,
             };
-            Replica::new(setup, recovery, &self.settings, now)
+            Replica::new(setup, recovery, now)
         };
         let running = self.running.take().map(|(replica, _)| replica);
         let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
@@ -170,7 +185,9 @@ impl Host {
     /// Tells the replica what has changed around it. A turn follows.
     pub fn look_around(&mut self, memory: &Gauge) {
         let Some((replica, _)) = &mut self.running else { return };
-        replica.set_room(Room { backlog_max: memory.replicated_queues_max(), ..self.journal.state().room });
+        let (disk, backlog_max) =
+            (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
+        replica.set_room(Room { backlog_max, is_writable: disk.error.is_none(), ..disk.room });
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
     }
 
@@ -189,9 +206,10 @@ impl Host {
     }
 
     /// Ends the replica. The next view begins an empty one.
-    pub fn wipe(&mut self) -> Output {
+    pub fn wipe(&mut self, import: Option<Fork>) -> Output {
         let Some((replica, _)) = self.running.take() else { return Output::default() };
-        let (recovery, output) = replica.wipe();
+        let (recovery, output) = replica.wipe(import);
+        self.importers.clear();
         (self.recovery, self.wake_at) = (Some(recovery), None);
         output
     }

@@ -1,7 +1,8 @@
 //! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
 //! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
-//! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts.
+//! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts, from 17196646400 on
+//! with operator stories, and from 17448304640 on with two nodes that may go on alone.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -33,7 +34,8 @@ fn main() -> ExitCode {
         return quorum(first..first.saturating_add(count), chaos);
     }
     let fails = |first: u64| quorum(first..first + 5 * count, chaos) != ExitCode::SUCCESS;
-    if seed.is_none() && (fails(sim::QUORUM_BURSTS) || fails(sim::QUORUM_STORIES)) {
+    if seed.is_none() && (fails(sim::QUORUM_BURSTS) || fails(sim::QUORUM_STORIES) || fails(sim::QUORUM_PAIRS))
+    {
         return ExitCode::FAILURE;
     }
     // The failure report contains the message of a panic.

@@ -41,6 +41,8 @@ pub const QUORUM: u64 = 1 << 34;
 pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
 /// First seed of those runs of [`quorum`] that begin with operator stories.
 pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
+/// First seed of those runs of [`quorum`] in which two nodes may go on alone.
+pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
 /// Time for the cluster to recover after the chaos phase, in milliseconds.
 const RECOVERY: u64 = 95_000;
 

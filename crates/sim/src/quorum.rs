@@ -4,6 +4,7 @@
 //! the log keeps two connections of a client apart. A run takes about 30 ms.
 
 mod clients;
+mod disk;
 mod faults;
 mod history;
 mod host;
@@ -69,6 +70,10 @@ struct World {
     history: History,
     /// See [`crate::QUORUM_BURSTS`].
     has_bursts: bool,
+    /// See [`crate::QUORUM_PAIRS`].
+    is_pair: bool,
+    /// Messages may be damaged on one disk, and its node does not know. No other disk must fail then.
+    has_rot: bool,
     is_traced: bool,
 }
 
@@ -79,6 +84,7 @@ struct World {
 pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     let mut rng = StdRng::seed_from_u64(seed);
     let count = [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)];
+    let (count, is_pair) = if seed >= crate::QUORUM_PAIRS { (2, true) } else { (count, false) };
     let hosts = (0..count).map(|_| Host::new(&mut rng)).collect();
     let (events, gone, cuts, devices, history) = Default::default();
     let mut world = World {
@@ -94,9 +100,12 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         devices,
         history,
         has_bursts: seed >= crate::QUORUM_BURSTS,
+        is_pair,
+        has_rot: false,
         is_traced,
     };
-    if seed >= crate::QUORUM_STORIES && seed % 4 == 3 {
+    let has_stories = seed >= crate::QUORUM_STORIES && !is_pair;
+    if has_stories && seed % 4 == 3 {
         world.switch_to_quorum();
     } else {
         (0..count).for_each(|host| world.start(host));
@@ -104,7 +113,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         world.add_devices();
     }
     world.phase = Phase::Chaos;
-    if seed >= crate::QUORUM_STORIES {
+    if has_stories {
         (0..STORIES).for_each(|_| world.story());
     }
     world.after(100..500, Event::Fault);
@@ -192,11 +201,10 @@ impl World {
 
     fn is_at_rest(&self) -> bool {
         let states = self.hosts.iter().filter_map(|host| {
-            let figures = host.figures(self.now).filter(|figures| figures.queued == 0)?;
-            Some((
-                figures.group.applied,
-                host.process.as_ref()?.replica.sessions().image().collect::<Vec<_>>(),
-            ))
+            let figures = host
+                .figures(self.now)
+                .filter(|figures| figures.queued == 0 && host.disk.set_aside.is_empty())?;
+            Some((figures.group.applied, host.process.as_ref()?.replica.sessions().image().comparable()))
         });
         let states: Vec<_> = states.collect();
         let is_level = states.len() == self.hosts.len() && states.iter().all(|state| state.0 == states[0].0);

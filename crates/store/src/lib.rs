@@ -8,7 +8,7 @@ mod journal;
 mod names;
 mod rebuild;
 mod repair;
-mod segments;
+pub mod segments;
 mod tree;
 
 use std::fs::Permissions;
@@ -24,7 +24,6 @@ use parking_lot::Mutex;
 
 use repair::CheckScope;
 pub use repair::Damage;
-pub use segments::Segments;
 
 /// Memory for cached blocks, in bytes. The owners of the records hold nearly all of them in memory, or read them only
 /// once.

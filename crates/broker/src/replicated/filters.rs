@@ -38,7 +38,13 @@ impl Members {
         self.nth(n.checked_rem(self.attached.len() as u64).unwrap_or(n))
     }
 
-    fn count(&self) -> GroupCount {
+    /// The connected members in a circle, from the n-th on.
+    pub fn connected_from(&self, n: u32) -> impl Iterator<Item = Target> {
+        let (earlier, later) = self.attached.split_at(n as usize % self.attached.len().max(1));
+        later.iter().chain(earlier).copied()
+    }
+
+    pub fn count(&self) -> GroupCount {
         let online = self.attached.len() as u32;
         GroupCount { members: online + self.detached.len() as u32, online }
     }

@@ -1,180 +1,160 @@
-//! The sessions as bytes, for checkpoints and snapshots. A message is in an image once, however many sessions have it.
+//! The sessions as bytes, for checkpoints and snapshots. An image has the addresses of the messages.
+
+pub(super) mod format_1;
 
 use std::borrow::Cow;
 
-use consensus::codec;
-use foldhash::fast::FixedState;
-use hashbrown::HashMap;
-use mqtt::Message;
+use consensus::codec::{self, Raw};
+use consensus::{Live, Moves};
 use serde::{Deserialize, Serialize};
 
-use super::queue::Item;
-use super::request::Body;
+use super::backlog::Cursor;
+use super::item::{Item, Stored};
 use super::session::Session;
-use super::sessions::Sessions;
-use super::table::Pages;
+use super::sessions::{Counters, Sessions};
+use super::walk::{Owner, Walk};
 
 const PIECE_BYTES: usize = 256 << 10;
-/// Queued messages of one piece, at most. They take time even where they take no bytes.
-const PIECE_ITEMS: usize = 64 << 10;
 /// No node has the memory for more sessions.
 const SLOTS_MAX: u32 = 1 << 28;
+/// No entry has a larger message, and no journal a higher address.
+const MESSAGE_BYTES_MAX: u32 = 64 << 20;
+const ADDRESS_MAX: u64 = 1 << 62;
 
 #[derive(Serialize, Deserialize)]
 #[allow(clippy::large_enum_variant, reason = "only one record exists at a time")]
 enum Record<'a> {
-    Counters {
-        attachments: u64,
-        subscribed_in: u64,
-    },
+    Counters(Counters),
     /// By ascending slot.
-    Session {
-        slot: u32,
-        session: Cow<'a, Session>,
-        next: u64,
-        handed: u64,
-    },
-    /// Messages are numbered from 1.
-    Message(Body),
-    /// Of the last session.
-    Items(Run),
+    Session(SessionRecord<'a>),
+    /// The key of a shared group with a work queue.
+    Group(&'a str),
+    /// Of the last session or group, see [`Cursor`].
+    Items(Raw<'a>),
 }
 
-/// Items whose positions and messages follow one another.
-#[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
-struct Run {
-    position: u64,
-    /// 0: there is none.
-    message: u64,
-    options: u32,
-    group: u32,
-    count: u32,
+#[derive(Serialize, Deserialize)]
+struct SessionRecord<'a> {
+    slot: u32,
+    session: Cow<'a, Session>,
+    next: u64,
+    handed: u64,
 }
 
-impl Run {
-    /// Its n-th item alone.
-    fn nth(self, n: u32) -> Run {
-        let [position, message] = [self.position, self.message].map(|first| first.wrapping_add(n.into()));
-        Run { position, message, count: 1, ..self }
+impl<'a> SessionRecord<'a> {
+    fn new(slot: u32, session: &'a Session) -> SessionRecord<'a> {
+        SessionRecord {
+            slot,
+            session: Cow::Borrowed(session),
+            next: session.queue.next,
+            handed: session.queue.handed,
+        }
     }
 }
 
 pub struct Image {
-    pages: Pages,
+    walk: Walk,
     piece: Vec<u8>,
-    slot: u32,
-    /// Items of that session that are written; `None` before the session itself.
-    written: Option<usize>,
-    /// Numbers of the messages by their addresses, which `pages` keeps alive.
-    numbers: HashMap<usize, u64, FixedState>,
+    has_addresses: bool,
 }
 
 impl Image {
     pub(super) fn new(sessions: &Sessions) -> Image {
-        let (&Sessions { attachments, subscribed_in, .. }, mut piece) = (sessions, Vec::new());
-        codec::put(&mut piece, &Record::Counters { attachments, subscribed_in });
-        Image {
-            pages: sessions.table.pages.clone(),
-            piece,
-            slot: 0,
-            written: None,
-            numbers: HashMap::default(),
-        }
+        let mut piece = Vec::new();
+        codec::put(&mut piece, &Record::Counters(sessions.counters));
+        Image { walk: Walk::new(sessions), piece, has_addresses: true }
     }
 
-    /// Writes the next session as far as the piece has room, and at most `limit` of its items. Returns their number.
-    fn write_session(&mut self, limit: usize) -> usize {
-        let Image { pages, piece, slot, written, numbers } = self;
-        let Some(session) = pages.get(*slot) else {
-            *slot += 1;
-            return 0;
-        };
-        let queue = &session.queue;
-        let first = written.unwrap_or_else(|| {
-            let session = Cow::Borrowed(session);
-            codec::put(
-                piece,
-                &Record::Session { slot: *slot, session, next: queue.next, handed: queue.handed },
-            );
-            0
-        });
-        let (mut runs, mut count) = (Vec::<Run>::new(), 0);
-        while let Some(item) =
-            queue.items.get(first + count).filter(|_| count < limit && piece.len() < PIECE_BYTES)
-        {
-            let next = numbers.len() as u64 + 1;
-            let message = item.message.as_ref().map_or(0, |message| {
-                *numbers.entry(message.as_bytes().as_ptr().addr()).or_insert_with(|| {
-                    codec::put(piece, &Record::Message(Body(message.clone())));
-                    next
-                })
-            });
-            let one =
-                Run { position: item.position, message, options: item.options, group: item.group, count: 1 };
-            match runs.last_mut() {
-                Some(run) if run.nth(run.count) == one => run.count += 1,
-                _ => runs.push(one),
-            }
-            count += 1;
-        }
-        runs.into_iter().for_each(|run| codec::put(piece, &Record::Items(run)));
-        *written = Some(first + count).filter(|written| *written < queue.items.len());
-        *slot += u32::from(written.is_none());
-        count
+    /// The image without its addresses, which is the same on all replicas.
+    pub fn comparable(mut self) -> Vec<Vec<u8>> {
+        self.has_addresses = false;
+        std::iter::from_fn(|| consensus::Image::next_piece(&mut self, &mut Live::default())).collect()
     }
 }
 
-impl Iterator for Image {
-    type Item = Vec<u8>;
-
-    fn next(&mut self) -> Option<Vec<u8>> {
-        let mut items = 0;
-        while self.slot < self.pages.end() && self.piece.len() < PIECE_BYTES && items < PIECE_ITEMS {
-            items += self.write_session(PIECE_ITEMS - items);
+impl consensus::Image for Image {
+    fn next_piece(&mut self, live: &mut Live) -> Option<Vec<u8>> {
+        let (mut piece, mut items) = (std::mem::take(&mut self.piece), Vec::new());
+        while piece.len() < PIECE_BYTES
+            && let Some(mut step) = self.walk.step()
+        {
+            match (step.is_first, step.owner, step.session) {
+                (true, Owner::Session(slot), Some(session)) => {
+                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session)))
+                }
+                (true, Owner::Group(key), _) => codec::put(&mut piece, &Record::Group(key)),
+                _ => {}
+            }
+            let mut cursor = Cursor::default();
+            step.take_items(|mut item| {
+                if let Some(Stored { blob, .. }) = &mut item.stored {
+                    live.add(blob);
+                    blob.address *= u64::from(self.has_addresses);
+                }
+                cursor.put(&mut items, &item);
+                piece.len() + items.len() < PIECE_BYTES
+            });
+            if !items.is_empty() {
+                codec::put(&mut piece, &Record::Items(Raw(&items)));
+                items.clear();
+            }
         }
-        Some(std::mem::take(&mut self.piece)).filter(|piece| !piece.is_empty())
+        Some(piece).filter(|piece| !piece.is_empty())
     }
 }
 
 pub struct Loader {
     pub(super) sessions: Sessions,
-    /// By number.
-    messages: Vec<Option<Message>>,
-    /// Of the last session.
-    slot: Option<u32>,
+    /// Of the next items.
+    owner: Option<Owner>,
+    /// The messages of an image of format 1, by number.
+    messages: Vec<Option<Stored>>,
 }
 
 impl Loader {
     pub(super) fn new(sessions: Sessions) -> Loader {
-        Loader { sessions, messages: vec![None], slot: None }
+        Loader { sessions, owner: None, messages: vec![None] }
     }
 
     /// `None`: the piece is malformed.
-    pub(super) fn load(&mut self, mut piece: &[u8]) -> Option<()> {
-        let sessions = &mut self.sessions;
+    pub(super) fn load(&mut self, mut piece: &[u8], moves: &Moves) -> Option<()> {
         while !piece.is_empty() {
             match codec::take(&mut piece)? {
-                Record::Counters { attachments, subscribed_in } => {
-                    (sessions.attachments, sessions.subscribed_in) = (attachments, subscribed_in);
-                }
-                Record::Session { slot, session, next, handed } => {
-                    let is_sorted = session.subscriptions.is_sorted_by(|a, b| a.filter < b.filter);
-                    (self.slot.replace(slot) < Some(slot) && slot < SLOTS_MAX && is_sorted).then_some(())?;
-                    let mut session = session.into_owned();
-                    (session.queue.next, session.queue.handed) = (next, handed);
-                    sessions.insert(slot, session);
-                }
-                Record::Message(body) => self.messages.push(Some(body.0)),
-                Record::Items(run) => {
-                    let items = &mut sessions.table[self.slot?].queue.items;
-                    for Run { position, message, options, group, .. } in (0..run.count).map(|n| run.nth(n)) {
-                        let message = self.messages.get(message as usize)?.clone();
-                        items.push_back(Item { position, message, options, group });
+                Record::Counters(counters) => self.sessions.counters = counters,
+                Record::Session(record) => self.add_session(record)?,
+                Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
+                Record::Items(Raw(mut bytes)) => {
+                    let (mut cursor, mut items) = (Cursor::default(), Vec::new());
+                    while !bytes.is_empty() {
+                        let mut item = cursor.take(&mut bytes)?;
+                        if let Some(Stored { blob, .. }) = &mut item.stored {
+                            blob.address = moves.translate(blob.address);
+                            (blob.len <= MESSAGE_BYTES_MAX && blob.address <= ADDRESS_MAX).then_some(())?;
+                        }
+                        items.push(item);
                     }
-                    sessions.queued += u64::from(run.count);
+                    self.add_items(items)?;
                 }
             }
         }
+        Some(())
+    }
+
+    fn add_session(
+        &mut self,
+        SessionRecord { slot, session, next, handed }: SessionRecord<'_>,
+    ) -> Option<()> {
+        let is_sorted = session.subscriptions.is_sorted_by(|a, b| a.filter < b.filter);
+        (self.owner.replace(Owner::Session(slot)) < self.owner && slot < SLOTS_MAX && is_sorted)
+            .then_some(())?;
+        let mut session = session.into_owned();
+        (session.queue.next, session.queue.handed) = (next, handed);
+        self.sessions.insert(slot, session);
+        Some(())
+    }
+
+    fn add_items(&mut self, items: Vec<Item>) -> Option<()> {
+        self.sessions.restore(self.owner.as_ref()?, items);
         Some(())
     }
 }

@@ -1,6 +1,5 @@
 //! A list that takes 8 bytes until it is changed. Most lists of a million offline sessions are empty.
 
-use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -17,15 +16,6 @@ pub(super) trait List: Default + 'static {
 
 impl<T: 'static> List for Vec<T> {
     const EMPTY: &'static Self = &Vec::new();
-
-    fn shrink(&mut self) -> bool {
-        self.shrink_to_fit();
-        !self.is_empty()
-    }
-}
-
-impl<T: 'static> List for VecDeque<T> {
-    const EMPTY: &'static Self = &VecDeque::new();
 
     fn shrink(&mut self) -> bool {
         self.shrink_to_fit();

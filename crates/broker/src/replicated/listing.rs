@@ -37,7 +37,7 @@ impl<'a> Listed<'a> {
             clean_start: facts.clean_start,
             created_at: session.created_at,
             connected_at: facts.connected_at,
-            mqueue_len: queue.items.len() - queue.count_before(queue.handed),
+            mqueue_len: queue.backlog.len as usize,
             mqueue_dropped: session.dropped.into(),
         }
     }
@@ -122,10 +122,10 @@ impl Replica {
             expiry_interval: session.rules.expiry,
             subscriptions: session.subscriptions.len(),
             subscriptions_max: 0,
-            inflight: session.queue.items.len() - mqueue_len,
+            inflight: session.queue.window.len(),
             inflight_max: 0,
             mqueue_len,
-            mqueue_max: session.rules.queue_max as usize,
+            mqueue_max: session.limits().count as usize,
             mqueue_dropped,
             awaiting_rel: session.awaiting_rel.len(),
             awaiting_rel_max: 0,

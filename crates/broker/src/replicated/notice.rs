@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use consensus::Contents;
 use mqtt::Message;
 
-use super::queue::Item;
+use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
 use crate::Cause;
 
@@ -26,7 +27,14 @@ pub(crate) enum Notice {
     /// All running nodes route by the batches up to this one.
     Routed(u64),
     Answer(Address, Answer),
-    Deliver(Address, Item),
+    Deliver(Address, Delivery),
+    Backlog(Address, Backlog),
+    /// The answer to the read with this number.
+    Fetched(u64, Contents),
+    /// Whether messages for this filter are refused, as a queue is full.
+    Refusing(Arc<str>, bool),
+    /// So many queued messages have expired.
+    Expired(u64),
     /// The next delivery comes from a member of a shared group that has gone.
     Inherits(Address),
     /// The connection has lost its session.
@@ -36,16 +44,28 @@ pub(crate) enum Notice {
         message: Message,
         is_in_charge: bool,
     },
-    /// A message for a shared group that has no replicated member any more, and how often it may still move on.
-    Orphan {
-        key: Arc<str>,
-        message: Message,
-        hops: u8,
-    },
-    /// A message of an ended session, for a shared group that the log knows only by its tag.
-    Stray(Item),
-    /// The same of an absent client that has left the group. It keeps such messages unless the group has a member.
-    Left(Arc<str>, Item),
+    Errand(Box<(Errand, Delivery)>),
+    /// The work queue of this group has no connected member with a replicated session.
+    Offer(Arc<str>),
+}
+
+/// The reason why a shard has to find a member of a shared group for a message.
+#[derive(Debug)]
+pub(crate) enum Errand {
+    /// The group has no replicated member that takes it. It may move on so many times.
+    Orphan { key: Arc<str>, hops: u8 },
+    /// Its session has ended, and the log knows the group only by its tag.
+    Stray,
+    /// The same of this absent client, which has left the group. It keeps such messages unless the group has a member.
+    Left(Arc<str>),
+}
+
+/// The messages that a connection has not got yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Backlog {
+    pub len: u64,
+    /// The position behind them.
+    pub end: u64,
 }
 
 /// The session of a connection, with all messages that the connection has to have.
@@ -88,4 +108,7 @@ pub(crate) struct Attached {
     /// The messages before this position may have been sent. They are `window`; the others follow as deliveries.
     pub sent: u64,
     pub window: Vec<Item>,
+    pub backlog: Backlog,
+    /// New messages of QoS 0 must not overtake the messages before this position.
+    pub late_until: u64,
 }

@@ -4,18 +4,24 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use config::SessionDurability;
+use consensus::Blob;
 use consensus::codec::{self, Raw};
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
 use mqtt::{Message, Now, Reason};
 
-use super::notice::{Attached, Mode};
-use super::queue::Item;
-use super::request::{Address, Batch, Body, Change, Handle, Probe, Publisher, Request, withdraw};
+use super::feed::{Feed, Fetches, Reader};
+use super::item::Delivery;
+use super::notice::{Attached, Backlog, Mode};
+use super::request::{
+    Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
+};
 use super::run;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
+use crate::routes::Table;
+use crate::subscription::Target;
 
 /// Unconfirmed bytes above which clients that wait are not read, and messages of QoS 0 are dropped.
 const BYTES_MANY: usize = 8 << 20;
@@ -41,6 +47,12 @@ pub(crate) struct Attachment {
     pub has_lost_right: bool,
     /// Messages that the connection has published in spite of a shortage.
     pub spared: u8,
+    pub feed: Option<Box<Feed>>,
+    pub backlog: Backlog,
+    /// It has got messages of a shared group, which gives it more as it acknowledges them.
+    pub is_member: bool,
+    /// The log has to learn when its messages of QoS 0 have left.
+    pub has_qos0: bool,
 }
 
 /// A session that the log has attached, and that the shard has not opened yet.
@@ -48,7 +60,7 @@ pub(crate) struct Unopened {
     pub slot: u32,
     pub attached: Box<Attached>,
     /// Its deliveries so far.
-    pub items: Vec<Item>,
+    pub items: Vec<Delivery>,
 }
 
 /// Something that a connection waits for.
@@ -97,6 +109,11 @@ pub(crate) struct Outbox {
     pub mode: Mode,
     /// See [`super::notice::Notice::Shortage`].
     pub is_short: bool,
+    /// The filters of the queues that are full and refuse their publishers, if there are any.
+    refusing: Option<Box<Table<Target>>>,
+    pub fetches: Fetches,
+    /// Slots whose [`Feed`] has to go on.
+    pub touched: Vec<u32>,
     /// By the slot of the client.
     attachments: Vec<Option<Attachment>>,
     /// By the serial number of the [`Address`].
@@ -152,7 +169,69 @@ impl Outbox {
         if self.attachments.len() <= slot as usize {
             self.attachments.resize_with(slot as usize + 1, || None);
         }
-        std::mem::replace(&mut self.attachments[slot as usize], attachment)
+        let former = std::mem::replace(&mut self.attachments[slot as usize], attachment);
+        former.inspect(|former| self.fetches.feeds -= usize::from(former.feed.is_some()))
+    }
+
+    pub fn feed(&mut self, slot: u32) -> Option<&mut Feed> {
+        self.attachment(slot)?.feed.as_deref_mut()
+    }
+
+    pub fn open_feed(&mut self, slot: u32) -> Option<&mut Feed> {
+        let feed = &mut self.attachments.get_mut(slot as usize)?.as_mut()?.feed;
+        self.fetches.feeds += usize::from(feed.is_none());
+        Some(feed.get_or_insert_default())
+    }
+
+    pub fn touch(&mut self, slot: u32) {
+        if self.touched.last() != Some(&slot) {
+            self.touched.push(slot);
+        }
+    }
+
+    /// `slot`: of the session that has the messages.
+    pub fn fetch(&mut self, reader: Reader, slot: Option<u32>, blobs: Vec<Blob>) {
+        self.batch.fetches.push((self.fetches.begin(reader, &blobs), slot, blobs));
+    }
+
+    pub fn set_refusing(&mut self, filter: Arc<str>, refuses: bool, seed: u64) {
+        let table = self.refusing.get_or_insert_with(|| Box::new(Table::new(seed)));
+        if refuses {
+            table.insert(filter, Target::new(0, 0));
+        } else if let Some(id) = table.find(&filter) {
+            table.remove(id, Target::key_of_session(0));
+        }
+        self.refusing.take_if(|table| table.is_empty());
+    }
+
+    /// The reason why the log takes no message to this topic now.
+    pub fn refusal(&self, topic: &str) -> Option<DropReason> {
+        let mut reason = self.is_short.then_some(DropReason::NoRoom);
+        self.refusing
+            .iter()
+            .for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
+        reason
+    }
+
+    /// The same for the staged message.
+    #[inline]
+    pub fn refusal_of_staged(&self) -> Option<DropReason> {
+        (self.is_short || self.refusing.is_some()).then(|| self.refusal(self.staged_message()?.topic))?
+    }
+
+    fn staged_message(&self) -> Option<mqtt::MessageRef<'_>> {
+        mqtt::message::decode(crate::frame::parse(&self.staged)?.message).ok()
+    }
+
+    pub fn extension(&mut self, extension: &Extension<'_>) {
+        self.flush_staged();
+        self.is_urgent = true;
+        extension.put(&mut self.batch.requests);
+    }
+
+    /// The requests so far do not wait for others.
+    pub fn hurry(&mut self) {
+        self.is_urgent |= !self.batch.requests.is_empty();
     }
 
     pub fn request(&mut self, request: &Request<'_>) {
@@ -164,20 +243,22 @@ impl Outbox {
 
     /// Requests a change of a client's session, if that is replicated.
     pub fn change(&mut self, slot: u32, change: Change<'_>) {
-        if let Some(&mut Attachment { handle, .. }) = self.attachment(slot) {
+        if let Some(&mut Attachment { handle, backlog, is_member, .. }) = self.attachment(slot) {
+            // Further messages wait for the acknowledgements.
+            self.is_urgent |= backlog.len > 0 || is_member;
             self.request(&Request::Session(handle, change));
         }
     }
 
     /// Has a retained message queued for the connection with this serial number, as only the log gives packet identifiers.
-    pub fn queue_retained(&mut self, slot: u32, serial: u64, message: Message, options: u32) {
+    pub fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
         let Some(attachment) = self.attachment(slot) else { return };
-        let since = attachment.received;
+        let since = attachment.received.max(attachment.backlog.end);
         if !std::mem::replace(&mut attachment.awaits_retained, true) {
             let (batch, never) = (self.next_batch(), Now(u64::MAX));
             self.wait(Wait { batch, slot, serial, since: never, until: never, then: Then::Retained });
         }
-        self.change(slot, Change::Retained { message: Body(message), options, since });
+        self.change(slot, Change::Retained { message: Checked(message.as_bytes()), options, since });
     }
 
     pub fn probe(&mut self, address: Address, id: Arc<str>, probe: Probe) {
@@ -199,13 +280,13 @@ impl Outbox {
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
             self.unstage();
         } else {
-            self.refuse_staged();
+            self.refuse_staged(DropReason::NoRoom);
         }
         has_room
     }
 
-    pub fn refuse_staged(&mut self) {
-        self.drops.add_frame(&self.staged, DropReason::NoRoom, 1);
+    pub fn refuse_staged(&mut self, reason: DropReason) {
+        self.drops.add_frame(&self.staged, reason, 1);
         self.unstage();
     }
 
@@ -243,14 +324,12 @@ impl Outbox {
         if self.staged.is_empty() {
             return;
         }
-        let is_qos0 = || {
-            let message =
-                crate::frame::parse(&self.staged).and_then(|frame| mqtt::message::decode(frame.message).ok());
-            message.is_some_and(|message| message.qos == mqtt::QoS::AtMostOnce)
-        };
+        let refusal = self.refusal_of_staged().or(self.is_crowded().then_some(DropReason::NoRoom));
         // The others are wills, and messages that were acknowledged before.
-        if (self.is_crowded() || self.is_short) && is_qos0() {
-            self.refuse_staged();
+        if let Some(reason) =
+            refusal.filter(|_| self.staged_message().is_some_and(|m| m.qos == mqtt::QoS::AtMostOnce))
+        {
+            self.refuse_staged(reason);
             self.dropped += 1;
         } else if !self.publish(Publisher::Any) {
             self.dropped += 1;
@@ -285,15 +364,16 @@ impl Outbox {
             return Some(Batch { shard, ..batch });
         }
         self.flush_staged();
-        let Batch { requests, probes, refused, .. } = &mut self.batch;
+        let Batch { requests, probes, refused, fetches, .. } = &mut self.batch;
         if self.is_urgent || (!requests.is_empty() && *self.send_at.get_or_insert(now.plus(LAZY_MS)) <= now) {
             return Some(Batch { shard, ..self.next() });
         }
-        let has_any = !probes.is_empty() || !refused.is_empty();
+        let has_any = !probes.is_empty() || !refused.is_empty() || !fetches.is_empty();
         has_any.then(|| Batch {
             shard,
             probes: std::mem::take(probes),
             refused: std::mem::take(refused),
+            fetches: std::mem::take(fetches),
             ..Batch::default()
         })
     }
@@ -351,9 +431,14 @@ impl Outbox {
 
     /// The time at which the shard has to sweep, or its driver has to take a batch.
     pub fn wake_at(&self) -> Option<Now> {
-        let Batch { requests, probes, refused, .. } = &self.batch;
+        let Batch { requests, probes, refused, fetches, .. } = &self.batch;
         let is_unseen = !requests.is_empty() && self.send_at.is_none();
-        if self.is_urgent || is_unseen || !self.staged.is_empty() || !probes.is_empty() || !refused.is_empty()
+        if self.is_urgent
+            || is_unseen
+            || !self.staged.is_empty()
+            || !probes.is_empty()
+            || !refused.is_empty()
+            || !fetches.is_empty()
         {
             return Some(Now(0));
         }

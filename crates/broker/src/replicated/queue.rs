@@ -1,177 +1,339 @@
-//! The messages of a replicated session. Each has a position, from which every node can count its packet identifier.
+//! The messages of a replicated session. Each has a position, from which every node can count its packet identifier. A connection gets
+//! them a *window* at a time; the others are the *backlog*.
 
 use std::collections::VecDeque;
 
-use mqtt::Message;
+use super::backlog::Backlog;
+use super::item::Item;
 
-use super::lazy::Lazy;
-use crate::Options;
-
-const PACKET_IDS: u64 = 65_535;
+pub(super) const PACKET_IDS: u64 = 65_535;
 /// A connection gets messages up to so many positions behind the oldest one, so that no two share a packet identifier.
 const HORIZON: u64 = PACKET_IDS;
-
-#[derive(Clone, Debug)]
-pub(crate) struct Item {
-    pub position: u64,
-    /// `None` after the PUBREC.
-    pub message: Option<Message>,
-    /// As in [`crate::mailbox::QueuedMessage`].
-    pub options: u32,
-    pub group: u32,
-}
-
-impl Item {
-    pub fn bytes(&self) -> usize {
-        self.message.as_ref().map_or(0, |message| message.as_bytes().len())
-    }
-
-    pub fn qos(&self) -> u8 {
-        Options::unpack(self.options).qos
-    }
-}
+/// The window has what the client may have in flight, up to these bytes. Beyond that it has so many messages and bytes, which last
+/// until the acknowledgements have passed the log.
+const IN_FLIGHT_BYTES: u64 = 32 << 20;
+const AHEAD: usize = 1_024;
+const AHEAD_BYTES: u64 = 1 << 20;
 
 pub(crate) fn packet_id(position: u64) -> u16 {
     (position % PACKET_IDS) as u16 + 1
 }
 
 /// The first position from `first` on that has this packet identifier.
-fn position_of(id: u16, first: u64) -> u64 {
+pub(crate) fn position_of(id: u16, first: u64) -> u64 {
     first + (u64::from(id) + PACKET_IDS - u64::from(packet_id(first))) % PACKET_IDS
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Limits {
+    /// Of the backlog. 0: no limit.
+    pub count: u64,
+    pub bytes: u64,
+    pub refuses: bool,
+    /// See [`super::request::Facts::window`].
+    pub in_flight: u16,
+}
+
+impl Limits {
+    pub fn are_reached(&self, count: u64, bytes: u64) -> bool {
+        (1..=count).contains(&self.count) || (1..=bytes).contains(&self.bytes)
+    }
+}
+
+/// The messages that a connection gets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flow {
+    /// There is no connection.
+    Stopped,
+    /// The rules of format 1: all up to the horizon. Those of QoS 0 are done with that.
+    Unlimited,
+    Windowed,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Queue {
-    pub items: Lazy<VecDeque<Item>>,
+    /// `None` while it is empty and has no connection.
+    contents: Option<Box<Contents>>,
     /// The position of the next message.
     pub next: u64,
-    /// A connection has got the messages before this position. They may have been sent, so only a connection drops them.
+    /// The messages before this position are the window. They may have been sent, so only a connection drops them.
     pub handed: u64,
 }
 
+#[derive(Clone, Debug, Default)]
+pub(super) struct Contents {
+    pub window: VecDeque<Item>,
+    window_bytes: u64,
+    pub backlog: Backlog,
+    pub limits: Limits,
+}
+
+static EMPTY: Contents = Contents {
+    window: VecDeque::new(),
+    window_bytes: 0,
+    backlog: Backlog::EMPTY,
+    limits: Limits { count: 0, bytes: 0, refuses: false, in_flight: 0 },
+};
+
+impl std::ops::Deref for Queue {
+    type Target = Contents;
+
+    fn deref(&self) -> &Contents {
+        self.contents.as_deref().unwrap_or(&EMPTY)
+    }
+}
+
+impl std::ops::DerefMut for Queue {
+    fn deref_mut(&mut self) -> &mut Contents {
+        self.contents.get_or_insert_default()
+    }
+}
+
 impl Queue {
-    pub fn push(&mut self, message: Message, options: u32, group: u32) {
-        self.items.push_back(Item { position: self.next, message: Some(message), options, group });
+    /// False if its limits have to be set before it is changed.
+    pub fn has_limits(&self) -> bool {
+        self.contents.is_some()
+    }
+
+    /// Frees the memory that a queue without a connection does not need.
+    pub fn shrink(&mut self) {
+        self.window.shrink_to_fit();
+        self.contents.take_if(|contents| contents.len() == 0);
+    }
+
+    /// Gives an item the next position. Returns it if the connection gets it at once.
+    #[inline]
+    pub fn push(&mut self, item: Item, flow: Flow) -> Option<Item> {
+        let item = Item { position: self.next, ..item };
         self.next += 1;
+        if self.backlog.len > 0 || !self.admits(item.position, flow) {
+            self.backlog.push(&item);
+            return None;
+        }
+        Some(self.hand(item, flow))
+    }
+
+    /// Adds an item of an image.
+    pub fn restore(&mut self, item: Item) {
+        if item.position < self.handed { self.insert(item) } else { self.backlog.push(&item) }
     }
 
     /// Adds a message that was sent with this packet identifier before the session came into the log.
-    pub fn push_sent(&mut self, id: u16, message: Option<Message>, options: u32, group: u32) {
-        let position = position_of(id, self.items.front().map_or(self.next, |first| first.position));
-        let at = self.count_before(position);
-        self.items.insert(at, Item { position, message, options, group });
+    pub fn push_sent(&mut self, id: u16, item: Item) {
+        while let Some(earlier) = self.backlog.pop() {
+            self.insert(earlier);
+        }
+        let position = position_of(id, self.window.front().map_or(self.next, |first| first.position));
+        self.insert(Item { position, ..item });
         self.next = self.next.max(position + 1);
         self.handed = self.next;
     }
 
-    /// Drops the oldest messages that no connection has got, while they are more than `max`. Returns their number.
-    pub fn limit(&mut self, max: u32) -> usize {
-        if max == 0 || self.items.len() <= max as usize {
-            return 0;
+    /// The next item of the backlog, if the connection may have it.
+    pub fn hand_next(&mut self, flow: Flow) -> Option<Item> {
+        if self.backlog.len > 0 && self.admits(0, flow) && self.admits(self.backlog.front()?.position, flow) {
+            return self.backlog.pop().map(|item| self.hand(item, flow));
         }
-        let first = self.count_before(self.handed);
-        let excess = (self.items.len() - first).saturating_sub(max as usize);
-        self.items.drain(first..first + excess);
-        excess
+        if flow == Flow::Unlimited {
+            let end = self.window.front().map_or(self.next, |first| self.next.min(first.position + HORIZON));
+            self.handed = self.handed.max(end);
+        }
+        None
     }
 
-    /// Gives the connection all messages that it may have. Messages of QoS 0 are done with that.
-    pub fn hand_out(&mut self, mut deliver: impl FnMut(&Item)) {
-        while self.handed < self.next {
-            let end = self.items.front().map_or(self.next, |first| self.next.min(first.position + HORIZON));
-            if end <= self.handed {
-                return;
-            }
-            let mut has_qos0 = false;
-            for item in
-                self.items.range(self.count_before(self.handed)..).take_while(|item| item.position < end)
-            {
-                has_qos0 |= item.qos() == 0;
-                deliver(item);
-            }
-            self.handed = end;
-            if has_qos0 {
-                self.items.retain(|item| item.position >= end || item.qos() > 0);
-            }
+    #[inline]
+    fn hand(&mut self, item: Item, flow: Flow) -> Item {
+        self.handed = item.position + 1;
+        if item.qos() > 0 || flow == Flow::Windowed {
+            self.window_bytes += item.bytes();
+            self.window.push_back(item);
         }
+        item
     }
 
-    pub fn remove(&mut self, id: u16) -> Option<Item> {
-        let at = self.find(id)?;
-        let removed = self.items.remove(at);
-        if self.items.is_empty() && self.items.capacity() > 1_024 {
-            self.items = Lazy::default();
+    /// No message from this position on has been sent.
+    pub fn take_back(&mut self, sent: u64) {
+        self.handed = self.handed.min(sent);
+        if self.window.back().is_some_and(|last| last.position >= sent) {
+            let first = self.count_before(sent);
+            let unsent: Backlog = self.window.drain(first..).collect();
+            self.window_bytes -= unsent.bytes;
+            self.backlog.prepend(unsent);
         }
-        removed
+    }
+}
+
+impl Contents {
+    pub fn len(&self) -> u64 {
+        self.window.len() as u64 + self.backlog.len
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.window_bytes + self.backlog.bytes
+    }
+
+    /// The items behind the first `skipped` ones.
+    pub fn iter(&self, skipped: usize) -> impl Iterator<Item = Item> {
+        let later = self.backlog.iter(skipped.saturating_sub(self.window.len()));
+        self.window.iter().skip(skipped).copied().chain(later)
+    }
+
+    pub fn since(&self, position: u64) -> impl Iterator<Item = Item> {
+        self.window.range(self.count_before(position)..).copied().chain(self.backlog.since(position))
+    }
+
+    pub fn has_groups(&self) -> bool {
+        self.backlog.grouped > 0 || self.window.iter().any(|item| item.group != 0)
+    }
+
+    #[inline]
+    fn admits(&self, position: u64, flow: Flow) -> bool {
+        let Some(first) = self.window.front() else { return flow != Flow::Stopped };
+        let in_flight = usize::from(self.limits.in_flight.wrapping_sub(1)) + 1;
+        let has_room = match flow {
+            Flow::Stopped => false,
+            Flow::Unlimited => true,
+            Flow::Windowed if self.window.len() < in_flight => self.window_bytes < IN_FLIGHT_BYTES,
+            Flow::Windowed => self.window.len() < in_flight + AHEAD && self.window_bytes < AHEAD_BYTES,
+        };
+        has_room && position < first.position + HORIZON
+    }
+
+    fn insert(&mut self, item: Item) {
+        self.window_bytes += item.bytes();
+        self.window.insert(self.window.partition_point(|other| other.position <= item.position), item);
+    }
+
+    /// Drops the oldest messages of a backlog that is above its limits, to make room for so many new ones and their bytes. Messages
+    /// that were inherited or imported may exceed the limits. Returns the number of dropped ones.
+    pub fn make_room(&mut self, count: u64, bytes: u64) -> u64 {
+        let Contents { backlog, limits, .. } = self;
+        let most = |limit: u64, now: u64, new| {
+            if limit == 0 { u64::MAX } else { limit.max(now.saturating_sub(new)) }
+        };
+        let (before, count_max, bytes_max) =
+            (backlog.len, most(limits.count, backlog.len, count), most(limits.bytes, backlog.bytes, bytes));
+        while !limits.refuses && backlog.len > 1 && (backlog.len > count_max || backlog.bytes > bytes_max) {
+            backlog.pop();
+        }
+        before - backlog.len
+    }
+
+    pub fn retain(&mut self, mut stays: impl FnMut(&mut Item) -> bool) {
+        self.retain_in_window(&mut stays);
+        self.backlog.retain(stays);
+    }
+
+    /// Removes the messages of QoS 0 that a connection has got, up to a position.
+    pub fn remove_qos0(&mut self, end: u64) {
+        self.retain_in_window(|item| item.qos() > 0 || item.position >= end);
+    }
+
+    fn retain_in_window(&mut self, stays: impl FnMut(&mut Item) -> bool) {
+        self.window.retain_mut(stays);
+        self.window_bytes = self.window.iter().map(Item::bytes).sum();
+    }
+
+    pub fn remove(&mut self, id: u16) {
+        let Some(at) = self.find(id) else { return };
+        self.window_bytes -= self.window[at].bytes();
+        if at == 0 {
+            self.window.pop_front()
+        } else {
+            self.window.remove(at)
+        };
+        if self.window.is_empty() && self.backlog.len == 0 && self.window.capacity() > AHEAD / 4 {
+            self.window = VecDeque::new();
+        }
     }
 
     /// The client has received a QoS 2 message: only its PUBREL is repeated from now on.
     pub fn release(&mut self, id: u16) {
-        if let Some(item) = self.find(id).map(|at| &mut self.items[at]).filter(|item| item.qos() == 2) {
-            item.message = None;
+        if let Some(item) = self.find(id).map(|at| &mut self.window[at]).filter(|item| item.qos() == 2) {
+            self.window_bytes -= item.bytes();
+            item.stored = None;
         }
     }
 
-    pub fn count_before(&self, position: u64) -> usize {
-        match self.items.back() {
-            Some(last) if last.position == position => self.items.len() - 1,
-            _ => self.items.partition_point(|item| item.position < position),
-        }
+    fn count_before(&self, position: u64) -> usize {
+        self.window.partition_point(|item| item.position < position)
     }
 
     fn find(&self, id: u16) -> Option<usize> {
-        let first = self.items.front()?.position;
+        let first = self.window.front()?.position;
         let position = position_of(id, first);
         let at = if position == first { 0 } else { self.count_before(position) };
-        (position < self.handed && self.items.get(at)?.position == position).then_some(at)
+        (self.window.get(at)?.position == position).then_some(at)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use consensus::Blob;
 
-    fn push(queue: &mut Queue, count: u64, qos: u32) {
-        let message = Message::from_bytes(b"\x21\0\0\0\0\0\0\0\x01\0\0t").unwrap();
-        (0..count).for_each(|_| queue.push(message.clone(), qos, 0));
+    use super::*;
+    use crate::replicated::item::Stored;
+
+    fn push(queue: &mut Queue, count: u64, options: u32, len: u32) {
+        let stored = Some(Stored {
+            blob: Blob { len, ..Blob::default() },
+            created: 0,
+            expiry: None,
+            retained: None,
+            qos: 2,
+        });
+        (0..count).for_each(|_| _ = queue.push(Item { stored, options, ..Item::default() }, Flow::Stopped));
     }
 
-    fn handed(queue: &mut Queue) -> Vec<u16> {
-        let mut ids = Vec::new();
-        queue.hand_out(|item| ids.push(packet_id(item.position)));
-        ids
+    fn handed(queue: &mut Queue, flow: Flow) -> Vec<u16> {
+        std::iter::from_fn(|| queue.hand_next(flow)).map(|item| packet_id(item.position)).collect()
     }
 
     #[test]
     fn a_packet_identifier_is_not_used_again_before_its_message_is_taken() {
-        let mut queue = Queue::default();
-        push(&mut queue, 65_538, 1);
-        assert!(handed(&mut queue).into_iter().eq(1..=65_535));
-        queue.remove(2);
-        assert_eq!(handed(&mut queue), []);
-        queue.remove(1);
-        assert_eq!(handed(&mut queue), [1, 2]);
-        queue.remove(2);
-        assert!(queue.items.iter().all(|item| item.position != 65_536));
+        for flow in [Flow::Unlimited, Flow::Windowed] {
+            let mut queue = Queue::default();
+            push(&mut queue, 65_538, 1, 9);
+            assert!(handed(&mut queue, flow).into_iter().eq(1..=65_535));
+            queue.remove(2);
+            assert_eq!(handed(&mut queue, flow), []);
+            queue.remove(1);
+            assert_eq!(handed(&mut queue, flow), [1, 2]);
+            queue.remove(2);
+            assert!(queue.iter(0).all(|item| item.position != 65_536));
+        }
     }
 
     #[test]
-    fn the_limit_spares_messages_that_may_have_been_sent() {
-        let mut queue = Queue::default();
-        push(&mut queue, 2, 2);
-        push(&mut queue, 1, 0);
-        assert_eq!(handed(&mut queue), [1, 2, 3]);
-        push(&mut queue, 5, 1);
-        assert_eq!(queue.limit(2), 3);
-        assert!(queue.items.iter().map(|item| item.position).eq([0, 1, 6, 7]));
+    fn a_window_is_limited_in_messages_and_in_bytes() {
+        for (len, expected) in [(100, 1_056), (16 << 10, 64), (512 << 10, 32), (8 << 20, 4)] {
+            let mut queue = Queue::default();
+            queue.limits.in_flight = 32;
+            push(&mut queue, 5_000, 1, len);
+            assert_eq!(handed(&mut queue, Flow::Windowed).len(), expected);
+        }
+    }
+
+    #[test]
+    fn the_limits_spare_messages_that_may_have_been_sent() {
+        for (count, bytes) in [(2, 0), (0, 29)] {
+            let mut queue = Queue::default();
+            queue.limits = Limits { count, bytes, ..Limits::default() };
+            push(&mut queue, 2, 2, 10);
+            push(&mut queue, 1, 0, 10);
+            assert_eq!(handed(&mut queue, Flow::Unlimited), [1, 2, 3]);
+            push(&mut queue, 5, 1, 10);
+            assert_eq!([queue.make_room(1, 10), queue.make_room(4, 40)], [1, 2]);
+            assert!(queue.iter(0).map(|item| item.position).eq([0, 1, 6, 7]));
+        }
     }
 
     #[test]
     fn adopted_messages_keep_their_packet_identifiers() {
         let mut queue = Queue { next: 7, ..Queue::default() };
-        [65_534, 2, 1].into_iter().for_each(|id| queue.push_sent(id, None, 2, 0));
-        push(&mut queue, 1, 1);
-        assert!(queue.items.iter().map(|item| packet_id(item.position)).eq([65_534, 1, 2, 3]));
-        assert_eq!(handed(&mut queue), [3]);
+        [65_534, 2, 1].into_iter().for_each(|id| queue.push_sent(id, Item { options: 2, ..Item::default() }));
+        push(&mut queue, 1, 1, 9);
+        assert!(queue.iter(0).map(|item| packet_id(item.position)).eq([65_534, 1, 2, 3]));
+        assert_eq!(handed(&mut queue, Flow::Windowed), [3]);
     }
 }

@@ -1,15 +1,18 @@
 //! The replicated sessions on one node: between its shards and the group of all nodes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
-use consensus::{Effect, Event, Group, Marks, NodeKey, Now, Recovery, Report, Room, Setup, Standing, codec};
+use consensus::{
+    Bytes, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Room, Setup, Standing,
+    codec,
+};
 
 use super::notice::{Answer, Held, Mode, Notice, Notices};
-use super::request::{Batch, Handle, Probe, Request, withdraw};
+use super::patrol::{self, Patrol, QueueFigures, Survey};
+use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
 use super::route_feed::{self, RouteFeed, Source};
 use super::session::Presence;
 use super::sessions::Sessions;
-use crate::Settings;
 use crate::routes::Change;
 
 /// Milliseconds without a leader after which a node that starts serves by what it knows.
@@ -20,11 +23,16 @@ const ROUTES_MS: u64 = 3_000;
 const BEHIND_MS: u64 = 500;
 /// Milliseconds after which a node that cannot follow the leader sends its clients to the other nodes.
 const LEFT_OUT_MS: u64 = 3_000;
+/// Milliseconds for which shards can read messages that have left their queues, at least.
+const LOAN_MS: u64 = 30_000;
+/// Crowded queues that are named.
+const CROWDED_MAX: usize = 10;
 
 /// The sender of a proposal.
 pub(super) enum Tag {
     Shard { shard: u16, batch: u64, has_routes: bool },
     Replica,
+    Import,
 }
 
 /// The results of a turn.
@@ -35,6 +43,8 @@ pub struct Output {
     pub notices: Vec<(usize, Notices)>,
     /// Changes of `Interest` that become visible together. If there are any, [`Replica::routes_in`] is called when all shards see them.
     pub routes: Vec<Change>,
+    /// The number of proposals of [`Replica::import`] that have been applied.
+    pub imported: usize,
 }
 
 /// The state of a replica, for operators.
@@ -46,6 +56,13 @@ pub struct Figures {
     pub sessions: u64,
     /// Messages in all queues.
     pub queued: u64,
+    /// Their bytes. A message counts for each queue that has it.
+    pub queued_bytes: u64,
+    pub survey: Survey,
+    /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
+    pub crowded: (usize, Vec<QueueFigures>),
+    /// A member runs a release with format 1, whose rules hold for all.
+    pub has_old_rules: bool,
     /// Messages that full queues have dropped while this node was the leader.
     pub dropped: u64,
 }
@@ -74,24 +91,34 @@ pub struct Replica {
     /// An entry with a subscription that another node has and this one has not, and since when.
     behind: Option<(u64, u64)>,
     left_out_since: Option<u64>,
+    /// The reads of the shards by their tickets: the shard, and its number of the read.
+    fetches: BTreeMap<u64, (u16, u64)>,
+    patrol: Patrol,
+    patrol_at: u64,
+    /// The ticket of the patrol's read.
+    scrubbing: Option<u64>,
 }
 
 impl Replica {
     /// [`Replica::set_nodes`] has to be called before the first turn.
-    pub fn new(setup: Setup, recovery: Recovery<Sessions>, settings: &Settings, now: Now) -> Replica {
+    pub fn new(setup: Setup, recovery: Recovery<Sessions>, now: Now) -> Replica {
         let mode = if setup.is_wanted { Mode::Waiting } else { Mode::Off };
         let mut replica = Replica {
             group: Group::new(setup, recovery, now),
             node: setup.node,
             running: Vec::new(),
             mode,
-            feed: RouteFeed::new(settings.shared_ack),
+            feed: RouteFeed::default(),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
             has_old_member: false,
             is_short: None,
             behind: None,
             left_out_since: None,
+            fetches: BTreeMap::new(),
+            patrol: Patrol::new(now),
+            patrol_at: 0,
+            scrubbing: None,
         };
         replica.tell_all(|| Notice::Mode(mode));
         replica
@@ -99,11 +126,17 @@ impl Replica {
 
     /// Ends the replica of a node that changes its cluster. Returns the empty journal for the next one. Until that knows better, all
     /// acknowledged messages go to the log; nobody waits for these routes.
-    pub fn wipe(self) -> (Recovery<Sessions>, Output) {
+    /// `import`: the part of its sessions that the node takes along.
+    pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, Output) {
         let routes = if self.mode == Mode::Off { Vec::new() } else { vec![route_feed::take_all()] };
-        let empty = self.group.machine().emptied();
-        let (recovery, effects) = self.group.wipe(empty);
-        (recovery, Output { effects, notices: Vec::new(), routes })
+        let (old, mut empty) = (self.group.machine(), self.group.machine().emptied());
+        old.refusing.keys().for_each(|filter| empty.tell_all(|| Notice::Refusing(filter.clone(), false)));
+        self.fetches
+            .values()
+            .for_each(|(shard, number)| empty.tell(*shard, Notice::Fetched(*number, Vec::new())));
+        let import = import.filter(|_| !old.is_empty());
+        let (recovery, effects) = self.group.wipe(empty, import);
+        (recovery, Output { effects, routes, ..Output::default() })
     }
 
     /// Sets all other nodes that the cluster knows of.
@@ -142,7 +175,10 @@ impl Replica {
 
     /// Takes the batch of a shard of this node.
     pub fn submit(&mut self, batch: Batch, now: Now) {
-        let Batch { shard, number, requests, has_routes, probes, refused } = batch;
+        let Batch { shard, number, requests, has_routes, probes, refused, fetches } = batch;
+        for (number, slot, blobs) in fetches {
+            self.fetches.insert(self.group.load(slot, blobs), (shard, number));
+        }
         if !refused.is_empty() {
             let own = self
                 .group
@@ -152,8 +188,17 @@ impl Replica {
         }
         for (address, id, probe) in probes {
             let table = &self.sessions().table;
-            let is_it = |slot: u32| probe == Probe::Session || !table[slot].queue.items.is_empty();
-            let may_exist = self.is_starting(now) || table.find(&id).is_some_and(is_it);
+            let is_it = |slot: u32| {
+                let has_work = || {
+                    table[slot]
+                        .subscriptions
+                        .iter()
+                        .any(|s| self.sessions().work_queues.contains_key(&s.filter))
+                };
+                probe == Probe::Session || table[slot].queue.len() > 0 || has_work()
+            };
+            let may_exist =
+                self.is_starting(now) || self.group.is_salvaging() || table.find(&id).is_some_and(is_it);
             let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
             self.group.machine_mut().tell(shard, Notice::Answer(address, answer));
         }
@@ -170,6 +215,25 @@ impl Replica {
     /// The answer to [`Effect::Sync`].
     pub fn synced(&mut self, number: u64) {
         self.group.synced(number);
+    }
+
+    /// The answer to [`Effect::Read`].
+    pub fn was_read(&mut self, ticket: u64, all: Vec<Bytes>) {
+        self.group.was_read(ticket, all);
+    }
+
+    /// The answer to [`Effect::Checkpoint`].
+    pub fn checkpoint_written(&mut self, ticket: u64, is_done: bool, now: Now) {
+        self.group.checkpoint_written(ticket, is_done, now);
+    }
+
+    /// True if the log takes the proposals of an [`super::Import`] now.
+    pub fn may_import(&self) -> bool {
+        self.mode == Mode::Ready && self.is_short != Some(true) && !self.group.is_salvaging()
+    }
+
+    pub fn import(&mut self, proposal: Vec<u8>) {
+        self.group.propose(Tag::Import, proposal);
     }
 
     /// All shards see the last [`Output::routes`].
@@ -196,14 +260,19 @@ impl Replica {
         let mut effects = self.group.take_effects();
         let events =
             || effects.iter().filter_map(|e| if let Effect::Event(event) = e { Some(event) } else { None });
-        let is_replaced =
-            |event: &Event| matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged);
+        let is_replaced = |event: &Event| {
+            matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged | Event::Discarded)
+        };
         if events().any(is_replaced) || self.is_left_out(now) {
             self.reset();
         } else if events().any(|event| matches!(event, Event::Installed { .. })) && self.group.has_begun() {
             self.resync();
         }
+        if now.at >= self.patrol_at {
+            self.patrol(now);
+        }
         self.group.turn(now);
+        self.tell_progress();
         let is_short = self.group.shortage(now).is_some();
         if self.is_short.replace(is_short) != Some(is_short) {
             self.tell_all(|| Notice::Shortage(is_short));
@@ -212,10 +281,10 @@ impl Replica {
         let source = self.source(now);
         let routes = self.feed.next(self.group.machine_mut(), source);
         self.group.set_marks(
-            Marks { applied: self.group.machine().subscribed_in, in_force: self.feed.in_force },
+            Marks { applied: self.group.machine().counters.subscribed_in, in_force: self.feed.in_force },
             now,
         );
-        self.confirm(now);
+        let imported = self.confirm(now);
         effects.append(&mut self.group.take_effects());
         let notices =
             self.group.machine_mut().notices.iter_mut().enumerate().filter(|(_, all)| !all.is_empty());
@@ -223,7 +292,7 @@ impl Replica {
         let take =
             |all: &mut Vec<Notice>| std::mem::replace(all, Vec::with_capacity((2 * all.len()).min(4_096)));
         let notices = notices.map(|(shard, all)| (shard, Notices(take(all))));
-        Output { effects, notices: notices.collect(), routes }
+        Output { effects, notices: notices.collect(), routes, imported }
     }
 
     /// The time of the next turn if no input comes.
@@ -233,12 +302,17 @@ impl Replica {
 
     /// `None` while no node asks for replicated sessions or has any.
     pub fn figures(&self, now: Now) -> Option<Figures> {
-        let &Sessions { queued, dropped, .. } = self.sessions();
+        let sessions @ &Sessions { queued, queued_bytes, dropped, .. } = self.sessions();
+        let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
         let figures = || Figures {
             group: self.group.report(now),
             is_waiting: self.mode == Mode::Waiting,
             sessions: self.sessions().len() as u64,
             queued,
+            queued_bytes,
+            survey: self.patrol.survey.clone(),
+            crowded: (sessions.crowded.len(), crowded.map(QueueFigures::new).collect()),
+            has_old_rules: sessions.rules() < Sessions::RULES,
             dropped,
         };
         self.group.is_active(now).then(figures)
@@ -260,7 +334,53 @@ impl Replica {
     }
 
     fn tell_all(&mut self, notice: impl Fn() -> Notice) {
-        self.group.machine_mut().notices.iter_mut().for_each(|notices| notices.push(notice()));
+        self.group.machine_mut().tell_all(notice);
+    }
+
+    /// Gives the shards their messages from the disk, and the backlogs of their connections.
+    fn tell_progress(&mut self) {
+        let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
+        for (ticket, contents) in loaded {
+            self.scrubbing.take_if(|own| *own == ticket);
+            if let Some((shard, number)) = self.fetches.remove(&ticket) {
+                sessions.tell(shard, Notice::Fetched(number, contents));
+            }
+        }
+        while let Some(slot) = sessions.backlogs.pop_first() {
+            if let Some(session) = sessions.table.pages.get(slot)
+                && let Some(address) = session.address_at(Some(self.node))
+            {
+                sessions.tell(address.shard, Notice::Backlog(address, session.backlog()));
+            }
+        }
+    }
+
+    fn patrol(&mut self, now: Now) {
+        if std::mem::replace(&mut self.patrol_at, now.at + patrol::STEP_MS) / LOAN_MS
+            != self.patrol_at / LOAN_MS
+        {
+            self.group.machine_mut().loans.begin_period();
+        }
+        if self.scrubbing.is_none() {
+            let blobs = self.patrol.scrub(self.group.machine(), now);
+            self.scrubbing = (!blobs.is_empty()).then(|| self.group.load(None, blobs));
+        }
+        let mut requests = self.patrol.step(self.group.machine(), now);
+        let is_busy = self.group.unconfirmed().any(|(tag, _)| matches!(tag, Tag::Replica));
+        if self.group.leader(now) != Some(self.node) || !self.sessions().has_current_rules() || is_busy {
+            return;
+        }
+        if self.sessions().counters.forked_until == u64::MAX && !self.group.is_alone() {
+            Extension::Reunited.put(&mut requests);
+        }
+        if !requests.is_empty() {
+            self.group.propose(Tag::Replica, requests);
+        }
+        let Sessions { work_queues, filters, notices, .. } = self.group.machine_mut();
+        let idle = work_queues
+            .keys()
+            .filter(|key| filters.groups.get(*key).is_none_or(|all| all.count().online == 0));
+        notices[0].extend(idle.cloned().map(Notice::Offer));
     }
 
     fn reset(&mut self) {
@@ -280,7 +400,8 @@ impl Replica {
             if let Presence::Attached { address, attachment } = session.presence
                 && let Some(of_shard) = all.get_mut(usize::from(address.shard))
             {
-                let items = queue.items.range(..queue.count_before(queue.handed)).cloned().collect();
+                let items = queue.window.iter().copied().collect();
+                sessions.backlogs.insert(slot);
                 let (handle, expiry) = (Handle { slot, attachment }, session.rules.expiry);
                 of_shard.push(Held { address, handle, expiry, items });
             }
@@ -332,7 +453,7 @@ impl Replica {
     }
 
     fn source(&mut self, now: Now) -> Source {
-        let own = self.sessions().subscribed_in;
+        let own = self.sessions().counters.subscribed_in;
         let latest = self.group.marks_of_others().map(|marks| marks.applied).max().unwrap_or(0);
         self.behind.take_if(|(entry, _)| *entry <= own || latest <= own);
         if latest > own {
@@ -340,7 +461,7 @@ impl Replica {
         }
         let is_behind =
             self.behind.is_some_and(|(_, since)| self.mode != Mode::Ready || now.at >= since + BEHIND_MS);
-        let is_empty = self.mode != Mode::Off && self.group.applied() == 0;
+        let is_empty = self.mode != Mode::Off && (self.group.applied() == 0 || self.group.is_salvaging());
         match self.is_starting(now) {
             true if self.group.is_applying() => Source::Busy,
             is_starting if is_starting || is_behind || is_empty => Source::Behind,
@@ -348,12 +469,15 @@ impl Replica {
         }
     }
 
-    fn confirm(&mut self, now: Now) {
+    /// Returns [`Output::imported`].
+    fn confirm(&mut self, now: Now) -> usize {
+        let mut imported = 0;
         for tag in self.group.take_confirmed() {
+            imported += usize::from(matches!(tag, Tag::Import));
             let Tag::Shard { shard, batch, has_routes } = tag else { continue };
             self.group.machine_mut().tell(shard, Notice::Confirmed(batch));
             if has_routes {
-                let entry = self.sessions().subscribed_in;
+                let entry = self.sessions().counters.subscribed_in;
                 self.unrouted.push_back(Unrouted { shard, batch, entry, until: now.at + ROUTES_MS });
             }
         }
@@ -364,5 +488,6 @@ impl Replica {
         {
             self.group.machine_mut().tell(done.shard, Notice::Routed(done.batch));
         }
+        imported
     }
 }

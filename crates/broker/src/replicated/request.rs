@@ -5,8 +5,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
+use consensus::{Blob, Written};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+
+use super::item::Stored;
+
+/// The first byte of an [`Extension`]. No frame begins with it.
+const EXTENSION: u8 = 0xe0;
 
 /// Everything that a shard has asked for in one turn.
 #[derive(Debug, Default)]
@@ -21,6 +27,8 @@ pub struct Batch {
     pub(crate) probes: Vec<(Address, Arc<str>, Probe)>,
     /// Connections that were refused, in ascending order: see [`withdraw`].
     pub(crate) refused: Vec<u64>,
+    /// Messages to read from the disk: the number of the read, and the slot of their session.
+    pub(crate) fetches: Vec<(u64, Option<u32>, Vec<Blob>)>,
 }
 
 /// The subject of a probe.
@@ -54,6 +62,40 @@ pub(crate) enum Request<'a> {
     Reset,
 }
 
+/// A request of the current rules. It travels as a [`Request::Publish`] without a valid frame, which has no effect with the rules of
+/// format 1. An unknown [`Request`] would end the whole proposal there.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Extension<'a> {
+    /// A connection has sent its messages of QoS 0 before this position.
+    Passed(Handle, u64),
+    /// The node takes messages from the work queue of a group, for members without replicated sessions.
+    Yield(&'a str),
+    /// The group has no member of any kind.
+    Abandon(&'a str),
+    /// Removes the expired messages that wait for the session in this slot, or for a group.
+    Expire(u32),
+    ExpireInGroup(&'a str),
+    /// The [`Request::Adopt`] that follows is from another history. Its messages go behind those that wait. With `subscribes` an
+    /// existing session gets its subscriptions too.
+    Import {
+        subscribes: bool,
+    },
+    /// The node that went on alone has company again.
+    Reunited,
+}
+
+impl<'a> Extension<'a> {
+    pub fn put(&self, out: &mut Vec<u8>) {
+        let mut frame = vec![EXTENSION];
+        codec::put(&mut frame, self);
+        codec::put(out, &Request::Publish { by: Publisher::Any, frame: Raw(&frame) });
+    }
+
+    pub fn parse(frame: &'a [u8]) -> Option<Extension<'a>> {
+        codec::take(&mut frame.strip_prefix(&[EXTENSION])?)
+    }
+}
+
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) enum Publisher {
     /// The message is never withdrawn.
@@ -78,7 +120,7 @@ pub(crate) enum Change<'a> {
     Unsubscribe(&'a str),
     /// A retained message for a new subscription, unless the queue has a newer one from the position `since` on.
     Retained {
-        message: Body,
+        message: Checked<'a>,
         options: u32,
         since: u64,
     },
@@ -133,13 +175,13 @@ pub(crate) struct Terms<'a> {
 pub(crate) struct Rules {
     /// Seconds.
     pub expiry: u32,
-    /// 0: no limit.
+    /// Messages beyond which the oldest are dropped. 0: no limit.
     pub queue_max: u32,
     pub keeps_qos0: bool,
     pub upgrades_qos: bool,
 }
 
-/// The latest connection of a session. Earlier versions keep these bytes as they are, and overlook the last field.
+/// The latest connection of a session. Earlier versions keep these bytes as they are, and overlook the last fields.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Facts<'a> {
     pub level: u8,
@@ -156,6 +198,12 @@ pub(crate) struct Facts<'a> {
     /// The most messages that it has in flight. 0: unknown, or they do not leave in the order of the queue.
     #[serde(deserialize_with = "codec::or_default")]
     pub window: u16,
+    /// The limit of the queue in bytes. 0: there is none.
+    #[serde(deserialize_with = "codec::or_default")]
+    pub queue_bytes_max: u64,
+    /// A full queue refuses publishers, and has this limit in place of [`Rules::queue_max`].
+    #[serde(deserialize_with = "codec::or_default")]
+    pub refuses_at: Option<u32>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -183,8 +231,8 @@ pub(crate) struct Adopted<'a> {
     pub subscriptions: Vec<Subscription>,
     pub will: Option<Will>,
     pub awaiting_rel: Vec<u16>,
-    /// Packet identifier (0: not sent), message, options and group, as in [`super::queue::Item`].
-    pub messages: Vec<(u16, Option<Body>, u32, u32)>,
+    /// Packet identifier (0: not sent), message, options and group, as in [`super::item::Item`].
+    pub messages: Vec<(u16, Option<Checked<'a>>, u32, u32)>,
 }
 
 /// A message that is checked when it is decoded.
@@ -201,6 +249,30 @@ impl<'de> Deserialize<'de> for Body {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Body, D::Error> {
         let message = Message::from_bytes(<&[u8]>::deserialize(deserializer)?);
         message.map(Body).map_err(|_| de::Error::custom("not a message"))
+    }
+}
+
+/// The same without a copy.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Checked<'a>(pub &'a [u8]);
+
+impl Checked<'_> {
+    /// `whole` has these bytes in it.
+    pub fn stored(self, whole: Written<'_>) -> Option<Stored> {
+        Some(Stored::new(Blob::new(whole.address_of(self.0), self.0), &mqtt::message::decode(self.0).ok()?))
+    }
+}
+
+impl Serialize for Checked<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_bytes(self.0)
+    }
+}
+
+impl<'de: 'a, 'a> Deserialize<'de> for Checked<'a> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Checked<'a>, D::Error> {
+        let bytes = <&[u8]>::deserialize(deserializer)?;
+        mqtt::message::decode(bytes).map(|_| Checked(bytes)).map_err(|_| de::Error::custom("not a message"))
     }
 }
 

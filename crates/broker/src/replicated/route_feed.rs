@@ -5,15 +5,13 @@ use std::sync::Arc;
 
 use super::filters::Route;
 use super::sessions::Sessions;
-use crate::routes::{Change, GroupCount, Place};
+use crate::routes::{Change, Place};
 
 /// Routes that are handed over at a time. The control thread takes some milliseconds for them.
 const STEP: usize = 8_192;
 
 #[derive(Default)]
 pub(super) struct RouteFeed {
-    /// See [`crate::Settings::shared_ack`].
-    prefers_connected: bool,
     /// Changes are under way. When the shards see them, this entry is in force.
     under_way: Option<u64>,
     /// All shards route by the subscriptions up to this entry.
@@ -40,10 +38,6 @@ pub(super) fn take_all() -> Change {
 }
 
 impl RouteFeed {
-    pub fn new(prefers_connected: bool) -> RouteFeed {
-        RouteFeed { prefers_connected, ..RouteFeed::default() }
-    }
-
     /// The next changes, which have to become visible together. None are made before the last ones have [`RouteFeed::arrived`].
     pub fn next(&mut self, sessions: &mut Sessions, source: Source) -> Vec<Change> {
         let mut changes = Vec::new();
@@ -56,7 +50,7 @@ impl RouteFeed {
             sessions.filters.announce_all();
         }
         let is_complete = sessions.filters.changes.as_mut().is_some_and(|routes| {
-            routes.drain(..routes.len().min(STEP)).for_each(|route| self.translate(route, &mut changes));
+            routes.drain(..routes.len().min(STEP)).for_each(|route| translate(route, &mut changes));
             if routes.is_empty() {
                 routes.shrink_to(STEP);
             }
@@ -68,7 +62,7 @@ impl RouteFeed {
             let only_known = Change::Remove { place: Place::LOG_UNKNOWN, filter: "#".into() };
             changes.push(if takes_all { take_all() } else { only_known });
         }
-        let entry = if is_complete { sessions.subscribed_in } else { self.in_force };
+        let entry = if is_complete { sessions.counters.subscribed_in } else { self.in_force };
         if changes.is_empty() {
             self.in_force = entry;
         } else {
@@ -82,17 +76,14 @@ impl RouteFeed {
             (self.in_force, self.has_begun) = (entry, true);
         }
     }
+}
 
-    fn translate(&self, route: Route, into: &mut Vec<Change>) {
-        match route {
-            Route::Plain { filter, was, is } => {
-                into.extend(was.map(|place| Change::Remove { place, filter: Arc::clone(&filter) }));
-                into.extend(is.map(|place| Change::Add { place, filter }));
-            }
-            Route::Shared { key, count } => {
-                let online = if self.prefers_connected { count.online } else { count.members };
-                into.push(Change::Members { place: Place::LOG, key, count: GroupCount { online, ..count } });
-            }
+fn translate(route: Route, into: &mut Vec<Change>) {
+    match route {
+        Route::Plain { filter, was, is } => {
+            into.extend(was.map(|place| Change::Remove { place, filter: Arc::clone(&filter) }));
+            into.extend(is.map(|place| Change::Add { place, filter }));
         }
+        Route::Shared { key, count } => into.push(Change::Members { place: Place::LOG, key, count }),
     }
 }

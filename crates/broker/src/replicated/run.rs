@@ -1,6 +1,7 @@
 //! Runs: requests in a row that differ only in their last field, such as the messages of a burst and their acknowledgements. They are
 //! encoded like all others, and have the same effect as one by one. But their common start is encoded and checked only once.
 
+use consensus::Written;
 use consensus::codec::{self, Raw};
 use serde::Deserialize;
 
@@ -30,14 +31,15 @@ pub(super) fn put_messages<'a>(
 
 /// Reads the requests of a proposal.
 pub(super) struct Requests<'a> {
+    pub whole: Written<'a>,
     /// The encoding of the last request, and the bytes behind it and its run.
     last: &'a [u8],
     rest: &'a [u8],
 }
 
 impl<'a> Requests<'a> {
-    pub fn new(proposal: &'a [u8]) -> Requests<'a> {
-        Requests { last: &[], rest: proposal }
+    pub fn new(whole: Written<'a>) -> Requests<'a> {
+        Requests { whole, last: &[], rest: whole.bytes }
     }
 
     /// The next request. A malformed one ends the proposal.
@@ -96,7 +98,7 @@ mod tests {
         }
         assert_eq!(run, singles);
 
-        let mut requests = Requests::new(&run);
+        let mut requests = Requests::new(Written { bytes: &run, address: 0 });
         assert!(requests.take().is_some());
         let others = std::iter::from_fn(|| requests.take_frame_like(head, |frame| frame.strip_prefix(head)));
         assert!(others.eq(ends[1..].iter().copied()));

@@ -1,11 +1,12 @@
 //! One replicated session.
 
 use consensus::{NodeKey, Position, codec};
-use mqtt::Epoch;
 use serde::{Deserialize, Serialize};
 
+use super::item::Item;
 use super::lazy::Lazy;
-use super::queue::{Item, Queue};
+use super::notice::Backlog;
+use super::queue::{Limits, Queue};
 use super::request::{Address, Facts, Rules, Subscription, Terms, Will};
 use crate::client::NEVER;
 
@@ -87,6 +88,42 @@ impl Session {
         matches!(self.presence, Presence::Attached { .. })
     }
 
+    /// True if a connection may have changed it behind this entry.
+    pub fn has_been_attached_since(&self, entry: u64) -> bool {
+        let has_left = matches!(self.presence, Presence::Detached { how: Parting::Disconnected, index, .. } if index > entry);
+        self.is_attached() || self.attached_in > entry || has_left
+    }
+
+    pub fn without_queue(&self) -> Session {
+        let Session { id, facts, subscriptions, .. } = self;
+        let (id, facts, subscriptions, (will, awaiting_rel, queue)) =
+            (id.clone(), facts.clone(), subscriptions.clone(), Default::default());
+        Session { id, facts, subscriptions, will, awaiting_rel, queue, ..*self }
+    }
+
+    pub fn limits(&self) -> Limits {
+        let facts = codec::take::<Facts<'_>>(&mut &*self.facts);
+        let (in_flight, bytes, refuses_at) =
+            facts.map(|f| (f.window, f.queue_bytes_max, f.refuses_at)).unwrap_or_default();
+        Limits {
+            count: refuses_at.unwrap_or(self.rules.queue_max).into(),
+            bytes,
+            refuses: refuses_at.is_some(),
+            in_flight,
+        }
+    }
+
+    pub fn backlog(&self) -> Backlog {
+        Backlog { len: self.queue.backlog.len, end: self.queue.next }
+    }
+
+    /// Its bytes in an image, roughly and without its subscriptions and its queue.
+    pub fn bytes(&self) -> u64 {
+        (48 + self.id.len()
+            + self.facts.len()
+            + self.will.as_ref().map_or(0, |will| will.message.0.as_bytes().len())) as u64
+    }
+
     pub fn is_prepared(&self) -> bool {
         matches!(self.presence, Presence::Detached { how: Parting::Prepared, .. })
     }
@@ -99,10 +136,10 @@ impl Session {
         }
     }
 
-    /// No QoS 2 message from this position on has been sent. A connection gets the whole queue, but it sends in order, and the log
+    /// No QoS 2 message from this position on has been sent. A connection gets more than it may have in flight, but it sends in order, and the log
     /// has the PUBREC of a message before the window has room for another one.
     pub fn sent_qos2(&self, unix: u64) -> u64 {
-        let window = codec::take::<Facts<'_>>(&mut &*self.facts).map_or(0, |facts| facts.window);
+        let window = self.limits().in_flight;
         let beyond = self.handed_qos2(unix).nth(window.into()).filter(|_| window > 0);
         beyond.map_or(self.queue.handed, |item| item.position)
     }
@@ -122,10 +159,10 @@ impl Session {
 
     /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a place in the window.
     fn handed_qos2(&self, unix: u64) -> impl Iterator<Item = &Item> {
-        let is_open = move |item: &&Item| {
-            item.qos() == 2 && item.message.as_ref().is_some_and(|m| !m.view().is_expired(Epoch(unix)))
-        };
-        self.queue.items.range(..self.queue.count_before(self.queue.handed)).filter(is_open)
+        self.queue
+            .window
+            .iter()
+            .filter(move |item| item.qos() == 2 && item.stored.is_some() && item.expires_at() > unix)
     }
 
     pub fn will_at(&self) -> Option<u64> {

@@ -1,34 +1,52 @@
 //! The replicated machine. Its state depends on the log alone: not on settings, clocks or the order of a hash table. A change of what
 //! a request does needs a new version of the rules: [`Sessions::RULES`].
 
-mod contents;
+mod adoption;
 mod groups;
 mod messages;
 mod presence;
+mod queues;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
+use std::sync::Arc;
 
-use consensus::{Machine, NodeKey, Position, Size};
-use mqtt::Message;
+use consensus::{Blob, Draft, FORMAT_2_RULES, Fork, Machine, Moves, NodeKey, Position, Size, Work, Written};
+use serde::{Deserialize, Serialize};
 
 use super::filters::{Filters, Subscriber};
-use super::image::{Image, Loader};
+use super::image::{Image, Loader, format_1};
 use super::notice::Notice;
-use super::queue::Item;
-use super::request::{Change, Handle, Request, Subscription};
+use super::queue::PACKET_IDS;
+use super::request::{Change, Extension, Handle, Request, Subscription};
 use super::run::Requests;
 use super::session::{Parting, Presence, Session};
 use super::table::SessionTable;
+use super::walk::{Owner, WorkQueues};
 use crate::Cause;
 use crate::subscription::Target;
+use queues::{Fill, Loans};
 
 /// Sessions whose will or end one entry brings about. The others follow in the next ones.
 const DUE_MAX: usize = 1_000;
-/// From these rules on, a shared group also gets the messages back of a member that has unsubscribed, and its unsent QoS 2 messages.
-const RULES_GROUPS: u8 = 1;
+/// Bytes of a queued message in memory and in an image, and of a subscription beside its filter, roughly.
+const ITEM_BYTES: u64 = 20;
+const SUBSCRIPTION_BYTES: u64 = 4;
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Counters {
+    /// The number of attachments so far.
+    pub attachments: u64,
+    /// The last entry with a new subscription.
+    pub subscribed_in: u64,
+    /// Of the last entry.
+    pub rules: u8,
+    /// Before this entry another node may have gone on with the same sessions.
+    pub forked_until: u64,
+}
 
 /// A session with its [`Session::due_at`]. Most offline sessions have one, so it has no padding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,12 +66,17 @@ pub struct Sessions {
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
     /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
-    /// The number of attachments so far.
-    pub(super) attachments: u64,
-    /// The last entry with a new subscription.
-    pub(super) subscribed_in: u64,
-    /// Messages in all queues.
+    pub(super) work_queues: WorkQueues,
+    pub(super) counters: Counters,
+    /// Messages in all queues, and their bytes.
     pub(super) queued: u64,
+    pub(super) queued_bytes: u64,
+    /// Bytes of an image without the queues.
+    session_bytes: u64,
+    /// Queues that are near their limit, and whether each refuses its publishers.
+    pub(super) crowded: BTreeMap<Owner, bool>,
+    /// The filters of those that do, each with their number.
+    pub(super) refusing: BTreeMap<Arc<str>, u32>,
     /// Messages that this process has seen dropped from full queues.
     pub(super) dropped: u64,
     /// The same by client, until the driver takes them.
@@ -62,15 +85,19 @@ pub struct Sessions {
     at: Position,
     /// For each shard of this node.
     pub(super) notices: Vec<Vec<Notice>>,
-    work: usize,
+    /// Sessions of this node's connections whose backlog has changed.
+    pub(super) backlogs: BTreeSet<u32>,
+    pub(super) loans: Loans,
+    work: Work,
+    /// Messages that the entry has made, such as wills.
+    new_blobs: Vec<u8>,
     /// Empty between requests.
     targets: Vec<Target>,
-    messages: Vec<Message>,
 }
 
 impl Sessions {
     /// The latest version of the rules, for [`consensus::Setup::rules`].
-    pub const RULES: u8 = RULES_GROUPS;
+    pub const RULES: u8 = FORMAT_2_RULES;
 
     /// No sessions, on a node with so many shards. `seed` decides how client ids and filters are hashed.
     pub fn new(shards: usize, seed: u64) -> Sessions {
@@ -81,16 +108,22 @@ impl Sessions {
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
-            attachments: 0,
-            subscribed_in: 0,
+            work_queues: WorkQueues::new(),
+            counters: Counters::default(),
             queued: 0,
+            queued_bytes: 0,
+            session_bytes: 0,
+            crowded: BTreeMap::new(),
+            refusing: BTreeMap::new(),
             dropped: 0,
             drops: crate::Drops::default(),
             at: Position::default(),
             notices: (0..shards).map(|_| Vec::new()).collect(),
-            work: 0,
+            backlogs: BTreeSet::new(),
+            loans: Loans::default(),
+            work: Work::default(),
+            new_blobs: Vec::new(),
             targets: Vec::new(),
-            messages: Vec::new(),
         }
     }
 
@@ -112,21 +145,23 @@ impl Sessions {
         }
     }
 
-    /// The state differs from that which earlier rules make of this entry. An earlier version must find it in a checkpoint.
-    fn note_later_rule(&mut self) {
-        self.work = self.work.max(usize::MAX / 2);
+    pub(super) fn tell_all(&mut self, notice: impl Fn() -> Notice) {
+        self.notices.iter_mut().for_each(|notices| notices.push(notice()));
     }
 
     /// Applies a request, and takes its run from `others`.
     fn request<'a>(&mut self, from: NodeKey, seen: u64, request: Request<'a>, others: &mut Requests<'a>) {
         match request {
-            Request::Publish { by, frame } => self.publish(from, seen, by, frame.0, others),
+            Request::Publish { by, frame } => match Extension::parse(frame.0) {
+                Some(extension) => self.extension(from, extension, others),
+                None => self.publish(from, seen, by, frame.0, others),
+            },
             Request::Session(handle, Change::Taken(id)) if self.holds(from, handle) => {
                 self.remove_taken(handle.slot, once(id).chain(from_fn(|| others.take_id_like(id))));
             }
             Request::Session(handle, change) => {
                 if self.holds(from, handle) {
-                    self.change(handle.slot, change);
+                    self.change(handle.slot, change, others.whole);
                 }
             }
             Request::Attach(attach) => self.attach(from, seen, attach),
@@ -134,11 +169,11 @@ impl Sessions {
                 let is_absent =
                     |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
                 if let Some(slot) = self.table.find(id).filter(is_absent) {
-                    self.change(slot, change);
+                    self.change(slot, change, others.whole);
                 }
             }
             Request::Prepare(terms, subscriptions) => _ = self.prepare(from, terms, subscriptions),
-            Request::Adopt(adopted) => self.adopt(from, *adopted),
+            Request::Adopt(adopted) => self.adopt(from, *adopted, others.whole),
             Request::Unprepare(id) => {
                 if let Some(slot) = self.table.find(id).filter(|slot| self.table[*slot].is_prepared()) {
                     self.end(slot);
@@ -159,25 +194,26 @@ impl Sessions {
         matches!(presence, Some(Presence::Attached { attachment, .. }) if attachment == handle.attachment)
     }
 
-    fn change(&mut self, slot: u32, change: Change<'_>) {
+    fn change(&mut self, slot: u32, change: Change<'_>, proposal: Written<'_>) {
         match change {
             Change::Taken(id) => self.remove_taken(slot, once(id)),
-            Change::Received(id) => self.table[slot].queue.release(id),
+            Change::Received(id) => self.change_queue(slot, |editor| editor.queue.release(id)),
             Change::Released(id) => self.table[slot].awaiting_rel.retain(|other| *other != id),
             Change::Subscribe(subscription) => self.subscribe(slot, subscription),
             Change::Unsubscribe(filter) => {
-                let is_repeated = self.table[slot].subscriptions.iter().all(|own| *own.filter != *filter);
-                self.set_subscription(slot, filter, None);
-                self.give_back_left(slot, is_repeated.then_some(filter));
+                let old = self.set_subscription(slot, filter, None);
+                old.iter().for_each(|old| self.leave_group(filter, Target::new(slot, old.options)));
+                self.return_to_groups(slot, old.is_none().then_some(filter));
             }
             Change::Retained { message, options, since } => {
-                self.queue_retained(slot, message.0, options, since)
+                self.queue_retained(slot, message, proposal, options, since)
             }
             Change::Will(will) => self.update(slot, |session| session.will = will.map(Box::new)),
-            Change::Detach { sent, expiry, will } => self.detach(slot, Parting::Disconnected, |session| {
-                session.queue.handed = session.queue.handed.min(sent);
-                (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
-            }),
+            Change::Detach { sent, expiry, will } => {
+                self.detach(slot, Parting::Disconnected, sent, |session| {
+                    (session.rules.expiry, session.will) = (expiry, will.map(Box::new));
+                })
+            }
             Change::End => self.end(slot),
         }
     }
@@ -185,21 +221,34 @@ impl Sessions {
     fn subscribe(&mut self, slot: u32, mut new: Subscription) {
         self.filters.intern(&mut new.filter);
         self.set_subscription(slot, &new.filter, Some(&new));
-        self.subscribed_in = self.at.index;
+        self.counters.subscribed_in = self.at.index;
+        self.refill(slot);
     }
 
-    fn set_subscription(&mut self, slot: u32, filter: &str, new: Option<&Subscription>) {
+    /// Returns the former one.
+    fn set_subscription(
+        &mut self,
+        slot: u32,
+        filter: &str,
+        new: Option<&Subscription>,
+    ) -> Option<Subscription> {
         self.unlist(slot);
         let session = &mut self.table[slot];
         let (old, by) = (session.set_subscription(filter, new.cloned()), Subscriber::of(slot, session));
         self.filters.change(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
         self.list(slot);
+        self.session_bytes = self.session_bytes + new.map_or(0, bytes_of) - old.as_ref().map_or(0, bytes_of);
+        if self.crowded.get(&Owner::Session(slot)) == Some(&true) {
+            self.count_refusing(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
+        }
+        old
     }
 
     pub(super) fn insert(&mut self, slot: u32, mut session: Session) {
         let by = Subscriber::of(slot, &session);
         for subscription in &mut session.subscriptions {
             self.filters.intern(&mut subscription.filter);
+            self.session_bytes += bytes_of(subscription);
             self.filters.change(None, Some((by, subscription)));
         }
         self.table.insert(slot, session);
@@ -208,12 +257,13 @@ impl Sessions {
 
     fn remove(&mut self, slot: u32) -> Session {
         self.unlist(slot);
+        self.account(&Owner::Session(slot), Fill::of(&self.table[slot].queue), Fill::default(), 0);
         let session = self.table.remove(slot);
         for subscription in &session.subscriptions {
             self.filters.change(Some((Subscriber::of(slot, &session), subscription)), None);
         }
-        self.work += size_of::<Session>() + session.queue.items.iter().map(Item::bytes).sum::<usize>();
-        self.queued -= session.queue.items.len() as u64;
+        self.session_bytes -= session.subscriptions.iter().map(bytes_of).sum::<u64>();
+        self.work.freed += 2 * session.bytes();
         session
     }
 
@@ -227,13 +277,14 @@ impl Sessions {
         for subscription in &session.subscriptions {
             self.filters.change(Some((was, subscription)), Some((is, subscription)));
         }
-        self.work += 32 * session.subscriptions.len();
+        self.work.effort += 64 * (1 + session.subscriptions.len() as u64);
         self.list(slot);
         result
     }
 
     fn list(&mut self, slot: u32) {
         let session = &self.table[slot];
+        self.session_bytes += session.bytes();
         if session.is_attached() {
             self.attached.insert((session.node, slot));
             return;
@@ -245,6 +296,7 @@ impl Sessions {
 
     fn unlist(&mut self, slot: u32) {
         let session = &self.table[slot];
+        self.session_bytes -= session.bytes();
         if session.is_attached() {
             self.attached.remove(&(session.node, slot));
             return;
@@ -258,11 +310,22 @@ impl Sessions {
     }
 }
 
+fn bytes_of(subscription: &Subscription) -> u64 {
+    SUBSCRIPTION_BYTES + subscription.filter.len() as u64
+}
+
 impl Machine for Sessions {
     type Image = Image;
     type Loader = Loader;
 
-    fn apply(&mut self, from: NodeKey, seen: u64, proposal: &[u8], position: Position) {
+    fn begin(&mut self, position: Position) {
+        self.at = position;
+        if position.rules != self.counters.rules {
+            self.change_rules(position.rules);
+        }
+    }
+
+    fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) {
         self.at = position;
         let mut requests = Requests::new(proposal);
         while let Some(request) = requests.take() {
@@ -277,44 +340,82 @@ impl Machine for Sessions {
         }
     }
 
-    fn expire(&mut self, position: Position) {
+    fn finish(&mut self, position: Position) -> Vec<u8> {
         self.at = position;
         for _ in 0..DUE_MAX {
-            let Some(timer) = self.timers.first().filter(|timer| timer.at <= position.time) else { return };
+            let Some(timer) = self.timers.first().filter(|timer| timer.at <= position.time) else { break };
             self.expire_session(timer.slot);
         }
+        std::mem::take(&mut self.new_blobs)
     }
 
     fn due_at(&self) -> Option<u64> {
         self.timers.first().map(|timer| timer.at)
     }
 
-    fn take_work(&mut self) -> usize {
+    fn rules(&self) -> u8 {
+        self.counters.rules
+    }
+
+    /// The two sides use different packet identifiers, so that a client which changes sides takes no new message for a repetition.
+    fn fork(&mut self, is_first: bool) {
+        self.counters.forked_until = u64::MAX;
+        for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
+            self.table[slot].queue.next += PACKET_IDS / 3 * (1 + u64::from(is_first));
+        }
+    }
+
+    fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {
+        self.import_subscriptions(fork)
+    }
+
+    fn take_work(&mut self) -> Work {
         std::mem::take(&mut self.work)
     }
 
     fn size(&self) -> Size {
-        self.measure()
+        let backlog = self.queued * ITEM_BYTES;
+        Size { image: self.session_bytes + backlog, blobs: self.queued_bytes, backlog }
     }
 
-    fn salvage(&self) -> Vec<Vec<u8>> {
-        self.adoptions()
+    fn locate(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {
+        self.find_blobs(hint, sums)
+    }
+
+    fn first_lent(&self) -> Option<u64> {
+        self.loans.first()
     }
 
     fn image(&self) -> Image {
         Image::new(self)
     }
 
+    fn image_of_format_1(&self) -> Box<dyn Iterator<Item = Draft> + Send> {
+        Box::new(format_1::Drafts::new(self))
+    }
+
     fn loader(&self) -> Loader {
         Loader::new(self.emptied())
     }
 
-    fn load(loader: &mut Loader, piece: &[u8]) -> bool {
-        loader.load(piece).is_some()
+    fn load(loader: &mut Loader, piece: &[u8], moves: &Moves) -> bool {
+        loader.load(piece, moves).is_some()
     }
 
-    fn install(&mut self, loader: Loader) {
-        *self =
-            Sessions { notices: std::mem::take(&mut self.notices), dropped: self.dropped, ..loader.sessions };
+    fn load_format_1(loader: &mut Loader, piece: Written<'_>) -> bool {
+        loader.load_format_1(piece).is_some()
+    }
+
+    fn install(&mut self, Loader { mut sessions, .. }: Loader) {
+        for filter in std::mem::take(&mut self.refusing).into_keys() {
+            self.tell_all(|| Notice::Refusing(filter.clone(), false));
+        }
+        self.notices.iter_mut().zip(&mut sessions.notices).for_each(|(earlier, later)| earlier.append(later));
+        *self = Sessions {
+            notices: std::mem::take(&mut self.notices),
+            dropped: self.dropped,
+            loans: self.loans,
+            ..sessions
+        };
     }
 }

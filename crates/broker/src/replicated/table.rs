@@ -69,6 +69,10 @@ impl SessionTable {
         self.ids.len()
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (u32, &Session)> {
+        (0..self.pages.end()).filter_map(|slot| Some((slot, self.pages.get(slot)?)))
+    }
+
     pub fn find(&self, id: &str) -> Option<u32> {
         self.ids.find(widen(self.hash(id)), |(slot, _)| *self[*slot].id == *id).map(|(slot, _)| *slot)
     }

@@ -15,7 +15,7 @@ use crate::mailbox::QueuedMessage;
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::replicated::notice::Mode;
 use crate::replicated::outbox::Then;
-use crate::replicated::request::{Adopted, Body, Request, Subscription};
+use crate::replicated::request::{Adopted, Checked, Request, Subscription};
 use crate::subscription::Options;
 
 /// Slots that are looked at in one sweep: 10,000 a second.
@@ -127,7 +127,7 @@ impl Shard {
             });
             adopted
                 .messages
-                .extend(part.iter().map(|m| (0, Some(Body(m.message.clone())), m.options, m.group)));
+                .extend(part.iter().map(|m| (0, Some(Checked(m.message.as_bytes())), m.options, m.group)));
             self.outbox.request(&Request::Adopt(Box::new(adopted)));
         }
         self.outbox.last_adoption = self.outbox.next_batch();
@@ -183,7 +183,7 @@ fn parts<'a>(queue: &'a [&'a QueuedMessage]) -> Vec<&'a [&'a QueuedMessage]> {
     parts
 }
 
-fn sent(entry: &Entry) -> (u16, Option<Body>, u32, u32) {
+fn sent(entry: &Entry) -> (u16, Option<Checked<'_>>, u32, u32) {
     let delivery = entry.options();
     let identifier = delivery.subscription_ids.first().copied().unwrap_or(0);
     let options = Options {
@@ -192,5 +192,10 @@ fn sent(entry: &Entry) -> (u16, Option<Body>, u32, u32) {
         retain_as_published: delivery.retain,
         identifier,
     };
-    (entry.packet_id(), entry.message().cloned().map(Body), options.pack(), delivery.tag)
+    (
+        entry.packet_id(),
+        entry.message().map(|message| Checked(message.as_bytes())),
+        options.pack(),
+        delivery.tag,
+    )
 }

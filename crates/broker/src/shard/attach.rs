@@ -6,18 +6,17 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config::Overflow;
 use consensus::codec::{self, Raw};
-use mqtt::session::{Entry, Inflight};
+use mqtt::session::Inflight;
 use mqtt::{Now, Reason};
 
 use super::Shard;
-use super::deliver::delivery;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Then, Unopened};
-use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{Address, Attach, Body, Change, Facts, Probe, Request, Rules, Terms, Will};
 use crate::routes::shared;
 use crate::subscription::Options;
@@ -29,6 +28,12 @@ const RETRY_MS: u64 = 1_000;
 impl Client {
     pub(super) fn terms<'a>(&'a self, buffer: &'a mut Vec<u8>) -> Terms<'a> {
         let (info, zone) = (&self.info, &self.zone);
+        // In a mailbox each priority has the whole limit.
+        let queues =
+            1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
+        let queue_max =
+            zone.max_mqueue_len.and_then(|max| max.checked_mul(queues)?.try_into().ok()).unwrap_or(0);
+        let refuses = zone.mqueue_overflow == Overflow::Refuse;
         let facts = Facts {
             level: info.version.level(),
             is_bridge: info.is_bridge,
@@ -45,17 +50,13 @@ impl Client {
                 State::Attaching(attaching) if zone.mqueue_priorities.is_empty() => attaching.window,
                 _ => 0,
             },
+            queue_bytes_max: zone.max_mqueue_bytes.unwrap_or(0),
+            refuses_at: refuses.then_some(queue_max),
         };
         codec::put(buffer, &facts);
-        // In a mailbox each priority has the whole limit.
-        let queues =
-            1 + zone.mqueue_priorities.iter().map(|(_, priority)| priority).collect::<BTreeSet<_>>().len();
         let rules = Rules {
             expiry: self.expiry,
-            queue_max: zone
-                .max_mqueue_len
-                .and_then(|max| max.checked_mul(queues)?.try_into().ok())
-                .unwrap_or(0),
+            queue_max: if refuses { 0 } else { queue_max },
             keeps_qos0: zone.mqueue_store_qos0,
             upgrades_qos: zone.upgrade_qos,
         };
@@ -142,6 +143,7 @@ impl Shard {
         if let Some(Unopened { slot, attached, items }) = self.outbox.unopened.remove(&serial) {
             self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
             items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
+            self.feed_touched(fx);
         }
     }
 
@@ -197,27 +199,18 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let Attached {
-            handle, is_present, created_at, subscriptions, awaiting_rel, sent, mut window, ..
+            handle,
+            is_present,
+            created_at,
+            subscriptions,
+            awaiting_rel,
+            sent,
+            window,
+            backlog,
+            late_until,
+            ..
         } = attached;
-        // After the loss of a node the whole queue counts as sent. Expired QoS 1 messages behind the first window need not come.
-        let is_expired = |item: &mut Item| {
-            item.qos() == 1 && item.message.as_ref().is_some_and(|m| m.view().is_expired(fx.epoch()))
-        };
-        let first = window.len().min(newcomer.inflight_max().into());
-        for item in window.extract_if(first.., is_expired) {
-            self.stats.delivery_dropped += 1;
-            self.stats.delivery_dropped_expired += 1;
-            self.outbox.request(&Request::Session(handle, Change::Taken(packet_id(item.position))));
-        }
-        let entry = |item: Item| {
-            let options = Options::unpack(item.options);
-            Entry::new(
-                packet_id(item.position),
-                item.message,
-                &delivery(options, &[options.identifier], item.group),
-            )
-        };
-        let inflight = Inflight::from_parts(window.into_iter().map(entry).collect(), awaiting_rel);
+        let inflight = Inflight::from_parts(Default::default(), awaiting_rel);
         self.open(slot, newcomer, Some(inflight), now, fx);
         let attachment = Attachment {
             handle,
@@ -227,8 +220,22 @@ impl Shard {
             awaits_retained: false,
             has_lost_right: false,
             spared: 0,
+            feed: None,
+            backlog,
+            is_member: false,
+            has_qos0: false,
         };
         self.outbox.set_attachment(slot, Some(attachment));
+        if late_until > 0
+            && let Some(feed) = self.outbox.open_feed(slot)
+        {
+            // After the loss of a node the whole window counts as sent, although only its beginning can have been.
+            feed.tried_until =
+                window.get(usize::from(newcomer.inflight_max())).map_or(sent, |item| item.position);
+            feed.has_pubrels = window.iter().any(|item| item.stored.is_none());
+            (feed.repeats_until, feed.late_until) = (sent, late_until);
+            feed.unread = window.into_iter().map(Into::into).collect();
+        }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
         if client.will.as_ref().is_some_and(|will| will.right.is_some()) {
@@ -242,11 +249,6 @@ impl Shard {
                 .subscriptions
                 .add(slot, client, group, filter, Options::unpack(s.options), fx)
                 .is_announced;
-        }
-        let mount = client.mount().to_owned();
-        if let State::Connected { session, .. } = &mut client.state {
-            session.set_mountpoint(&mount);
-            session.drop_oversized(|id| self.outbox.change(slot, Change::Taken(id)));
         }
         self.keep_exclusive(
             slot,

@@ -77,7 +77,7 @@ impl Shard {
         let client = &self.clients[slot];
         match &client.state {
             State::Connected { session, .. }
-                if self.has_log() && !self.outbox.is_short && targets.groups.is_empty() =>
+                if self.has_log() && self.outbox.refusal(topic).is_none() && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
                 session.room_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)

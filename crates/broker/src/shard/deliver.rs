@@ -1,7 +1,7 @@
 //! Delivery, the last step of a message: into the window and the output of a connected client, into its mailbox, or to the
 //! queue of a session that moves between nodes.
 
-use config::Zone;
+use config::{Overflow, SessionDurability, Zone};
 use mqtt::session::{DeliveryOptions, DeliveryOutcome, EncodeCache};
 use mqtt::{MessageRef, QoS};
 
@@ -21,6 +21,8 @@ use crate::subscription::{Options, Target};
 pub(super) const OUTPUT_HIGH_BYTES: usize = 1 << 20;
 /// Messages that are held for a session while it moves between nodes, where its mailbox is smaller.
 const MOVING_MAX: usize = 10_000;
+/// Bytes in the mailbox of a clean session, where `max_mqueue_bytes` is meant for queues on disk.
+const CLEAN_BYTES_MAX: u64 = 64 << 20;
 
 /// The subscription through which a session gets a message.
 #[derive(Clone, Copy, Debug, Default)]
@@ -204,6 +206,7 @@ impl Shard {
         let queue = match (&mut client.state, &mut client.arriving) {
             (State::Leaving(leaving), _) => &mut leaving.late,
             (_, Some(arriving)) => &mut arriving.held,
+            _ if client.is_replicated => return self.hold_live(slot, queued),
             _ => return self.enqueue(slot, queued),
         };
         queue.push_back(queued);
@@ -220,16 +223,30 @@ impl Shard {
     /// Puts a message into a mailbox.
     pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage) {
         self.clients.note_change(slot);
-        let client = &self.clients[slot];
+        let client = &mut self.clients[slot];
+        if client.is_replicated && client.zone.mqueue_overflow == Overflow::Refuse {
+            client.mailbox.allow_inherited();
+        }
         if client.is_replicated
             && let Some(oldest) = client.mailbox.displaced_by(queued.message.view().topic, &client.zone)
         {
-            self.log_dropped(slot, &oldest.clone());
+            let oldest = oldest.clone();
+            self.log_dropped(slot, &oldest);
         }
         let client = &mut self.clients[slot];
         // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
         let keeps_qos0 = client.is_connected() || client.arriving.is_some();
         let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
+        if let Some(max) = client.zone.max_mqueue_bytes.filter(|_| !client.is_replicated) {
+            let is_for_disk =
+                client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
+            while client.mailbox.drop_above(if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max }) {
+                self.stats.delivery_dropped += 1;
+                self.stats.delivery_dropped_queue_full += 1;
+                client.info.counts.displaced();
+                self.drops.add(&client.id, DropReason::QueueFull, 1);
+            }
+        }
         if client.is_overfull() {
             // The client is ended when the other subscribers have this message.
             self.clients.arm(slot);
@@ -268,6 +285,13 @@ impl Shard {
     /// Sends messages that wait for a client while its window and its output have room: first its mailbox, then retained
     /// messages for its new subscriptions.
     pub(super) fn pump(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.pump_mailbox(slot, fx);
+        if self.clients[slot].is_replicated {
+            self.feed(slot, fx);
+        }
+    }
+
+    pub(super) fn pump_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
         if fx.follows() { self.pump_as::<true>(slot, fx) } else { self.pump_as::<false>(slot, fx) }
     }
 
@@ -314,7 +338,7 @@ impl Shard {
             return self.send::<false>(slot, &queued, fx);
         }
         self.enqueue(slot, queued);
-        self.pump(slot, fx);
+        self.pump_mailbox(slot, fx);
     }
 
     /// Sends a message to a connected client whose window has room.
@@ -323,7 +347,7 @@ impl Shard {
         let (client, options) = (&mut self.clients[slot], queued.options());
         let State::Connected { conn, session } = &mut client.state else { return };
         if client.is_replicated
-            && options.qos > 0
+            && (options.qos > 0 || queued.publication != super::fetch::LIVE)
             && let Some(attachment) = self.outbox.attachment(slot)
         {
             attachment.sent = attachment.sent.max(queued.publication.0 + 1);

@@ -35,7 +35,8 @@ impl Shard {
     pub fn spares_consumer(&mut self, conn: ConnId) -> bool {
         let Some(slot) = self.clients.at(conn) else { return false };
         let client = &self.clients[slot];
-        if !matches!(&client.state, State::Connected { session, .. } if session.inflight() > 0) {
+        if !matches!(&client.state, State::Connected { session, .. } if session.inflight() > 0 || self.outbox.feed(slot).is_some())
+        {
             return false;
         }
         let (serial, sent, most) =

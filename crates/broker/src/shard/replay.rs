@@ -53,6 +53,9 @@ impl Shard {
             return false;
         }
         let client = &mut self.clients[slot];
+        if client.mailbox.holds_qos0() {
+            return false;
+        }
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
         let mut batch = std::mem::take(&mut self.buffers.retained);
         let (mut looks_left, mut found) = (LOOKS_MAX, false);
@@ -79,14 +82,18 @@ impl Shard {
                     self.outbox.queue_retained(
                         slot,
                         client.serial,
-                        message,
+                        &message,
                         Options { qos, ..options }.pack(),
                     );
                     found = true;
                     continue;
                 }
                 // Room was looked for. They wait even where QoS 0 messages usually do not.
-                client.mailbox.push_unchecked(QueuedMessage::new(message, Options { qos, ..options }, 0));
+                let mut queued = QueuedMessage::new(message, Options { qos, ..options }, 0);
+                if client.is_replicated {
+                    queued.publication = super::fetch::LIVE;
+                }
+                client.mailbox.push_unchecked(queued);
             }
             found |= !client.mailbox.is_empty();
         }

@@ -13,11 +13,9 @@ use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
-use crate::mailbox::QueuedMessage;
 use crate::pending::Pending;
 use crate::replicated::notice::{Answer, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
-use crate::replicated::queue::{Item, packet_id};
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
 use crate::routes::Place;
@@ -73,19 +71,20 @@ impl Shard {
                     }
                 }
                 Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
-                Notice::Orphan { key, message, hops } => self.give_to_another(&key, &message, hops, fx),
-                Notice::Stray(item) => {
-                    if let Some(queued) = item.into_queued() {
-                        self.give_back_to_group(&queued, fx);
-                    }
+                Notice::Backlog(to, backlog) => self.note_backlog(to.slot, to.serial, backlog),
+                Notice::Fetched(number, contents) => self.fetched(number, contents, fx),
+                Notice::Refusing(filter, refuses) => {
+                    self.outbox.set_refusing(filter, refuses, self.rng.next())
                 }
-                Notice::Left(id, item) => {
-                    if let Some(key) = item.into_queued().and_then(|queued| self.group_key(&queued, fx)) {
-                        self.outbox.request(&request::Request::Absent(&id, Change::Unsubscribe(&key)));
-                    }
+                Notice::Expired(count) => {
+                    self.stats.delivery_dropped += count;
+                    self.stats.delivery_dropped_expired += count;
                 }
+                Notice::Errand(errand) => self.take_errand(errand.0, errand.1, fx),
+                Notice::Offer(key) => self.answer_offer(&key, fx),
             }
         }
+        self.feed_touched(fx);
     }
 
     /// Publishes messages of the node itself. Returns the batch that brings some of them to the log, if any.
@@ -105,9 +104,9 @@ impl Shard {
         !self.outbox.is_crowded()
     }
 
-    /// True if disk or memory is short, so that the replicated sessions take no messages.
-    pub fn is_log_short(&self) -> bool {
-        self.outbox.is_short
+    /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.
+    pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
+        self.outbox.refusal(message.view().topic).is_some() && self.is_for_log(message, fx)
     }
 
     /// True if the replicated sessions have to keep a message.
@@ -185,11 +184,10 @@ impl Shard {
         if !is_staged {
             self.outbox.flush_staged();
         }
-        let is_refused = is_staged && self.outbox.is_short && !spares(session, self.outbox.attachment(slot));
-        if is_refused {
-            self.outbox.refuse_staged();
-        }
-        if is_refused || !self.outbox.publish(by) {
+        let refusal =
+            self.outbox.refusal_of_staged().filter(|_| !spares(session, self.outbox.attachment(slot)));
+        if refusal.inspect(|reason| self.outbox.refuse_staged(*reason)).is_some() || !self.outbox.publish(by)
+        {
             self.stats.durable_refused += 1;
             self.refuse_publish(slot, conn, ack, fx);
             return true;
@@ -271,7 +269,10 @@ impl Shard {
     fn log_ack(&mut self, slot: u32, ack: &Ack<'_>, now: Now, fx: &mut impl Effects) {
         let (kind, id) = (ack.kind, ack.packet_id);
         let change = match kind {
-            AckKind::Pubrec if !ack.reason.is_error() => Change::Received(id),
+            AckKind::Pubrec if !ack.reason.is_error() => {
+                self.forget_received(slot, id);
+                Change::Received(id)
+            }
             AckKind::Pubrel => Change::Released(id),
             _ => return self.take_ack(slot, ack, now, fx),
         };
@@ -435,15 +436,9 @@ impl Shard {
 /// Before 5.0 a refusal ends the connection, and the client repeats its message first thing. A consumer that also publishes would
 /// never get to empty its queue. So it may publish a few messages while it has some to acknowledge.
 fn spares(session: &Session, attachment: Option<&mut Attachment>) -> bool {
-    let is_consuming = !session.version().is_v5() && session.inflight() > 0;
-    attachment.filter(|own| is_consuming && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
-}
-
-impl Item {
-    fn into_queued(self) -> Option<QueuedMessage> {
-        let Item { position, message, options, group } = self;
-        Some(QueuedMessage { publication: Publication(position), message: message?, options, group })
-    }
+    let is_consuming =
+        |own: &Attachment| !session.version().is_v5() && (session.inflight() > 0 || own.feed.is_some());
+    attachment.filter(|own| is_consuming(own) && own.spared < SPARED_MAX).map(|own| own.spared += 1).is_some()
 }
 
 /// The publisher of a client's message, unless its replicated session notes the packet identifier.
@@ -455,27 +450,6 @@ fn publisher(client: &Client) -> Publisher {
 
 /// Messages out of the log.
 impl Shard {
-    /// In the mailbox of a replicated session, the publication of a message is its position.
-    pub(super) fn deliver_logged(&mut self, slot: u32, serial: u64, item: Item, fx: &mut impl Effects) {
-        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
-            if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
-                unopened.items.push(item);
-            }
-            return;
-        };
-        let Item { position, options, group, message: Some(message) } = item else { return };
-        attachment.received = position + 1;
-        let queued = QueuedMessage { publication: Publication(position), message, options, group };
-        let is_subscribed = |s: &Subscription| {
-            mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
-        };
-        if attachment.has_lost_right && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
-            return self.log_dropped(slot, &queued);
-        }
-        self.stats.messages_delivered += 1;
-        self.send_or_enqueue(slot, queued, fx);
-    }
-
     /// Gives connections the messages that they have missed, and ends those that do not hold their session any more.
     fn resync(&mut self, held: Vec<Held>, now: Now, fx: &mut impl Effects) {
         while self.open_next(now, fx) {}
@@ -490,20 +464,13 @@ impl Shard {
             let received = own.received;
             kept.insert(slot);
             for item in items.into_iter().filter(|item| item.position >= received) {
-                self.deliver_logged(slot, serial, item, fx);
+                self.deliver_logged(slot, serial, item.into(), fx);
             }
         }
         for slot in self.clients.slots() {
             if self.outbox.attachment(slot).is_some() && !kept.contains(&slot) {
                 self.dismiss(slot, Reason::ServerBusy, Cause::NoQuorum, now, fx);
             }
-        }
-    }
-
-    /// A client does not get a message of its replicated session.
-    pub(super) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
-        if queued.options().qos > 0 {
-            self.outbox.change(slot, Change::Taken(packet_id(queued.publication.0)));
         }
     }
 

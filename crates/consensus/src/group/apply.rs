@@ -3,9 +3,11 @@
 use raft::eraftpb::{Entry, EntryType};
 
 use super::Group;
-use crate::codec::Raw;
-use crate::ledger::{EntryHead, LogTime, Proposal};
-use crate::{Machine, Now, Position, codec};
+use crate::entry::{Applier, Process};
+use crate::{Machine, Now, Setup, codec};
+
+/// A span of the archive is this part of [`Setup::log_bytes`].
+const SPANS: u64 = 32;
 
 /// The time of the log as this node would write it: that of the latest entry, and the monotonic time since.
 #[derive(Default)]
@@ -29,8 +31,12 @@ impl Clock {
 impl<M: Machine, T> Group<M, T> {
     /// Runs one round of Raft. Returns false if there was nothing to do.
     pub(super) fn round(&mut self, now: Now) -> bool {
-        let Some(engine) = &mut self.engine else { return false };
+        let Some(engine) = self.engine.as_mut().filter(|_| !self.checkpoints.is_required()) else {
+            return false;
+        };
         let Some(committed) = engine.round(&mut self.journal, now.at, &mut self.out) else { return false };
+        let applied = engine.applied;
+        engine.log_mut().archive_up_to(applied, self.setup.log_bytes / SPANS);
         for entry in &committed {
             if entry.entry_type == EntryType::EntryNormal {
                 self.apply(entry, now);
@@ -50,37 +56,19 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     fn apply(&mut self, entry: &Entry, now: Now) {
-        let mut bytes = &entry.data[..];
-        // The first entry of a leader is empty.
-        let Some(EntryHead { time, lost, forgotten }) = codec::take(&mut bytes) else { return };
-        let (own, is_author) = (self.setup.node, entry.term == self.own_term);
-        self.ledger.time = LogTime { time: time.time.max(self.ledger.time.time), ..time };
-        let LogTime { time, unix } = self.ledger.time;
-        if (!is_author && entry.index > self.clock.index) || time > self.clock.read(now) {
+        let Some(engine) = self.engine.as_mut().filter(|_| !entry.data.is_empty()) else { return };
+        let Setup { node, run, .. } = self.setup;
+        let own = Some(Process { node, run, has_begun: self.proposals.has_begun(), term: self.own_term });
+        let (machine, ledger, journal, out) =
+            (&mut self.machine, &mut self.ledger, &mut self.journal, &mut self.out);
+        if let Some(number) =
+            (Applier { machine, ledger, log: engine.log_mut(), journal, out, own }).apply(entry)
+        {
+            self.proposals.confirm(number, now.at);
+        }
+        let time = self.ledger.time.time;
+        if (entry.term != self.own_term && entry.index > self.clock.index) || time > self.clock.read(now) {
             self.clock = Clock::new(entry.index, time, now);
         }
-        let is_own = self.proposals.has_begun();
-        let mut position =
-            Position { index: entry.index, time, unix, own: is_own.then_some(own), is_author, rules: 0 };
-        while let Some(proposal) = codec::take::<Proposal<Raw<'_>>>(&mut bytes) {
-            position.rules = proposal.named_rules().unwrap_or(position.rules);
-            if !self.ledger.admit(&proposal) {
-                continue;
-            }
-            if proposal.number == 1 {
-                self.machine.lose(proposal.node, position);
-            }
-            if (proposal.node, proposal.run) == (own, self.setup.run) {
-                self.proposals.confirm(proposal.number, now.at);
-                position.own = Some(own);
-            }
-            self.machine.apply(proposal.node, proposal.seen, proposal.bytes.0, position);
-        }
-        for node in lost.iter().chain(&forgotten) {
-            self.ledger.origins.entry(*node).and_modify(|origin| origin.is_lost = true);
-            self.machine.lose(*node, position);
-        }
-        self.ledger.origins.retain(|node, _| !forgotten.contains(node));
-        self.machine.expire(position);
     }
 }

@@ -6,7 +6,7 @@ use crate::frame::Status;
 use crate::id::ReplicaId;
 use crate::journal::Head;
 use crate::ledger::Ledger;
-use crate::{Effect, Event, Machine, Now};
+use crate::{Effect, Event, Fork, Machine, Now};
 
 /// Milliseconds for which a leader has to contradict committed entries. A deposed leader may do so too, but steps down sooner.
 const CONTRADICTION_MS: u64 = 2_000;
@@ -41,16 +41,25 @@ impl<M: Machine, T> Group<M, T> {
         })
     }
 
-    /// Begins anew as a replica without state, and proposes the former state to the other side of the fork. The journal stays until
-    /// a snapshot replaces it.
+    /// Brings the state to the other side of the fork.
     pub(super) fn diverge(&mut self, now: Now) {
         self.apply_rest(now);
-        self.machine.salvage().into_iter().for_each(|bytes| self.proposals.push(None, 0, bytes));
+        self.set_aside(Fork::default());
+        self.discard(Event::Diverged);
+    }
+
+    pub(super) fn set_aside(&mut self, fork: Fork) {
+        self.proposals.salvaged.extend(self.machine.salvage(fork));
+        self.out.push(Effect::SetAside(fork));
+    }
+
+    /// Begins anew as a replica without state.
+    pub(super) fn discard(&mut self, why: Event) {
         self.machine.install(self.machine.loader());
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
-        (self.engine, self.leadership, self.contradicted, self.measured) = (None, None, None, None);
+        (self.engine, self.leadership, self.contradicted, self.lineage) = Default::default();
         (self.ledger, self.own_term, self.setup.is_wanted) = (Ledger::default(), 0, true);
-        self.checkpoint.abandon();
-        self.out.push(Effect::Event(Event::Diverged));
+        self.clear_journal();
+        self.out.push(Effect::Event(why));
     }
 }

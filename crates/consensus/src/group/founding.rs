@@ -6,34 +6,36 @@ use raft::eraftpb::EntryType;
 
 use super::Group;
 use super::apply::Clock;
+use super::checkpoints::Checkpoints;
 use crate::engine::Engine;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};
-use crate::journal::Stored;
 use crate::ledger::EntryHead;
+use crate::lineage::{Founding, Prefix};
 use crate::log::{Log, Replicas};
 use crate::notes::Moment;
 use crate::plan::Change;
-use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
+use crate::recovery::Stored;
+use crate::{Effect, Event, FORMAT_2_RULES, Machine, NodeKey, Now, Standing, codec};
 
 /// Milliseconds for which a survivor has to have the longest log. The statuses of the others are final by then.
 const HEIR_MS: u64 = 1_200;
 
 impl<M: Machine, T> Group<M, T> {
-    pub(super) fn resume(&mut self, stored: Stored<M::Loader>, noted: Moment, now: Now) {
-        let Stored { head, replica, log, loader } = stored;
+    pub(super) fn resume(&mut self, stored: Stored, noted: Moment, now: Now) {
+        let Stored { group, replica, log, ledger, lineage, checkpoint, .. } = stored;
         let latest = log.since(0).rev().find_map(|entry| codec::take::<EntryHead>(&mut &entry.data[..]));
-        let latest = latest.map_or(head.ledger.time, |latest| latest.time).time;
+        let latest = latest.map_or(ledger.time, |latest| latest.time).time;
         self.clock = Clock::new(log.last(), latest.max(noted.time_at(now.unix, self.uptime(now))), now);
-        self.machine.install(loader);
-        self.ledger = head.ledger;
+        (self.ledger, self.lineage) = (ledger, lineage);
+        self.checkpoints = Checkpoints::new(checkpoint, self.machine.size().blobs.min(checkpoint));
         // A node may have got a new identity, as the record of its members was lost.
         if replica.node() == self.setup.node {
             self.replica = replica;
         }
         // The last process may have ended between a write and its sync.
-        let sync = self.journal.sync(now.at, &mut self.out);
-        self.engine.insert(Engine::new(head.group, self.replica, log, head.index)).wait_for(sync);
+        let (sync, applied) = (self.journal.sync(now.at, &mut self.out), log.archive.last);
+        self.engine.insert(Engine::new(group, self.replica, log, applied)).wait_for(sync);
     }
 
     /// The replica has lost records. The rest of its log is still true, but its votes and confirmations must not count any more.
@@ -41,7 +43,7 @@ impl<M: Machine, T> Group<M, T> {
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
         self.leadership = None;
-        self.write_whole_checkpoint(self.machine.image(), now);
+        self.checkpoints.require(now);
         self.out.push(Effect::Event(why));
     }
 
@@ -63,18 +65,55 @@ impl<M: Machine, T> Group<M, T> {
             if is_first && self.may_found && self.unheard(now).is_empty() && !self.is_superseded(now) {
                 self.clock = Clock::new(0, 0, now);
                 self.found(1, 0, now);
+                self.proposals.push_salvaged();
                 self.out.push(Effect::Event(Event::Founded));
             }
             return;
         };
-        let Some(gone) = self.inherits(engine, now) else { return self.heir_since = None };
-        let since = *self.heir_since.get_or_insert(now.at);
-        if engine.is_idle() && (now.at >= since + HEIR_MS || self.peers.members().next().is_none()) {
-            let (generation, last) = (engine.group.generation + 1, engine.last().1);
-            self.apply_rest(now);
-            self.found(generation, last, now);
-            self.out.push(Effect::Event(Event::Recovered { gone }));
+        let (gone, other) = (self.inherits(engine, now), self.silent_other(engine, now));
+        self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| gone.is_some());
+        self.alone_since = self.alone_since.or(Some(now.at)).filter(|_| other.is_some());
+        if let Some(founding) = &mut self.lineage.founding {
+            let has_company = engine.log().replicas.all().count() > 1;
+            founding.without.take_if(|other| has_company || self.peers.standing(*other) == Standing::Gone);
         }
+        if !engine.is_idle() || self.checkpoints.is_required() {
+            return;
+        }
+        let is_over =
+            |since: Option<u64>, wait| since.is_some_and(|since| now.at >= since.saturating_add(wait));
+        let is_last = self.peers.members().next().is_none();
+        if let Some(gone) = gone.filter(|_| is_last || is_over(self.heir_since, HEIR_MS)) {
+            self.found_next(None, now);
+            self.out.push(Effect::Event(Event::Recovered { gone }));
+        } else if let Some((without, wait)) = other.zip(self.setup.alone_after)
+            && is_over(self.alone_since, wait)
+        {
+            self.found_next(Some(without), now);
+            self.machine.fork(self.setup.node < without);
+            self.out.push(Effect::Event(Event::Alone { without }));
+        }
+    }
+
+    /// The other one of two nodes, if it is silent and there is no leader without it. A node of format 1 could not merge afterwards.
+    fn silent_other(&self, engine: &Engine, now: Now) -> Option<NodeKey> {
+        let may_go_on =
+            !self.is_stopping && !self.is_held_back(now) && self.machine.rules() >= FORMAT_2_RULES;
+        (may_go_on && engine.leader().is_none() && self.peers.statuses(now.at).next().is_none())
+            .then_some(())?;
+        <[NodeKey; 1]>::try_from(self.unheard(now)).ok().map(|[other]| other)
+    }
+
+    /// Founds the next generation with all entries of this one.
+    fn found_next(&mut self, without: Option<NodeKey>, now: Now) {
+        let Some(engine) = &self.engine else { return };
+        let (group, last) = (engine.group, engine.last());
+        let unapplied = engine.log().located_since(engine.applied).next();
+        let address = unapplied.map_or(self.journal.end, |(_, at)| at.record);
+        let committed = Prefix(group, engine.last_applied());
+        self.lineage.found(Prefix(group, last), Founding { committed, address, without });
+        self.apply_rest(now);
+        self.found(group.generation + 1, last.1, now);
     }
 
     /// Returns the voters that are gone for good, if the others are no quorum and this node has the longest log of all survivors.
@@ -156,8 +195,8 @@ impl<M: Machine, T> Group<M, T> {
         let group = GroupId { generation, founded_at: Reverse(now.unix), founder: self.setup.node };
         let log = Log::after(last + 1, 1, Replicas { voters: vec![self.replica], learners: Vec::new() });
         self.engine = Some(Engine::new(group, self.replica, log, last + 1));
-        (self.leadership, self.own_term, self.heir_since) = (None, 0, None);
+        (self.leadership, self.own_term, self.heir_since, self.alone_since) = Default::default();
         (self.ledger.time.time, self.ledger.time.unix) = (self.clock.read(now), now.unix);
-        self.write_whole_checkpoint(self.machine.image(), now);
+        self.checkpoints.require(now);
     }
 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::Group;
+use super::catch_up::Budget;
 use super::snapshots::Outgoing;
+use crate::archive::Span;
 use crate::codec::Raw;
 use crate::engine::Engine;
 use crate::id::ReplicaId;
@@ -39,11 +41,16 @@ pub(super) struct Leadership<I> {
     queue_bytes: usize,
     /// The ledger as it will be when all entries are applied.
     ahead: Option<Ledger>,
+    /// The same of the rules.
+    rules: Option<u8>,
     /// The last plan has found something to change, so the next one does not wait for a tick.
     is_changing: bool,
     /// The time since which a stop would cost the quorum.
     stops_since: Option<u64>,
     pub snapshots: BTreeMap<NodeKey, Outgoing<I>>,
+    /// Spans of the archive that are being read, with their tickets.
+    pub spans: Vec<(u64, Span)>,
+    pub budget: Budget,
 }
 
 impl<I> Leadership<I> {
@@ -61,9 +68,19 @@ impl<M: Machine, T> Group<M, T> {
             None => self.leadership = None,
             Some(term) if term == self.own_term => {}
             Some(term) => {
-                let (queue, queue_bytes, ahead, stops_since, snapshots) = Default::default();
-                self.leadership =
-                    Some(Leadership { queue, queue_bytes, ahead, is_changing: true, stops_since, snapshots });
+                let (queue, queue_bytes, ahead, rules, stops_since, snapshots, spans, budget) =
+                    Default::default();
+                self.leadership = Some(Leadership {
+                    queue,
+                    queue_bytes,
+                    ahead,
+                    rules,
+                    is_changing: true,
+                    stops_since,
+                    snapshots,
+                    spans,
+                    budget,
+                });
                 self.own_term = term;
                 self.out.push(Effect::Event(Event::Elected { term }));
             }
@@ -92,7 +109,14 @@ impl<M: Machine, T> Group<M, T> {
             }
         }
         let is_due = under_way == 0 && self.machine.due_at().is_some_and(|at| at <= time.time);
-        let mut is_needed = is_due || !head.lost.is_empty() || !head.forgotten.is_empty();
+        // The rules rise when all nodes are known to have them, and fall only for one that is known to lack them.
+        let last = leadership.rules.unwrap_or(self.machine.rules());
+        let members = self.peers.members().map(|node| self.heard.of(node));
+        let replicas = engine.log().replicas.all().filter(|id| *id != self.replica);
+        let replicas = replicas.map(|id| self.heard.of(id.node()).filter(|heard| heard.replica == id));
+        let known = members.chain(replicas).map(|heard| heard.map_or(last, |heard| heard.rules));
+        let rules = *leadership.rules.insert(known.fold(self.setup.rules, u8::min));
+        let mut is_needed = is_due || rules != last || !head.lost.is_empty() || !head.forgotten.is_empty();
         if !is_needed && leadership.queue.is_empty() {
             return;
         }
@@ -100,9 +124,6 @@ impl<M: Machine, T> Group<M, T> {
             if sum < ENTRY_BYTES { sum + PROPOSAL_BYTES + proposal.bytes.len() } else { sum }
         };
         let mut entry = Vec::with_capacity(leadership.queue.iter().fold(2 * PROPOSAL_BYTES, add));
-        // A member that has no replica yet may get one before this entry is applied.
-        let known = self.peers.members().map(|node| self.heard.of(node).map_or(0, |heard| heard.rules));
-        let rules = known.fold(self.setup.rules, u8::min);
         codec::put(&mut entry, &(&head, Proposal::naming(rules)));
         while let Some(proposal) = leadership.queue.pop_front_if(|_| entry.len() < ENTRY_BYTES) {
             leadership.queue_bytes -= PROPOSAL_BYTES + proposal.bytes.len();
@@ -148,7 +169,10 @@ impl<M: Machine, T> Group<M, T> {
             (_, true) => Health::Stopping,
             _ => Health::Fit,
         };
-        let mut heard = self.peers.statuses(now.at).map(|status| status.replica);
+        // A replica must not get entries whose rules it does not know.
+        let rules = self.machine.rules().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
+        let mut heard =
+            self.peers.statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
         let newcomer = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);

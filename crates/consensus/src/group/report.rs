@@ -29,9 +29,14 @@ pub struct Report {
     pub applied: u64,
     /// Entries of the leader that are not applied here.
     pub lag: u64,
-    pub journal_bytes: usize,
-    /// Bytes that have come of a snapshot.
-    pub snapshot_bytes: Option<usize>,
+    pub journal_bytes: u64,
+    /// Bytes that have come of a snapshot, and all its bytes if they are known.
+    pub snapshot_bytes: Option<u64>,
+    pub snapshot_total: Option<u64>,
+    /// The bytes of a snapshot for which the disk has no room.
+    pub unfit_snapshot: Option<u64>,
+    /// See [`Group::is_alone`].
+    pub is_alone: bool,
     /// The disk does not take the journal.
     pub is_stuck: bool,
     /// See [`Group::is_held_back`].
@@ -52,7 +57,17 @@ impl<M: Machine, T> Group<M, T> {
 
     /// True if this node has or had a replica.
     pub fn has_journal(&self) -> bool {
-        !self.journal.records.is_empty()
+        self.journal.is_used
+    }
+
+    /// True while this node goes on without the other one of two, which may do the same.
+    pub fn is_alone(&self) -> bool {
+        self.lineage.founding.is_some_and(|founding| founding.without.is_some())
+    }
+
+    /// True until [`Machine::salvage`] of an earlier state is applied.
+    pub fn is_salvaging(&self) -> bool {
+        self.proposals.is_salvaging()
     }
 
     /// True if most nodes say that they have no replica, and none says otherwise.
@@ -107,9 +122,12 @@ impl<M: Machine, T> Group<M, T> {
     pub fn report(&self, now: Now) -> Report {
         let bare = Report {
             unheard: self.unheard(now),
-            snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes()),
-            is_stuck: self.journal.is_stuck(now.at),
-            journal_bytes: self.journal.bytes(),
+            snapshot_bytes: self.incoming.as_ref().map(|incoming| incoming.bytes),
+            snapshot_total: self.incoming.as_ref().and_then(|incoming| incoming.total),
+            unfit_snapshot: self.unfit_snapshot,
+            is_alone: self.is_alone(),
+            is_stuck: self.is_stuck(now),
+            journal_bytes: self.room.journal_bytes,
             is_held_back: self.is_held_back(now),
             shortage: self.shortage(now),
             ..Report::default()

@@ -1,174 +1,183 @@
-//! Images of the machine: checkpoints, which shorten the journal, and snapshots for replicas that the log cannot help. Both go
-//! piece by piece, so that the node serves meanwhile.
+//! The leader sends a snapshot to a replica that the log cannot help: the extents of the journal that have blobs, and then the image.
+//! A node of format 1 gets an image that has the blobs in it. `install.rs` is the receiving side.
+
+use std::collections::VecDeque;
+use std::ops::Range;
 
 use super::Group;
-use super::apply::Clock;
-use super::room::SLACK_BYTES;
+use super::catch_up::Budget;
+use crate::blob::total;
 use crate::codec::{self, Raw};
-use crate::engine::Engine;
 use crate::frame::{Frame, Part};
 use crate::id::ReplicaId;
-use crate::journal::{Head, Record};
-use crate::log::Log;
-use crate::{Effect, Event, Machine, NodeKey, Now};
+use crate::journal::Head;
+use crate::{Draft, Effect, FORMAT_2_RULES, Image, Live, Machine, NodeKey, Now, Read};
 
-/// Parts of a snapshot that are on their way at a time.
+/// Parts of a snapshot that are on their way at a time, and the bytes after which one takes no further extent.
 const WINDOW: u64 = 8;
+const PART_BYTES: u64 = 512 << 10;
 /// Milliseconds without progress after which a snapshot begins anew.
-const PATIENCE_MS: u64 = 3_000;
-/// The log in memory may be so many times longer for a running replica that is behind, and for the receiver of a snapshot.
-const RUNNING_FACTOR: usize = 16;
-
-pub(super) struct Checkpoint<I> {
-    /// The rest of the image that is being written.
-    image: Option<I>,
-    /// The sync of the last piece.
-    sync: u64,
-    /// See [`Machine::take_work`].
-    work: usize,
-}
-
-impl<I> Checkpoint<I> {
-    pub fn new() -> Checkpoint<I> {
-        Checkpoint { image: None, sync: 0, work: 0 }
-    }
-
-    pub fn is_under_way(&self) -> bool {
-        self.image.is_some()
-    }
-
-    /// A checkpoint without its end does not count.
-    pub fn abandon(&mut self) {
-        self.image = None;
-    }
-}
+pub(super) const PATIENCE_MS: u64 = 3_000;
 
 pub(super) struct Outgoing<I> {
     replica: ReplicaId,
     index: u64,
-    /// `None` when all is sent.
-    image: Option<I>,
+    stage: Stage<I>,
     sent: u64,
     received: u64,
+    sent_at: u64,
     progress_at: u64,
 }
 
-pub(super) struct Incoming<L> {
-    from: NodeKey,
-    head: Head,
-    loader: L,
-    pieces: Vec<Vec<u8>>,
-    progress_at: u64,
+enum Stage<I> {
+    /// A first walk through the image finds its blobs and its size.
+    Walking {
+        head: Box<Head>,
+        walk: I,
+        live: Live,
+        bytes: u64,
+        image: I,
+    },
+    /// `reading`: the ticket for the first extents.
+    Extents {
+        rest: VecDeque<Range<u64>>,
+        reading: Option<u64>,
+        image: I,
+    },
+    Image(I),
+    Format1 {
+        drafts: Box<dyn Iterator<Item = Draft> + Send>,
+        loading: Option<(u64, Draft)>,
+    },
+    Sent,
 }
 
-impl<L> Incoming<L> {
-    pub fn is_overdue(&self, now: Now) -> bool {
-        now.at >= self.progress_at + PATIENCE_MS
+impl<I> Outgoing<I> {
+    /// True if a turn would bring it further without any input.
+    pub fn has_work(&self) -> bool {
+        matches!(self.stage, Stage::Walking { .. })
     }
 
-    pub fn bytes(&self) -> usize {
-        self.pieces.iter().map(Vec::len).sum()
+    fn send(&mut self, part: Part<'_>, now: Now, out: &mut Vec<Effect>) -> u64 {
+        let frame = codec::encode(&Frame::Snapshot { index: self.index, number: self.sent, part });
+        let bytes = frame.len() as u64;
+        out.push(Effect::Send(self.replica.node(), frame));
+        (self.sent, self.sent_at) = (self.sent + 1, now.at);
+        bytes
     }
 }
 
 impl<M: Machine, T> Group<M, T> {
-    /// Writes the next piece of a checkpoint when the last one is on disk.
-    pub(super) fn write_checkpoint(&mut self, now: Now) {
-        self.checkpoint.work = self.checkpoint.work.saturating_add(self.machine.take_work());
-        let Some(engine) = self.engine.as_ref().filter(|_| self.journal.is_synced(self.checkpoint.sync))
-        else {
-            return;
-        };
-        if self.checkpoint.is_under_way() && !self.checkpoint_fits(self.journal.image_bytes) {
-            return self.checkpoint.abandon();
-        }
-        if let Some(image) = &mut self.checkpoint.image {
-            let piece = image.next();
-            let record = piece.as_ref().map_or(Record::End, |piece| Record::Piece(Raw(piece)));
-            self.journal.append(&record, &mut self.out);
-            self.checkpoint.image.take_if(|_| piece.is_none());
-        } else if self.is_checkpoint_due() && !engine.has_work() {
-            self.journal.append_noting(&engine.begin(&self.ledger), &self.notes(now), &mut self.out);
-            (self.checkpoint.image, self.checkpoint.work) = (Some(self.machine.image()), 0);
-        } else {
-            return;
-        }
-        self.checkpoint.sync = self.journal.sync(now.at, &mut self.out);
-    }
-
-    /// True if the log has outgrown the last image or the disk, and there is room for a new image.
-    fn is_checkpoint_due(&self) -> bool {
-        let grown = (self.journal.bytes() - self.journal.image_bytes).saturating_add(self.checkpoint.work);
-        (grown > self.journal.image_bytes.max(self.setup.log_bytes) || self.checkpoint_makes_room())
-            && self.checkpoint_fits(0)
-    }
-
-    /// Writes a checkpoint at once, as the next turns would not fit the last one.
-    pub(super) fn write_whole_checkpoint(&mut self, pieces: impl Iterator<Item = Vec<u8>>, now: Now) {
-        let notes = self.notes(now);
-        let Some(engine) = &mut self.engine else { return };
-        self.journal.append_noting(&engine.begin(&self.ledger), &notes, &mut self.out);
-        pieces.for_each(|piece| self.journal.append(&Record::Piece(Raw(&piece)), &mut self.out));
-        self.journal.append(&Record::End, &mut self.out);
-        self.checkpoint = Checkpoint { sync: self.journal.sync(now.at, &mut self.out), ..Checkpoint::new() };
-        engine.wait_for(self.checkpoint.sync);
-    }
-
-    /// Drops the entries that all members have applied, and the oldest of too many others. New entries can then use their memory
-    /// while it is in the cache.
-    pub(super) fn trim_log(&mut self) {
-        let Some(engine) = &mut self.engine else { return };
-        engine.trim(self.peers.applied_by_all(engine.group).min(engine.matched_by_all()), 0);
-        let sends_snapshot =
-            self.leadership.as_ref().is_some_and(|leadership| !leadership.snapshots.is_empty());
-        if !sends_snapshot {
-            let has_memory = self.room.backlog_max.is_none();
-            let unneeded = if has_memory { self.peers.applied_by_running(engine.group) } else { u64::MAX };
-            engine.trim(unneeded, self.setup.log_bytes);
-        }
-        engine.trim(u64::MAX, RUNNING_FACTOR * self.setup.log_bytes);
-    }
-
     pub(super) fn send_snapshots(&mut self, now: Now) {
+        self.plan_snapshots(now);
+        let Some(mut leadership) = self.leadership.take_if(|own| !own.snapshots.is_empty()) else { return };
+        for outgoing in leadership.snapshots.values_mut() {
+            while self.advance(outgoing, &mut leadership.budget, now) {}
+            let is_open = outgoing.sent > 0 && !matches!(outgoing.stage, Stage::Sent);
+            if is_open && outgoing.received == outgoing.sent && now.at >= outgoing.sent_at + PATIENCE_MS / 3 {
+                // The receiver must not give up while the snapshot waits for the disk or for its budget.
+                outgoing.send(Part::Piece(Raw(&[])), now, &mut self.out);
+            }
+        }
+        self.leadership = Some(leadership);
+    }
+
+    fn plan_snapshots(&mut self, now: Now) {
         let (Some(engine), Some(leadership)) = (&self.engine, &mut self.leadership) else { return };
         leadership.snapshots.retain(|node, outgoing| {
             let matched = engine.matched(outgoing.replica);
-            // The receiver writes the snapshot to its disk, and then catches up.
-            let is_writing =
-                outgoing.image.is_none() && self.peers.status(*node, now.at).is_some_and(|s| s.is_stuck);
-            if matched > outgoing.index || is_writing {
+            // The receiver writes its checkpoint, and then catches up.
+            let is_writing = matches!(outgoing.stage, Stage::Sent)
+                && self.peers.status(*node, now.at).is_some_and(|status| status.is_stuck);
+            if matched > outgoing.index || is_writing || outgoing.has_work() {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
             matched < engine.applied && now.at < outgoing.progress_at + PATIENCE_MS
         });
-        let mut send = |node, outgoing: &mut Outgoing<M::Image>, part: Part<'_>| {
-            let frame = Frame::Snapshot { index: outgoing.index, number: outgoing.sent, part };
-            self.out.push(Effect::Send(node, codec::encode(&frame)));
-            outgoing.sent += 1;
-        };
         for status in self.peers.statuses(now.at).filter(|status| !status.is_stuck) {
             let (replica, node) = (status.replica, status.replica.node());
             let is_stranger = status.group < Some(engine.group) && engine.matched(replica) == 0;
-            let is_needed = is_stranger || engine.is_past(replica);
-            if is_needed && engine.log().replicas.all().any(|id| id == replica) {
-                leadership.snapshots.entry(node).or_insert_with(|| {
-                    let (index, image) = (engine.applied, Some(self.machine.image()));
-                    let mut outgoing =
-                        Outgoing { replica, index, image, sent: 0, received: 0, progress_at: now.at };
-                    send(node, &mut outgoing, Part::Begin(engine.head(&self.ledger)));
-                    outgoing
-                });
+            let is_needed = (is_stranger || engine.is_past(replica)) && status.rules >= self.machine.rules();
+            if !is_needed || engine.log().replicas.all().all(|id| id != replica) {
+                continue;
             }
+            leadership.snapshots.entry(node).or_insert_with(|| {
+                let (head, index, stage, at) =
+                    (engine.head(&self.ledger), engine.applied, Stage::Sent, now.at);
+                let mut new =
+                    Outgoing { replica, index, stage, sent: 0, received: 0, sent_at: at, progress_at: at };
+                if status.rules.min(self.setup.rules) < FORMAT_2_RULES {
+                    new.send(Part::BeginFormat1(head), now, &mut self.out);
+                    new.stage = Stage::Format1 { drafts: self.machine.image_of_format_1(), loading: None };
+                } else {
+                    let (head, walk, image) = (Box::new(head), self.machine.image(), self.machine.image());
+                    new.stage = Stage::Walking { head, walk, live: Live::default(), bytes: 0, image };
+                }
+                new
+            });
         }
-        for (node, outgoing) in &mut leadership.snapshots {
-            while outgoing.sent < outgoing.received + WINDOW
-                && let Some(image) = &mut outgoing.image
-            {
-                let (piece, end) = (image.next(), Part::End { leader: self.replica, term: engine.term() });
-                outgoing.image.take_if(|_| piece.is_none());
-                send(*node, outgoing, piece.as_ref().map_or(end, |piece| Part::Piece(Raw(piece))));
+    }
+
+    /// Makes one step. Returns true if another one may follow at once.
+    fn advance(&mut self, outgoing: &mut Outgoing<M::Image>, budget: &mut Budget, now: Now) -> bool {
+        let may_send = budget.has_credit() && outgoing.sent < outgoing.received + WINDOW;
+        let (stage, before) = (std::mem::replace(&mut outgoing.stage, Stage::Sent), outgoing.sent);
+        let end = Part::End { leader: self.replica, term: self.own_term };
+        let mut send = |part: Part<'_>, out: &mut Vec<Effect>| budget.spend(outgoing.send(part, now, out));
+        outgoing.stage = match stage {
+            Stage::Walking { head, mut walk, mut live, bytes, image } => match walk.next_piece(&mut live) {
+                Some(piece) => Stage::Walking { head, walk, live, bytes: bytes + piece.len() as u64, image },
+                None => {
+                    let (extents, ancestors) = (live.extents(), self.lineage.ancestors.clone());
+                    send(
+                        Part::Begin { head: *head, ancestors, bytes: bytes + total(&extents) },
+                        &mut self.out,
+                    );
+                    Stage::with(extents.into(), image)
+                }
+            },
+            Stage::Extents { mut rest, reading: Some(ticket), image } => {
+                match self.reads.done.remove(&ticket) {
+                    Some(all) => {
+                        let extents =
+                            rest.drain(..all.len()).zip(&all).map(|(range, bytes)| (range.start, Raw(bytes)));
+                        send(Part::Extents(extents.collect()), &mut self.out);
+                        Stage::with(rest, image)
+                    }
+                    None => Stage::Extents { rest, reading: Some(ticket), image },
+                }
             }
-        }
+            Stage::Format1 { drafts, loading: Some((ticket, draft)) } => {
+                match self.loads.done.remove(&ticket) {
+                    Some(contents) => {
+                        send(Part::Piece(Raw(&(draft.finish)(contents))), &mut self.out);
+                        Stage::Format1 { drafts, loading: None }
+                    }
+                    None => Stage::Format1 { drafts, loading: Some((ticket, draft)) },
+                }
+            }
+            stage if !may_send => stage,
+            Stage::Extents { rest, image, .. } => {
+                let reading = Some(self.reads.start(Read::Bytes(first_part(&rest)), &mut self.journal));
+                Stage::Extents { rest, reading, image }
+            }
+            Stage::Image(mut image) => {
+                let piece = image.next_piece(&mut Live::default());
+                send(piece.as_ref().map_or(end, |piece| Part::Piece(Raw(piece))), &mut self.out);
+                piece.map_or(Stage::Sent, |_| Stage::Image(image))
+            }
+            Stage::Format1 { mut drafts, .. } => match drafts.next() {
+                Some(draft) => {
+                    Stage::Format1 { drafts, loading: Some((self.load(None, draft.blobs.clone()), draft)) }
+                }
+                None => {
+                    send(end, &mut self.out);
+                    Stage::Sent
+                }
+            },
+            Stage::Sent => Stage::Sent,
+        };
+        outgoing.sent > before
     }
 
     pub(super) fn parts_received(&mut self, from: NodeKey, index: u64, parts: u64, now: Now) {
@@ -178,62 +187,32 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    pub(super) fn receive_part(&mut self, from: NodeKey, index: u64, number: u64, part: Part<'_>, now: Now) {
-        let is_next = |incoming: &mut Incoming<M::Loader>| {
-            (incoming.from, incoming.head.index, incoming.pieces.len() as u64 + 1) == (from, index, number)
-        };
-        let incoming = match (part, self.incoming.take_if(is_next)) {
-            (Part::Begin(head), _) if number == 0 => Incoming {
-                from,
-                head,
-                loader: self.machine.loader(),
-                pieces: Vec::new(),
-                progress_at: now.at,
-            },
-            (Part::Piece(piece), Some(mut incoming)) => {
-                if !M::load(&mut incoming.loader, piece.0) {
-                    return;
-                }
-                incoming.pieces.push(piece.0.to_vec());
-                Incoming { progress_at: now.at, ..incoming }
+    /// The parts of the journal that snapshots have yet to send. `None` while they are not known.
+    pub(super) fn unsent_extents(&self) -> Option<Vec<Range<u64>>> {
+        let mut all = Vec::new();
+        for outgoing in self.leadership.iter().flat_map(|leadership| leadership.snapshots.values()) {
+            match &outgoing.stage {
+                Stage::Walking { .. } | Stage::Format1 { .. } => return None,
+                Stage::Extents { rest, .. } => all.extend(rest.iter().cloned()),
+                Stage::Image(_) | Stage::Sent => {}
             }
-            (Part::End { leader, term }, Some(incoming)) => return self.install(incoming, leader, term, now),
-            _ => return,
-        };
-        self.incoming = Some(incoming);
-        self.out.push(Effect::Send(from, codec::encode(&Frame::Received { index, parts: number + 1 })));
+        }
+        Some(all)
     }
+}
 
-    fn install(&mut self, incoming: Incoming<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
-        let bytes = incoming.bytes();
-        let Incoming { head, loader, pieces, .. } = incoming;
-        if self.is_contradicted_by(&head) {
-            return self.diverge(now);
-        }
-        let is_sequel = Some(head.group) == self.id();
-        if Some(head.group) > self.id() {
-            let mut engine = Engine::new(head.group, self.replica, Log::default(), 0);
-            if !engine.restore(&head, leader, term) {
-                return;
-            }
-            (self.engine, self.own_term) = (Some(engine), 0);
-        } else if !self
-            .engine
-            .as_mut()
-            .is_some_and(|e| e.group == head.group && e.restore(&head, leader, term))
-        {
-            return;
-        }
-        (self.leadership, self.measured) = (None, None);
-        self.machine.install(loader);
-        self.clock = Clock::new(head.index, head.ledger.time.time, now);
-        self.ledger = head.ledger;
-        self.proposals.confirm(self.ledger.count(self.setup.node, self.setup.run), now.at);
-        // After a crash between the two steps the node has no journal, and so takes a new id.
-        if self.room.disk_free < bytes + SLACK_BYTES {
-            self.journal.clear(&mut self.out);
-        }
-        self.write_whole_checkpoint(pieces.into_iter(), now);
-        self.out.push(Effect::Event(Event::Installed { bytes, is_sequel }));
+impl<I> Stage<I> {
+    fn with(rest: VecDeque<Range<u64>>, image: I) -> Stage<I> {
+        if rest.is_empty() { Stage::Image(image) } else { Stage::Extents { rest, reading: None, image } }
     }
+}
+
+fn first_part(extents: &VecDeque<Range<u64>>) -> Vec<Range<u64>> {
+    let mut bytes = 0;
+    let fits = |extent: &&Range<u64>| {
+        let had_room = bytes < PART_BYTES;
+        bytes += extent.end - extent.start;
+        had_room
+    };
+    extents.iter().take_while(fits).cloned().collect()
 }

@@ -383,22 +383,25 @@ impl super::Session {
         self.outgoing.last_id = id.wrapping_sub(1);
     }
 
-    /// Drops the messages of an earlier connection that are too large for this one, and names their packet identifiers. Call this
-    /// before [`Self::resend`], which would drop them unseen.
-    pub fn drop_oversized(&mut self, mut dropped: impl FnMut(u16)) {
-        let client = self.capabilities();
-        let Outgoing { window: Some(window), topic_rewrite, .. } = &mut self.outgoing else { return };
-        window.entries.retain(|entry| {
-            let Some(view) = entry.message.as_ref().map(Message::view) else { return true };
-            let view = topic_rewrite.as_ref().map_or(view, |rewrite| rewrite.apply(&view));
-            let fits = repeated(entry, &view, view.created).bytes(client.version)
-                <= client.packet_bytes_max as usize;
-            if !fits {
-                dropped(entry.id);
+    /// Sends a message of an earlier connection again, or its PUBREL, whether or not the window has room. Returns false if it is too
+    /// large for this connection.
+    pub fn repeat(&mut self, entry: Entry, epoch: Epoch, out: &mut OutputBuffer) -> bool {
+        let (client, Outgoing { window, topic_rewrite, .. }) = (self.capabilities(), &mut self.outgoing);
+        match &entry.message {
+            _ if out.closing().is_some() => {}
+            None => send_pubrel(entry.id, client, out),
+            Some(message) => {
+                let view =
+                    topic_rewrite.as_ref().map_or(message.view(), |rewrite| rewrite.apply(&message.view()));
+                let packet = repeated(&entry, &view, epoch);
+                if packet.bytes(client.version) > client.packet_bytes_max as usize {
+                    return false;
+                }
+                send_publish(&packet, client.version, Some(message), out);
             }
-            fits
-        });
-        **window = Window::resume(std::mem::take(&mut window.entries));
+        }
+        window.get_or_insert_with(|| Box::new(Window::resume(VecDeque::new()))).push(entry);
+        true
     }
 }
 

@@ -67,6 +67,8 @@ impl Control {
     /// Ends all clients and sessions, moves the data aside, and then lets the cluster machine go on.
     pub(super) fn begin_wipe(&mut self, why: Wipe) {
         log(&why, next_step(self.node.discovery(), self.discovers));
+        // The sessions of a node that leaves stay with its cluster.
+        let import = matches!(why, Wipe::Join(_)).then(consensus::Fork::default);
         let shards = self.fx.shards.clone();
         let control = ControlHandle { sender: self.fx.control.clone() };
         tokio::task::spawn_local(async move {
@@ -84,7 +86,7 @@ impl Control {
                     "this node changes its cluster as soon as the disk accepts writes: free some disk space"
                 );
             }
-            replica::ask(&shards, ReplicaMessage::Wipe).await;
+            replica::ask(&shards, |reply| ReplicaMessage::Wipe(import, reply)).await;
             control.tell(ControlCommand::StartAnew);
         });
     }

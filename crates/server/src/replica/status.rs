@@ -18,6 +18,7 @@ const DISK_FULL: &str = "sessions_disk_full";
 const MEMORY_FULL: &str = "sessions_memory_full";
 const NOT_FOUNDED: &str = "sessions_not_founded";
 const DIVERGED: &str = "sessions_diverged";
+const DAMAGED: &str = "sessions_damaged";
 const RECOVERED: &str = "sessions_recovered";
 /// Milliseconds between two looks at the replica.
 const LOOK_MS: u64 = 250;
@@ -51,7 +52,7 @@ impl Host {
     /// `None` if the cluster has no replicated sessions and asks for none.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
         let (replica, view) = self.running.as_ref()?;
-        let Figures { group, is_waiting, sessions, queued, dropped } = replica.figures(now)?;
+        let Figures { group, is_waiting, sessions, queued, dropped, .. } = replica.figures(now)?;
         // A new generation may have a shorter log.
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
@@ -76,8 +77,8 @@ impl Host {
             term: group.term,
             applied: group.applied,
             lag: group.lag,
-            snapshot_bytes: group.snapshot_bytes.map(|bytes| bytes as u64),
-            journal_bytes: group.journal_bytes as u64,
+            snapshot_bytes: group.snapshot_bytes,
+            journal_bytes: group.journal_bytes,
             is_disk_stuck: group.is_stuck,
             sessions,
             queued,
@@ -195,10 +196,33 @@ impl Host {
                 let message = format!(
                     "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. \
                      This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of \
-                     subscriptions may be lost. Its former copy is in data/backup. This alarm stays until it is cleared: emqx_ctl \
+                     subscriptions may be lost. This alarm stays until it is cleared: emqx_ctl \
                      alarms deactivate {DIVERGED}"
                 );
                 control.activate(DIVERGED, json!({}), message);
+            }
+            Event::Alone { without } => {
+                let without = self.running.as_ref().map(|(_, view)| view.name(without)).unwrap_or_default();
+                tracing::warn!(without, "this node goes on with the replicated sessions alone");
+            }
+            Event::Merged => tracing::warn!(
+                "another node has gone on with the replicated sessions too, and this one adds its messages there: they may come twice \
+                 and out of order"
+            ),
+            Event::Discarded => tracing::warn!(
+                "this node drops its outdated copy of the replicated sessions to make room for a new one"
+            ),
+            Event::BlobsDamaged(_) | Event::BlobsLost(_) => {
+                let fate = if let Event::BlobsLost(_) = event {
+                    "No node has an intact copy of some, and these are dropped"
+                } else {
+                    "It gets them from the other nodes"
+                };
+                let message = format!(
+                    "Queued messages are damaged on the disk of this node. {fate}. Check the disk. This alarm stays until it is \
+                     cleared: emqx_ctl alarms deactivate {DAMAGED}"
+                );
+                control.update_alarm(DAMAGED, json!({}), message);
             }
             Event::Recovered { gone } => {
                 let gone = self.running.as_ref().map(|(_, view)| view.names(&gone)).unwrap_or_default();

@@ -63,8 +63,7 @@ impl PreparedNode {
             SessionLogs::open(&store, disk.disk(), count).map_err(|e| StartError(e.to_string()))?;
         let (journal, recovery) = Journal::open(&settings.node.data_dir, count).map_err(StartError)?;
         let discovery = Arc::new(DiscoveryHandle::default());
-        let replica =
-            Box::new(Host::new(journal, recovery, settings, broker_settings(settings), discovery.clone()));
+        let replica = Box::new(Host::new(journal, recovery, settings, discovery.clone()));
 
         let unstarted = (0..count).map(|_| shard::prepare()).collect::<Result<Vec<_>, _>>();
         let unstarted = unstarted.map_err(|e| StartError(format!("A shard cannot start: {e}")))?;

@@ -5,7 +5,8 @@ use mqtt::Now;
 use rand::RngExt;
 use rand::seq::IteratorRandom;
 
-use super::host::{Disk, Input};
+use super::disk::Disk;
+use super::host::Input;
 use super::{Event, Phase, World};
 
 #[derive(Clone, Copy, Debug)]
@@ -56,7 +57,7 @@ impl World {
         let is_loss = matches!(fault, Fault::DamageRecord | Fault::LoseJournal | Fault::Replace);
         // A node may give up its vote when it stops. It has forgotten that at its start, and lacks what another one did alone.
         let has_one_disk = count == 1 || !self.hosts.iter().all(|host| host.is_ready(self.now));
-        if is_loss && (has_one_disk || !self.is_healthy()) {
+        if is_loss && (has_one_disk || self.has_rot || self.is_pair || !self.is_healthy()) {
             return;
         }
         self.trace(format_args!("n{n} {fault:?} until {until}"));
@@ -92,7 +93,10 @@ impl World {
             }
             Fault::DamageRecord => {
                 let number = host.disk.records.keys().copied().choose(&mut self.rng).unwrap_or(0);
-                host.disk.records.remove(&number);
+                host.disk.lose_record(number);
+                let old = self.rng.random_range(0..=host.disk.collected);
+                host.disk.erase(old..host.disk.collected);
+                self.has_rot = true;
                 host.disk.is_torn |= host.disk.records.range(number..).next().is_none();
             }
             Fault::LoseJournal => host.disk = Disk::default(),
@@ -117,11 +121,11 @@ impl World {
     /// Any of the unsynced records may have reached the disk, or a part of one.
     fn cut_power(&mut self, n: usize) {
         let disk = &mut self.hosts[n].disk;
-        for (number, record) in disk.records.split_off(&disk.synced) {
-            match self.rng.random_range(0..6) {
-                0 => disk.is_torn = true,
-                1 | 2 => drop(disk.records.insert(number, record)),
-                _ => {}
+        for address in disk.records.range(disk.synced..).map(|(address, _)| *address).collect::<Vec<_>>() {
+            let fate = self.rng.random_range(0..6);
+            disk.is_torn |= fate == 0;
+            if fate < 4 {
+                disk.lose_record(address);
             }
         }
         self.kill(n);

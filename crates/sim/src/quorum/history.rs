@@ -43,6 +43,10 @@ pub struct Counts {
     pub elections: u64,
     pub snapshots: u64,
     pub recoveries: u64,
+    pub repairs: u64,
+    /// Times that one of two nodes has gone on alone, after which messages may come twice and out of order.
+    pub alone: u64,
+    pub merges: u64,
 }
 
 struct Published {
@@ -95,7 +99,7 @@ impl History {
         assert!(Audience::Wills.wants(topic), "the subscriber of wills has a filter for {topic}");
         self.counts.wills += 1;
         let first = *self.wills_delivered.entry(topic.into()).or_insert(packet_id);
-        assert_eq!(packet_id, first, "the will {topic} is published once");
+        assert!(packet_id == first || self.counts.alone > 0, "the will {topic} is published once");
     }
 
     pub fn deliver(&mut self, audience: Audience, topic: &str, payload: &[u8]) {
@@ -105,13 +109,13 @@ impl History {
         assert_eq!(message.topic, topic);
         if message.receivers.contains(&audience) {
             return assert!(
-                message.qos == QoS::AtLeastOnce,
+                message.qos == QoS::AtLeastOnce || self.counts.alone > 0,
                 "{audience:?} gets the QoS 2 message {number} once"
             );
         }
         message.receivers.push(audience);
         let latest = self.latest.entry((audience, topic.into())).or_default();
-        message.is_late |= number < *latest && audience != Audience::Group;
+        message.is_late |= number < *latest && audience != Audience::Group && self.counts.alone == 0;
         *latest = number.max(*latest);
         assert!(
             !(message.is_late && message.is_acknowledged),
@@ -139,7 +143,10 @@ impl History {
             Event::Installed { .. } => self.counts.snapshots += 1,
             Event::Recovered { .. } => self.counts.recoveries += 1,
             Event::Diverged => panic!("the log has one history"),
-            Event::Founded | Event::Damaged | Event::OldCopy => {}
+            Event::Alone { .. } => self.counts.alone += 1,
+            Event::Merged => self.counts.merges += 1,
+            Event::BlobsDamaged(_) => self.counts.repairs += 1,
+            Event::BlobsLost(_) | Event::Discarded | Event::Founded | Event::Damaged | Event::OldCopy => {}
         }
     }
 }

@@ -1,15 +1,14 @@
 //! A host with its disk and its clock, and the turns of its process.
 
-use std::collections::BTreeMap;
-
 use broker::replicated::{Figures, Output, Replica, Sessions};
 use broker::routes::Change;
-use broker::{ConnId, SessionDurability, Settings};
-use consensus::{Effect, NodeKey, Recovery, Setup, Standing, Uptime};
+use broker::{ConnId, SessionDurability};
+use consensus::{Blob, Effect, NodeKey, Read, Setup, Standing, Uptime};
 use mqtt::{Epoch, Now, Version};
 use rand::RngExt;
 use rand::rngs::StdRng;
 
+use super::disk::Disk;
 use super::process::Process;
 use super::{Event, World};
 
@@ -23,23 +22,13 @@ pub(super) enum Input {
     Frame(NodeKey, Vec<u8>),
     /// For the process with this number.
     Synced(u64, u64),
+    Read(u64, u64, Read),
+    CheckpointWritten(u64, u64, bool),
     Routes(u64, Vec<Change>),
     /// From the client with this attempt.
     Connect(u64, Version, Vec<u8>),
     Bytes(u64, Vec<u8>),
     Close(u64),
-}
-
-#[derive(Clone, Default)]
-pub(super) struct Disk {
-    pub records: BTreeMap<u64, Vec<u8>>,
-    /// The records before this one survive a power cut.
-    pub synced: u64,
-    /// Something unreadable follows the last record.
-    pub is_torn: bool,
-    /// The node can tell that these are not the files which it has written.
-    pub is_copy: bool,
-    pub busy_until: u64,
 }
 
 pub(super) struct Host {
@@ -105,23 +94,26 @@ impl World {
         }
         self.trace(format_args!("n{n} starts"));
         let (host, seed) = (&mut self.hosts[n], self.rng.random());
-        let mut recovery = Recovery::new(Sessions::new(1, seed));
-        assert!(host.disk.records.iter().all(|(number, record)| recovery.record(*number, record)));
-        if host.disk.is_torn {
-            recovery.torn();
-        }
-        if host.disk.is_copy {
-            recovery.copied();
-        }
-        // Opening the journal syncs it.
-        host.disk.synced = host.disk.records.last_key_value().map_or(0, |(last, _)| last + 1);
+        let recovery = host.disk.recover(seed);
         (host.run, host.paused_until) = (host.run + 1, 0);
         let log_bytes = [2_000, 20_000, 1 << 20][self.rng.random_range(0..3)];
         let uptime = Uptime { boot: 1 + seed % 2, ms: 0 };
         let (is_wanted, rules) = (host.durability == SessionDurability::Quorum, host.rules);
-        let setup =
-            Setup { node: host.key, run: host.run, seed, is_wanted, voters: 3, log_bytes, rules, uptime };
-        let replica = Replica::new(setup, recovery, &Settings::default(), host.clock(self.now));
+        let (move_rate, alone_after) =
+            (Some(50_000).filter(|_| seed % 3 == 0), self.is_pair.then_some(500 + seed % 2_000));
+        let setup = Setup {
+            node: host.key,
+            run: host.run,
+            seed,
+            is_wanted,
+            voters: 3,
+            log_bytes,
+            move_rate,
+            alone_after,
+            rules,
+            uptime,
+        };
+        let replica = Replica::new(setup, recovery, host.clock(self.now));
         host.process = Some(Process::new(replica, host.durability, seed));
         self.take(n, Input::View);
         self.input(n, Input::Wake);
@@ -188,6 +180,12 @@ impl World {
                 host.disk.is_copy &= number <= copied;
                 process.replica.synced(number);
             }
+            (Input::Read(run, ticket, read), Some(process)) if run == host.run => {
+                process.replica.was_read(ticket, host.disk.read(&read))
+            }
+            (Input::CheckpointWritten(run, ticket, is_done), Some(process)) if run == host.run => {
+                process.replica.checkpoint_written(ticket, is_done, now)
+            }
             (Input::Routes(run, changes), Some(process)) if run == host.run => {
                 changes.iter().for_each(|change| process.io.interest.apply(change));
                 process.replica.routes_in();
@@ -215,7 +213,13 @@ impl World {
         if let Some(batch) = process.shard.take_batch(now) {
             process.replica.submit(batch, clock);
         }
-        let Output { effects, notices, routes } = process.replica.turn(clock);
+        let Output { effects, notices, routes, imported } = process.replica.turn(clock);
+        process.importing -= imported;
+        if imported > 0 && process.importing == 0 {
+            host.disk.set_aside.remove(0);
+        } else if process.importing == 0 {
+            begin_import(process, &host.disk);
+        }
         for (_, notices) in notices {
             process.shard.receive_notices(notices, now, &mut process.io);
         }
@@ -267,22 +271,55 @@ impl World {
                 host.sent_until[to] = done;
                 self.at(done, Event::Input(to, Input::Frame(key, frame)));
             }
-            Effect::Append(number, record) => {
-                assert!(host.disk.records.insert(number, record.concat()).is_none())
-            }
+            Effect::Append(address, record) => host.disk.append(address, &record),
             Effect::Sync(number) => {
                 let done = done.max(host.disk.busy_until);
                 host.disk.busy_until = done;
                 self.at(done, Event::Input(n, Input::Synced(run, number)));
             }
-            Effect::Trim(first) => {
-                host.disk.records =
-                    host.disk.records.split_off(&first.saturating_sub(self.rng.random_range(0..20)));
+            Effect::Read(ticket, read) => self.at(done, Event::Input(n, Input::Read(run, ticket, read))),
+            Effect::Repair(address, bytes) => host.disk.repair(address, &bytes),
+            Effect::Checkpoint(ticket, step) => {
+                let (done, is_done) = (done.max(host.disk.busy_until), !self.rng.random_bool(self.loss));
+                if is_done {
+                    host.disk.write_checkpoint(step);
+                }
+                self.at(done, Event::Input(n, Input::CheckpointWritten(run, ticket, is_done)));
             }
+            Effect::SetAside(fork) => {
+                let copy = host.disk.clone();
+                host.disk.set_aside.push((copy, fork));
+            }
+            Effect::Clear => host.disk.clear(),
             Effect::Event(event) => {
                 self.trace(format_args!("n{n} {event:?}"));
                 self.history.count(&event);
             }
         }
+    }
+}
+
+/// Proposes all of the oldest journal that was set aside.
+fn begin_import(process: &mut Process, disk: &Disk) {
+    let Some((mut disk, fork)) = disk.set_aside.first().filter(|_| process.replica.may_import()).cloned()
+    else {
+        return;
+    };
+    let mut recovery = disk.recover(0);
+    let drafts = recovery.final_state().import(fork, process.replica.sessions().known());
+    for effect in recovery.take_effects() {
+        if let Effect::Append(address, record) = effect {
+            disk.append(address, &record);
+        }
+    }
+    let proposals = drafts.map(|draft| {
+        let all = disk.read(&Read::Bytes(draft.blobs.iter().map(Blob::range).collect()));
+        (draft.finish)(
+            draft.blobs.iter().zip(all).map(|(blob, bytes)| blob.matches(&bytes).then_some(bytes)).collect(),
+        )
+    });
+    for proposal in proposals.chain([Vec::new()]) {
+        process.replica.import(proposal);
+        process.importing += 1;
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct Process {
     pub replica: Replica,
     pub io: Io,
     pub is_stopping: bool,
+    /// Proposals of an import that are not applied yet.
+    pub importing: usize,
     zone: Arc<Zone>,
 }
 
@@ -45,7 +47,14 @@ impl Process {
             ..Zone::default()
         };
         let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: 0 };
-        Process { shard: Shard::new(config), replica, io, is_stopping: false, zone: Arc::new(zone) }
+        Process {
+            shard: Shard::new(config),
+            replica,
+            io,
+            is_stopping: false,
+            importing: 0,
+            zone: Arc::new(zone),
+        }
     }
 
     pub fn accept(&mut self, attempt: u64, version: Version, input: Vec<u8>) {

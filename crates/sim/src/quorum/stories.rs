@@ -7,7 +7,8 @@ use consensus::{NodeKey, Room};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
-use super::host::{Disk, Input};
+use super::disk::Disk;
+use super::host::Input;
 use super::{Phase, World};
 
 /// Milliseconds after which the nodes that run have noticed a change.
@@ -29,7 +30,7 @@ impl World {
             (2, &[restored, behind, current]) => self.restore_backup(restored, behind, current),
             (3, _) => self.restart_with_wrong_clock(order[0]),
             (4, _) => self.stall(order[0]),
-            (5, _) => self.downgrade_and_upgrade(&order),
+            (5, [_, _, ..]) => self.downgrade_and_upgrade(&order),
             _ => self.run_short(order[0]),
         }
         (0..self.hosts.len()).for_each(|n| self.start(n));
@@ -73,6 +74,10 @@ impl World {
                 self.hosts[n].is_retired = true;
                 self.stop(n);
                 self.await_stop(&[n]);
+                if rules == 0 {
+                    // That release does not see the files of this one.
+                    self.hosts[n].disk = Disk::default();
+                }
                 self.hosts[n].is_retired = false;
                 self.start(n);
                 self.run_until("the node is back", World::is_healthy);
@@ -134,7 +139,8 @@ impl World {
             }
             self.run_for(time);
         }
-        self.hosts[restored].disk = Disk { is_copy, ..backup };
+        self.hosts[restored].disk = backup;
+        self.hosts[restored].disk.is_copy = is_copy;
         for n in [restored, behind] {
             self.hosts[n].is_retired = false;
             self.start(n);
@@ -156,8 +162,8 @@ impl World {
         // Requests may wait for a second, and a new leader takes some of that.
         self.run_for(NOTICE_MS);
         let before = dismissed(self);
-        // Nodes that are short of memory keep less log for others, so this one may need a snapshot. It has missed the frames.
-        self.set_room(0..self.hosts.len(), Room { backlog_max: Some(usize::MAX), ..Room::default() });
+        // Nodes that are short of disk keep less log for others, so this one may need a snapshot. It has missed the frames.
+        self.set_room(0..self.hosts.len(), Room { disk_free: 0, disk_reserve: 1, ..Room::default() });
         self.cuts = (0..self.hosts.len()).map(|other| (other, n)).collect();
         self.hosts[n].paused_until = self.now + 500;
         self.at(self.now + 500, super::Event::Input(n, Input::Wake));
@@ -175,7 +181,7 @@ impl World {
         });
         let short = [
             Room { backlog_max: Some(0), ..Room::default() },
-            Room { disk_free: 0, disk_reserve: 1, backlog_max: None },
+            Room { disk_free: 0, disk_reserve: 1, ..Room::default() },
         ];
         for room in [short[self.rng.random_range(0..2)], Room::default()] {
             self.set_room(n..n + 1, room);

@@ -1,93 +1,231 @@
-//! Messages of a shared group go to other members when their session ends or has left the group.
+//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has room, and returns there when
+//! the connection ends. With the rules of format 1 each message goes to the member that its publisher has picked.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::{RULES_GROUPS, Sessions};
+use consensus::NodeKey;
+
+use super::Sessions;
+use super::messages::options_for;
 use crate::DropReason;
-use crate::frame::HOPS_MAX;
+use crate::frame::{HOPS_MAX, Reach};
 use crate::groups::{Pick, tag_of};
-use crate::replicated::notice::Notice;
-use crate::replicated::queue::Item;
+use crate::replicated::backlog::Backlog;
+use crate::replicated::item::{Arrival, Delivery, Item};
+use crate::replicated::notice::{Errand, Notice};
 use crate::replicated::session::Session;
+use crate::subscription::Target;
+
+/// A member gets twice the messages that it may have in flight. That number counts as no more than this one.
+const IN_FLIGHT_MAX: u16 = 256;
+/// Messages and bytes that go to members without replicated sessions at a time.
+const YIELD_MAX: usize = 1_000;
+const YIELD_BYTES: u64 = 4 << 20;
 
 impl Sessions {
-    /// Passes on the messages of a session that has ended.
-    pub(super) fn give_back(&mut self, session: &Session) {
-        let (sent, mut keys) = (self.sent_qos2(session), BTreeMap::new());
-        let is_in_doubt = |item: &&Item| item.group != 0 && item.qos() == 2 && item.message.is_some();
-        let in_doubt = session.queue.items.range(..session.queue.count_before(sent)).filter(is_in_doubt);
-        if self.at.is_author {
-            self.drops.add(&session.id, DropReason::InDoubt, in_doubt.count() as u64);
-        }
-        for item in session.queue.items.iter().filter(|item| is_owed(item, sent)) {
-            let own = session.subscriptions.iter().map(|s| &s.filter).find(|key| tag_of(key) == item.group);
-            match own.cloned().or_else(|| self.former_group(item.group, &mut keys)) {
-                Some(key) => {
-                    if own.is_none() || (item.qos() == 2 && item.position < session.queue.handed) {
-                        self.note_later_rule();
-                    }
-                    self.pass_on(&key, item);
-                }
-                None if self.at.is_author => self.tell(0, Notice::Stray(item.clone())),
-                None => {}
+    pub(super) fn queue_shared(&mut self, key: &str, pick: Pick, reach: Reach, arrival: &Arrival<'_>) {
+        let Some(members) = self.filters.groups.get(key) else {
+            let hops = if let Reach::Picks(hops) = reach { hops } else { HOPS_MAX };
+            if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
+                let item = Item { stored: Some(arrival.stored), ..Item::default() };
+                self.send_errand(
+                    Errand::Orphan { key: key.into(), hops },
+                    Delivery { item, message: arrival.message() },
+                );
             }
+            return;
+        };
+        let mut like = Item { group: tag_of(key), ..Item::default() };
+        let member = match pick {
+            Pick::Index(index) if !self.has_current_rules() => Some(members.nth(index.into())),
+            Pick::Sticky(token) if !self.has_current_rules() => Some(members.nth_connected(token)),
+            Pick::Sticky(token) => {
+                like.affinity = (token % u64::from(u32::MAX)) as u32 + 1;
+                members.connected_from(like.affinity - 1).next()
+            }
+            Pick::Index(_) if self.work_queues.contains_key(key) => None,
+            Pick::Index(index) => {
+                members.connected_from(index).find(|m| arrival.stored.qos == 0 || self.has_room(*m))
+            }
+        };
+        let first = members.nth(0);
+        let session = &self.table[member.unwrap_or(first).session()];
+        like.options = options_for(member.unwrap_or(first), session, &arrival.stored).pack();
+        if like.qos() == 0 && !session.is_attached() && !session.rules.keeps_qos0 {
+            return;
+        }
+        if let (Some(_), Reach::Picks(1..), Some(address)) = (member, reach, session.address_at(self.at.own))
+        {
+            self.tell(address.shard, Notice::Inherits(address));
+        }
+        let add = |editor: &mut super::queues::Editor<'_>| match reach {
+            Reach::Picks(1..) => editor.push(arrival, like),
+            _ => editor.publish(arrival, like),
+        };
+        match member {
+            Some(member) => self.change_queue(member.session(), add),
+            None => self.change_work_queue(key, add),
         }
     }
 
-    /// Passes on the messages of groups that a session without a connection has left. They would wait for it until it ends.
-    /// `with_members`: the key of a group in which a shard has found members without replicated sessions.
-    pub(super) fn give_back_left(&mut self, slot: u32, with_members: Option<&str>) {
+    fn has_room(&self, member: Target) -> bool {
+        self.room_of(member) > 0
+    }
+
+    /// A member gets no more than its own limits allow.
+    fn room_of(&self, member: Target) -> u64 {
+        let session = &self.table[member.session()];
+        let (queue, limits) = (
+            &session.queue,
+            if session.queue.has_limits() { session.queue.limits } else { session.limits() },
+        );
+        let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
+        let most = in_flight + in_flight.min(limits.count.wrapping_sub(1));
+        if queue.backlog.len > 0 { 0 } else { most.saturating_sub(queue.len()) }
+    }
+
+    /// Gives a connected session messages of its groups. Each entry begins with another group.
+    pub(super) fn refill(&mut self, slot: u32) {
+        if self.work_queues.is_empty() || !self.table[slot].is_attached() {
+            return;
+        }
+        let waiting =
+            self.table[slot].subscriptions.iter().filter(|s| self.work_queues.contains_key(&s.filter));
+        let mut groups: Vec<_> = waiting.map(|s| (s.filter.clone(), Target::new(slot, s.options))).collect();
+        let first = self.at.index as usize % groups.len().max(1);
+        groups.rotate_left(first);
+        groups.into_iter().for_each(|(key, member)| self.serve(&key, member));
+    }
+
+    /// Takes messages from a work queue while a connected member has room. Those with an affinity go to their own member.
+    fn serve(&mut self, key: &str, member: Target) {
+        let mut room = self.room_of(member);
+        let taken: Backlog = self.change_work_queue(key, |editor| {
+            let next = || {
+                room = room.checked_sub(u64::from(editor.queue.backlog.front()?.affinity == 0))?;
+                editor.queue.backlog.pop()
+            };
+            std::iter::from_fn(next).collect()
+        });
+        for item in taken.iter(0) {
+            let own = item
+                .affinity
+                .checked_sub(1)
+                .and_then(|n| self.filters.groups.get(key)?.connected_from(n).next());
+            self.assign(own.unwrap_or(member), item);
+        }
+    }
+
+    fn assign(&mut self, member: Target, item: Item) {
+        if let Some(stored) = item.stored {
+            let options = options_for(member, &self.table[member.session()], &stored).pack();
+            self.change_queue(member.session(), |editor| {
+                editor.push(&stored.into(), Item { options, ..item })
+            });
+        }
+    }
+
+    /// The last member of a group keeps its messages when it unsubscribes.
+    pub(super) fn leave_group(&mut self, key: &str, member: Target) {
+        if !self.filters.groups.contains_key(key) {
+            self.take_work_queue(key).iter(0).for_each(|item| self.assign(member, item));
+        }
+    }
+
+    pub(super) fn take_work_queue(&mut self, key: &str) -> Backlog {
+        self.change_work_queue(key, |editor| std::mem::take(&mut editor.queue.backlog))
+    }
+
+    /// A node takes some messages of a group for members without replicated sessions.
+    pub(super) fn yield_to(&mut self, node: NodeKey, key: &str) {
+        let (key, mut bytes): (Arc<str>, _) = (key.into(), 0);
+        let taken: Vec<Item> = self.change_work_queue(&key, |editor| {
+            let next = || {
+                (bytes < YIELD_BYTES)
+                    .then(|| editor.queue.backlog.pop())?
+                    .inspect(|item| bytes += item.bytes())
+            };
+            std::iter::from_fn(next).take(YIELD_MAX).collect()
+        });
+        if self.at.own == Some(node) {
+            taken.into_iter().for_each(|item| {
+                self.send_errand(Errand::Orphan { key: key.clone(), hops: HOPS_MAX }, item.into())
+            });
+        }
+    }
+
+    /// Returns the messages of a session without a connection to their groups. It keeps those of a group that it has left, unless that
+    /// has members. `with_members`: the key of a group in which a shard has found members without replicated sessions.
+    pub(super) fn return_to_groups(&mut self, slot: u32, with_members: Option<&str>) {
         let session = &self.table[slot];
-        let has_any = session.queue.items.iter().any(|item| item.group != 0);
-        if session.is_attached() || !has_any || self.at.rules < RULES_GROUPS {
+        if session.is_attached() || !self.has_current_rules() || !session.queue.has_groups() {
             return;
         }
-        let own: Vec<u32> = session.subscriptions.iter().map(|s| tag_of(&s.filter)).collect();
-        let mut keys = with_members.into_iter().map(|key| (tag_of(key), Some(key.into()))).collect();
-        let (sent, mut left, mut unknown) = (self.sent_qos2(session), Vec::new(), BTreeMap::new());
-        for item in session.queue.items.iter().filter(|i| is_owed(i, sent) && !own.contains(&i.group)) {
-            match self.former_group(item.group, &mut keys) {
-                Some(key) => left.push((key, item.clone())),
-                None if item.message.is_some() => {
-                    _ = unknown.entry(item.group).or_insert_with(|| item.clone())
+        let (sent, mut groups) = (session.sent_qos2(self.at.unix), BTreeMap::new());
+        for item in session.queue.iter(0).filter(|item| is_owed(item, sent)) {
+            let key = || {
+                let own = session.subscriptions.iter().map(|s| &*s.filter).chain(with_members);
+                own.chain(self.filters.groups.keys().map(|key| &**key)).find(|key| tag_of(key) == item.group)
+            };
+            groups
+                .entry(item.group)
+                .or_insert_with(|| (key().map(Arc::<str>::from), Backlog::default()))
+                .1
+                .push(&item);
+        }
+        let id: Arc<str> = Arc::from(&*session.id);
+        self.change_queue(slot, |editor| {
+            editor.queue.retain(|item| !is_owed(item, sent) || groups[&item.group].0.is_none())
+        });
+        for (key, items) in groups.into_values() {
+            let Some(key) = key else {
+                if let Some(first) = items.front().filter(|_| self.at.is_author) {
+                    self.send_errand(Errand::Left(id.clone()), first.into());
                 }
+                continue;
+            };
+            self.change_work_queue(&key, |editor| editor.queue.backlog.prepend(items));
+            let members = self
+                .filters
+                .groups
+                .get(&key)
+                .into_iter()
+                .flat_map(|all| all.connected_from(self.at.index as u32));
+            members.collect::<Vec<_>>().into_iter().for_each(|member| self.serve(&key, member));
+        }
+    }
+
+    /// Passes on the messages that a session has kept until its end.
+    pub(super) fn give_back(&mut self, session: &Session) {
+        let sent =
+            if self.has_current_rules() { session.sent_qos2(self.at.unix) } else { session.queue.handed };
+        let items = session.queue.has_groups().then(|| session.queue.iter(0)).into_iter().flatten();
+        for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
+            match session.subscriptions.iter().find(|s| tag_of(&s.filter) == item.group) {
+                _ if !is_owed(&item, sent) => {
+                    self.drops.add(&session.id, DropReason::InDoubt, self.at.is_author.into())
+                }
+                Some(own) => self.pass_on(&own.filter, item.position, &item),
+                None if self.at.is_author => self.send_errand(Errand::Stray, item.into()),
                 None => {}
             }
         }
-        if self.at.is_author {
-            let id: Arc<str> = Arc::from(&*session.id);
-            unknown.into_values().for_each(|item| self.tell(0, Notice::Left(id.clone(), item)));
-        }
-        if left.is_empty() {
-            return;
-        }
-        self.note_later_rule();
-        let stays =
-            |item: &Item| left.binary_search_by_key(&item.position, |(_, left)| left.position).is_err();
-        self.change_queue(slot, |queue| queue.items.retain(stays));
-        left.iter().for_each(|(key, item)| self.pass_on(key, item));
     }
 
-    /// No QoS 2 message from this position on has been sent.
-    fn sent_qos2(&self, session: &Session) -> u64 {
-        if self.at.rules >= RULES_GROUPS { session.sent_qos2(self.at.unix) } else { session.queue.handed }
-    }
-
-    /// The key of a group with replicated members. `known` has the results of earlier searches.
-    fn former_group(&self, tag: u32, known: &mut BTreeMap<u32, Option<Arc<str>>>) -> Option<Arc<str>> {
-        let search = || self.filters.groups.keys().find(|key| tag_of(key) == tag).cloned();
-        (self.at.rules >= RULES_GROUPS).then(|| known.entry(tag).or_insert_with(search).clone()).flatten()
-    }
-
-    fn pass_on(&mut self, key: &str, item: &Item) {
-        if let Some(message) = &item.message {
-            self.requeue_shared(key, Pick::Sticky(item.position), HOPS_MAX, message);
+    pub(super) fn pass_on(&mut self, key: &str, token: u64, item: &Item) {
+        if let Some(stored) = item.stored {
+            self.queue_shared(key, Pick::Sticky(token), Reach::Picks(HOPS_MAX), &stored.into());
         }
+    }
+
+    fn send_errand(&mut self, errand: Errand, delivery: Delivery) {
+        self.loans.add(&delivery.item);
+        self.tell(0, Notice::Errand(Box::new((errand, delivery))));
     }
 }
 
 /// QoS 2 messages that may have been sent stay with their client [MQTT-4.8.2-5].
 fn is_owed(item: &Item, sent: u64) -> bool {
-    item.group != 0 && (item.qos() == 1 || (item.qos() == 2 && item.position >= sent))
+    item.group != 0 && item.stored.is_some() && (item.qos() < 2 || item.position >= sent)
 }

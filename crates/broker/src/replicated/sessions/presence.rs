@@ -1,14 +1,12 @@
 //! Sessions begin, get and lose connections, and end.
 
-use std::collections::BTreeSet;
-
 use consensus::NodeKey;
 
-use super::{RULES_GROUPS, Sessions};
+use super::Sessions;
 use crate::Cause;
 use crate::replicated::lazy::Lazy;
 use crate::replicated::notice::{Answer, Attached, Notice};
-use crate::replicated::request::{Adopted, Attach, Handle, Subscription, Terms};
+use crate::replicated::request::{Attach, Handle, Terms};
 use crate::replicated::session::{Parting, Presence, Session};
 
 impl Sessions {
@@ -20,7 +18,9 @@ impl Sessions {
             self.tell(address.shard, Notice::Answer(address, answer));
         }
         if let Some(slot) = slot {
-            self.change_queue(slot, |_| {});
+            let limits = self.table[slot].limits();
+            self.change_queue(slot, |editor| editor.queue.limits = limits);
+            self.refill(slot);
         }
     }
 
@@ -36,18 +36,23 @@ impl Sessions {
         if kept.is_none() && !creates {
             return Answer::NoSession;
         }
-        let slot = kept.unwrap_or_else(|| self.begin(node, terms, Parting::Disconnected));
-        self.attachments += 1;
-        let (attachment, index) = (self.attachments, self.at.index);
-        let (unix, counts_sent) = (self.at.unix, self.at.rules >= RULES_GROUPS);
+        let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, Parting::Disconnected));
+        self.counters.attachments += 1;
+        let (attachment, index) = (self.counters.attachments, self.at.index);
+        let (unix, counts_sent, forked_until) =
+            (self.at.unix, self.has_current_rules(), self.counters.forked_until);
         self.update(slot, |session| {
             let facts = counts_sent.then(|| session.widened(terms.facts.0, unix)).flatten();
+            // The client may have released these identifiers on the other side of a split, and use them for new messages.
+            if (1..forked_until).contains(&session.attached_in) {
+                session.awaiting_rel = Lazy::default();
+            }
             session.presence = Presence::Attached { address, attachment };
             (session.node, session.attached_in) = (node, index);
             (session.rules, session.facts, session.will) =
                 (terms.rules, facts.unwrap_or_else(|| terms.facts.0.into()), will.map(Box::new));
         });
-        let Session { created_at, subscriptions, awaiting_rel, queue, .. } = &self.table[slot];
+        let session @ Session { created_at, subscriptions, awaiting_rel, queue, .. } = &self.table[slot];
         Answer::Attached(Box::new(Attached {
             handle: Handle { slot, attachment },
             is_present: kept.is_some(),
@@ -56,7 +61,13 @@ impl Sessions {
             subscriptions: subscriptions.clone(),
             awaiting_rel: awaiting_rel.to_vec(),
             sent: queue.handed,
-            window: queue.items.range(..queue.count_before(queue.handed)).cloned().collect(),
+            window: queue.window.iter().copied().collect(),
+            backlog: session.backlog(),
+            late_until: if queue.backlog.qos0 > 0 {
+                queue.next
+            } else {
+                queue.iter(0).next().map_or(0, |first| first.position + 1)
+            },
         }))
     }
 
@@ -79,7 +90,7 @@ impl Sessions {
         true
     }
 
-    fn begin(&mut self, node: NodeKey, terms: Terms<'_>, how: Parting) -> u32 {
+    pub(super) fn begin_session(&mut self, node: NodeKey, terms: Terms<'_>, how: Parting) -> u32 {
         let slot = self.table.vacant();
         self.insert(slot, Session::new(node, terms, how, self.at));
         slot
@@ -90,18 +101,22 @@ impl Sessions {
         if let Some(address) = self.table[slot].address_at(self.at.own) {
             self.tell(address.shard, Notice::Displaced(address, cause));
         }
-        self.detach(slot, how, |_| {});
+        self.detach(slot, how, u64::MAX, |_| {});
     }
 
-    pub(super) fn detach(&mut self, slot: u32, how: Parting, change: impl FnOnce(&mut Session)) {
+    /// No message from the position `sent` on has left.
+    pub(super) fn detach(&mut self, slot: u32, how: Parting, sent: u64, change: impl FnOnce(&mut Session)) {
         let presence = Presence::detached(how, self.at);
         self.update(slot, |session| {
             change(session);
             session.presence = presence;
             session.awaiting_rel.shrink_to_fit();
         });
-        self.give_back_left(slot, None);
-        self.change_queue(slot, |queue| queue.items.shrink_to_fit());
+        self.change_queue(slot, |editor| {
+            editor.queue.remove_qos0(sent);
+            editor.queue.take_back(sent);
+        });
+        self.return_to_groups(slot, None);
         self.expire_session(slot);
     }
 
@@ -126,49 +141,5 @@ impl Sessions {
             self.publish_will(&will.message.0);
         }
         self.give_back(&session);
-    }
-
-    /// Returns the slot of the session. One that the client has in the log already keeps its subscriptions.
-    pub(super) fn prepare(
-        &mut self,
-        node: NodeKey,
-        terms: Terms<'_>,
-        subscriptions: Vec<Subscription>,
-    ) -> u32 {
-        let slot = self.table.find(terms.id).unwrap_or_else(|| self.begin(node, terms, Parting::Prepared));
-        if self.table[slot].is_prepared() {
-            subscriptions.into_iter().for_each(|subscription| self.subscribe(slot, subscription));
-        }
-        slot
-    }
-
-    /// Since the session was prepared, it has got messages both in memory and here. The former go first.
-    pub(super) fn adopt(&mut self, node: NodeKey, adopted: Adopted<'_>) {
-        let Adopted { terms, subscriptions, will, awaiting_rel, messages } = adopted;
-        let slot = self.prepare(node, terms, subscriptions);
-        let is_prepared = self.table[slot].is_prepared();
-        self.change_queue(slot, |queue| {
-            let handed = queue.count_before(queue.handed);
-            let logged = queue.items.split_off(handed);
-            for (id, body, options, group) in &messages {
-                match body.clone().map(|body| body.0) {
-                    message if is_prepared && *id > 0 => queue.push_sent(*id, message, *options, *group),
-                    Some(message) => queue.push(message, *options, *group),
-                    None => {}
-                }
-            }
-            let known: BTreeSet<&[u8]> =
-                messages.iter().filter_map(|m| Some(m.1.as_ref()?.0.as_bytes())).collect();
-            for item in logged {
-                if let Some(message) = item.message.filter(|message| !known.contains(message.as_bytes())) {
-                    queue.push(message, item.options, item.group);
-                }
-            }
-        });
-        if is_prepared {
-            self.detach(slot, Parting::Disconnected, |session| {
-                (session.will, session.awaiting_rel) = (will.map(Box::new), Lazy::new(awaiting_rel));
-            });
-        }
     }
 }

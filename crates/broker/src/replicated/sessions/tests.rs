@@ -1,13 +1,15 @@
 //! Random requests, some of them damaged: the machine never fails, and an image can stand in for the entries before it.
 
 use consensus::codec::{self, Raw};
+use consensus::{Image as _, Live};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::*;
 use crate::frame::{self, Head, Publication, Reach};
 use crate::groups::{Pick, Rng};
+use crate::replicated::item::Item;
 use crate::replicated::queue::packet_id;
-use crate::replicated::request::{Address, Adopted, Attach, Body, Publisher, Rules, Terms, Will};
+use crate::replicated::request::{Address, Adopted, Attach, Body, Checked, Publisher, Rules, Terms, Will};
 
 fn one_of<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]
@@ -24,7 +26,7 @@ fn body(rng: &mut Rng) -> Body {
             qos,
             retain: true,
             created: Epoch(0),
-            expiry: None,
+            expiry: one_of(rng, &[None, Some(30)]),
             publisher: b"x",
         }
         .to_message(),
@@ -57,8 +59,17 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
         &mut frame,
         Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },
     );
-    frame::pick(&mut frame, "g", "#", Pick::Index(slot));
+    frame::pick(&mut frame, "g", "#", one_of(rng, &[Pick::Index(slot), Pick::Sticky(slot.into())]));
     frame.extend_from_slice(body(rng).0.as_bytes());
+    let bodies = [body(rng), body(rng)];
+    let [first, second] = bodies.each_ref().map(|body| Checked(body.0.as_bytes()));
+    match rng.below(24) {
+        0 => Extension::Passed(Handle { slot, attachment }, rng.below(20)).put(&mut bytes),
+        1 => Extension::Yield(filter).put(&mut bytes),
+        2 => Extension::Abandon(filter).put(&mut bytes),
+        3 => Extension::Expire(slot).put(&mut bytes),
+        _ => {}
+    }
     let request = match rng.below(16) {
         0 | 1 => Request::Attach(Attach {
             address: Address { shard: 0, slot: u32::from(id.as_bytes()[0]), serial: 1 },
@@ -72,11 +83,14 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
         5 => change(Change::Taken(packet_id)),
         6 => change(Change::Received(packet_id)),
         7 => change(Change::Detach { sent: rng.below(20), expiry: rules.expiry, will }),
-        8 => change(Change::Retained { message: body(rng), options: 1, since: rng.below(20) }),
+        8 => change(Change::Retained { message: first, options: 1, since: rng.below(20) }),
         9 => Request::Absent(id, Change::Subscribe(subscription)),
         10 => Request::Prepare(terms, vec![subscription]),
         11 => {
-            let messages = vec![(packet_id, Some(body(rng)), 1, 0), (0, Some(body(rng)), 2, 0)];
+            if rng.below(2) == 0 {
+                Extension::Import { subscribes: keeps_qos0 }.put(&mut bytes);
+            }
+            let messages = vec![(packet_id, Some(first), 1, 0), (0, Some(second), 2, 0)];
             Request::Adopt(Box::new(Adopted {
                 terms,
                 subscriptions: Vec::new(),
@@ -95,9 +109,33 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     bytes
 }
 
-fn copy_of(sessions: &Sessions, seed: u64) -> Sessions {
-    let mut loader = Sessions::new(1, seed).loader();
-    assert!(sessions.image().all(|piece| Sessions::load(&mut loader, &piece)));
+/// Applies an entry, and writes it to a journal.
+fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8], position: Position) {
+    let proposal = Written { bytes, address: journal.len() as u64 };
+    journal.extend_from_slice(bytes);
+    let position = Position { new_blobs: journal.len() as u64, ..position };
+    sessions.begin(position);
+    sessions.apply(NodeKey::of([1; 16]), seen, proposal, position);
+    journal.extend(sessions.finish(position));
+}
+
+/// By an image of format 1, if the rules allow that.
+fn copy_of(sessions: &Sessions, journal: &mut Vec<u8>, seed: u64) -> Sessions {
+    let (mut loader, mut image) = (Sessions::new(1, seed).loader(), sessions.image());
+    if sessions.has_current_rules() {
+        let mut pieces = from_fn(|| image.next_piece(&mut Live::default()));
+        assert!(pieces.all(|piece| Sessions::load(&mut loader, &piece, &Moves::default())));
+        return loader.sessions;
+    }
+    for draft in sessions.image_of_format_1() {
+        let read = |blob: &Blob| Some(journal[blob.address as usize..][..blob.len as usize].to_vec().into());
+        let piece = (draft.finish)(draft.blobs.iter().map(read).collect());
+        assert!(Sessions::load_format_1(
+            &mut loader,
+            Written { bytes: &piece, address: journal.len() as u64 }
+        ));
+        journal.extend(piece);
+    }
     loader.sessions
 }
 
@@ -106,20 +144,33 @@ fn a_replica_that_began_with_an_image_has_the_same_state_as_one_that_applied_all
     let node = NodeKey::of([1; 16]);
     for seed in 0..200 {
         let (mut rng, mut all, mut late) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 1));
+        let (mut journal, mut rules) = (Vec::new(), 0);
         for index in 1..400 {
             let (bytes, seen) = (request(&mut rng, &all), index - rng.below(2));
-            let rules = one_of(&mut rng, &[0, Sessions::RULES]);
-            let (before, frozen): (Vec<_>, _) = (all.image().collect(), all.image());
-            for (sessions, own) in [(&mut all, Some(node)), (&mut late, None)] {
-                let position =
-                    Position { index, time: index * 200, unix: 0, own, is_author: own.is_some(), rules };
-                sessions.apply(node, seen, &bytes, position);
-                sessions.expire(position);
+            if rng.below(20) == 0 {
+                rules = Sessions::RULES - rules;
             }
-            assert!(frozen.eq(before) && all.image().eq(late.image()), "seed {seed}, entry {index}");
+            let (before, frozen) = (all.image().comparable(), all.image());
+            for (sessions, own) in [(&mut all, Some(node)), (&mut late, None)] {
+                let position = Position {
+                    index,
+                    time: index * 200,
+                    unix: index * 200,
+                    own,
+                    is_author: own.is_some(),
+                    rules,
+                    new_blobs: 0,
+                };
+                apply(sessions, &mut journal, seen, &bytes, position);
+            }
+            assert!(
+                frozen.comparable() == before && all.image().comparable() == late.image().comparable(),
+                "seed {seed}, entry {index}"
+            );
             assert_eq!((all.queued, &all.timers, &all.detached), (late.queued, &late.timers, &late.detached));
+            assert_eq!((all.queued_bytes, all.session_bytes), (late.queued_bytes, late.session_bytes));
             if rng.below(30) == 0 {
-                late = copy_of(&late, rng.next());
+                late = copy_of(&late, &mut journal, rng.next());
             }
         }
     }
@@ -133,7 +184,7 @@ fn run(rng: &mut Rng, sessions: &Sessions) -> Vec<Vec<u8>> {
         Some(Presence::Attached { attachment, .. }) => Handle { slot, attachment },
         _ => Handle { slot, attachment: 0 },
     };
-    let first = session.and_then(|session| session.queue.items.front()).map_or(0, |item| item.position);
+    let first = session.and_then(|session| session.queue.window.front()).map_or(0, |item| item.position);
     frame::begin(
         &mut head,
         Head { publication: Publication(0), reach: Reach::Everyone, retained: None, is_burst: false },
@@ -181,14 +232,20 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
                 unix: 0,
                 own: Some(node),
                 is_author: true,
-                rules: Sessions::RULES,
+                rules: (seed % 2) as u8 * Sessions::RULES,
+                new_blobs: 0,
             };
-            whole.apply(node, index, &requests.concat(), position);
-            requests.iter().for_each(|request| single.apply(node, index, request, position));
-            assert!(whole.image().eq(single.image()), "seed {seed}, entry {index}");
+            let all = Written { bytes: &requests.concat(), address: 0 };
+            [&mut whole, &mut single].into_iter().for_each(|sessions| sessions.begin(position));
+            whole.apply(node, index, all, position);
+            requests.iter().fold(0, |address, bytes| {
+                single.apply(node, index, Written { bytes, address }, position);
+                address + bytes.len() as u64
+            });
+            assert!(whole.image().comparable() == single.image().comparable(), "seed {seed}, entry {index}");
             assert_eq!(
-                (whole.queued, whole.dropped, whole.work),
-                (single.queued, single.dropped, single.work)
+                (whole.queued, whole.dropped, whole.work.effort),
+                (single.queued, single.dropped, single.work.effort)
             );
             assert_eq!(notices(&mut whole), notices(&mut single), "seed {seed}, entry {index}");
         }
@@ -196,15 +253,26 @@ fn a_run_has_the_same_effect_as_its_requests_one_by_one() {
 }
 
 #[test]
-fn an_image_has_a_message_once_however_many_sessions_wait_for_it() {
-    let (mut sessions, mut rng) = (Sessions::new(1, 0), Rng::new(0));
-    let messages: Vec<Body> = (0..70_000).map(|_| body(&mut rng)).collect();
+fn long_queues_make_small_images_of_both_formats() {
+    let (mut sessions, mut rng, mut journal) = (Sessions::new(1, 0), Rng::new(0), Vec::new());
+    let mut write = |_| {
+        let (body, address) = (body(&mut rng), journal.len() as u64);
+        journal.extend_from_slice(body.0.as_bytes());
+        Checked(body.0.as_bytes()).stored(Written { bytes: body.0.as_bytes(), address })
+    };
+    let items: Vec<Item> = (0..70_000)
+        .map(|position| Item { position, stored: write(position), options: 1, ..Item::default() })
+        .collect();
     let rules = Rules { expiry: 9, queue_max: 0, keeps_qos0: true, upgrades_qos: false };
     for id in ["a", "b", "c", "d"] {
         let slot = sessions.prepare(NodeKey::of([1; 16]), Terms { id, rules, facts: Raw(&[]) }, Vec::new());
-        sessions
-            .change_queue(slot, |queue| messages.iter().for_each(|body| queue.push(body.0.clone(), 1, 0)));
+        sessions.restore(&Owner::Session(slot), items.clone());
     }
-    assert!(sessions.image().map(|piece| piece.len()).sum::<usize>() < 70_000 * 26);
-    assert!(sessions.image().eq(copy_of(&sessions, 1).image()));
+    let bodies = journal.len();
+    for rules in [0, Sessions::RULES] {
+        sessions.counters.rules = rules;
+        assert!(sessions.image().comparable() == copy_of(&sessions, &mut journal, 1).image().comparable());
+    }
+    assert!(journal.len() - bodies < bodies + 3 * items.len(), "format 1 has each message once");
+    assert!(sessions.image().comparable().concat().len() < 4 * items.len() * 21);
 }

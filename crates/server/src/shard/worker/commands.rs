@@ -144,11 +144,14 @@ impl Worker {
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
-                let refuses = is_behind || shard.is_log_short();
-                answer(
-                    reply,
-                    messages.into_iter().partition(|message| refuses && shard.is_for_log(message, fx)),
-                );
+                let refuses = |message: &Message| {
+                    if is_behind {
+                        shard.is_for_log(message, fx)
+                    } else {
+                        shard.is_refused_by_log(message, fx)
+                    }
+                };
+                answer(reply, messages.into_iter().partition(refuses));
             }
             ShardCommand::Figures(reply) => {
                 let figures = ShardFigures {
@@ -263,8 +266,7 @@ impl Worker {
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
         let has_room = self.has_room()
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !(self.shard.is_log_short()
-                && messages.iter().any(|m| self.shard.is_for_log(m, &self.effects)));
+            && !messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects));
         let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),

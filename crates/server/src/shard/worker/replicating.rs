@@ -6,10 +6,10 @@ use std::sync::atomic::Ordering;
 use admin::api::durable::ReplicaStatus;
 use broker::Ticket;
 use broker::replicated::{Output, Replica};
-use consensus::{Effect, Event, NodeKey};
+use consensus::{Effect, NodeKey};
 
 use super::*;
-use crate::replica::{Job, ReplicaMessage};
+use crate::replica::{Job, ReplicaMessage, Tell};
 use crate::shard::message::answer;
 
 /// Marks the answer to the routes of the replica. The tickets of the machine count from 1.
@@ -37,6 +37,28 @@ impl Worker {
             ReplicaMessage::Batch(batch) => host.submit(batch, at),
             ReplicaMessage::View(view) => host.set_view(*view, at),
             ReplicaMessage::Synced(number) => host.replica_mut().map_or((), |replica| replica.synced(number)),
+            ReplicaMessage::WasRead(ticket, all) => {
+                host.replica_mut().map_or((), |replica| replica.was_read(ticket, all))
+            }
+            ReplicaMessage::CheckpointWritten(ticket, is_done) => {
+                host.replica_mut().map_or((), |replica| replica.checkpoint_written(ticket, is_done, at))
+            }
+            ReplicaMessage::BeginImport(reply) => answer(
+                reply,
+                host.replica()
+                    .filter(|replica| replica.may_import())
+                    .map(|replica| replica.sessions().known()),
+            ),
+            ReplicaMessage::Import(proposal, reply) => {
+                match host.replica_mut().filter(|replica| replica.may_import()) {
+                    Some(replica) => {
+                        replica.import(proposal);
+                        host.importers.push_back(reply);
+                    }
+                    None => answer(reply, None),
+                }
+            }
+            ReplicaMessage::ImportProgress(progress) => host.import = progress,
             ReplicaMessage::IsReady(reply) => {
                 answer(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
             }
@@ -48,15 +70,21 @@ impl Worker {
                 answer(reply, host.replica().is_some_and(|replica| replica.is_wanted_by_others(at)));
             }
             ReplicaMessage::Found(reply) => answer(reply, host.found(at)),
-            ReplicaMessage::Wipe(reply) => {
-                let output = host.wipe();
+            ReplicaMessage::Wipe(import, reply) => {
+                let output = host.wipe(import);
                 self.carry_out(output, now);
                 self.shared.has_replicated_sessions.store(false, Ordering::Relaxed);
-                if let Some(host) = &mut self.host {
-                    host.journal.queue(vec![Job::Sync(Box::new(move || answer(reply, ())))]);
-                }
+                self.queue_jobs(vec![Job::Barrier(Box::new(move || answer(reply, ())))]);
             }
         }
+    }
+
+    fn queue_jobs(&mut self, jobs: Vec<Job>) {
+        let Some(host) = &mut self.host else { return };
+        host.journal.queue(jobs, || -> Tell {
+            let own = self.effects.siblings[0].sender.clone();
+            std::sync::Arc::new(move |message| own.send(ShardMessage::Replica(message)))
+        });
     }
 
     /// Hands over the requests of this turn, and gives the replica its turn.
@@ -82,7 +110,7 @@ impl Worker {
         self.carry_out(output, now);
     }
 
-    fn carry_out(&mut self, Output { effects, notices, routes }: Output, now: Now) {
+    fn carry_out(&mut self, Output { effects, notices, routes, imported }: Output, now: Now) {
         let Some(host) = &mut self.host else { return };
         let mut jobs = Vec::new();
         for effect in effects {
@@ -94,20 +122,12 @@ impl Worker {
                         self.effects.lanes.push_replica_frame(place, &frame);
                     }
                 }
-                Effect::Append(number, record) => jobs.push(Job::Append(number, record)),
-                Effect::Sync(number) => {
-                    let own = self.effects.siblings[0].sender.clone();
-                    let synced = ShardMessage::Replica(ReplicaMessage::Synced(number));
-                    jobs.push(Job::Sync(Box::new(move || own.send(synced))));
-                }
-                Effect::Trim(first) => jobs.push(Job::Trim(first)),
-                Effect::Event(event) => {
-                    jobs.extend((event == Event::Diverged).then_some(Job::BackUp));
-                    host.report(event, &self.shared.control);
-                }
+                Effect::Event(event) => host.report(event, &self.shared.control),
+                other => jobs.push(Job::Effect(other)),
             }
         }
-        host.journal.queue(jobs);
+        host.importers.drain(..imported).for_each(|reply| answer(reply, Some(())));
+        self.queue_jobs(jobs);
         if !routes.is_empty() {
             self.effects.notes.push(Note::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
         }

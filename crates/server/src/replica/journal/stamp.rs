@@ -29,6 +29,11 @@ pub fn renew(journal: &Path) -> io::Result<()> {
         .inspect_err(|_| [new, stamp].iter().for_each(|file| drop(fs::remove_file(file))))
 }
 
+/// For a directory that is replaced on purpose.
+pub fn remove(journal: &Path) {
+    let _ = fs::remove_file(journal.with_extension("stamp"));
+}
+
 fn text(stamp: &Path, journal: &Path) -> io::Result<String> {
     let created = |path: &Path| -> io::Result<u128> {
         Ok(fs::metadata(path)?.created()?.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())

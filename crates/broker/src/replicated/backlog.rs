@@ -1,0 +1,245 @@
+//! A long list of items in little memory: about 17 bytes for each, as it is encoded relative to the one before. Copies share their
+//! blocks. Images have the same encoding, so it is a format on disk and on the wire.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use consensus::{Blob, codec};
+
+use super::item::{Item, Stored};
+
+const BLOCK_BYTES: usize = 4 << 10;
+const ITEM_BYTES_MAX: usize = 80;
+
+/// The first byte of an item has the QoS of its message, and these flags.
+const STORED: u8 = 4;
+const EXPIRY: u8 = 8;
+const RETAINED: u8 = 16;
+const GROUP: u8 = 32;
+
+/// The values of the last item.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cursor {
+    position: u64,
+    address: u64,
+    created: u64,
+}
+
+impl Cursor {
+    pub fn put(&mut self, out: &mut Vec<u8>, item: &Item) {
+        let step = |last: &mut u64, next: u64| next.wrapping_sub(std::mem::replace(last, next)) as i64;
+        let of_message =
+            |s: Stored| STORED | s.qos | s.expiry.map_or(0, |_| EXPIRY) | s.retained.map_or(0, |_| RETAINED);
+        let flags = item.stored.map_or(0, of_message) | if item.group == 0 { 0 } else { GROUP };
+        codec::put(out, &(flags, step(&mut self.position, item.position), item.options));
+        if item.group != 0 {
+            codec::put(out, &(item.group, item.affinity));
+        }
+        if let Some(Stored { blob, created, expiry, retained, .. }) = item.stored {
+            codec::put(
+                out,
+                &(step(&mut self.address, blob.address), step(&mut self.created, created), blob.len),
+            );
+            out.extend_from_slice(&blob.sum.to_le_bytes());
+            expiry.iter().chain(&retained).for_each(|number| codec::put(out, number));
+            self.address = self.address.wrapping_add(blob.len.into());
+        }
+    }
+
+    /// `None` at the end, or if the bytes are malformed.
+    pub fn take(&mut self, bytes: &mut &[u8]) -> Option<Item> {
+        let (flags, position, options): (u8, i64, u32) = codec::take(bytes)?;
+        let (group, affinity) = if flags & GROUP == 0 { (0, 0) } else { codec::take(bytes)? };
+        self.position = self.position.wrapping_add_signed(position);
+        let mut item = Item { position: self.position, stored: None, options, group, affinity };
+        if flags & STORED != 0 {
+            let (address, created, len, sum) = codec::take(bytes)?;
+            let blob = Blob {
+                address: self.address.wrapping_add_signed(address),
+                len,
+                sum: u64::from_le_bytes(sum),
+            };
+            (self.address, self.created) =
+                (blob.address.wrapping_add(len.into()), self.created.wrapping_add_signed(created));
+            let mut optional =
+                |flag| if flags & flag == 0 { Some(None) } else { codec::take(bytes).map(Some) };
+            let (expiry, retained) = (optional(EXPIRY)?, optional(RETAINED)?);
+            item.stored = Some(Stored { blob, created: self.created, expiry, retained, qos: flags & 3 });
+        }
+        Some(item)
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+struct Block {
+    bytes: Arc<Vec<u8>>,
+    /// The offset of the first item that is left, and the number of these.
+    start: u32,
+    len: u32,
+    /// Before that item, and behind the last one.
+    first: Cursor,
+    last: Cursor,
+    /// No item expires earlier.
+    expires_at: u64,
+}
+
+impl Block {
+    fn iter(&self) -> impl Iterator<Item = Item> {
+        let (mut cursor, mut rest) = (self.first, &self.bytes[self.start as usize..]);
+        std::iter::from_fn(move || cursor.take(&mut rest))
+    }
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Backlog {
+    blocks: VecDeque<Block>,
+    pub len: u64,
+    /// Of the messages.
+    pub bytes: u64,
+    /// Items of QoS 0, and of shared groups.
+    pub qos0: u32,
+    pub grouped: u32,
+}
+
+impl Backlog {
+    pub const EMPTY: Backlog = Backlog { blocks: VecDeque::new(), len: 0, bytes: 0, qos0: 0, grouped: 0 };
+
+    pub fn push(&mut self, item: &Item) {
+        self.count(item, 1);
+        append(&mut self.blocks, item);
+    }
+
+    pub fn front(&self) -> Option<Item> {
+        self.blocks.front()?.iter().next()
+    }
+
+    pub fn pop(&mut self) -> Option<Item> {
+        let block = self.blocks.front_mut()?;
+        let mut rest = &block.bytes[block.start as usize..];
+        let item = block.first.take(&mut rest)?;
+        (block.start, block.len) = ((block.bytes.len() - rest.len()) as u32, block.len - 1);
+        self.blocks.pop_front_if(|block| block.len == 0);
+        self.count(&item, -1);
+        Some(item)
+    }
+
+    pub fn prepend(&mut self, earlier: Backlog) {
+        earlier.blocks.into_iter().rev().for_each(|block| self.blocks.push_front(block));
+        (self.len, self.bytes) = (self.len + earlier.len, self.bytes + earlier.bytes);
+        (self.qos0, self.grouped) = (self.qos0 + earlier.qos0, self.grouped + earlier.grouped);
+    }
+
+    /// The items behind the first `skipped` ones.
+    pub fn iter(&self, mut skipped: usize) -> impl Iterator<Item = Item> {
+        let mut blocks = self.blocks.iter().peekable();
+        while let Some(block) = blocks.next_if(|block| block.len as usize <= skipped) {
+            skipped -= block.len as usize;
+        }
+        blocks.flat_map(Block::iter).skip(skipped)
+    }
+
+    /// The items from a position on, if the positions ascend.
+    pub fn since(&self, position: u64) -> impl Iterator<Item = Item> {
+        let first = self.blocks.partition_point(|block| block.last.position < position);
+        self.blocks.range(first..).flat_map(Block::iter).filter(move |item| item.position >= position)
+    }
+
+    pub fn retain(&mut self, stays: impl FnMut(&mut Item) -> bool) {
+        self.retain_in(|_| true, stays);
+    }
+
+    /// False if no item has expired at this time.
+    pub fn may_have_expired(&self, unix: u64) -> bool {
+        self.blocks.iter().any(|block| block.expires_at <= unix)
+    }
+
+    pub fn remove_expired(&mut self, unix: u64) {
+        self.retain_in(|block| block.expires_at <= unix, |item| item.expires_at() > unix);
+    }
+
+    /// `stays` may change only the affinity.
+    fn retain_in(&mut self, is_searched: impl Fn(&Block) -> bool, mut stays: impl FnMut(&mut Item) -> bool) {
+        for block in std::mem::take(&mut self.blocks) {
+            if !is_searched(&block) {
+                self.blocks.push_back(block);
+                continue;
+            }
+            for mut item in block.iter() {
+                if stays(&mut item) { append(&mut self.blocks, &item) } else { self.count(&item, -1) }
+            }
+        }
+    }
+
+    fn count(&mut self, item: &Item, sign: i32) {
+        self.len = self.len.wrapping_add_signed(sign.into());
+        self.bytes = self.bytes.wrapping_add_signed(i64::from(sign) * item.bytes() as i64);
+        self.qos0 = self.qos0.wrapping_add_signed(sign * i32::from(item.qos() == 0));
+        self.grouped = self.grouped.wrapping_add_signed(sign * i32::from(item.group != 0));
+    }
+}
+
+fn append(blocks: &mut VecDeque<Block>, item: &Item) {
+    if blocks.back().is_none_or(|block| block.bytes.len() + ITEM_BYTES_MAX > BLOCK_BYTES) {
+        // Most queues are short, and a long one fills its blocks.
+        let capacity = if blocks.len() < 2 { 32 } else { BLOCK_BYTES };
+        blocks.reserve_exact(usize::from(blocks.is_empty()));
+        blocks.push_back(Block {
+            bytes: Arc::new(Vec::with_capacity(capacity)),
+            expires_at: u64::MAX,
+            ..Block::default()
+        });
+    }
+    if let Some(block) = blocks.back_mut() {
+        block.last.put(Arc::make_mut(&mut block.bytes), item);
+        (block.len, block.expires_at) = (block.len + 1, block.expires_at.min(item.expires_at()));
+    }
+}
+
+impl FromIterator<Item> for Backlog {
+    fn from_iter<I: IntoIterator<Item = Item>>(items: I) -> Backlog {
+        let mut backlog = Backlog::default();
+        items.into_iter().for_each(|item| backlog.push(&item));
+        backlog
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::Rng;
+
+    fn item(rng: &mut Rng) -> Item {
+        let mut any = || rng.next() >> rng.below(64);
+        let blob = Blob { address: any(), len: any() as u32, sum: any() };
+        let [expiry, retained, group] = [(); 3].map(|()| Some(any() as u32).filter(|n| n % 2 == 1));
+        let stored = Some(Stored { blob, created: any(), expiry, retained, qos: 2 }).filter(|_| any() > 9);
+        let affinity = group.map_or(0, |_| any() as u32);
+        Item { position: any(), stored, options: any() as u32, group: group.unwrap_or(0), affinity }
+    }
+
+    #[test]
+    fn it_behaves_like_a_plain_list() {
+        let (mut rng, mut backlog, mut plain) = (Rng::new(1), Backlog::default(), VecDeque::new());
+        for _ in 0..300 {
+            let (new, unix): (Vec<Item>, _) =
+                ((0..rng.below(200)).map(|_| item(&mut rng)).collect(), rng.below(1 << 30));
+            let (copy, before) = (backlog.clone(), plain.clone());
+            match rng.below(5) {
+                0 => new.iter().for_each(|item| _ = (backlog.push(item), plain.push_back(*item))),
+                1 => {
+                    backlog.prepend(new.iter().copied().collect());
+                    new.iter().rev().for_each(|item| plain.push_front(*item));
+                }
+                2 => _ = (backlog.remove_expired(unix), plain.retain(|item| item.expires_at() > unix)),
+                _ => new.iter().for_each(|_| assert_eq!(backlog.pop(), plain.pop_front())),
+            }
+            assert!(
+                copy.iter(0).eq(before) && backlog.iter(new.len()).eq(plain.iter().copied().skip(new.len()))
+            );
+            assert_eq!(
+                (backlog.len, backlog.bytes),
+                (plain.len() as u64, plain.iter().map(Item::bytes).sum())
+            );
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! A queued message without its bytes, which stay in the journal.
+
+use std::cell::OnceCell;
+
+use consensus::Blob;
+use mqtt::message::EncodedMessage;
+use mqtt::{Message, MessageRef};
+
+use crate::Options;
+use crate::groups::stable_hash;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Item {
+    pub position: u64,
+    /// `None` after the PUBREC.
+    pub stored: Option<Stored>,
+    /// As in [`crate::mailbox::QueuedMessage`].
+    pub options: u32,
+    pub group: u32,
+    /// Messages of a shared group with the same value go to the same member. 0: any member.
+    pub affinity: u32,
+}
+
+impl Item {
+    pub fn bytes(&self) -> u64 {
+        self.stored.map_or(0, |stored| stored.blob.len.into())
+    }
+
+    pub fn qos(&self) -> u8 {
+        Options::unpack(self.options).qos
+    }
+
+    /// Milliseconds since 1970, as [`MessageRef::is_expired`] has it.
+    pub fn expires_at(&self) -> u64 {
+        let at =
+            |stored: Stored| Some(stored.created.saturating_add((u64::from(stored.expiry?) * 1_000).max(1)));
+        self.stored.and_then(at).unwrap_or(u64::MAX)
+    }
+}
+
+/// A message in the journal, with all that the machine has to know of it: applying an entry never reads the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Stored {
+    pub blob: Blob,
+    pub created: u64,
+    pub expiry: Option<u32>,
+    /// A hash of the topic, if the message is retained.
+    pub retained: Option<u32>,
+    pub qos: u8,
+}
+
+impl Stored {
+    pub fn new(blob: Blob, view: &MessageRef<'_>) -> Stored {
+        let retained = view.retain.then(|| stable_hash(view.topic.as_bytes()) as u32);
+        Stored { blob, created: view.created.0, expiry: view.expiry, retained, qos: view.qos as u8 }
+    }
+}
+
+/// A message on its way into queues. While its entry is applied, connections get it without a read of the disk.
+pub(super) struct Arrival<'a> {
+    pub stored: Stored,
+    /// Its bytes, and a message that differs from it at most in the payload.
+    source: Option<(&'a [u8], &'a EncodedMessage<'a>)>,
+    message: OnceCell<Option<Message>>,
+}
+
+impl<'a> Arrival<'a> {
+    pub fn new(address: u64, bytes: &'a [u8], like: &'a EncodedMessage<'a>) -> Arrival<'a> {
+        Arrival {
+            source: Some((bytes, like)),
+            ..Stored::new(Blob::new(address, bytes), like.message()).into()
+        }
+    }
+
+    pub fn message(&self) -> Option<Message> {
+        self.message
+            .get_or_init(|| self.source.and_then(|(bytes, like)| like.with_other_payload(bytes)))
+            .clone()
+    }
+}
+
+impl From<Stored> for Arrival<'_> {
+    fn from(stored: Stored) -> Self {
+        Arrival { stored, source: None, message: OnceCell::new() }
+    }
+}
+
+/// An item for a shard, with its message if that is at hand.
+#[derive(Debug)]
+pub(crate) struct Delivery {
+    pub item: Item,
+    pub message: Option<Message>,
+}
+
+impl Delivery {
+    /// The blob that has to be loaded.
+    pub fn missing(&self) -> Option<Blob> {
+        self.item.stored.filter(|_| self.message.is_none()).map(|stored| stored.blob)
+    }
+}
+
+impl From<Item> for Delivery {
+    fn from(item: Item) -> Delivery {
+        Delivery { item, message: None }
+    }
+}

@@ -1,0 +1,228 @@
+//! Every change of a queue passes here: its connection gets the next messages, and totals and marks follow.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use consensus::Blob;
+
+use super::Sessions;
+use crate::DropReason;
+use crate::replicated::item::{Arrival, Delivery, Item};
+use crate::replicated::notice::Notice;
+use crate::replicated::queue::{Flow, Limits, Queue};
+use crate::replicated::request::Address;
+use crate::replicated::walk::Owner;
+use crate::routes::shared;
+
+/// A queue is crowded from this percentage of its limit in bytes on.
+const CROWDED_PERCENT: u64 = 75;
+
+/// A queue during a change.
+pub(super) struct Editor<'a> {
+    pub queue: &'a mut Queue,
+    flow: Flow,
+    /// Its connection, if that is on this node.
+    to: Option<(Address, &'a mut Vec<Notice>)>,
+    /// The messages that were published to it, and their bytes.
+    published: (u64, u64),
+}
+
+impl Editor<'_> {
+    /// Adds a message that displaces none.
+    #[inline]
+    pub fn push(&mut self, arrival: &Arrival<'_>, like: Item) {
+        if let Some(item) = self.queue.push(Item { stored: Some(arrival.stored), ..like }, self.flow)
+            && let Some((address, notices)) = &mut self.to
+        {
+            notices.push(Notice::Deliver(*address, Delivery { item, message: arrival.message() }));
+        }
+    }
+
+    /// Adds a new message, for which a full queue drops its oldest.
+    #[inline]
+    pub fn publish(&mut self, arrival: &Arrival<'_>, like: Item) {
+        self.push(arrival, like);
+        self.published = (self.published.0 + 1, self.published.1 + u64::from(arrival.stored.blob.len));
+    }
+}
+
+/// The size of a queue, and what follows from it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Fill {
+    len: u64,
+    bytes: u64,
+    is_crowded: bool,
+    /// Its publishers are refused.
+    is_full: bool,
+}
+
+impl Fill {
+    pub fn of(queue: &Queue) -> Fill {
+        let (len, bytes, limits) = (queue.len(), queue.bytes(), &queue.limits);
+        let in_flight = queue.window.len().min(limits.in_flight.into()) as u64;
+        let is_full = limits.refuses && limits.are_reached(len - in_flight, bytes);
+        let is_crowded = is_full || (limits.bytes > 0 && bytes * 100 / CROWDED_PERCENT >= limits.bytes);
+        Fill { len, bytes, is_crowded, is_full }
+    }
+}
+
+impl Sessions {
+    /// Changes the queue of a session. Then its connection gets what it may have, and the rest is cut to the limits.
+    pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
+        let (is_current, session) = (self.has_current_rules(), &mut self.table[slot]);
+        let flow = match (session.is_attached(), is_current) {
+            (false, _) => Flow::Stopped,
+            (true, false) => Flow::Unlimited,
+            (true, true) => Flow::Windowed,
+        };
+        if !session.queue.has_limits() {
+            session.queue.limits = session.limits();
+        }
+        let (before, had_backlog) = (Fill::of(&session.queue), session.queue.backlog.len > 0);
+        let address = session.address_at(self.at.own);
+        let to =
+            address.and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
+        let mut editor = Editor { queue: &mut session.queue, flow, to, published: (0, 0) };
+        let result = change(&mut editor);
+        let Editor { queue, mut to, published: (count, bytes), .. } = editor;
+        while let Some(item) = queue.hand_next(flow) {
+            if let Some((address, notices)) = &mut to {
+                if flow == Flow::Unlimited && item.qos() == 0 {
+                    self.loans.add(&item);
+                }
+                notices.push(Notice::Deliver(*address, item.into()));
+            }
+        }
+        let dropped = match u64::from(session.rules.queue_max) {
+            _ if queue.backlog.len == 0 => 0,
+            _ if is_current => queue.make_room(count, bytes),
+            0 => 0,
+            max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
+        };
+        if address.is_some() && (had_backlog || queue.backlog.len > 0) {
+            self.backlogs.insert(slot);
+        }
+        let after = Fill::of(queue);
+        if flow == Flow::Stopped {
+            queue.shrink();
+        }
+        session.dropped = session.dropped.saturating_add(dropped as u32);
+        self.account(&Owner::Session(slot), before, after, dropped);
+        result
+    }
+
+    /// Changes the work queue of a shared group. It may have as many messages as all members together.
+    pub(super) fn change_work_queue<R>(&mut self, key: &str, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
+        let (key, mut queue) =
+            self.work_queues.remove_entry(key).unwrap_or_else(|| (key.into(), Queue::default()));
+        let before = Fill::of(&queue);
+        queue.limits = self.filters.groups.get(&key).map_or(Limits::default(), |members| {
+            let limits = self.table[members.nth(0).session()].limits();
+            Limits { count: limits.count * u64::from(members.count().members), ..limits }
+        });
+        // Positions have no meaning here, and are not in an image.
+        queue.next = 0;
+        let mut editor = Editor { queue: &mut queue, flow: Flow::Stopped, to: None, published: (0, 0) };
+        let (result, (count, bytes)) = (change(&mut editor), editor.published);
+        let (dropped, after) = (queue.make_room(count, bytes), Fill::of(&queue));
+        if queue.len() > 0 {
+            self.work_queues.insert(Arc::clone(&key), queue);
+        }
+        self.account(&Owner::Group(key), before, after, dropped);
+        result
+    }
+
+    /// Adds the items of an image.
+    pub(in crate::replicated) fn restore(&mut self, owner: &Owner, items: Vec<Item>) {
+        let add = |queue: &mut Queue| items.into_iter().for_each(|item| queue.restore(item));
+        match owner {
+            Owner::Group(key) => self.change_work_queue(key, |editor| add(editor.queue)),
+            Owner::Session(slot) => {
+                let session = &mut self.table[*slot];
+                let before = Fill::of(&session.queue);
+                session.queue.limits = session.limits();
+                add(&mut session.queue);
+                let after = Fill::of(&session.queue);
+                self.account(owner, before, after, 0);
+            }
+        }
+    }
+
+    #[inline]
+    pub(super) fn account(&mut self, owner: &Owner, before: Fill, after: Fill, dropped: u64) {
+        (self.queued, self.queued_bytes) =
+            (self.queued + after.len - before.len, self.queued_bytes + after.bytes - before.bytes);
+        self.work.freed += before.bytes.saturating_sub(after.bytes);
+        if (before.is_crowded, before.is_full) != (after.is_crowded, after.is_full) {
+            self.mark(owner, after);
+        }
+        // Every node drops them, and one reports it.
+        if dropped > 0
+            && let Some((name, _)) =
+                owner.find(&self.table.pages, &self.work_queues).filter(|_| self.at.is_author)
+        {
+            self.dropped += dropped;
+            self.drops.add(name, DropReason::QueueFull, dropped);
+        }
+    }
+
+    #[cold]
+    fn mark(&mut self, owner: &Owner, Fill { is_crowded, is_full, .. }: Fill) {
+        let was_full = self.crowded.remove(owner) == Some(true);
+        self.crowded.extend(is_crowded.then(|| (owner.clone(), is_full)));
+        let filters = match owner {
+            _ if was_full == is_full => Vec::new(),
+            Owner::Session(slot) => {
+                self.table[*slot].subscriptions.iter().map(|s| s.filter.clone()).collect()
+            }
+            Owner::Group(key) => vec![key.clone()],
+        };
+        filters.iter().for_each(|filter| self.count_refusing(filter, if is_full { 1 } else { -1 }));
+    }
+
+    /// Counts the full queues with a filter. The shards refuse its messages while there is one.
+    pub(super) fn count_refusing(&mut self, filter: &str, change: i32) {
+        let filter: Arc<str> = shared(filter).map_or(filter, |(_, filter)| filter).into();
+        let before = self.refusing.remove(&filter).unwrap_or(0);
+        let after = before.saturating_add_signed(change);
+        if (before > 0) != (after > 0) {
+            self.tell_all(|| Notice::Refusing(filter.clone(), after > 0));
+        }
+        self.refusing.extend((after > 0).then_some((filter, after)));
+    }
+
+    pub(in crate::replicated) fn owner_after(&self, last: Option<&Owner>) -> Option<Owner> {
+        Owner::after(last, &self.table.pages, &self.work_queues)
+    }
+
+    pub(in crate::replicated) fn queue_of<'a>(&'a self, owner: &'a Owner) -> Option<(&'a str, &'a Queue)> {
+        owner.find(&self.table.pages, &self.work_queues)
+    }
+
+    /// Searches the queue of one session, or all.
+    pub(super) fn find_blobs(&self, slot: Option<u32>, mut sums: BTreeSet<u64>) -> Vec<Blob> {
+        let one = slot.and_then(|slot| self.table.pages.get(slot)).map(|session| &session.queue);
+        let all = self.table.iter().map(|(_, session)| &session.queue).chain(self.work_queues.values());
+        let (queues, count) = (one.into_iter().chain(all.take_while(|_| slot.is_none())), sums.len());
+        let blobs = queues.flat_map(|queue| queue.iter(0)).filter_map(|item| Some(item.stored?.blob));
+        blobs.filter(|blob| sums.remove(&blob.sum)).take(count).collect()
+    }
+}
+
+/// The lowest addresses of the messages that shards have got and no queue has: in this period, and in the last one.
+#[derive(Clone, Copy, Default)]
+pub(in crate::replicated) struct Loans([Option<u64>; 2]);
+
+impl Loans {
+    pub fn add(&mut self, item: &Item) {
+        self.0[0] = self.0[0].into_iter().chain(item.stored.map(|stored| stored.blob.address)).min();
+    }
+
+    pub fn first(self) -> Option<u64> {
+        self.0.into_iter().flatten().min()
+    }
+
+    pub fn begin_period(&mut self) {
+        self.0 = [None, self.0[0]];
+    }
+}

@@ -1,0 +1,88 @@
+//! The two versions of the rules. Those of format 1 hold while any member runs a release that has no others, and then the state has
+//! nothing that such a member lacks. The current ones add the [`Extension`]s, windows, limits in bytes and work queues.
+
+use consensus::{FORMAT_2_RULES, NodeKey};
+
+use super::Sessions;
+use crate::replicated::request::{Extension, Request};
+use crate::replicated::run::Requests;
+
+impl Sessions {
+    pub fn has_current_rules(&self) -> bool {
+        self.counters.rules >= FORMAT_2_RULES
+    }
+
+    /// Brings the state into the shape of other rules.
+    #[cold]
+    pub(super) fn change_rules(&mut self, rules: u8) {
+        self.counters.rules = rules;
+        let slots: Vec<u32> =
+            self.table.iter().filter(|(_, session)| session.queue.len() > 0).map(|(slot, _)| slot).collect();
+        if self.has_current_rules() {
+            return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
+        }
+        self.counters.forked_until = 0;
+        for slot in slots {
+            self.change_queue(slot, |editor| {
+                editor.queue.remove_qos0(u64::MAX);
+                editor.queue.retain(|item| {
+                    item.affinity = 0;
+                    true
+                });
+            });
+        }
+        for key in self.work_queues.keys().cloned().collect::<Vec<_>>() {
+            for (item, n) in self.take_work_queue(&key).iter(0).zip(0..) {
+                self.pass_on(&key, item.affinity.checked_sub(1).map_or(n, u64::from), &item);
+            }
+        }
+    }
+
+    pub(super) fn extension<'a>(
+        &mut self,
+        from: NodeKey,
+        extension: Extension<'a>,
+        others: &mut Requests<'a>,
+    ) {
+        let unix = self.at.unix;
+        match extension {
+            _ if !self.has_current_rules() => {}
+            Extension::Passed(handle, end) if self.holds(from, handle) => {
+                self.change_queue(handle.slot, |editor| editor.queue.remove_qos0(end));
+                self.refill(handle.slot);
+            }
+            Extension::Yield(key) => self.yield_to(from, key),
+            Extension::Abandon(key) if !self.filters.groups.contains_key(key) => {
+                drop(self.take_work_queue(key))
+            }
+            Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
+                self.count_expired(|all| {
+                    all.change_queue(slot, |editor| editor.queue.backlog.remove_expired(unix))
+                });
+            }
+            Extension::ExpireInGroup(key) => {
+                self.count_expired(|all| {
+                    all.change_work_queue(key, |editor| editor.queue.backlog.remove_expired(unix))
+                });
+            }
+            Extension::Import { subscribes } => {
+                if let Some(Request::Adopt(adopted)) = others.take() {
+                    if subscribes {
+                        self.add_subscriptions(&adopted);
+                    }
+                    self.append_imported(from, *adopted, others.whole);
+                }
+            }
+            Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
+            Extension::Passed(..) | Extension::Abandon(_) | Extension::Expire(_) => {}
+        }
+    }
+
+    fn count_expired(&mut self, remove: impl FnOnce(&mut Sessions)) {
+        let before = self.queued;
+        remove(self);
+        if self.at.is_author {
+            self.tell(0, crate::replicated::notice::Notice::Expired(before - self.queued));
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! Messages out of the replicated log. A connection that keeps up gets each with its entry. Any other one gets addresses, and has the
+//! messages read from the disk as its mailbox empties.
+
+use consensus::Contents;
+use mqtt::session::Entry;
+
+use super::Shard;
+use super::deliver::{OUTPUT_HIGH_BYTES, delivery};
+use crate::client::State;
+use crate::drops::DropReason;
+use crate::effects::{Effects, Pressure};
+use crate::frame::Publication;
+use crate::mailbox::QueuedMessage;
+use crate::replicated::feed::{Feed, Reader, complete, first_missing};
+use crate::replicated::item::{Delivery, Item};
+use crate::replicated::notice::{Backlog, Errand};
+use crate::replicated::queue::{packet_id, position_of};
+use crate::replicated::request::{Change, Extension, Request};
+use crate::subscription::{Options, Subscription};
+
+/// Bytes in a mailbox from which on further messages are left on the disk.
+const MAILBOX_BYTES: usize = 128 << 10;
+/// The same with `mqueue_priorities`, which order only the mailbox.
+const RANKED_BYTES: usize = 32 << 20;
+/// Unread messages behind which a new one keeps its bytes.
+const UNREAD_FEW: usize = 256;
+/// Bytes of new QoS 0 messages that wait for older ones.
+const LATE_BYTES_MAX: usize = 8 << 20;
+/// The publication of a message that has passed by the log, in the mailbox of a replicated session.
+pub(super) const LIVE: Publication = Publication(u64::MAX);
+
+impl Shard {
+    pub(super) fn deliver_logged(
+        &mut self,
+        slot: u32,
+        serial: u64,
+        mut next: Delivery,
+        fx: &mut impl Effects,
+    ) {
+        let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+            return self.outbox.unopened.get_mut(&serial).map_or((), |unopened| unopened.items.push(next));
+        };
+        attachment.received = next.item.position + 1;
+        attachment.is_member |= next.item.group != 0;
+        let (bytes, unread) =
+            (self.clients[slot].mailbox.bytes(), attachment.feed.as_ref().map(|feed| feed.unread.len()));
+        let is_behind = bytes > MAILBOX_BYTES
+            || unread > Some(UNREAD_FEW)
+            || (bytes > 0 && fx.pressure() > Pressure::None);
+        if is_behind && next.item.qos() > 0 {
+            next.message = None;
+        }
+        if unread.is_none() && next.message.is_some() && next.item.qos() > 0 {
+            return self.accept_logged(slot, next, fx);
+        }
+        if let Some(feed) = self.outbox.open_feed(slot) {
+            feed.unread.push_back(next);
+        }
+        self.outbox.touch(slot);
+    }
+
+    pub(super) fn note_backlog(&mut self, slot: u32, serial: u64, backlog: Backlog) {
+        if let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) {
+            attachment.backlog = backlog;
+            self.outbox.touch(slot);
+            self.outbox.hurry();
+        } else if let Some(unopened) = self.outbox.unopened.get_mut(&serial) {
+            unopened.attached.backlog = backlog;
+        }
+    }
+
+    /// Goes on with the connections that have got something, so that one read serves all their new messages.
+    pub(super) fn feed_touched(&mut self, fx: &mut impl Effects) {
+        std::mem::take(&mut self.outbox.touched).into_iter().for_each(|slot| self.feed(slot, fx));
+    }
+
+    /// Moves the messages of a connection on as far as they are read, and asks for more.
+    #[inline(never)]
+    pub(super) fn feed(&mut self, slot: u32, fx: &mut impl Effects) {
+        let Some(attachment) = self.outbox.attachment(slot) else { return };
+        let (mut fed, backlog, serial, mut feed) =
+            (attachment.received, attachment.backlog, attachment.serial, attachment.feed.take());
+        if let Some(feed) = &mut feed {
+            while self.feed_next(slot, feed, fx) {}
+            fed = feed.unread.front().map_or(fed, |first| first.item.position);
+            if feed.late_until > 0 && (fed >= feed.late_until || (feed.unread.is_empty() && backlog.len == 0))
+            {
+                feed.late_until = 0;
+                std::mem::take(&mut feed.late)
+                    .into_iter()
+                    .for_each(|queued| self.accept_waited(slot, queued, fx));
+                // Retained messages have waited too.
+                self.clients[slot].mailbox.set_elsewhere(0, false);
+                self.pump_mailbox(slot, fx);
+            }
+            if !feed.is_fetching
+                && feed.unread.front().and_then(Delivery::missing).is_some()
+                && self.has_appetite(slot, fx)
+            {
+                feed.is_fetching = true;
+                self.outbox.fetches.waiting.push_back(Reader::Connection { slot, serial });
+            }
+        }
+        let is_over = feed
+            .take_if(|feed| feed.unread.is_empty() && feed.late_until == 0 && !feed.is_fetching)
+            .is_some();
+        self.outbox.fetches.feeds -= usize::from(is_over);
+        let (unread, holds_qos0) =
+            feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
+        let mailbox = &mut self.clients[slot].mailbox;
+        mailbox.set_elsewhere(unread + backlog.len as usize, holds_qos0);
+        let Some(attachment) = self.outbox.attachment(slot) else { return };
+        attachment.feed = feed;
+        if !mailbox.has_own_qos0() && std::mem::take(&mut attachment.has_qos0) {
+            let passed = Extension::Passed(attachment.handle, fed);
+            self.outbox.extension(&passed);
+        }
+        self.start_fetches();
+    }
+
+    /// Returns false if the first message has to wait.
+    fn feed_next(&mut self, slot: u32, feed: &mut Feed, fx: &mut impl Effects) -> bool {
+        let (State::Connected { conn, session }, Some(first)) =
+            (&self.clients[slot].state, feed.unread.front())
+        else {
+            return false;
+        };
+        let (item, is_repeated) =
+            (first.item, first.item.position < feed.repeats_until || first.item.stored.is_none());
+        // A delivery that may have begun is completed [MQTT-3.3.2-5].
+        let has_begun = item.position < feed.tried_until || (is_repeated && item.qos() == 2);
+        if item.expires_at() <= fx.epoch().0 && !has_begun {
+            self.stats.delivery_dropped += 1;
+            self.stats.delivery_dropped_expired += 1;
+            self.clients[slot].info.counts.delivered(mqtt::session::DeliveryOutcome::Expired, item.qos());
+            self.skip_logged(slot, &item);
+            return feed.unread.pop_front().is_some();
+        }
+        if is_repeated
+            && item.stored.is_some()
+            && (!session.has_room() || fx.out(*conn).len() > OUTPUT_HIGH_BYTES)
+        {
+            // The limit holds only for PUBLISH packets [MQTT-3.3.4-10].
+            if std::mem::take(&mut feed.has_pubrels) {
+                let pubrels;
+                (pubrels, feed.unread) = feed.unread.drain(..).partition(|next| next.item.stored.is_none());
+                pubrels.into_iter().for_each(|pubrel| self.repeat(slot, pubrel, fx));
+            }
+            return false;
+        }
+        let Some(next) = feed.unread.pop_front_if(|first| first.missing().is_none()) else { return false };
+        if is_repeated {
+            self.repeat(slot, next, fx);
+        } else {
+            // The log has applied the limits of the queue.
+            self.allow_inherited(slot);
+            self.accept_logged(slot, next, fx);
+        }
+        true
+    }
+
+    fn repeat(&mut self, slot: u32, Delivery { item, message }: Delivery, fx: &mut impl Effects) {
+        let State::Connected { conn, session } = &mut self.clients[slot].state else { return };
+        let options = Options::unpack(item.options);
+        let entry = Entry::new(
+            packet_id(item.position),
+            message,
+            &delivery(options, &[options.identifier], item.group),
+        );
+        if options.qos == 0 || !session.repeat(entry, fx.epoch(), fx.out(*conn)) {
+            self.skip_logged(slot, &item);
+        }
+    }
+
+    /// In the mailbox of a replicated session, the publication of a message is its position.
+    fn accept_logged(&mut self, slot: u32, next: Delivery, fx: &mut impl Effects) {
+        let (Some(queued), Some(attachment)) = (next.into_queued(), self.outbox.attachment(slot)) else {
+            return;
+        };
+        attachment.has_qos0 |= queued.options().qos == 0;
+        let is_subscribed = |s: &Subscription| {
+            mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
+        };
+        if attachment.has_lost_right && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
+            return self.log_dropped(slot, &queued);
+        }
+        self.stats.messages_delivered += 1;
+        self.send_or_enqueue(slot, queued, fx);
+    }
+
+    fn accept_waited(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+        self.allow_inherited(slot);
+        self.send_or_enqueue(slot, queued, fx);
+    }
+
+    /// A client does not get a message of its replicated session.
+    pub(super) fn log_dropped(&mut self, slot: u32, queued: &QueuedMessage) {
+        self.skip_logged(
+            slot,
+            &Item { position: queued.publication.0, options: queued.options, ..Item::default() },
+        );
+    }
+
+    fn skip_logged(&mut self, slot: u32, item: &Item) {
+        match self.outbox.attachment(slot) {
+            Some(attachment) if item.qos() == 0 => attachment.has_qos0 = true,
+            _ => self.outbox.change(slot, Change::Taken(packet_id(item.position))),
+        }
+    }
+
+    /// Keeps a message of QoS 0 that has passed by the log.
+    pub(super) fn hold_live(&mut self, slot: u32, queued: QueuedMessage) {
+        let (queued, bytes) =
+            (QueuedMessage { publication: LIVE, ..queued }, self.clients[slot].mailbox.bytes());
+        match self.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
+            None if bytes < RANKED_BYTES + LATE_BYTES_MAX => self.enqueue(slot, queued),
+            Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
+                feed.late_bytes += size_of::<QueuedMessage>() + queued.message.as_bytes().len();
+                feed.late.push(queued);
+            }
+            _ => {
+                self.stats.delivery_dropped += 1;
+                self.stats.delivery_dropped_qos0 += 1;
+                self.dropped(slot, DropReason::SlowReader, 1);
+            }
+        }
+    }
+
+    /// The client has sent a PUBREC. If that is for a message of an earlier connection, the message must not be repeated.
+    pub(super) fn forget_received(&mut self, slot: u32, id: u16) {
+        let Some(Feed { unread, repeats_until, .. }) = self.outbox.feed(slot) else { return };
+        let position = position_of(id, unread.front().map_or(0, |first| first.item.position));
+        if let Ok(at) = unread.binary_search_by_key(&position, |next| next.item.position)
+            && position < *repeats_until
+            && unread[at].item.qos() == 2
+        {
+            unread[at] = Item { stored: None, ..unread[at].item }.into();
+        }
+    }
+
+    /// While memory is short, a connection gets more only when it has acknowledged all.
+    fn has_appetite(&self, slot: u32, fx: &impl Effects) -> bool {
+        let client = &self.clients[slot];
+        match &client.state {
+            State::Connected { session, .. } if fx.pressure() > Pressure::None => {
+                session.inflight() == 0 && client.mailbox.is_empty()
+            }
+            _ => client.mailbox.bytes() < self.share_of(slot),
+        }
+    }
+
+    fn share_of(&self, slot: u32) -> usize {
+        let is_ranked =
+            self.clients.get(slot).is_some_and(|client| !client.zone.mqueue_priorities.is_empty());
+        let fetches = &self.outbox.fetches;
+        if is_ranked { (RANKED_BYTES / fetches.feeds.max(1)).max(fetches.share()) } else { fetches.share() }
+    }
+
+    fn start_fetches(&mut self) {
+        while let Some(reader) = self.outbox.fetches.next_reader() {
+            let (hint, blobs) = match reader {
+                Reader::Errands => (
+                    None,
+                    first_missing(self.outbox.fetches.errands.iter().map(|(_, next)| next), MAILBOX_BYTES),
+                ),
+                Reader::Connection { slot, serial } => {
+                    let share = self.share_of(slot);
+                    let Some(attachment) = self.outbox.attachment(slot).filter(|a| a.serial == serial) else {
+                        continue;
+                    };
+                    (
+                        Some(attachment.handle.slot),
+                        first_missing(attachment.feed.iter().flat_map(|feed| &feed.unread), share),
+                    )
+                }
+            };
+            self.outbox.fetch(reader, hint, blobs);
+        }
+    }
+
+    pub(super) fn fetched(&mut self, number: u64, contents: Contents, fx: &mut impl Effects) {
+        match self.outbox.fetches.end(number, contents) {
+            Some((Reader::Connection { slot, serial }, read)) => {
+                let (attachment, mut lost) =
+                    (self.outbox.attachment(slot).filter(|a| a.serial == serial), Vec::new());
+                if let Some(feed) = attachment.and_then(|attachment| attachment.feed.as_mut()) {
+                    feed.is_fetching = false;
+                    feed.unread.retain_mut(|next| {
+                        let stays = complete(next, &read);
+                        lost.extend((!stays).then_some(next.item));
+                        stays
+                    });
+                    lost.iter().for_each(|item| self.skip_logged(slot, item));
+                    self.stats.delivery_dropped += lost.len() as u64;
+                    self.dropped(slot, DropReason::Damaged, lost.len() as u64);
+                    self.feed(slot, fx);
+                }
+            }
+            Some((Reader::Errands, read)) => {
+                while let Some((errand, next)) = self
+                    .outbox
+                    .fetches
+                    .errands
+                    .pop_front_if(|(_, next)| !complete(next, &read) || next.missing().is_none())
+                {
+                    self.run_errand(errand, next, fx);
+                }
+                let fetches = &mut self.outbox.fetches;
+                fetches.waiting.extend(fetches.errands.front().map(|_| Reader::Errands));
+            }
+            None => {}
+        }
+        self.start_fetches();
+    }
+
+    pub(super) fn take_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
+        let fetches = &mut self.outbox.fetches;
+        if fetches.errands.is_empty() {
+            if next.missing().is_none() {
+                return self.run_errand(errand, next, fx);
+            }
+            fetches.waiting.push_back(Reader::Errands);
+        }
+        fetches.errands.push_back((errand, next));
+        self.start_fetches();
+    }
+
+    fn run_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
+        let Some(queued) = next.into_queued() else { return self.drops.add("", DropReason::Damaged, 1) };
+        match errand {
+            Errand::Orphan { key, hops } => self.give_to_another(&key, &queued.message, hops, fx),
+            Errand::Stray => _ = self.give_back_to_group(&queued, fx),
+            Errand::Left(id) => {
+                if let Some(key) = self.group_key(&queued, fx) {
+                    self.outbox.request(&Request::Absent(&id, Change::Unsubscribe(&key)));
+                }
+            }
+        }
+    }
+
+    /// No member with a replicated session takes the work queue of a group now. Other members do, and it ends without any.
+    pub(super) fn answer_offer(&mut self, key: &str, fx: &impl Effects) {
+        let Some(group) = self.subscriptions.group(key, fx.interest()) else { return };
+        let can_take = group.eligible().all(|(member, _)| !member.place.is_log() && !member.is_absent);
+        if group.candidates.is_empty() {
+            self.outbox.extension(&Extension::Abandon(key));
+        } else if can_take && self.outbox.fetches.errands.is_empty() && fx.pressure() == Pressure::None {
+            self.outbox.extension(&Extension::Yield(key));
+        }
+    }
+}
+
+impl Delivery {
+    fn into_queued(self) -> Option<QueuedMessage> {
+        let Item { position, options, group, .. } = self.item;
+        Some(QueuedMessage { publication: Publication(position), message: self.message?, options, group })
+    }
+}

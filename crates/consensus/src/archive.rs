@@ -1,0 +1,74 @@
+//! A sparse index of the applied entries that the journal keeps for replicas that are behind.
+
+use std::collections::VecDeque;
+use std::ops::Range;
+
+use raft::eraftpb::Entry;
+use serde::{Deserialize, Serialize};
+
+use crate::journal::Location;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Archive {
+    /// The entry before the first one, and the last one.
+    pub base: u64,
+    pub last: u64,
+    /// Entries up to this one must not be sent, as a replica may not know their rules.
+    pub withheld: u64,
+    /// The first index of each term, and the term.
+    terms: VecDeque<(u64, u64)>,
+    spans: VecDeque<Span>,
+}
+
+/// Entries that are read together. Their records may have others too, and some that were replaced.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Span {
+    pub entries: Range<u64>,
+    pub records: Range<u64>,
+}
+
+impl Archive {
+    pub fn after(index: u64, term: u64) -> Archive {
+        Archive { base: index, last: index, terms: [(index, term)].into(), ..Archive::default() }
+    }
+
+    /// Adds the next entry. A span takes no further record once it has `span_bytes`.
+    pub fn push(&mut self, entry: &Entry, at: Location, span_bytes: u64) {
+        self.last = entry.index;
+        if self.term(entry.index) != entry.term {
+            self.terms.push_back((entry.index, entry.term));
+        }
+        match self.spans.back_mut() {
+            Some(span) if at.end == span.records.end || at.record < span.records.start + span_bytes => {
+                (span.entries.end, span.records.end) = (entry.index + 1, at.end);
+            }
+            _ => self
+                .spans
+                .push_back(Span { entries: entry.index..entry.index + 1, records: at.record..at.end }),
+        }
+    }
+
+    pub fn term(&self, index: u64) -> u64 {
+        self.terms.iter().rfind(|(first, _)| *first <= index).map_or(0, |(_, term)| *term)
+    }
+
+    pub fn span_of(&self, index: u64) -> Option<&Span> {
+        self.spans.get(self.spans.partition_point(|span| span.entries.end <= index))
+    }
+
+    /// The records of all entries.
+    pub fn records(&self) -> Option<Range<u64>> {
+        Some(self.spans.front()?.records.start..self.spans.back()?.records.end)
+    }
+
+    /// Forgets entries up to `index` while all have more bytes than `kept`.
+    pub fn trim(&mut self, index: u64, kept: u64) {
+        while self.base < index && self.records().is_some_and(|all| all.end - all.start > kept) {
+            self.base = index.min(self.spans[0].entries.end - 1);
+            self.spans.pop_front_if(|span| span.entries.end - 1 <= index);
+        }
+        while self.terms.get(1).is_some_and(|(first, _)| *first <= self.base) {
+            self.terms.pop_front();
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Blobs: bytes that stay in the journal while the machine has only their address (ADR 0033). An address counts the bytes that this
+//! replica has ever written. It differs between replicas, and does not change when files are compacted.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+/// Bytes for each bit of a [`Chunk`], and for a whole one.
+const GRAIN: u64 = 256;
+const CHUNK: u64 = GRAIN * 256;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Blob {
+    pub address: u64,
+    pub len: u32,
+    /// Its checksum, which also identifies it on other replicas.
+    pub sum: u64,
+}
+
+impl Blob {
+    pub fn new(address: u64, bytes: &[u8]) -> Blob {
+        Blob { address, len: bytes.len() as u32, sum: xxhash_rust::xxh3::xxh3_64(bytes) }
+    }
+
+    pub fn range(&self) -> Range<u64> {
+        self.address..self.address + u64::from(self.len)
+    }
+
+    pub fn matches(&self, bytes: &[u8]) -> bool {
+        *self == Blob::new(self.address, bytes)
+    }
+}
+
+/// Bytes in memory that the journal has too.
+#[derive(Clone, Copy, Debug)]
+pub struct Written<'a> {
+    pub bytes: &'a [u8],
+    pub address: u64,
+}
+
+impl Written<'_> {
+    /// The address of a slice of these bytes.
+    pub fn address_of(&self, part: &[u8]) -> u64 {
+        self.address + (part.as_ptr().addr() - self.bytes.as_ptr().addr()) as u64
+    }
+}
+
+/// The contents of some blobs, in their order. `None`: no replica has that one.
+pub type Contents = Vec<Option<Bytes>>;
+
+/// Bytes that can be encoded when some blobs have been read.
+pub struct Draft {
+    pub blobs: Vec<Blob>,
+    pub finish: Box<dyn FnOnce(Contents) -> Vec<u8> + Send>,
+}
+
+/// The parts of the journal that an image needs. It takes about a byte for each kilobyte, however many queues share a blob.
+#[derive(Default)]
+pub struct Live(BTreeMap<u64, Chunk>);
+
+/// The blobs that begin in one part of the journal.
+#[derive(Default)]
+struct Chunk {
+    grains: [u64; 4],
+    /// The end of the last one, which may be in a later chunk.
+    end: u64,
+}
+
+impl Live {
+    pub fn add(&mut self, blob: &Blob) {
+        let (chunk, offset) = (self.0.entry(blob.address / CHUNK).or_default(), blob.address % CHUNK);
+        for grain in offset / GRAIN..(offset + u64::from(blob.len)).min(CHUNK).div_ceil(GRAIN) {
+            chunk.grains[grain as usize / 64] |= 1 << (grain % 64);
+        }
+        chunk.end = chunk.end.max(blob.range().end);
+    }
+
+    /// Ranges in ascending order. Each blob is wholly in the last one that begins at its address or before.
+    pub(crate) fn extents(&self) -> Vec<Range<u64>> {
+        let mut extents: Vec<Range<u64>> = Vec::new();
+        for (number, chunk) in &self.0 {
+            let first = extents.len();
+            for grain in (0..CHUNK / GRAIN).filter(|n| chunk.grains[*n as usize / 64] >> (n % 64) & 1 == 1) {
+                let start = number * CHUNK + grain * GRAIN;
+                match extents[first..].last_mut() {
+                    Some(last) if last.end == start => last.end += GRAIN,
+                    _ => extents.push(start..start + GRAIN),
+                }
+            }
+            if let Some(last) = extents[first..].last_mut() {
+                last.end = chunk.end;
+            }
+        }
+        extents
+    }
+}
+
+pub(crate) fn total(extents: &[Range<u64>]) -> u64 {
+    extents.iter().map(|extent| extent.end - extent.start).sum()
+}
+
+/// Sorts ranges, and joins those that touch.
+pub(crate) fn merged(mut extents: Vec<Range<u64>>) -> Vec<Range<u64>> {
+    extents.sort_by_key(|extent| extent.start);
+    extents.dedup_by(|next, last| {
+        let touches = next.start <= last.end;
+        if touches {
+            last.end = last.end.max(next.end);
+        }
+        touches
+    });
+    extents
+}
+
+/// The extents of a snapshot: the address of each at its sender, and here. Without any, addresses stay as they are.
+#[derive(Default)]
+pub struct Moves(pub(crate) Vec<(u64, u64)>);
+
+impl Moves {
+    pub fn translate(&self, address: u64) -> u64 {
+        let earlier = &self.0[..self.0.partition_point(|(from, _)| *from <= address)];
+        earlier.last().map_or(address, |(from, to)| to.wrapping_add(address.wrapping_sub(*from)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::id::Dice;
+
+    #[test]
+    fn each_blob_is_whole_in_the_extent_that_its_address_selects() {
+        let (mut dice, mut live, mut end) = (Dice(1), Live::default(), 0);
+        let mut next = |_| {
+            let [gap, len] = [(); 2].map(|()| dice.within(1..19)).map(|bits| dice.within(1..1 << bits));
+            end += gap + len;
+            Blob { address: end - len, len: len as u32, sum: 0 }
+        };
+        let blobs: Vec<Blob> = (0..5_000).map(&mut next).collect();
+        blobs.iter().rev().for_each(|blob| live.add(blob));
+        let extents = live.extents();
+        for blob in &blobs {
+            let at = extents.partition_point(|extent| extent.start <= blob.address);
+            assert!(extents[at - 1].end >= blob.range().end, "{blob:?}");
+        }
+        assert!(total(&extents) <= blobs.iter().map(|blob| u64::from(blob.len) + 2 * GRAIN).sum());
+    }
+}

@@ -1,0 +1,74 @@
+//! A replica that is behind gets entries from the leader's disk, as long as these are fewer than a snapshot would be.
+
+use super::Group;
+use crate::archive::Span;
+use crate::{Machine, Now, Read};
+
+/// The log on disk may be so many times [`crate::Setup::log_bytes`] for a running replica, however small the state is. The log in
+/// memory is that part of it.
+const RUNNING_FACTOR: u64 = 8;
+/// Bytes of credit that can be saved.
+const BURST_BYTES: i64 = 8 << 20;
+
+/// A token bucket for the bytes that a leader sends from its disk. The growth of the log fills it too, so a replica always gains.
+#[derive(Default)]
+pub(super) struct Budget {
+    bytes: i64,
+    /// The time and the end of the journal at the last refill.
+    refilled: Option<(u64, u64)>,
+}
+
+impl Budget {
+    pub fn has_credit(&self) -> bool {
+        self.bytes >= 0
+    }
+
+    pub fn spend(&mut self, bytes: u64) {
+        self.bytes -= bytes as i64;
+    }
+
+    fn refill(&mut self, rate: Option<u64>, now: u64, end: u64) {
+        let (time, earlier) = self.refilled.replace((now, end)).unwrap_or((now, end));
+        let Some(rate) = rate else { return self.bytes = 0 };
+        let gain = rate.saturating_mul(now.saturating_sub(time)).div_ceil(1_000) + (end - earlier);
+        self.bytes = self.bytes.saturating_add_unsigned(gain).min(BURST_BYTES.max((rate / 10) as i64));
+    }
+}
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn send_archived(&mut self, now: Now) {
+        let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
+        leadership.budget.refill(self.setup.move_rate, now.at, self.journal.end);
+        leadership.spans.retain(|(ticket, span)| {
+            self.reads.done.remove(ticket).map(|records| engine.restore_span(span, &records)).is_none()
+        });
+        let group = Some(engine.group);
+        let follows = |node| self.peers.status(node, now.at).is_some_and(|s| s.group == group && !s.is_stuck);
+        for span in engine.send_archived(follows) {
+            let is_read = |(_, other): &(u64, Span)| other.entries.start == span.entries.start;
+            if leadership.budget.has_credit() && !leadership.spans.iter().any(is_read) {
+                leadership.budget.spend(span.records.end - span.records.start);
+                let ticket = self.reads.start(Read::Records(span.records.clone()), &mut self.journal);
+                leadership.spans.push((ticket, span));
+            }
+        }
+    }
+
+    /// Forgets the entries that all members have applied, and the oldest of too many others.
+    pub(super) fn trim_log(&mut self) {
+        let (size, unit, lacks_disk) = (self.machine.size(), self.setup.log_bytes, self.lacks_disk());
+        let Some(engine) = &mut self.engine else { return };
+        let snapshot = size.image + size.blobs.min(self.checkpoints.live_bytes_max(self.journal.end));
+        let [for_absent, for_running] = match lacks_disk {
+            true => [0, unit / RUNNING_FACTOR],
+            false => [unit, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
+        };
+        let by_all = self.peers.applied_by_all(engine.group).min(engine.matched_by_all());
+        engine.trim(by_all.max(engine.log().archive.withheld), 0);
+        if self.leadership.as_ref().is_none_or(|leadership| leadership.snapshots.is_empty()) {
+            engine.trim(self.peers.applied_by_running(engine.group), for_absent);
+        }
+        engine.trim(u64::MAX, for_running);
+        engine.unload(if engine.is_leader() { unit / RUNNING_FACTOR } else { 0 });
+    }
+}

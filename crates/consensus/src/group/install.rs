@@ -1,0 +1,169 @@
+//! A replica receives a snapshot. Its blobs go into the journal as they come, and the sender waits for the disk.
+
+use std::collections::VecDeque;
+
+use super::Group;
+use super::apply::Clock;
+use super::snapshots::PATIENCE_MS;
+use crate::engine::Engine;
+use crate::frame::{Frame, Part};
+use crate::id::ReplicaId;
+use crate::journal::Head;
+use crate::lineage::{Lineage, Prefix};
+use crate::log::Log;
+use crate::{Effect, Event, Machine, Moves, NodeKey, Now, Written, codec};
+
+pub(super) struct Incoming<L> {
+    from: NodeKey,
+    head: Head,
+    ancestors: Vec<Prefix>,
+    loader: L,
+    moves: Moves,
+    /// Of its first record.
+    pub address: u64,
+    /// The bytes that have come, and those of the whole. Format 1 does not tell these.
+    pub bytes: u64,
+    pub total: Option<u64>,
+    parts: u64,
+    /// The end of the journal behind each part that is not confirmed yet.
+    unconfirmed: VecDeque<u64>,
+    progress_at: u64,
+}
+
+impl<M: Machine, T> Group<M, T> {
+    pub(super) fn receive_part(&mut self, from: NodeKey, index: u64, number: u64, part: Part<'_>, now: Now) {
+        let is_next =
+            |it: &mut Incoming<M::Loader>| (it.from, it.head.index, it.parts) == (from, index, number);
+        let incoming = match (part, self.incoming.take_if(is_next)) {
+            (Part::BeginFormat1(head), _) if number == 0 => self.expect(from, head, Vec::new(), None),
+            (Part::Begin { head, ancestors, bytes }, _) if number == 0 => {
+                self.expect(from, head, ancestors, Some(bytes))
+            }
+            (Part::Extents(extents), Some(mut incoming)) => {
+                let mut record = Vec::with_capacity(extents.iter().map(|(_, bytes)| bytes.0.len()).sum());
+                for (address, bytes) in extents {
+                    incoming.moves.0.push((address, self.journal.next_blob() + record.len() as u64));
+                    record.extend_from_slice(bytes.0);
+                }
+                incoming.bytes += record.len() as u64;
+                self.journal.append_blobs(record, &mut self.out);
+                Some(incoming)
+            }
+            (Part::Piece(piece), Some(mut incoming)) => {
+                self.load_piece(&mut incoming, piece.0).then_some(incoming)
+            }
+            (Part::End { leader, term }, Some(incoming)) => return self.install(incoming, leader, term, now),
+            _ => None,
+        };
+        if let Some(mut incoming) = incoming {
+            self.journal.sync_up_to(self.journal.end, now.at, &mut self.out);
+            incoming.unconfirmed.push_back(self.journal.end);
+            self.incoming = Some(Incoming { parts: number + 1, progress_at: now.at, ..incoming });
+        }
+    }
+
+    fn expect(
+        &mut self,
+        from: NodeKey,
+        head: Head,
+        ancestors: Vec<Prefix>,
+        total: Option<u64>,
+    ) -> Option<Incoming<M::Loader>> {
+        if Some(head.group) < self.id() || self.checkpoints.is_required() {
+            return None;
+        }
+        if self.engine.is_none() && self.journal.is_used {
+            // It has the rest of an earlier attempt.
+            self.clear_journal();
+        }
+        if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
+            let is_obsolete = Some(head.group) == self.id()
+                && head.index > self.applied()
+                && !self.is_contradicted_by(&head);
+            if is_obsolete && self.snapshot_fits(bytes, self.room.journal_bytes) {
+                self.discard(Event::Discarded);
+            }
+            self.unfit_snapshot = Some(bytes);
+            return None;
+        }
+        self.unfit_snapshot = None;
+        let (loader, address) = (self.machine.loader(), self.journal.end);
+        let (moves, bytes, parts, unconfirmed, progress_at) = Default::default();
+        Some(Incoming {
+            from,
+            head,
+            ancestors,
+            loader,
+            moves,
+            address,
+            bytes,
+            total,
+            parts,
+            unconfirmed,
+            progress_at,
+        })
+    }
+
+    /// Returns false if the piece is malformed.
+    fn load_piece(&mut self, incoming: &mut Incoming<M::Loader>, bytes: &[u8]) -> bool {
+        incoming.bytes += bytes.len() as u64;
+        if incoming.total.is_some() {
+            return M::load(&mut incoming.loader, bytes, &incoming.moves);
+        }
+        let piece = Written { bytes, address: self.journal.next_blob() };
+        self.journal.append_blobs(bytes.to_vec(), &mut self.out);
+        M::load_format_1(&mut incoming.loader, piece)
+    }
+
+    /// Confirms the parts that are on disk, and gives up a snapshot that does not go on.
+    pub(super) fn confirm_parts(&mut self, now: Now) {
+        let Some(incoming) = &mut self.incoming else { return };
+        let before = incoming.unconfirmed.len();
+        incoming.unconfirmed.retain(|end| !self.journal.is_synced(*end));
+        let left = incoming.unconfirmed.len();
+        // A slow disk must not make the sender begin anew.
+        if left < before
+            || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.room.is_writable)
+        {
+            let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
+            self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));
+            incoming.progress_at = now.at;
+        }
+        self.incoming.take_if(|incoming| now.at >= incoming.progress_at + PATIENCE_MS);
+    }
+
+    fn install(&mut self, incoming: Incoming<M::Loader>, leader: ReplicaId, term: u64, now: Now) {
+        let Incoming { head, ancestors, loader, bytes, .. } = incoming;
+        if self.is_contradicted_by(&head) {
+            return self.diverge(now);
+        }
+        let is_sequel = Some(head.group) == self.id();
+        if Some(head.group) > self.id() {
+            let mut engine = Engine::new(head.group, self.replica, Log::default(), 0);
+            if !engine.restore(&head, leader, term) {
+                return;
+            }
+            let applied = self.engine.as_ref().map(|own| Prefix(own.group, own.last_applied()));
+            if let Some(fork) = applied.and_then(|applied| self.lineage.fork(applied, head.group, &ancestors))
+            {
+                self.set_aside(fork);
+                self.out.push(Effect::Event(Event::Merged));
+            }
+            (self.engine, self.own_term) = (Some(engine), 0);
+        } else if !self
+            .engine
+            .as_mut()
+            .is_some_and(|e| e.group == head.group && e.restore(&head, leader, term))
+        {
+            return;
+        }
+        (self.leadership, self.lineage) = (None, Lineage { ancestors, founding: None });
+        self.machine.install(loader);
+        self.clock = Clock::new(head.index, head.ledger.time.time, now);
+        self.ledger = head.ledger;
+        self.proposals.confirm(self.ledger.count(self.setup.node, self.setup.run), now.at);
+        self.proposals.push_salvaged();
+        self.checkpoints.require(now);
+        self.out.push(Effect::Event(Event::Installed { bytes, is_sequel }));
+    }
+}

@@ -1,0 +1,58 @@
+//! The earlier generations of a log. If one history replaces another, they tell which part of that one has to be imported (ADR 0034).
+
+use serde::{Deserialize, Serialize};
+
+use crate::NodeKey;
+use crate::id::GroupId;
+
+const ANCESTORS_MAX: usize = 64;
+
+/// The beginning of the part of a history that another one lacks. The default is all of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    /// The last entry that both have.
+    pub index: u64,
+    /// The blobs of later entries have this address or a higher one.
+    pub address: u64,
+}
+
+/// A log up to the entry with this term and index.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Prefix(pub GroupId, pub (u64, u64));
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Lineage {
+    /// The logs that this one continues, the oldest first. Format 1 does not tell them.
+    pub ancestors: Vec<Prefix>,
+    pub founding: Option<Founding>,
+}
+
+/// This replica has founded its generation.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct Founding {
+    /// The entries that were committed by then.
+    pub committed: Prefix,
+    pub address: u64,
+    /// The other one of two nodes, until it is back or removed.
+    pub without: Option<NodeKey>,
+}
+
+impl Lineage {
+    pub fn found(&mut self, parent: Prefix, founding: Founding) {
+        self.ancestors.push(parent);
+        self.ancestors.drain(..self.ancestors.len().saturating_sub(ANCESTORS_MAX));
+        self.founding = Some(founding);
+    }
+
+    /// `None` if the history `group` with these ancestors has all that is `applied` here.
+    pub fn fork(&self, applied: Prefix, group: GroupId, ancestors: &[Prefix]) -> Option<Fork> {
+        let includes = |Prefix(own, (term, index))| {
+            ancestors.iter().any(|Prefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
+        };
+        // With format 1 only the longest log founds a generation.
+        let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;
+        let shared = self.founding.filter(|founding| includes(founding.committed));
+        let fork = shared.map(|founding| Fork { index: founding.committed.1.1, address: founding.address });
+        (!includes(applied) && !is_of_format_1).then(|| fork.unwrap_or_default())
+    }
+}

@@ -1,0 +1,115 @@
+//! A journal that another history has replaced waits in `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its
+//! [`Fork`]. This thread proposes its contents, and removes it when all are applied. After a crash it begins anew (ADR 0034).
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+use std::{io, thread};
+
+use consensus::{Blob, Bytes, Effect, Fork};
+use tokio::sync::oneshot;
+
+use super::ReplicaMessage;
+use super::journal::{Tell, new_backup, recover};
+use crate::shard::message::Reply;
+
+const DIR: &str = "replica.import";
+/// Pauses while the log takes no import, and after an error.
+const ASK_EVERY: Duration = Duration::from_millis(50);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
+/// Messages of a running import.
+#[derive(Clone, Copy, Debug)]
+pub struct Progress {
+    pub done: u64,
+    pub total: u64,
+}
+
+pub(super) fn set_aside(journal: &Path, Fork { index, address }: Fork) -> io::Result<()> {
+    let all = journal.with_file_name(DIR);
+    let new = all.join("new");
+    if new.exists() {
+        fs::remove_dir_all(&new)?;
+    }
+    store::segments::link(journal, &new)?;
+    fs::rename(new, all.join(format!("{}-{index}-{address}", platform::Clock::epoch().0)))?;
+    all.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
+}
+
+/// `wake` signals a new journal.
+pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &Tell) {
+    loop {
+        while let Some((dir, fork)) = oldest(data_dir) {
+            match import(data_dir, &dir, fork, tell) {
+                Ok(()) => tell(ReplicaMessage::ImportProgress(None)),
+                Err(error) => {
+                    tracing::warn!(%error, "the import of earlier sessions of this node is interrupted, trying again");
+                    thread::sleep(RETRY_AFTER);
+                }
+            }
+        }
+        if wake.recv().is_err() {
+            return;
+        }
+    }
+}
+
+fn oldest(data_dir: &Path) -> Option<(PathBuf, Fork)> {
+    let journal = |entry: fs::DirEntry| {
+        let name = entry.file_name();
+        let (index, address) = name.to_str()?.split_once('-')?.1.split_once('-')?;
+        Some((entry.path(), Fork { index: index.parse().ok()?, address: address.parse().ok()? }))
+    };
+    fs::read_dir(data_dir.join(DIR)).ok()?.flatten().filter_map(journal).min_by(|a, b| a.0.cmp(&b.0))
+}
+
+fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()> {
+    tell(ReplicaMessage::ImportProgress(Some(Progress { done: 0, total: 0 })));
+    let keep = || store::segments::link(dir, &new_backup(data_dir)?.join("replica"));
+    let (mut segments, mut recovery) = recover(dir, 1, keep)?;
+    let mut import = recovery.final_state().import(fork, ask(tell, ReplicaMessage::BeginImport)?);
+    for effect in recovery.take_effects() {
+        if let Effect::Append(address, record) = effect {
+            segments.append(address, &record);
+        }
+    }
+    segments.sync()?;
+    drop(recovery);
+    let (mut messages, mut damaged) = (0, 0);
+    while let Some(draft) = import.next() {
+        let read = segments.catalog.read(&draft.blobs.iter().map(Blob::range).collect::<Vec<_>>())?;
+        let contents: Vec<_> = draft
+            .blobs
+            .iter()
+            .zip(read)
+            .map(|(blob, bytes)| blob.matches(&bytes).then(|| Bytes::from(bytes)))
+            .collect();
+        messages += contents.len();
+        damaged += contents.iter().filter(|bytes| bytes.is_none()).count();
+        let proposal = (draft.finish)(contents);
+        ask(tell, |reply| ReplicaMessage::Import(proposal.clone(), reply))?;
+        tell(ReplicaMessage::ImportProgress(Some(Progress { done: import.done, total: import.total })));
+    }
+    if damaged > 0 {
+        tracing::error!(
+            damaged,
+            "messages of earlier sessions of this node are damaged, and are not imported"
+        );
+    }
+    tracing::info!(messages = messages - damaged, "the earlier sessions of this node are imported");
+    segments.clear()?;
+    fs::remove_dir_all(dir)
+}
+
+/// Asks until the log is ready for it.
+fn ask<T>(tell: &Tell, question: impl Fn(Reply<Option<T>>) -> ReplicaMessage) -> io::Result<T> {
+    loop {
+        let (reply, answer) = oneshot::channel();
+        tell(question(reply));
+        match answer.blocking_recv().map_err(|_| io::Error::other("the node stops or changes its cluster"))? {
+            Some(answer) => return Ok(answer),
+            None => thread::sleep(ASK_EVERY),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Converts a journal of format 1 at a start. The old files move to `data/backup`, so that the old release cannot vote with them.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+
+use broker::replicated::Sessions;
+use consensus::{Conversion, Effect};
+use store::segments::{Catalog, Segments, format_1};
+
+use super::{DIR, checkpoints, new_backup, random, stamp};
+
+/// After a crash at any step the next call begins anew or completes it.
+pub(super) fn run(data_dir: &Path) -> io::Result<()> {
+    let dir = data_dir.join(DIR);
+    let new = dir.with_extension("new");
+    if format_1::exists(&dir)? {
+        if new.exists() {
+            fs::remove_dir_all(&new)?;
+        }
+        convert(&dir, &new).inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
+        let backup = new_backup(data_dir)?;
+        stamp::remove(&dir);
+        fs::rename(&dir, backup.join(DIR))?;
+        tracing::warn!(old_files = %backup.display(), "the replicated sessions are converted to format 2");
+    }
+    if new.exists() && !dir.exists() {
+        fs::rename(&new, &dir)?;
+        File::open(data_dir)?.sync_all()?;
+    }
+    Ok(())
+}
+
+fn convert(from: &Path, to: &Path) -> io::Result<()> {
+    let mut conversion = Conversion::default();
+    let is_torn = format_1::read(from, |number, record| conversion.record(number, record))?;
+    let Some(effects) = conversion.finish(Sessions::new(1, random()), is_torn || stamp::is_copy(from)) else {
+        tracing::error!(
+            "the journal of format 1 has no intact checkpoint: this node begins without replicated sessions"
+        );
+        return Ok(());
+    };
+    let (mut segments, mut checkpoint) = (Segments::open(Arc::new(Catalog::open(to)?), random())?, None);
+    for effect in effects {
+        match effect {
+            Effect::Append(address, record) => segments.append(address, &record),
+            Effect::Checkpoint(_, step) => checkpoints::write(&segments.catalog, &mut checkpoint, &step)?,
+            _ => {}
+        }
+        if segments.is_full() {
+            segments.sync()?;
+        }
+    }
+    segments.sync()
+}

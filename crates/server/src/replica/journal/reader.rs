@@ -1,0 +1,55 @@
+//! The thread that reads the journal, for consumers and for nodes that catch up.
+
+use std::ops::Range;
+use std::sync::mpsc::Receiver;
+use std::time::Duration;
+use std::{io, slice, thread};
+
+use consensus::{Bytes, Effect, Read};
+use store::segments::Catalog;
+
+use super::Tell;
+use crate::replica::ReplicaMessage;
+
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Attempts after which an error of the medium counts as damage. Other errors, such as too many open files, never do.
+const ATTEMPTS: u32 = 25;
+
+pub(super) fn run(catalog: &Catalog, inbox: Receiver<Effect>, tell: &Tell) {
+    for effect in inbox {
+        match effect {
+            Effect::Read(ticket, Read::Bytes(ranges)) => {
+                tell(ReplicaMessage::WasRead(ticket, read(catalog, &ranges)))
+            }
+            Effect::Read(ticket, Read::Records(range)) => {
+                let mut records = Vec::new();
+                // A node that needs unreadable records gets a snapshot.
+                let _ = catalog.scan(range, |_, record| records.push(Bytes::copy_from_slice(record)));
+                tell(ReplicaMessage::WasRead(ticket, records));
+            }
+            // Without the repair the next read asks the other nodes again.
+            Effect::Repair(address, bytes) => _ = catalog.repair(address, &bytes),
+            _ => {}
+        }
+    }
+}
+
+fn read(catalog: &Catalog, ranges: &[Range<u64>]) -> Vec<Bytes> {
+    let is_of_medium = |error: &io::Error| error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error());
+    for attempt in 1.. {
+        match catalog.read(ranges) {
+            Ok(all) => return all.into_iter().map(Bytes::from).collect(),
+            Err(error) if attempt >= ATTEMPTS && is_of_medium(&error) => break,
+            Err(error) if attempt == 1 => {
+                tracing::error!(%error, "queued messages cannot be read, trying again")
+            }
+            Err(_) => {}
+        }
+        thread::sleep(RETRY_AFTER);
+    }
+    let one = |range: &Range<u64>| {
+        let zeros = || vec![0; (range.end - range.start) as usize];
+        catalog.read(slice::from_ref(range)).ok().and_then(|mut all| all.pop()).unwrap_or_else(zeros).into()
+    };
+    ranges.iter().map(one).collect()
+}

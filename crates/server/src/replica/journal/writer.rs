@@ -1,0 +1,184 @@
+//! The thread that appends to the journal, and watches the room on its disk. One sync serves all records that have gathered.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::{Duration, Instant};
+use std::{fs, io, thread};
+
+use consensus::{Bytes, Effect, Room};
+use parking_lot::Mutex;
+use store::segments::Segments;
+
+use super::{DIR, DiskState, Job, Tell, checkpoints, reader, spawn, stamp};
+use crate::replica::{ReplicaMessage, imports};
+
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+const STAMP_EVERY: Duration = Duration::from_secs(1);
+/// Bytes of records after which the free space is looked at sooner.
+const LOOK_BYTES: usize = 1 << 20;
+/// See [`Room::disk_reserve`]. It is a tenth of a small disk.
+const RESERVE_BYTES: u64 = 128 << 20;
+/// A file of this size is deleted when other programs have filled the disk, so that consumers can still take their messages.
+const BALLAST: &str = "replica.ballast";
+const BALLAST_BYTES: u64 = 8 << 20;
+
+/// The threads that the writer speaks to.
+struct Others {
+    replica: Tell,
+    checkpoints: Sender<Job>,
+    imports: Sender<()>,
+}
+
+impl Others {
+    /// Waits until no other thread changes files.
+    fn settle(&self) {
+        let (done, is_done) = mpsc::channel();
+        let _ = self.checkpoints.send(Job::Barrier(Box::new(move || _ = done.send(()))));
+        let _ = is_done.recv();
+    }
+}
+
+pub(super) struct Writer {
+    segments: Segments,
+    data_dir: PathBuf,
+    state: Arc<Mutex<DiskState>>,
+    /// Written since the last look at the free space.
+    unseen_bytes: usize,
+    stamp_at: Instant,
+    /// This process has synced, and has appended since.
+    has_synced: bool,
+    has_appended: bool,
+}
+
+impl Writer {
+    pub fn new(segments: Segments, data_dir: &Path, state: Arc<Mutex<DiskState>>) -> Writer {
+        let writer = Writer {
+            segments,
+            data_dir: data_dir.to_owned(),
+            state,
+            unseen_bytes: 0,
+            stamp_at: Instant::now(),
+            has_synced: false,
+            has_appended: false,
+        };
+        writer.measure();
+        writer
+    }
+
+    /// Starts all threads. Returns the inboxes of this one and of the reader.
+    pub fn start(self, tell: &Tell) -> io::Result<(Sender<Vec<Job>>, Sender<Effect>)> {
+        let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
+        let reader = spawn("journal-read", move |inbox| reader::run(&catalog, inbox, &replica))?;
+        let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
+        let checkpoints = spawn("checkpoint", move |inbox| checkpoints::run(&catalog, &inbox, &replica))?;
+        let (data_dir, replica) = (self.data_dir.clone(), tell.clone());
+        let imports = spawn("import", move |wake| imports::run(&data_dir, &wake, &replica))?;
+        let others = Others { replica: tell.clone(), checkpoints, imports };
+        Ok((spawn("journal", move |inbox| self.run(&inbox, &others))?, reader))
+    }
+
+    fn run(mut self, inbox: &Receiver<Vec<Job>>, others: &Others) {
+        let mut look_at = Instant::now();
+        loop {
+            match inbox.recv_timeout(LOOK_EVERY) {
+                Ok(mut jobs) => {
+                    jobs.extend(inbox.try_iter().flatten());
+                    self.work(jobs, others);
+                }
+                Err(mpsc::RecvTimeoutError::Timeout) => {
+                    self.persist(|segments| segments.catalog.remove_spare_files())
+                }
+                Err(mpsc::RecvTimeoutError::Disconnected) => return,
+            }
+            if Instant::now() >= look_at || self.unseen_bytes >= LOOK_BYTES {
+                (look_at, self.unseen_bytes) = (Instant::now() + LOOK_EVERY, 0);
+                self.look();
+            }
+        }
+    }
+
+    /// Gives spare files back while the disk is short, and keeps the ballast while it is not.
+    fn look(&mut self) {
+        let (Room { disk_free, disk_reserve, .. }, ballast) = (self.measure(), self.data_dir.join(BALLAST));
+        if disk_free < 2 * disk_reserve {
+            self.persist(|segments| segments.catalog.remove_spare_files());
+            self.measure();
+        } else if let Ok(file) = fs::File::create_new(&ballast) {
+            let bytes = BALLAST_BYTES.min(disk_reserve / 2);
+            // Some file systems cannot do that. They have no ballast then.
+            let _ = rustix::fs::fallocate(&file, rustix::fs::FallocateFlags::empty(), 0, bytes);
+        }
+    }
+
+    /// The ballast counts as free, as it goes when a write needs its room.
+    fn measure(&self) -> Room {
+        let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
+        let room = rustix::fs::statvfs(&self.data_dir).map_or(Room::default(), |disk| Room {
+            disk_free: disk.f_bavail * disk.f_frsize + ballast,
+            disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
+            ..Room::default()
+        });
+        let room = Room { journal_bytes: self.segments.catalog.bytes(), ..room };
+        self.state.lock().room = room;
+        room
+    }
+
+    fn work(&mut self, jobs: Vec<Job>, others: &Others) {
+        let (mut synced, dir) = (None, |own: &Writer| own.data_dir.join(DIR));
+        for job in jobs {
+            match job {
+                Job::Effect(Effect::Append(address, record)) => {
+                    self.unseen_bytes += record.iter().map(Bytes::len).sum::<usize>();
+                    self.segments.append(address, &record);
+                    self.has_appended |= self.has_synced;
+                }
+                Job::Effect(Effect::Sync(address)) => synced = Some(address),
+                Job::Effect(Effect::SetAside(fork)) => {
+                    others.settle();
+                    self.persist(Segments::sync);
+                    self.segments.close();
+                    let dir = dir(self);
+                    self.persist(|_| imports::set_aside(&dir, fork));
+                    let _ = others.imports.send(());
+                }
+                Job::Effect(Effect::Clear) => {
+                    others.settle();
+                    self.persist(Segments::clear);
+                }
+                other => _ = others.checkpoints.send(other),
+            }
+            if self.segments.is_full() {
+                self.persist(Segments::sync);
+            }
+        }
+        let Some(address) = synced else { return self.persist(Segments::write) };
+        self.persist(Segments::sync);
+        self.has_synced = true;
+        (others.replica)(ReplicaMessage::Synced(address));
+        // A replica that began with a copy has its new id on disk before it writes anything else.
+        if self.has_appended && Instant::now() >= self.stamp_at {
+            self.stamp_at = Instant::now() + STAMP_EVERY;
+            // Without a stamp only the other nodes can recognise a copy.
+            let _ = stamp::renew(&self.data_dir.join(DIR));
+        }
+    }
+
+    /// Tries until the disk does it.
+    fn persist(&mut self, action: impl Fn(&mut Segments) -> io::Result<()>) {
+        while let Err(error) = action(&mut self.segments) {
+            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+            if is_full && fs::remove_file(self.data_dir.join(BALLAST)).is_ok() {
+                continue;
+            }
+            if self.state.lock().error.replace(error.to_string()).is_none() {
+                tracing::error!(%error, "the journal of replicated sessions cannot be written, trying again");
+            }
+            thread::sleep(RETRY_AFTER);
+        }
+        if self.state.lock().error.take().is_some() {
+            tracing::warn!("the journal of replicated sessions is written again");
+        }
+    }
+}

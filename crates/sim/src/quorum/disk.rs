@@ -1,0 +1,117 @@
+//! The journal of a host. Bytes that the replica has given up become zeros at once, so that any later use of them shows.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use broker::replicated::Sessions;
+use consensus::{Bytes, Checkpoint, Fork, RECORD_HEADER_BYTES, Read, Recovery};
+
+#[derive(Clone, Default)]
+pub(super) struct Disk {
+    bytes: Vec<u8>,
+    /// The intact records: the address of each, and that of the next one.
+    pub records: BTreeMap<u64, u64>,
+    /// Records before this address have been given up.
+    pub collected: u64,
+    checkpoint: Vec<Vec<u8>>,
+    unfinished: Vec<Vec<u8>>,
+    /// The records before this address survive a power cut.
+    pub synced: u64,
+    /// Something unreadable follows the last record.
+    pub is_torn: bool,
+    /// The node can tell that these are not the files which it has written.
+    pub is_copy: bool,
+    pub busy_until: u64,
+    /// Journals that wait for their import.
+    pub set_aside: Vec<(Disk, Fork)>,
+}
+
+impl Disk {
+    pub fn recover(&mut self, seed: u64) -> Recovery<Sessions> {
+        // Opening the journal syncs it.
+        self.synced = self.records.last_key_value().map_or(self.collected, |(_, end)| *end);
+        let mut recovery = Recovery::new(Sessions::new(1, seed), self.synced);
+        if !self.checkpoint.is_empty() {
+            let first =
+                recovery.checkpoint(self.checkpoint.iter().cloned()).expect("the checkpoint is intact");
+            for (address, end) in self.records.range(first..) {
+                recovery.record(*address, &self.bytes[contents(*address, *end)]);
+            }
+        }
+        recovery.finish(self.synced);
+        if self.is_torn {
+            recovery.torn();
+        }
+        if self.is_copy {
+            recovery.copied();
+        }
+        recovery
+    }
+
+    pub fn append(&mut self, address: u64, record: &[Bytes]) {
+        assert!(self.records.last_key_value().is_none_or(|(_, end)| *end <= address));
+        self.bytes.resize((address + RECORD_HEADER_BYTES) as usize, 0);
+        record.iter().for_each(|piece| self.bytes.extend_from_slice(piece));
+        self.records.insert(address, self.bytes.len() as u64);
+    }
+
+    pub fn read(&self, read: &Read) -> Vec<Bytes> {
+        let copy = |Range { start, end }: Range<usize>| {
+            let mut bytes = self.bytes.get(start..end.min(self.bytes.len())).unwrap_or_default().to_vec();
+            bytes.resize(end - start, 0);
+            bytes.into()
+        };
+        match read {
+            Read::Bytes(ranges) => {
+                ranges.iter().map(|range| copy(range.start as usize..range.end as usize)).collect()
+            }
+            Read::Records(range) => {
+                self.records.range(range.clone()).map(|(at, end)| copy(contents(*at, *end))).collect()
+            }
+        }
+    }
+
+    pub fn repair(&mut self, address: u64, bytes: &[u8]) {
+        self.bytes.iter_mut().skip(address as usize).zip(bytes).for_each(|(old, new)| *old = *new);
+    }
+
+    pub fn write_checkpoint(&mut self, step: Checkpoint) {
+        match step {
+            Checkpoint::Begin(piece) => self.unfinished = vec![piece],
+            Checkpoint::Piece(piece) => self.unfinished.push(piece),
+            Checkpoint::End { before, live } => {
+                self.checkpoint = std::mem::take(&mut self.unfinished);
+                (self.records, self.collected) =
+                    (self.records.split_off(&before), self.collected.max(before));
+                let ends = live.iter().map(|extent| extent.start.min(before)).chain([before]);
+                [0].into_iter()
+                    .chain(live.iter().map(|extent| extent.end))
+                    .zip(ends)
+                    .for_each(|(a, b)| self.erase(a..b));
+            }
+        }
+    }
+
+    pub fn lose_record(&mut self, address: u64) {
+        if let Some(end) = self.records.remove(&address) {
+            self.erase(address..end);
+        }
+    }
+
+    pub fn erase(&mut self, Range { start, end }: Range<u64>) {
+        let end = self.bytes.len().min(end as usize);
+        self.bytes.get_mut(start as usize..end).unwrap_or_default().fill(0);
+    }
+
+    pub fn clear(&mut self) {
+        *self = Disk {
+            busy_until: self.busy_until,
+            set_aside: std::mem::take(&mut self.set_aside),
+            ..Disk::default()
+        };
+    }
+}
+
+fn contents(address: u64, end: u64) -> Range<usize> {
+    (address + RECORD_HEADER_BYTES) as usize..end as usize
+}

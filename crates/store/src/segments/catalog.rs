@@ -1,0 +1,181 @@
+//! The files of a journal by their addresses. The threads that write, read and compact share it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind};
+use std::ops::Range;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use parking_lot::{Mutex, RwLock};
+
+use super::SEGMENT_BYTES;
+
+/// Obsolete segments that are kept to be written over.
+const SPARE_FILES: usize = 5;
+
+pub struct Catalog {
+    pub(super) dir: PathBuf,
+    /// By their first addresses.
+    pub(super) files: Mutex<BTreeMap<u64, Entry>>,
+    spare: Mutex<Vec<PathBuf>>,
+    /// Held by readers, so that no file goes while they use it.
+    pub(super) reading: RwLock<()>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Entry {
+    pub start: u64,
+    pub end: u64,
+    /// `None`: the file is packed.
+    pub salt: Option<u64>,
+    pub bytes: u64,
+}
+
+impl Catalog {
+    /// Lists the files, and removes those that a crash has left over. Nothing is created.
+    pub fn open(dir: &Path) -> io::Result<Catalog> {
+        let (files, spare, reading) = Default::default();
+        let (catalog, mut found) = (Catalog { dir: dir.to_owned(), files, spare, reading }, Vec::new());
+        for name in names(dir)? {
+            let (path, mut parts) = (dir.join(&name), name.split('-'));
+            let (kind, bytes) = (parts.next(), fs::metadata(&path)?.len());
+            match (kind, [(); 2].map(|()| u64::from_str_radix(parts.next()?, 16).ok())) {
+                (Some("log"), [Some(start), salt @ Some(_)]) => {
+                    found.push(Entry { start, end: start.saturating_add(bytes), salt, bytes })
+                }
+                (Some("packed"), [Some(start), Some(end)]) => {
+                    found.push(Entry { start, end, salt: None, bytes })
+                }
+                (Some("spare" | "new"), _) => remove(&path)?,
+                _ => {}
+            }
+        }
+        found.sort_by_key(|entry| (entry.start, entry.salt.is_some(), Reverse(entry.end)));
+        let mut packed_end = 0;
+        for entry in found {
+            if entry.start < packed_end {
+                remove(&catalog.path(entry))?;
+                continue;
+            }
+            packed_end = if entry.salt.is_none() { entry.end } else { 0 };
+            catalog.push(entry);
+        }
+        Ok(catalog)
+    }
+
+    pub(super) fn path(&self, Entry { start, end, salt, .. }: Entry) -> PathBuf {
+        let (kind, second) = salt.map_or(("packed", end), |salt| ("log", salt));
+        self.dir.join(format!("{kind}-{start:016x}-{second:016x}"))
+    }
+
+    /// Adds or updates the last file. The one before it may have stale bytes at its end.
+    pub(super) fn push(&self, entry: Entry) {
+        let mut files = self.files.lock();
+        if let Some((_, before)) = files.range_mut(..entry.start).next_back() {
+            before.end = before.end.min(entry.start);
+        }
+        files.insert(entry.start, entry);
+    }
+
+    /// The files that have a part of a range.
+    pub(super) fn covering(&self, range: &Range<u64>) -> Vec<Entry> {
+        let files = self.files.lock();
+        let earlier = files.range(..range.end).rev().map(|(_, entry)| *entry);
+        let mut found: Vec<Entry> = earlier.take_while(|entry| entry.end > range.start).collect();
+        found.reverse();
+        found
+    }
+
+    /// The size of all files.
+    pub fn bytes(&self) -> u64 {
+        let checkpoints = super::checkpoint::COPIES.iter().flat_map(|name| fs::metadata(self.dir.join(name)));
+        let others =
+            checkpoints.map(|file| file.len()).sum::<u64>() + self.spare.lock().len() as u64 * SEGMENT_BYTES;
+        others + self.files.lock().values().map(|entry| entry.bytes).sum::<u64>()
+    }
+
+    /// Opens the next segment, in a spare file if there is one.
+    pub(super) fn create(&self, start: u64, salt: u64) -> io::Result<(File, Entry)> {
+        crate::create_private_folder(&self.dir)?;
+        let without_records = self.files.lock().get(&start).copied();
+        if let Some(entry) = without_records {
+            remove(&self.path(entry))?;
+            self.sync_names()?;
+        }
+        let entry = Entry { start, end: start, salt: Some(salt), bytes: 0 };
+        let (path, spare) = (self.path(entry), self.spare.lock().pop());
+        // A backup may have a link to the file. It cannot get one after the renaming.
+        if spare.is_some_and(|spare| fs::rename(spare, &path).is_ok()) && fs::metadata(&path)?.nlink() > 1 {
+            remove(&path)?;
+        }
+        let file = OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path)?;
+        let bytes = file.metadata()?.len();
+        Ok((file, Entry { bytes, ..entry }))
+    }
+
+    /// Gives up a file that is not in the list any more.
+    pub(super) fn retire(&self, entry: Entry) -> io::Result<()> {
+        let is_usual = entry.salt.is_some() && (SEGMENT_BYTES..2 * SEGMENT_BYTES).contains(&entry.bytes);
+        let (path, spare) = (self.path(entry), self.dir.join(format!("spare-{:016x}", entry.start)));
+        if is_usual && self.spare.lock().len() < SPARE_FILES && fs::rename(&path, &spare).is_ok() {
+            self.spare.lock().push(spare);
+            return Ok(());
+        }
+        remove(&path)
+    }
+
+    pub fn remove_spare_files(&self) -> io::Result<()> {
+        let spare = std::mem::take(&mut *self.spare.lock());
+        spare.iter().try_for_each(|path| remove(path))
+    }
+
+    /// Removes all files. The checkpoint goes first, as it must not outlast its records.
+    pub(super) fn clear(&self) -> io::Result<()> {
+        if !self.dir.exists() {
+            return Ok(());
+        }
+        super::checkpoint::COPIES.iter().try_for_each(|name| remove(&self.dir.join(name)))?;
+        self.sync_names()?;
+        let files = std::mem::take(&mut *self.files.lock());
+        files.into_values().try_for_each(|entry| remove(&self.path(entry)))?;
+        self.remove_spare_files()?;
+        self.sync_names()
+    }
+
+    pub(super) fn sync_names(&self) -> io::Result<()> {
+        self.dir.ancestors().take(2).try_for_each(|dir| File::open(dir)?.sync_all())
+    }
+}
+
+/// Makes the directory `to` with links to the files of a journal. It fails if one is removed or renamed meanwhile.
+pub fn link(from: &Path, to: &Path) -> io::Result<()> {
+    crate::create_private_folder(to)?;
+    for name in names(from)?.iter().filter(|name| !name.starts_with("spare-") && !name.starts_with("new-")) {
+        let (from, to) = (from.join(name), to.join(name));
+        if fs::hard_link(&from, &to).is_err() {
+            fs::copy(&from, &to)?;
+            File::open(&to)?.sync_all()?;
+            // A file is renamed before it is written over.
+            fs::metadata(&from)?;
+        }
+    }
+    File::open(to)?.sync_all()
+}
+
+pub(super) fn names(dir: &Path) -> io::Result<Vec<String>> {
+    let entries: Vec<fs::DirEntry> =
+        if dir.try_exists()? { fs::read_dir(dir)?.collect::<io::Result<_>>()? } else { Vec::new() };
+    let files = entries.into_iter().filter(|entry| !entry.path().is_dir());
+    Ok(files.filter_map(|entry| entry.file_name().into_string().ok()).collect())
+}
+
+pub(super) fn create_new(path: &Path) -> io::Result<File> {
+    remove(path)?;
+    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
+}
+
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    fs::remove_file(path).or_else(|e| if e.kind() == ErrorKind::NotFound { Ok(()) } else { Err(e) })
+}

@@ -1,0 +1,101 @@
+//! The checkpoint of a journal, in two equal files. Each has records that are numbered from 1, and an end mark.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::PathBuf;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use super::catalog::{Catalog, create_new, remove};
+use super::reader::record_at;
+use super::record::{self, HEADER_BYTES};
+
+pub(super) const COPIES: [&str; 2] = ["checkpoint-a", "checkpoint-b"];
+
+/// A checkpoint that is being written. Its files go unless it is committed.
+pub struct NewCheckpoint {
+    files: Vec<(PathBuf, File)>,
+    pieces: u64,
+}
+
+impl NewCheckpoint {
+    pub fn begin(catalog: &Catalog) -> io::Result<NewCheckpoint> {
+        crate::create_private_folder(&catalog.dir)?;
+        let paths = COPIES.map(|name| catalog.dir.join(format!("new-{name}")));
+        let files = paths.into_iter().map(|path| create_new(&path).map(|file| (path, file)));
+        Ok(NewCheckpoint { files: files.collect::<io::Result<_>>()?, pieces: 0 })
+    }
+
+    /// `piece` is not empty.
+    pub fn add(&mut self, piece: &[u8]) -> io::Result<()> {
+        let mut bytes = Vec::with_capacity(HEADER_BYTES + piece.len());
+        self.pieces += 1;
+        record::encode(&mut bytes, 0, self.pieces, &[piece]);
+        self.files.iter_mut().try_for_each(|(_, file)| file.write_all(&bytes))
+    }
+
+    pub fn commit(mut self, catalog: &Catalog) -> io::Result<()> {
+        self.add(&[])?;
+        self.files.iter().try_for_each(|(_, file)| file.sync_data())?;
+        self.files
+            .iter()
+            .zip(COPIES)
+            .try_for_each(|((path, _), name)| fs::rename(path, catalog.dir.join(name)))?;
+        catalog.sync_names()
+    }
+}
+
+impl Drop for NewCheckpoint {
+    fn drop(&mut self) {
+        // The next start removes them otherwise.
+        self.files.iter().for_each(|(path, _)| drop(remove(path)));
+    }
+}
+
+/// The pieces of a checkpoint. They end with an error if it is damaged.
+pub struct Pieces {
+    file: File,
+    offset: u64,
+    count: u64,
+}
+
+impl Iterator for Pieces {
+    type Item = io::Result<Vec<u8>>;
+
+    fn next(&mut self) -> Option<io::Result<Vec<u8>>> {
+        let piece = record_at(&self.file, self.offset, self.count + 1);
+        let piece = piece.and_then(|piece| piece.ok_or(ErrorKind::InvalidData.into()));
+        if let Ok(piece) = &piece {
+            piece.first()?;
+            (self.offset, self.count) = (self.offset + (HEADER_BYTES + piece.len()) as u64, self.count + 1);
+        }
+        Some(piece)
+    }
+}
+
+impl Catalog {
+    /// An intact copy of the checkpoint, and the number of damaged ones. The other copy is made equal to it: a crash may have left
+    /// one old and one new, and only one of them fits the records that follow.
+    pub fn checkpoint(&self) -> io::Result<(Option<Pieces>, usize)> {
+        let paths = COPIES.map(|name| self.dir.join(name));
+        let open = |path| File::open(path).map(|file| Pieces { file, offset: 0, count: 0 });
+        let digest = |path| open(path)?.try_fold(0, |sum, piece| Ok(xxh3_64_with_seed(&piece?, sum)));
+        let digests: [Result<u64, ErrorKind>; 2] =
+            paths.each_ref().map(|path| digest(path).map_err(|e: io::Error| e.kind()));
+        let damaged =
+            digests.iter().filter(|digest| digest.is_err_and(|kind| kind != ErrorKind::NotFound)).count();
+        let Some(good) = digests.iter().position(Result::is_ok) else {
+            let mut errors = digests.into_iter().filter_map(Result::err);
+            let unreadable =
+                errors.find(|kind| !matches!(kind, ErrorKind::NotFound | ErrorKind::InvalidData));
+            return unreadable.map_or(Ok((None, damaged)), |kind| Err(kind.into()));
+        };
+        if digests[0] != digests[1] {
+            let other = &paths[1 - good];
+            remove(other)?;
+            // A full disk leaves one copy until the next checkpoint.
+            let _ = fs::copy(&paths[good], other).and_then(|_| File::open(other)?.sync_data());
+        }
+        Ok((Some(open(&paths[good])?), damaged))
+    }
+}

@@ -1,0 +1,125 @@
+//! Compaction. A file without live bytes is removed. Neighbours that are less than half live become one *packed* file, in which the
+//! live bytes keep their addresses. It has an index record, the bytes, the same record again, and the offset of that (8 bytes). The
+//! index has the beginning and the end of each extent.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
+
+use super::catalog::{Catalog, Entry, create_new, remove};
+use super::reader::{intersection, read_some, record_at};
+use super::{SEGMENT_BYTES, record};
+
+/// The number of an index record.
+const INDEX: u64 = 1;
+/// Bytes of an extent in both indices.
+const EXTENT_BYTES: u64 = 32;
+/// A file with fewer bytes is merged with its neighbours although it is live.
+const SMALL_BYTES: u64 = 256 << 10;
+/// Files that one call writes, whether or not other work waits.
+const FILES_MIN: usize = 8;
+
+/// Files that become one.
+#[derive(Default)]
+struct Run {
+    files: Vec<Entry>,
+    extents: Vec<Range<u64>>,
+    bytes: u64,
+}
+
+impl Catalog {
+    /// Gives up the bytes `before` an address, except the `live` ones, which are sorted. It leaves the rest of the copying to the next
+    /// call when `must_yield`.
+    pub fn compact(
+        &self,
+        before: u64,
+        live: &[Range<u64>],
+        mut must_yield: impl FnMut() -> bool,
+    ) -> io::Result<()> {
+        let mut files: Vec<Entry> = self.files.lock().values().copied().collect();
+        // The last file tells a start where the journal ends.
+        files.pop();
+        let (mut runs, mut open) = (Vec::new(), Run::default());
+        for entry in files.into_iter().take_while(|entry| entry.end <= before) {
+            let later = &live[live.partition_point(|extent| extent.end <= entry.start)..];
+            let own = later.iter().take_while(|extent| extent.start < entry.end);
+            let own = own.map(|extent| intersection(extent, &(entry.start..entry.end)));
+            let bytes: u64 = own.clone().map(|extent| extent.end - extent.start + EXTENT_BYTES).sum();
+            if bytes == 0 {
+                self.replace(&[entry], None)?;
+                continue;
+            }
+            let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
+            if stays || open.bytes + bytes > SEGMENT_BYTES / 2 {
+                runs.push(std::mem::take(&mut open));
+            }
+            if !stays {
+                open.files.push(entry);
+                open.extents.extend(own);
+                open.bytes += bytes;
+            }
+        }
+        let pays = |run: &Run| run.files.len() > 1 || run.files.iter().any(|file| file.bytes >= SMALL_BYTES);
+        let runs = runs.into_iter().chain([open]).filter(pays).enumerate();
+        runs.take_while(|(done, _)| *done < FILES_MIN || !must_yield())
+            .try_for_each(|(_, run)| self.pack(&run))
+    }
+
+    fn pack(&self, Run { files, extents, .. }: &Run) -> io::Result<()> {
+        let path = self.dir.join("new-packed");
+        let bytes = create_new(&path)
+            .and_then(|file| self.write_packed(file, extents))
+            .inspect_err(|_| drop(remove(&path)))?;
+        let entry = Entry { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
+        fs::rename(&path, self.path(entry))?;
+        self.sync_names()?;
+        self.replace(files, Some(entry))
+    }
+
+    /// Returns the size of the file.
+    fn write_packed(&self, file: File, extents: &[Range<u64>]) -> io::Result<u64> {
+        let numbers: Vec<_> = extents.iter().flat_map(|e| [e.start, e.end]).map(u64::to_be_bytes).collect();
+        let (mut index, mut out) = (Vec::new(), BufWriter::new(&file));
+        record::encode(&mut index, 0, INDEX, &numbers);
+        out.write_all(&index)?;
+        let mut offset = index.len() as u64;
+        for some in extents.chunks(256) {
+            for bytes in self.read(some)? {
+                out.write_all(&bytes)?;
+                offset += bytes.len() as u64;
+            }
+        }
+        out.write_all(&[&index[..], &offset.to_be_bytes()].concat())?;
+        out.flush()?;
+        file.sync_data()?;
+        Ok(file.metadata()?.len())
+    }
+
+    fn replace(&self, old: &[Entry], new: Option<Entry>) -> io::Result<()> {
+        {
+            let (_no_readers, mut files) = (self.reading.write(), self.files.lock());
+            old.iter().for_each(|entry| _ = files.remove(&entry.start));
+            files.extend(new.map(|new| (new.start, new)));
+        }
+        let new = new.map(|new| self.path(new));
+        old.iter().filter(|entry| Some(self.path(**entry)) != new).try_for_each(|entry| self.retire(*entry))
+    }
+}
+
+/// The extents of a packed file, with their offsets.
+pub(super) fn index(file: &File) -> io::Result<Vec<(Range<u64>, u64)>> {
+    let mut index = record_at(file, 0, INDEX)?;
+    if index.is_none() {
+        let (mut offset, size) = ([0; 8], file.metadata()?.len());
+        read_some(file, &mut offset, size.saturating_sub(8))?;
+        index = record_at(file, u64::from_be_bytes(offset).min(size), INDEX)?;
+    }
+    let index = index.unwrap_or_default();
+    let mut offset = (record::HEADER_BYTES + index.len()) as u64;
+    let extent = |pair: &[[u8; 8]; 2]| {
+        let [start, end] = pair.map(u64::from_be_bytes);
+        offset += end - start;
+        (start..end, offset - (end - start))
+    };
+    Ok(index.as_chunks().0.as_chunks().0.iter().map(extent).collect())
+}

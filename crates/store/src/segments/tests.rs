@@ -1,0 +1,166 @@
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use super::*;
+
+const RECORD_BYTES: usize = HEADER_BYTES + 30;
+
+fn open(dir: &Path) -> Segments {
+    Segments::open(Arc::new(Catalog::open(dir).unwrap()), 7).unwrap()
+}
+
+/// Appends a record whose bytes tell their addresses.
+fn append(segments: &mut Segments, bytes: u64) {
+    let start = segments.end + HEADER_BYTES as u64;
+    segments.append(segments.end, &[expected(&(start..start + bytes))]);
+    segments.sync().unwrap();
+}
+
+fn expected(range: &Range<u64>) -> Vec<u8> {
+    let period: Vec<u8> = (range.start..range.start + 251).map(|address| (address % 251) as u8 + 1).collect();
+    let length = (range.end - range.start) as usize;
+    period.repeat(length / 251 + 1)[..length].to_vec()
+}
+
+/// A journal with so many full segments.
+fn filled(dir: &Path, count: u64) -> Segments {
+    let mut segments = open(dir);
+    (0..count).for_each(|_| append(&mut segments, SEGMENT_BYTES - HEADER_BYTES as u64));
+    segments
+}
+
+fn part(segment: u64, range: Range<u64>) -> Range<u64> {
+    segment * SEGMENT_BYTES + range.start..segment * SEGMENT_BYTES + range.end
+}
+
+fn has(dir: &Path, ranges: &[Range<u64>]) -> bool {
+    Catalog::open(dir).unwrap().read(ranges).unwrap().into_iter().eq(ranges.iter().map(expected))
+}
+
+fn paths(dir: &Path, kind: &str) -> Vec<PathBuf> {
+    let mut names = catalog::names(dir).unwrap();
+    names.sort();
+    names.into_iter().filter(|name| name.starts_with(kind)).map(|name| dir.join(name)).collect()
+}
+
+/// Damages a file at each byte of its records in turn. Exactly the records that differ are missing. If the last one is, that is
+/// seen, unless only zeros are left behind the others.
+fn damage_everywhere(damage: impl Fn(&mut Vec<u8>, usize)) {
+    let (dir, records, mut stale) = (tempfile::tempdir().unwrap(), 6 * RECORD_BYTES, Vec::new());
+    let mut segments = open(dir.path());
+    (0..6).for_each(|_| append(&mut segments, 30));
+    // The file had more records with an earlier salt.
+    (0..12).for_each(|n| record::encode(&mut stale, 6, n * RECORD_BYTES as u64, &[[9; 30]]));
+    let path = &paths(dir.path(), "log")[0];
+    let written = &fs::read(path).unwrap()[..records + HEADER_BYTES];
+    for whole in [written.to_vec(), [written, &stale[written.len()..]].concat()] {
+        for at in 0..whole.len() {
+            let (mut bytes, mut found) = (whole.clone(), Vec::new());
+            damage(&mut bytes, at);
+            fs::write(path, &bytes).unwrap();
+            let both = (0..)
+                .step_by(RECORD_BYTES)
+                .zip(bytes.chunks(RECORD_BYTES).zip(whole[..records].chunks(RECORD_BYTES)));
+            let intact: Vec<usize> =
+                both.filter(|(_, (is, was))| is == was).map(|(address, _)| address).collect();
+            let end = intact.last().map_or(0, |last| last + RECORD_BYTES);
+            let is_torn =
+                !bytes[end..].starts_with(&written[records..]) && bytes[end..].iter().any(|byte| *byte != 0);
+            let opened = open(dir.path());
+            opened.catalog.scan(0..u64::MAX, |address, _| found.push(address as usize)).unwrap();
+            assert_eq!((found, opened.end, opened.is_torn), (intact, end as u64, is_torn), "byte {at}");
+        }
+    }
+}
+
+#[test]
+fn a_file_may_be_cut_anywhere() {
+    damage_everywhere(Vec::truncate);
+}
+
+#[test]
+fn a_flipped_bit_costs_one_record() {
+    damage_everywhere(|bytes, at| bytes[at] ^= 1 << (at % 8));
+}
+
+#[test]
+fn records_behind_zeros_are_found() {
+    damage_everywhere(|bytes, at| bytes.iter_mut().skip(at).take(64).for_each(|byte| *byte = 0));
+}
+
+#[test]
+fn live_bytes_keep_their_addresses_and_little_else_stays() {
+    let (dir, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (dir, mut segments) = (dir.path(), filled(dir.path(), 6));
+    link(dir, backup.path()).unwrap();
+    let live =
+        [part(0, 50..90), part(0, 9_000..900_000), part(2, 20..30), part(3, 20..6 << 20), part(4, 70..99)];
+    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    assert_eq!([paths(dir, "log").len(), paths(dir, "packed").len()], [2, 2]);
+    // A crash may keep the files that a packed one has replaced.
+    let old = &paths(backup.path(), "log")[2];
+    fs::copy(old, dir.join(old.file_name().unwrap())).unwrap();
+    assert!(has(dir, &live) && paths(dir, "log").len() == 2);
+
+    let live = [part(0, 50..90), part(4, 70..99)];
+    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    let [packed] = &paths(dir, "packed")[..] else { panic!("one packed file") };
+    let mut bytes = fs::read(packed).unwrap();
+    assert!(bytes.len() < 200);
+    // In the first index, and in the first extent.
+    [25, 60].into_iter().for_each(|at| bytes[at] ^= 1);
+    fs::write(packed, bytes).unwrap();
+    assert!(!has(dir, &live) && segments.catalog.repair(50, &expected(&live[0])).unwrap() && has(dir, &live));
+    segments.clear().unwrap();
+    assert_eq!(paths(dir, ""), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn an_obsolete_file_is_written_over_unless_a_backup_has_it() {
+    for has_backup in [false, true] {
+        let (dir, backup) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let mut segments = filled(dir.path(), 2);
+        if has_backup {
+            link(dir.path(), backup.path()).unwrap();
+        }
+        segments.catalog.compact(segments.end, &[], || false).unwrap();
+        append(&mut segments, 30);
+        assert_eq!(fs::metadata(&paths(dir.path(), "log")[1]).unwrap().len() < SEGMENT_BYTES, has_backup);
+        assert_eq!(has(backup.path(), &[part(0, 20..99)]), has_backup);
+        let mut next = open(dir.path());
+        assert_eq!((next.end, next.is_torn), (segments.end, false));
+        append(&mut next, 30);
+        assert!(has(dir.path(), &[part(2, 20..50), part(2, 70..100)]));
+    }
+}
+
+#[test]
+fn either_copy_of_a_checkpoint_restores_the_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let catalog = Catalog::open(dir.path()).unwrap();
+    let mut new = NewCheckpoint::begin(&catalog).unwrap();
+    [b"one", b"two"].into_iter().for_each(|piece| new.add(piece).unwrap());
+    new.commit(&catalog).unwrap();
+    NewCheckpoint::begin(&catalog).unwrap().add(b"unfinished").unwrap();
+    for (at, path) in (0..3 * HEADER_BYTES + 6).zip(paths(dir.path(), "").iter().cycle()) {
+        let mut bytes = fs::read(path).unwrap();
+        bytes[at] ^= 1;
+        fs::write(path, bytes).unwrap();
+        let (pieces, damaged) = catalog.checkpoint().unwrap();
+        assert!(pieces.unwrap().map(Result::unwrap).eq([b"one", b"two"]) && damaged == 1, "byte {at}");
+    }
+}
+
+#[test]
+fn records_are_written_when_the_disk_takes_them_again() {
+    let parent = tempfile::tempdir().unwrap();
+    let dir = parent.path().join("journal");
+    let mut segments = open(&dir);
+    fs::write(&dir, "in the way").unwrap();
+    segments.append(0, &[expected(&(20..50))]);
+    assert!(segments.sync().is_err());
+    fs::remove_file(&dir).unwrap();
+    segments.sync().unwrap();
+    assert!(has(&dir, &[part(0, 20..50)]));
+}
