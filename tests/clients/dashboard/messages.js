@@ -1,7 +1,7 @@
 // Topics, kept messages, traces and measurements.
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { a, act, b, click, connect, fill, get, inChinese, open, page, row, shows, showsChinese, step, until } from "./browser.js";
+import { a, act, b, click, connect, fill, get, inChinese, open, page, picture, row, shows, showsChinese, step, until } from "./browser.js";
 
 await step("subscriptions, routes and shared groups are found", async () => {
   await (await connect(b, "cook")).subscribeAsync(["kitchen/+", "cellar/+", "$share/cooks/orders/#"]);
@@ -90,6 +90,24 @@ await step("one slow client does not hide another", async () => {
   await row("hog", "and 8 more").waitFor();
   await click("Clear the list");
   await until(async () => (await get("slow_subscriptions")).length === 0);
+});
+
+await step("a filling queue is seen before it drops", async () => {
+  const [filler, away] = [await connect(a, "filler"), await connect(a, "<i>away", { clean: false, protocolVersion: 4 })];
+  await away.subscribeAsync("filling", { qos: 1 });
+  await away.endAsync();
+  for (let n = 0; n < 7; n++) await filler.publishAsync("filling", "x".repeat(500_000), { qos: 1 });
+  const isHigh = async () => JSON.stringify(await get("alarms/activated")).includes("sessions_queue_high");
+  await until(isHigh);
+  await open("alarms");
+  await shows("A queue is nearly full");
+  await inChinese(() => showsChinese("alarms", "1 个队列已满或即将写满"));
+  await open("cluster");
+  await row("<i>away", "Drops the oldest").waitFor();
+  await picture("largest queues");
+  await (await connect(a, "<i>away")).endAsync();
+  await filler.endAsync();
+  await until(async () => !(await isHigh()));
 });
 
 await step("dropped messages lead to their reason and their client", async () => {

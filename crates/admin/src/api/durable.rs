@@ -107,6 +107,58 @@ pub struct ReplicaStatus {
     pub queued: u64,
     /// Messages that the full queues of absent clients have dropped while this process was the leader.
     pub dropped: u64,
+    /// Size of the queued messages. A message counts for each queue that has it.
+    #[serde(default)]
+    pub queued_bytes: u64,
+    /// Up to ten queues with most bytes, the largest first. With many sessions the list is some seconds old.
+    #[serde(default)]
+    pub largest_queues: Vec<QueueStatus>,
+    /// The queue with the oldest message.
+    #[serde(default)]
+    pub oldest_queue: Option<QueueStatus>,
+    /// Queues that have reached 75 % of `max_mqueue_bytes`, or refuse publishers.
+    #[serde(default)]
+    pub queues_high: u64,
+    /// Free space on the disk of the journal, if it is known.
+    #[serde(default)]
+    pub disk_free_bytes: Option<u64>,
+    /// Size of the new copy that is under way, if it is known.
+    #[serde(default)]
+    pub snapshot_total_bytes: Option<u64>,
+    /// Size of a new copy for which the disk has no room.
+    #[serde(default)]
+    pub unfit_snapshot_bytes: Option<u64>,
+    /// The node adds the sessions that it had before a join or during a split.
+    #[serde(default)]
+    pub import: Option<ImportProgress>,
+    /// This node goes on without the other one of two: `mqtt.session_alone_after`.
+    #[serde(default)]
+    pub is_alone: bool,
+    /// A member runs an earlier release: limits in bytes, work queues, going on alone and surviving wills are off.
+    #[serde(default)]
+    pub has_old_rules: bool,
+}
+
+/// The queue of a replicated session or of a shared group.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct QueueStatus {
+    /// A client id, or the filter of a shared group.
+    pub name: String,
+    pub messages: u64,
+    pub bytes: u64,
+    /// `max_mqueue_bytes`; 0 is no limit.
+    pub bytes_max: u64,
+    /// When it is full, it refuses publishers and does not drop its oldest message: `mqueue_overflow`.
+    pub refuses: bool,
+    /// Age of its first message, in milliseconds.
+    pub age_ms: u64,
+}
+
+/// The progress of an import, in messages. Both numbers are 0 while the node reads its files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ImportProgress {
+    pub done: u64,
+    pub total: u64,
 }
 
 /// A learner has a copy but no vote. A waiting node has neither.

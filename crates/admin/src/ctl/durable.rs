@@ -7,9 +7,10 @@ use serde_json::json;
 
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
+use super::term::plain;
 use crate::api::Gathered;
-use crate::api::durable::{Adoption, Founding, NodeDurable, ReplicaStatus, Role};
-use crate::format::size;
+use crate::api::durable::{Adoption, Founding, NodeDurable, QueueStatus, ReplicaStatus, Role};
+use crate::format::{size, uptime};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";
@@ -21,6 +22,9 @@ pub(super) const COMMANDS: &[Command] = command_table! {
 const ADOPT_PAUSE: Duration = Duration::from_millis(250);
 const ADOPT_PATIENCE: Duration = Duration::from_secs(20);
 
+const ALONE: &str = "ALONE: new messages are on one disk, and may come twice when the other node is back\n";
+const OLD_RULES: &str = "Off until all members run this release: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
+
 fn status(call: &mut Call<'_>) -> Outcome {
     let Gathered { items: nodes, silent }: Gathered<NodeDurable> =
         call.api.gather("/api/v4/durable_sessions")?;
@@ -28,6 +32,7 @@ fn status(call: &mut Call<'_>) -> Outcome {
     let mut text: String =
         most_informed(&nodes).map(summary).into_iter().chain(nodes.iter().map(line)).collect();
     text.extend(silent.iter().map(|node| format!("{node}: does not answer\n")));
+    text.extend(most_informed(&nodes).map(queues));
     call.print(&json!({"nodes": nodes, "silent": silent}), text)
 }
 
@@ -94,7 +99,8 @@ pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
 
 fn most_informed(nodes: &[NodeDurable]) -> Option<&ReplicaStatus> {
     let replicas = nodes.iter().filter_map(|node| node.sessions.replica.as_ref());
-    replicas.max_by_key(|replica| (replica.has_quorum, replica.generation, replica.applied))
+    // A node of an earlier release reports no sizes.
+    replicas.max_by_key(|one| (one.has_quorum, one.generation, one.queued_bytes > 0, one.applied))
 }
 
 fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
@@ -109,7 +115,14 @@ fn line(NodeDurable { node, sessions: stored }: &NodeDurable) -> String {
     let has_local = stored.replica.is_none() || stored.sessions > 0;
     let local = has_local
         .then(|| format!("{} on disk ({})", counted(stored.sessions, "session"), size(stored.log_bytes)));
-    let parts: Vec<String> = stored.replica.iter().map(copy).chain(local).chain([waiting]).collect();
+    let parts: Vec<String> = stored
+        .replica
+        .iter()
+        .map(copy)
+        .chain(local)
+        .chain([waiting])
+        .chain(stored.replica.iter().flat_map(disk_and_import))
+        .collect();
     format!("{node}: {}\n", parts.join(", "))
 }
 
@@ -125,7 +138,11 @@ fn summary(replica: &ReplicaStatus) -> String {
     match &replica.leader {
         _ if *generation == 0 => format!("No sessions are replicated yet{waits}\n"),
         Some(leader) if replica.has_quorum => {
-            format!("{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n")
+            let alone = if replica.is_alone { ALONE } else { "" };
+            let old = if replica.has_old_rules { OLD_RULES } else { "" };
+            format!(
+                "{contents}\nLeader: {leader} (generation {generation}, term {term})\nVoters: {voters}\n{alone}{old}"
+            )
         }
         _ => format!(
             "{contents}\nNO QUORUM: they are refused, and so are messages for them{waits}\nVoters: {voters}\n"
@@ -141,6 +158,17 @@ fn copy(replica: &ReplicaStatus) -> String {
         Role::Waiting => "waiting",
     };
     let state = match replica {
+        ReplicaStatus { unfit_snapshot_bytes: Some(bytes), .. } => {
+            format!("has no room for a new copy of {}", size(*bytes))
+        }
+        ReplicaStatus { snapshot_bytes: Some(bytes), snapshot_total_bytes: Some(total @ 1..), .. } => {
+            format!(
+                "has got {} of a new copy of {} ({} %)",
+                size(*bytes),
+                size(*total),
+                (bytes * 100 / total).min(100)
+            )
+        }
         ReplicaStatus { snapshot_bytes: Some(bytes), .. } => {
             format!("has got {} of a new copy", size(*bytes))
         }
@@ -151,6 +179,84 @@ fn copy(replica: &ReplicaStatus) -> String {
     format!("{role}, {state}, journal {}", size(replica.journal_bytes))
 }
 
+fn disk_and_import(replica: &ReplicaStatus) -> impl Iterator<Item = String> {
+    let import = replica.import.map(|import| match import.total {
+        0 => "imports its earlier sessions".to_owned(),
+        total => format!("has imported {} of {}", import.done, counted(total, "message")),
+    });
+    replica.disk_free_bytes.map(|bytes| format!("{} free", size(bytes))).into_iter().chain(import)
+}
+
+fn queues(replica: &ReplicaStatus) -> String {
+    if replica.queued_bytes == 0 {
+        return String::new();
+    }
+    let mut text = format!("Queued: {}\n", size(replica.queued_bytes));
+    if let Some(QueueStatus { name, age_ms, .. }) = &replica.oldest_queue {
+        let age = uptime(Duration::from_millis(*age_ms));
+        text += &format!("Oldest message: {age}, for {}\nLargest queues:\n", plain(name));
+    }
+    text.extend(replica.largest_queues.iter().map(queue));
+    text
+}
+
+fn queue(QueueStatus { name, messages, bytes, bytes_max, refuses, .. }: &QueueStatus) -> String {
+    let overflow = if *refuses { "refuses publishers" } else { "drops the oldest" };
+    let limit = (bytes * 100)
+        .checked_div(*bytes_max)
+        .map(|percent| format!(" of {} ({percent} %), {overflow} when full", size(*bytes_max)));
+    format!(
+        "  {}: {}, {}{}\n",
+        plain(name),
+        counted(*messages, "message"),
+        size(*bytes),
+        limit.unwrap_or_default()
+    )
+}
+
 fn counted(count: u64, thing: &str) -> String {
     format!("{count} {thing}{}", if count == 1 { "" } else { "s" })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::durable::ImportProgress;
+
+    #[test]
+    fn queues_show_their_limits_and_no_control_characters() {
+        let name = "a\nb".to_owned();
+        let one =
+            QueueStatus { name, messages: 2, bytes: 3072, bytes_max: 4096, refuses: true, age_ms: 61_000 };
+        let largest_queues = vec![one.clone(), QueueStatus { bytes_max: 0, ..one.clone() }];
+        let replica = ReplicaStatus {
+            queued_bytes: 6144,
+            largest_queues,
+            oldest_queue: Some(one),
+            ..Default::default()
+        };
+        let lines = [
+            "Queued: 6.00K",
+            r"Oldest message: 1 minutes, 1 seconds, for a\nb",
+            "Largest queues:",
+            r"  a\nb: 2 messages, 3.00K of 4.00K (75 %), refuses publishers when full",
+            r"  a\nb: 2 messages, 3.00K",
+        ];
+        assert_eq!(Vec::from_iter(queues(&replica).lines()), lines);
+    }
+
+    #[test]
+    fn progress_is_shown_as_far_as_the_release_of_a_node_reports_it() {
+        let old = json!({
+            "role": "learner", "has_quorum": true, "voters": [], "unheard": [], "generation": 1, "term": 1, "applied": 0, "lag": 9,
+            "snapshot_bytes": 1024, "journal_bytes": 0, "is_disk_stuck": false, "sessions": 0, "queued": 0, "dropped": 0,
+        });
+        let old: ReplicaStatus = serde_json::from_value(old).unwrap();
+        assert_eq!(copy(&old), "learner, has got 1.00K of a new copy, journal 0.00K");
+        let import = Some(ImportProgress { done: 1, total: 5 });
+        let new =
+            ReplicaStatus { snapshot_total_bytes: Some(4096), disk_free_bytes: Some(2048), import, ..old };
+        assert_eq!(copy(&new), "learner, has got 1.00K of a new copy of 4.00K (25 %), journal 0.00K");
+        assert_eq!(Vec::from_iter(disk_and_import(&new)), ["2.00K free", "has imported 1 of 5 messages"]);
+    }
 }

@@ -140,7 +140,10 @@ export const reports = {
   "{+text}. Nodes: {names} and others": "{+text}。节点：{names} 等",
   "{n} messages {+how}": "{n} 条消息{+how}",
   "1 message {+how}": "1 条消息{+how}",
-  "dropped, as the queue of a subscriber is full (max_mqueue_len)": "被丢弃：订阅者队列已满（max_mqueue_len）",
+  "dropped, as the queue of a subscriber is full (max_mqueue_len, max_mqueue_bytes)":
+    "被丢弃：订阅者队列已满（max_mqueue_len、max_mqueue_bytes）",
+  "dropped, as no disk has an intact copy": "被丢弃：所有磁盘上都没有完好的副本",
+  "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)": "被拒绝：订阅者队列已满（mqueue_overflow）",
   "of QoS 0 dropped, as a subscriber reads too slowly": "（QoS 0）被丢弃：订阅者读取太慢",
   "dropped, as a subscriber does not accept packets of that size": "被丢弃：订阅者不接受这么大的报文",
   "dropped with a session that force_shutdown_policy has ended": "随 force_shutdown_policy 终止的会话被丢弃",
@@ -254,11 +257,26 @@ export const reports = {
     "本节点还没有会话副本，正在等待 {nodes}：请启动、升级或移除这些节点",
   "{node} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it":
     "{node} 运行旧版本：复制会话收不到其客户端的 QoS 1、2 消息。请升级",
-  "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of subscriptions may be lost. Its former copy is in data/backup. This alarm stays until it is cleared: {command}":
-    "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。原副本在 data/backup。此告警须手动解除：{command}",
+  "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of subscriptions may be lost. This alarm stays until it is cleared: {command}":
+    "其他节点在缺少本节点部分消息的情况下继续运行，其中一个是从旧的磁盘副本启动的。本节点将合并队列，消息可能重复或乱序，QoS 2 也不例外。订阅变更可能丢失。此告警须手动解除：{command}",
   "The copies of the sessions on {nodes} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays until it is cleared: {command}":
     "{nodes} 上的会话副本被删除、损坏或从备份恢复，其余副本不足多数派。集群使用剩余最长的副本继续运行，仅存于前者的消息和订阅已丢失。此告警须手动解除：{command}",
   "{+why}. `emqx_ctl durable status` shows the progress": "{+why}。`emqx_ctl durable status` 显示进度",
+  "{+why}. With mqtt.session_alone_after, one of two nodes goes on by itself":
+    "{+why}。设置 mqtt.session_alone_after 后，两个节点中的一个可自行继续运行",
+  "its disk has no room for a copy of {size}. Make room there, or end the sessions with the longest queues":
+    "磁盘容纳不下 {size} 的副本。请释放空间，或结束队列最长的会话",
+  "Queues that are full or nearly full: {n} ({queues}). A full queue {+next}. Let the clients take their messages, or end their sessions. The limits are max_mqueue_bytes and max_mqueue_len":
+    "{n} 个队列已满或即将写满（{queues}）。队列满后会{+next}。请让客户端取走消息，或结束其会话。上限由 max_mqueue_bytes 和 max_mqueue_len 决定",
+  "drops its oldest messages": "丢弃最旧的消息",
+  "refuses its publishers": "拒绝发布者",
+  "drops its oldest messages or refuses its publishers (mqueue_overflow)": "丢弃最旧的消息或拒绝发布者（mqueue_overflow）",
+  "This node goes on with the replicated sessions without {node} (mqtt.session_alone_after). New messages are on one disk only, and messages may come twice when the nodes meet again. Start that node or mend the network":
+    "本节点在缺少 {node} 的情况下继续提供复制会话（mqtt.session_alone_after）。新消息只存于一块磁盘，节点重新连通后消息可能重复。请启动该节点或修复网络",
+  "Queued messages are damaged on the disk of this node. {+fate}. Check the disk. This alarm stays until it is cleared: {command}":
+    "本节点磁盘上的队列消息已损坏。{+fate}。请检查磁盘。此告警须手动解除：{command}",
+  "No node has an intact copy of some, and these are dropped": "部分消息在所有节点上都没有完好的副本，已被丢弃",
+  "It gets them from the other nodes": "本节点将从其他节点获取这些消息",
   "it is getting a copy of them from the leader": "正在从领导者获取副本",
   "it has no copy of them yet": "还没有副本",
   "its copy is catching up": "副本正在追赶",

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use admin::api::durable::{ReplicaStatus, Role};
-use broker::replicated::Figures;
+use admin::api::durable::{ImportProgress, QueueStatus, ReplicaStatus, Role};
+use admin::format::size;
+use broker::replicated::{Figures, QueueFigures};
 use consensus::{Event, NodeKey, Now, Shortage, Standing};
 use serde_json::json;
 
@@ -20,6 +21,11 @@ const NOT_FOUNDED: &str = "sessions_not_founded";
 const DIVERGED: &str = "sessions_diverged";
 const DAMAGED: &str = "sessions_damaged";
 const RECOVERED: &str = "sessions_recovered";
+const QUEUE_HIGH: &str = "sessions_queue_high";
+const ALONE: &str = "sessions_alone";
+/// Queues that the message of an alarm names, and the bytes of each name.
+const NAMED_MAX: usize = 3;
+const NAME_BYTES_MAX: usize = 128;
 /// Milliseconds between two looks at the replica.
 const LOOK_MS: u64 = 250;
 /// Milliseconds for which a fault has to last. The election of a leader is shorter.
@@ -52,7 +58,17 @@ impl Host {
     /// `None` if the cluster has no replicated sessions and asks for none.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
         let (replica, view) = self.running.as_ref()?;
-        let Figures { group, is_waiting, sessions, queued, dropped, .. } = replica.figures(now)?;
+        let Figures {
+            group,
+            is_waiting,
+            sessions,
+            queued,
+            queued_bytes,
+            survey,
+            crowded,
+            has_old_rules,
+            dropped,
+        } = replica.figures(now)?;
         // A new generation may have a shorter log.
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
@@ -83,6 +99,17 @@ impl Host {
             sessions,
             queued,
             dropped,
+            queued_bytes,
+            largest_queues: survey.largest.into_iter().map(|queue| queue_status(queue, now)).collect(),
+            oldest_queue: survey.oldest.map(|queue| queue_status(queue, now)),
+            queues_high: crowded.0 as u64,
+            disk_free_bytes: Some(self.journal.state().room.disk_free).filter(|bytes| *bytes < u64::MAX),
+            snapshot_total_bytes: group.snapshot_total,
+            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
+            import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
+            is_alone: group.is_alone && members > 1,
+            // A new log has the old rules until its first entries are applied.
+            has_old_rules: has_old_rules && !is_waiting && members > 1,
         })
     }
 
@@ -100,11 +127,18 @@ impl Host {
             }
             lasts
         });
-        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, .. }) = status else { return };
+        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, queues_high, .. }) = status
+        else {
+            return;
+        };
         self.alarms.ends[0] = applied + lag;
         self.alarms.ends.rotate_left(1);
         for (name, message) in faults {
-            if now.at >= *self.alarms.faults.entry(name).or_insert(now.at) + LASTING_MS {
+            let since = *self.alarms.faults.entry(name).or_insert(now.at);
+            if name == QUEUE_HIGH {
+                // This alarm has no delay, as it has to precede the drops.
+                control.update_alarm(name, json!({ "queues": queues_high }), message);
+            } else if now.at >= since + LASTING_MS {
                 let details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
                 control.update_alarm(name, details, message);
             }
@@ -114,7 +148,7 @@ impl Host {
     /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
         let Some((replica, view)) = &self.running else { return Vec::new() };
-        let group = replica.figures(now).unwrap_or_default().group;
+        let Figures { group, crowded, .. } = replica.figures(now).unwrap_or_default();
         if group.is_held_back {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
                            out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
@@ -138,6 +172,8 @@ impl Host {
             (NO_COPY, no_copy(status)),
             (COPY_MISSING, copy_missing(status)),
             shortage,
+            (QUEUE_HIGH, queue_high(crowded)),
+            (ALONE, status.is_alone.then(|| alone(view))),
             (NOT_REPLICATED, self.not_replicated(status)),
         ];
         faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
@@ -153,13 +189,17 @@ impl Host {
         if status.has_quorum || status.generation == 0 || status.snapshot_bytes.is_some() {
             return None;
         }
+        let hint = match (status.voters.len(), self.alone_after) {
+            (2, None) => ". With mqtt.session_alone_after, one of two nodes goes on by itself",
+            _ => "",
+        };
         Some(match &*status.unheard {
             [] => format!(
                 "{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"
             ),
             unheard => format!(
                 "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
-                 `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had",
+                 `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
                 unheard.join(", ")
             ),
         })
@@ -238,7 +278,46 @@ impl Host {
     }
 }
 
+fn queue_status(queue: QueueFigures, now: Now) -> QueueStatus {
+    let QueueFigures { name, messages, bytes, bytes_max, refuses, oldest } = queue;
+    QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
+}
+
+fn queue_high((count, mut queues): (usize, Vec<QueueFigures>)) -> Option<String> {
+    let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
+        (false, false) => return None,
+        (true, false) => "drops its oldest messages",
+        (false, true) => "refuses its publishers",
+        (true, true) => "drops its oldest messages or refuses its publishers (mqueue_overflow)",
+    };
+    queues.sort_by_key(|queue| std::cmp::Reverse(queue.bytes));
+    let named = queues.iter().take(NAMED_MAX).map(|QueueFigures { name, bytes, bytes_max, .. }| {
+        let limit = if *bytes_max > 0 { format!("/{}", size(*bytes_max)) } else { String::new() };
+        format!("{:?} {}{limit}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)], size(*bytes))
+    });
+    Some(format!(
+        "Queues that are full or nearly full: {count} ({}). A full queue {next}. Let the clients take their messages, or end their \
+         sessions. The limits are max_mqueue_bytes and max_mqueue_len",
+        named.collect::<Vec<_>>().join(", ")
+    ))
+}
+
+fn alone(view: &View) -> String {
+    let members = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+    format!(
+        "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
+         messages may come twice when the nodes meet again. Start that node or mend the network",
+        members.map(|other| &*other.name).collect::<Vec<_>>().join(", ")
+    )
+}
+
 fn no_copy(status: &ReplicaStatus) -> Option<String> {
+    if let Some(bytes) = status.unfit_snapshot_bytes {
+        return Some(format!(
+            "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues",
+            size(bytes)
+        ));
+    }
     let why = match status {
         ReplicaStatus { snapshot_bytes: Some(_), .. } => "it is getting a copy of them from the leader",
         ReplicaStatus { is_waiting: true, generation: 0, .. } => "it has no copy of them yet",

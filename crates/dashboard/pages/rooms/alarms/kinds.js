@@ -72,6 +72,23 @@ function kinds() {
       text: t("Acknowledged messages may be lost."),
       todo: t("Check the data of the consumers. Then end this alarm."),
     },
+    sessions_queue_high: {
+      title: t("A queue is nearly full"),
+      text: t("A full queue drops its oldest messages or refuses publishers."),
+      todo: t("Let the clients take their messages, or end their sessions."),
+      more: cluster,
+    },
+    sessions_damaged: {
+      title: t("Queued messages are damaged"),
+      text: t("They are lost unless another node has an intact copy."),
+      todo: t("Check the disk. Then end this alarm."),
+    },
+    sessions_alone: {
+      title: t("One of two nodes goes on alone"),
+      text: t("New messages are on one disk only, and may come twice later."),
+      todo: t("Start the missing nodes, or repair the network or the disk."),
+      more: cluster,
+    },
     sessions_copy_missing: {
       title: t("A copy of the sessions is missing"),
       text: t("A further failure may stop persistent sessions or lose messages."),

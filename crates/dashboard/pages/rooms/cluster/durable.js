@@ -8,12 +8,18 @@ import { Table } from "../../parts/table.js";
 import { t } from "../../words.js";
 
 /**
- * @typedef {{ role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
+ * @typedef {{ name: string, messages: number, bytes: number, bytes_max: number, refuses: boolean, age_ms: number }} Queue
+ * @typedef {{ queued_bytes: number, largest_queues: Queue[], oldest_queue: Queue | null, disk_free_bytes: number | null }} Sizes
+ * @typedef {{ snapshot_total_bytes: number | null, unfit_snapshot_bytes: number | null, import: { done: number, total: number } | null, is_alone: boolean, has_old_rules: boolean }} Progress
+ * @typedef {Sizes & Progress & { role: "leader" | "voter" | "learner" | "waiting", has_quorum: boolean, unheard: string[], copies: string[], copies_wanted: number, lag: number, snapshot_bytes: number | null, journal_bytes: number, is_disk_stuck: boolean, sessions: number, queued: number }} Replica
  * @typedef {{ node: string, enabled: boolean, sessions: number, log_bytes: number, waiting: number, waiting_ms: number, replica?: Replica | null }} NodeDurable
  */
 
 /** A longer wait for the disk is a fault, in milliseconds. */
 const LONG = 1000;
+
+/** The part of its limit at which a queue raises `sessions_queue_high`. */
+const HIGH = 0.75;
 
 /** @param {Replica} replica */
 function role(replica) {
@@ -22,9 +28,17 @@ function role(replica) {
 
 /** @param {Replica} replica */
 function health(replica) {
-  if (replica.snapshot_bytes !== null) return `${t("Getting a copy")}: ${bytes(replica.snapshot_bytes)}`;
+  if (replica.unfit_snapshot_bytes) {
+    return html`<${Badge} kind="bad">${t("No room for a copy")}<//> ${bytes(replica.unfit_snapshot_bytes)}`;
+  }
+  const total = replica.snapshot_total_bytes ? ` / ${bytes(replica.snapshot_total_bytes)}` : "";
+  if (replica.snapshot_bytes !== null) return `${t("Getting a copy")}: ${bytes(replica.snapshot_bytes)}${total}`;
   if (replica.is_disk_stuck) return html`<${Badge} kind="bad">${t("Disk is stuck")}<//>`;
   const missing = replica.unheard.length > 0 ? ` ${t("Missing")}: ${replica.unheard.join(", ")}` : "";
+  if (replica.has_quorum && replica.is_alone) return html`<${Badge} kind="warn">${t("Goes on alone")}<//>${missing}`;
+  if (replica.has_quorum && replica.import) {
+    return `${t("Importing messages")}: ${number(replica.import.done)} / ${number(replica.import.total)}`;
+  }
   if (replica.has_quorum && replica.copies.length < replica.copies_wanted) {
     const about = { n: replica.copies.length, all: replica.copies_wanted };
     return html`<${Badge} kind="warn">${t("{n} of {all} copies", about)}<//>${missing}`;
@@ -44,6 +58,35 @@ function replicaColumns() {
   ];
 }
 
+/** @param {Queue} queue */
+function fill(queue) {
+  if (queue.bytes_max === 0) return bytes(queue.bytes);
+  const text = `${bytes(queue.bytes)} / ${bytes(queue.bytes_max)}`;
+  return queue.bytes >= HIGH * queue.bytes_max ? html`<${Badge} kind="warn">${text}<//>` : text;
+}
+
+/** The queues of the node that is least behind. @param {{ nodes: NodeDurable[] }} props */
+function Queues({ nodes }) {
+  const [replica] = nodes.flatMap((one) => (one.replica?.oldest_queue ? [one.replica] : [])).sort((a, b) => a.lag - b.lag);
+  if (!replica?.oldest_queue) return null;
+  const { name, age_ms } = replica.oldest_queue;
+  const about = { size: bytes(replica.queued_bytes), age: duration(age_ms), name };
+  /** @type {import("../../parts/table.js").Column<Queue>[]} */
+  const columns = [
+    { title: t("Client or shared group"), cell: (one) => html`<code>${one.name}</code>` },
+    { title: t("Messages"), isNumber: true, cell: (one) => number(one.messages) },
+    { title: t("Size"), isNumber: true, cell: fill },
+    { title: t("Oldest message"), isNumber: true, cell: (one) => duration(one.age_ms) },
+    { title: t("When full"), cell: (one) => (one.refuses ? t("Refuses publishers") : t("Drops the oldest")) },
+  ];
+  return html`
+    <${Card} title=${t("Largest queues")} wide>
+      <p class="message">${t("All queues hold {size}. The oldest message has waited {age} for {name}.", about)}</p>
+      <${Table} caption=${t("Largest queues")} rows=${replica.largest_queues} columns=${columns} />
+    <//>
+  `;
+}
+
 /** Nothing if all nodes have their sessions in memory only. */
 export function DurableSessions() {
   const state = useAnswer("durable_sessions");
@@ -56,6 +99,11 @@ export function DurableSessions() {
     { title: t("Sessions"), isNumber: true, cell: (one) => number(one.sessions + (one.replica?.sessions ?? 0)) },
     { title: t("Size"), isNumber: true, cell: (one) => bytes(one.log_bytes + (one.replica?.journal_bytes ?? 0)) },
     {
+      title: t("Free on disk"),
+      isNumber: true,
+      cell: ({ replica }) => (typeof replica?.disk_free_bytes === "number" ? bytes(replica.disk_free_bytes) : ""),
+    },
+    {
       title: t("Waiting clients"),
       cell: (one) =>
         one.waiting_ms > LONG
@@ -63,10 +111,13 @@ export function DurableSessions() {
           : number(one.waiting),
     },
   ];
+  const hasOldRules = nodes.some((one) => one.replica?.has_old_rules);
   return html`
     <${Card} title=${t("Sessions on disk")} wide>
       <${Silent} silent=${state.meta?.silent} />
       <${Table} caption=${t("Sessions on disk")} rows=${nodes} columns=${columns} />
+      ${hasOldRules && html`<p>${t("Some functions of the sessions are off until all members run this release.")}</p>`}
     <//>
+    <${Queues} nodes=${nodes} />
   `;
 }
