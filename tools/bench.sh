@@ -11,7 +11,8 @@ if [[ ${ONLY:-} == durable ]]; then
 	for peer in flashmq nats-server; do
 		if command -v $peer >/dev/null; then peers+=(--peer $peer); else say "$peer is not installed and is left out"; fi
 	done
-	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} "$@"
+	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} \
+		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
 fi
 # Only a complete run updates docs/benchmarks.md.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \

@@ -144,10 +144,13 @@ fn durable_command() -> Command {
                 .action(ArgAction::Append),
         )
         .arg(
-            option("parts", None, "rate,peers,fail-over,fan-out,size", "the parts, with commas between")
+            option("parts", None, "rate,peers,fail-over,fan-out,size,queue,restart,backlog-1,backlog-3,returning,new-node,connect", "the parts, with commas between")
                 .value_delimiter(',')
                 .value_parser(durable::part_names()),
         )
+        .arg(option("against", None, "", "another build, for the parts against and instructions"))
+        .arg(number_option(option("rounds", None, "3", "turns of each side of a comparison")))
+        .arg(number_option(option("backlog", None, "2000", "megabytes of the queue that exceeds the memory")))
         .arg(option("dir", None, "/var/tmp", "a directory on the disk to measure"))
         .arg(
             option("secs", None, "2", "length of each measurement of a rate")
@@ -476,9 +479,12 @@ fn run_durable(m: &ArgMatches) -> Fallible<()> {
         let path = text(m, name).unwrap_or_default();
         std::fs::canonicalize(path).map_err(|e| format!("--{name} {path}: {e}"))
     };
-    let ours = path("ours")?;
+    let program = |name| path(name).map(|path| if path.is_dir() { path.join("bin/emqx") } else { path });
     let options = durable::Options {
-        ours: if ours.is_dir() { ours.join("bin/emqx") } else { ours },
+        ours: program("ours")?,
+        against: text(m, "against").map(|_| program("against")).transpose()?,
+        rounds: number(m, "rounds"),
+        backlog_bytes: number(m, "backlog") * 1_000_000,
         peers: m.get_many("peer").into_iter().flatten().cloned().collect(),
         dir: path("dir")?,
         measure: Duration::try_from_secs_f64(m.get_one("secs").copied().unwrap_or(2.0))?,

@@ -1,5 +1,7 @@
 //! Measures persistent sessions on disk. Each part starts its own brokers on loopback and prints its figures.
 
+mod backlog;
+mod clean;
 mod clients;
 mod cluster;
 mod disk;
@@ -18,6 +20,12 @@ use crate::{Fallible, report};
 pub(crate) struct Options {
     /// The program `emqx`.
     pub ours: PathBuf,
+    /// Another build of it, to compare with.
+    pub against: Option<PathBuf>,
+    /// Turns of each side of a comparison.
+    pub rounds: u64,
+    /// Size of a queue that exceeds the memory.
+    pub backlog_bytes: u64,
     /// Other brokers: `NAME` or `NAME=PROGRAM`.
     pub peers: Vec<String>,
     /// A directory on the disk to measure.
@@ -36,6 +44,12 @@ impl Options {
     }
 }
 
+fn median(values: impl Iterator<Item = f64>) -> f64 {
+    let mut all: Vec<f64> = values.collect();
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
+}
+
 type Part = fn(&Options) -> Fallible<()>;
 
 const PARTS: &[(&str, Part)] = &[
@@ -44,7 +58,15 @@ const PARTS: &[(&str, Part)] = &[
     ("fail-over", failover::run),
     ("fan-out", size::fan_out),
     ("size", size::sessions_and_messages),
+    ("queue", size::long_queue),
     ("restart", restart::run),
+    ("against", rate::against),
+    ("backlog-1", |options| backlog::through_kill(options, 1)),
+    ("backlog-3", |options| backlog::through_kill(options, 3)),
+    ("returning", backlog::returning_node),
+    ("new-node", backlog::new_node),
+    ("connect", clean::cpu),
+    ("instructions", clean::instructions),
 ];
 
 /// Returns the names of all parts.

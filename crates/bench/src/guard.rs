@@ -46,7 +46,7 @@ fn count(case: &Case) -> Fallible<f64> {
 }
 
 /// Returns the total of a callgrind profile.
-fn total(profile: &str) -> Option<f64> {
+pub(crate) fn total(profile: &str) -> Option<f64> {
     let line = profile.lines().rev().find_map(|line| line.strip_prefix("totals:"))?;
     line.trim().parse().ok().filter(|sum| *sum > 0.0)
 }

@@ -40,10 +40,19 @@ pub fn ticks(pid: u32) -> io::Result<Duration> {
 
 /// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
+    memory(pid, "VmRSS:")
+}
+
+/// Returns the highest resident memory that a process has had, in bytes.
+pub fn resident_peak(pid: u32) -> io::Result<u64> {
+    memory(pid, "VmHWM:")
+}
+
+fn memory(pid: u32, key: &str) -> io::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    let line = status.lines().find_map(|line| line.strip_prefix(key));
     let kib = line.and_then(|line| line.split_whitespace().next()).and_then(|kib| kib.parse::<u64>().ok());
-    Ok(kib.ok_or_else(|| invalid("no VmRSS"))? * 1024)
+    Ok(kib.ok_or_else(|| invalid("no resident memory"))? * 1024)
 }
 
 /// Returns the process that listens on a TCP port of this host, if this user may inspect it.

@@ -12,13 +12,13 @@ use crate::Fallible;
 use crate::blocking::BlockingConnection;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, Subscriptions, connect_all, disconnect_all, subscribe_all};
-use crate::wire::{Ack, Connect, Packet, PublishTemplate, Version, ack};
+use crate::wire::{Ack, Connect, Packet, PublishTemplate, Version, Will, ack};
 
 /// Sessions that are created at a time.
 const BATCH: usize = 500;
 const TURN: Duration = Duration::from_millis(100);
 const RECONNECT_DELAY: Duration = Duration::from_millis(10);
-const PUBACK_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_LIMIT: Duration = Duration::from_secs(10);
 
 pub(super) fn client_id(number: usize) -> String {
     format!("device-{number:07}")
@@ -60,7 +60,11 @@ pub(super) fn create_offline(
     Ok(())
 }
 
-fn open(address: SocketAddr, spec: &ClientSpec) -> io::Result<BlockingConnection> {
+pub(super) fn open(
+    address: SocketAddr,
+    spec: &ClientSpec,
+    will: Option<Will<'_>>,
+) -> io::Result<BlockingConnection> {
     let options = Connect {
         version: Version::V4,
         client_id: &spec.client_id,
@@ -69,7 +73,7 @@ fn open(address: SocketAddr, spec: &ClientSpec) -> io::Result<BlockingConnection
         username: None,
         password: None,
         session_expiry: 0,
-        will: None,
+        will,
     };
     BlockingConnection::open(address, &options, TURN)
 }
@@ -81,7 +85,7 @@ pub(super) fn publish(
     payload_bytes: usize,
     window: usize,
 ) -> Fallible<()> {
-    let mut connection = open(address, &ClientSpec::clean("filler".to_owned()))?;
+    let mut connection = open(address, &ClientSpec::clean("filler".to_owned()), None)?;
     let (mut random, mut payload) = (DefaultHasher::new(), vec![0; payload_bytes]);
     for batch in topics.chunks(window) {
         for (id, topic) in (1..).zip(batch) {
@@ -91,12 +95,22 @@ pub(super) fn publish(
             }
             PublishTemplate::new(Version::V4, topic, 1, false, &payload).write(&mut connection.out, id);
         }
-        let (begun, mut acknowledged) = (Instant::now(), 0);
-        while acknowledged < batch.len() {
-            connection.turn(|packet, _| acknowledged += usize::from(matches!(packet, Packet::Ack { .. })))?;
-            if begun.elapsed() > PUBACK_LIMIT {
-                return Err("the broker sends no PUBACK".into());
-            }
+        await_packets(&mut connection, batch.len(), |packet| matches!(packet, Packet::Ack { .. }))?;
+    }
+    Ok(())
+}
+
+/// Sends the output of a connection, and waits for so many answers of one kind.
+pub(super) fn await_packets(
+    connection: &mut BlockingConnection,
+    count: usize,
+    counts: fn(&Packet<'_>) -> bool,
+) -> Fallible<()> {
+    let (begun, mut answers) = (Instant::now(), 0);
+    while answers < count {
+        connection.turn(|packet, _| answers += usize::from(counts(&packet)))?;
+        if begun.elapsed() > ANSWER_LIMIT {
+            return Err("the broker does not answer".into());
         }
     }
     Ok(())
@@ -111,7 +125,7 @@ pub(super) fn resume(
 ) -> io::Result<()> {
     let (begun, mut payloads) = (Instant::now(), BTreeSet::new());
     let mut attempt = || {
-        let mut connection = open(address, &ClientSpec::persistent(client_id.to_owned()))?;
+        let mut connection = open(address, &ClientSpec::persistent(client_id.to_owned()), None)?;
         let mut is_accepted = false;
         while !is_accepted || payloads.len() < messages {
             if begun.elapsed() > limit {

@@ -11,11 +11,11 @@ use serde_json::Value;
 
 use super::setup::{Kind, Setup};
 use super::{Options, clients};
-use crate::Fallible;
 use crate::connections::{Connections, Target};
 use crate::contender::{Ports, node_name};
 use crate::stream::Layers;
 use crate::wire::Version;
+use crate::{Fallible, guard};
 
 const READY_LIMIT: Duration = Duration::from_secs(20);
 
@@ -30,25 +30,33 @@ impl Cluster {
         let all = distinct_ports(setup.nodes)?;
         let mut cluster = Cluster { nodes: Vec::new() };
         for &ports in &all {
-            let home = options.dir.join(format!("emqx_bench-{}-{}", std::process::id(), ports.plain));
-            let mut command = setup.install(&home, ports, &all)?;
-            let log = fs::File::create(home.join("output.txt"))?;
-            let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-            cluster.nodes.push(Node { home, ports, command, child });
+            cluster.nodes.push(Node::spawn(options, setup, ports, &all)?);
         }
-        if setup.kind == Kind::Quorum {
+        // A start under callgrind is slow.
+        let limit = if setup.is_counted { 10 * READY_LIMIT } else { READY_LIMIT };
+        if setup.kind == Kind::Quorum && !setup.is_counted {
             for node in &cluster.nodes[1..] {
                 retry(|| node.control(&["cluster", "join", &node_name(all[0])]))?;
             }
             cluster.await_leader()?;
         }
         for (index, node) in cluster.nodes.iter().enumerate() {
-            clients::resume(node.address(), &format!("probe{index}"), 0, READY_LIMIT).map_err(|e| {
+            clients::resume(node.address(), &format!("probe{index}"), 0, limit).map_err(|e| {
                 let output = fs::read_to_string(node.home.join("output.txt")).unwrap_or_default();
                 format!("{e}; its last line: {}", output.lines().last().unwrap_or_default())
             })?;
         }
         Ok(cluster)
+    }
+
+    /// Starts one more node, which joins.
+    pub fn grow(&mut self, options: &Options, setup: &Setup) -> Fallible<()> {
+        let is_new = |ports: &Ports| self.nodes.iter().all(|node| node_name(node.ports) != node_name(*ports));
+        let ports = distinct_ports(self.nodes.len() + 1)?.into_iter().find(is_new).ok_or("no free ports")?;
+        let node = Node::spawn(options, setup, ports, &[])?;
+        retry(|| node.control(&["cluster", "join", &node_name(self.nodes[0].ports)]))?;
+        self.nodes.push(node);
+        Ok(())
     }
 
     /// Waits until all nodes vote and have the whole log. Returns the index of the leader.
@@ -110,6 +118,14 @@ pub(super) struct Node {
 }
 
 impl Node {
+    fn spawn(options: &Options, setup: &Setup, ports: Ports, all: &[Ports]) -> Fallible<Node> {
+        let home = options.dir.join(format!("emqx_bench-{}-{}", std::process::id(), ports.plain));
+        let mut command = setup.install(&home, ports, all)?;
+        let log = fs::File::create(home.join("output.txt"))?;
+        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+        Ok(Node { home, ports, command, child })
+    }
+
     pub fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports.plain).into()
     }
@@ -120,6 +136,28 @@ impl Node {
 
     pub fn data_dir(&self) -> PathBuf {
         self.home.join("data")
+    }
+
+    /// Returns the instructions that a node under callgrind has run since the last call.
+    pub fn take_instructions(&self) -> Fallible<f64> {
+        Command::new("callgrind_control").args(["--dump", &self.pid().to_string()]).output()?;
+        let mut files = fs::read_dir(&self.home)?.flatten();
+        let dump = files.find(|file| file.file_name().to_string_lossy().starts_with("callgrind."));
+        let dump = dump.ok_or("callgrind has written no profile")?.path();
+        let count = guard::total(&fs::read_to_string(&dump)?).ok_or("callgrind counted nothing")?;
+        fs::remove_file(dump)?;
+        Ok(count)
+    }
+
+    /// Returns the bytes that the open TCP connections of the node have received.
+    pub fn received(&self) -> Fallible<u64> {
+        let output = Command::new("ss")
+            .arg("-tinpHO")
+            .output()
+            .map_err(|e| format!("ss (apt-get install iproute2): {e}"))?;
+        let (text, own) = (String::from_utf8_lossy(&output.stdout), format!("pid={},", self.pid()));
+        let words = text.lines().filter(|line| line.contains(&own)).flat_map(str::split_whitespace);
+        Ok(words.filter_map(|word| word.strip_prefix("bytes_received:")?.parse::<u64>().ok()).sum())
     }
 
     /// Sends SIGKILL and waits for the end of the process.

@@ -32,6 +32,14 @@ pub(super) fn stored(path: &Path) -> u64 {
     }
 }
 
+/// Returns the bytes of all blocks of a file or a tree.
+pub(super) fn allocated(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
+    }
+}
+
 /// Returns the length of a file without the zeros at its end. Journals are created at their full length, and the kernel
 /// allocates their blocks in steps of up to megabytes.
 fn data_length(path: &Path) -> io::Result<u64> {
@@ -42,6 +50,15 @@ fn data_length(path: &Path) -> io::Result<u64> {
 
 /// Returns the bytes of page cache that a process has made dirty. The kernel counts whole folios, and again after each sync.
 pub(super) fn written(pid: u32) -> Fallible<u64> {
+    io_count(pid, "write_bytes: ")
+}
+
+/// Returns the bytes that a process has passed to `write` and its relatives. Some writes to sockets count too.
+pub(super) fn passed(pid: u32) -> Fallible<u64> {
+    io_count(pid, "wchar: ")
+}
+
+fn io_count(pid: u32, key: &str) -> Fallible<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/io"))?;
-    Ok(text.lines().find_map(|line| line.strip_prefix("write_bytes: ")).ok_or("no write_bytes")?.parse()?)
+    Ok(text.lines().find_map(|line| line.strip_prefix(key)).ok_or("the kernel counts no I/O")?.parse()?)
 }

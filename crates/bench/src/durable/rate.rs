@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use super::Options;
 use super::clients::{own_topic, subscribe};
 use super::cluster::Cluster;
 use super::setup::{Kind, Setup};
+use super::{Options, median};
 use crate::Fallible;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, connect_all, wait_idle};
@@ -16,6 +16,12 @@ const PAIRS: usize = 50;
 /// A broker gets no window that it would need longer to drain, at the rate of its previous window.
 const BACKLOG_SECONDS_MAX: f64 = 2.0;
 const WARM_UP: Duration = Duration::from_millis(500);
+
+/// The messages of a run.
+struct Rate {
+    per_second: f64,
+    per_cpu_second: f64,
+}
 
 pub(super) fn ours(options: &Options) -> Fallible<()> {
     print_head(options);
@@ -28,10 +34,34 @@ pub(super) fn ours(options: &Options) -> Fallible<()> {
     {
         println!(
             "- window {window}: local {:.2}, quorum {:.2}",
-            local[at] / memory[at],
-            quorum[at] / memory[at]
+            local[at].per_cpu_second / memory[at].per_cpu_second,
+            quorum[at].per_cpu_second / memory[at].per_cpu_second
         );
     }
+    Ok(())
+}
+
+/// Runs two builds in turn, so that a change of the machine's speed meets both.
+pub(super) fn against(options: &Options) -> Fallible<()> {
+    let program = options.against.as_ref().ok_or("name the other build with --against")?;
+    print_head(options);
+    let mut summary = String::new();
+    for (kind, nodes) in [(Kind::Memory, 1), (Kind::Local, 1), (Kind::Quorum, 1), (Kind::Quorum, 3)] {
+        let ours = Setup::ours(options, kind, nodes);
+        let other = Setup { name: format!("other {}", ours.name), program: program.clone(), ..ours };
+        let turn = |_| Ok((print_rows(options, &ours)?, print_rows(options, &other)?));
+        let turns = (0..options.rounds).map(turn).collect::<Fallible<Vec<_>>>()?;
+        for (at, window) in options.windows.iter().enumerate() {
+            let pairs = || turns.iter().filter_map(|(ours, other)| ours.get(at).zip(other.get(at)));
+            let rate = median(pairs().map(|(ours, other)| ours.per_second / other.per_second));
+            let cpu = median(pairs().map(|(ours, other)| ours.per_cpu_second / other.per_cpu_second));
+            summary += &format!(
+                "- {} on {nodes}, window {window}: {rate:.2} per second, {cpu:.2} per CPU-second\n",
+                ours.name
+            );
+        }
+    }
+    print!("\nMessages relative to the other build, median of the turns (goal: 0.9):\n{summary}");
     Ok(())
 }
 
@@ -58,12 +88,12 @@ fn print_head(options: &Options) {
     );
 }
 
-/// Prints a row for each window, and returns the messages per CPU-second of each.
-fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<f64>> {
+/// Prints a row for each window, and returns the rate of each.
+fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<Rate>> {
     let cluster = Cluster::start(options, setup)?;
     let pids: Vec<u32> = cluster.nodes.iter().map(|node| node.pid()).collect();
     let (mut connections, mut traffic) = connect_pairs(options, &cluster)?;
-    let (mut efficiency, mut rate) = (Vec::new(), f64::INFINITY);
+    let (mut rates, mut rate) = (Vec::new(), f64::INFINITY);
     for &window in &options.windows {
         if PAIRS as f64 * window as f64 > rate * BACKLOG_SECONDS_MAX {
             break;
@@ -89,9 +119,9 @@ fn print_rows(options: &Options, setup: &Setup) -> Fallible<Vec<f64>> {
         if run.faults != Faults::default() {
             return Err(format!("{:?}; very late messages count as lost", run.faults).into());
         }
-        efficiency.push(run.per_cpu_second());
+        rates.push(Rate { per_second: rate, per_cpu_second: run.per_cpu_second() });
     }
-    Ok(efficiency)
+    Ok(rates)
 }
 
 fn connect_pairs(options: &Options, cluster: &Cluster) -> Fallible<(Connections, Traffic)> {

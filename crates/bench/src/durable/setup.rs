@@ -13,7 +13,11 @@ pub(super) struct Setup {
     pub name: String,
     pub kind: Kind,
     pub nodes: usize,
-    program: PathBuf,
+    pub program: PathBuf,
+    /// More lines for `emqx.conf`.
+    pub settings: &'static str,
+    /// It runs under callgrind.
+    pub is_counted: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -46,7 +50,14 @@ impl Kind {
 
 impl Setup {
     pub fn ours(options: &Options, kind: Kind, nodes: usize) -> Setup {
-        Setup { name: format!("FlockMQ, {}", kind.mode()), kind, nodes, program: options.ours.clone() }
+        Setup {
+            name: format!("FlockMQ, {}", kind.mode()),
+            kind,
+            nodes,
+            program: options.ours.clone(),
+            settings: "",
+            is_counted: false,
+        }
     }
 
     /// Returns the setups of `NAME` or `NAME=PROGRAM`.
@@ -73,6 +84,8 @@ impl Setup {
             kind,
             nodes,
             program: program.into(),
+            settings: "",
+            is_counted: false,
         };
         // Older versions of NATS cannot sync each write.
         let can_sync = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([2, 10]);
@@ -141,8 +154,11 @@ impl Setup {
              zone.external.max_mqueue_len = 0\n\
              log.level = error\n"
         );
-        fs::write(home.join("etc/emqx.conf"), settings)?;
-        let mut command = Command::new(program);
+        fs::write(home.join("etc/emqx.conf"), settings + self.settings)?;
+        let mut command = Command::new(if self.is_counted { Path::new("valgrind") } else { &program });
+        if self.is_counted {
+            command.args(["--tool=callgrind", "--callgrind-out-file=callgrind"]).arg(&program);
+        }
         command.arg("foreground").current_dir(home);
         Ok(command)
     }

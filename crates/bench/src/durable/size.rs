@@ -39,6 +39,20 @@ pub(super) fn sessions_and_messages(options: &Options) -> Fallible<()> {
     Ok(resume(cluster.nodes[1].address(), &client_id(sessions - 1), QUEUED, LIMIT)?)
 }
 
+pub(super) fn long_queue(options: &Options) -> Fallible<()> {
+    let cluster = Cluster::start(options, &Setup::ours(options, Kind::Quorum, 3))?;
+    let (topics, bytes) = (vec![own_topic(0); options.scaled(1_000_000)], options.payload_bytes);
+    create_offline(&cluster, 0..1, own_topic)?;
+    let fill = |topics| publish(cluster.nodes[0].address(), topics, bytes, 1_000);
+    // The first messages fill buffers and caches.
+    fill(&topics[..topics.len() / 2])?;
+    println!(
+        "One message of {bytes} bytes in a long queue (mean of {}; goal: 32 of memory, payload + 100 of disk):",
+        topics.len()
+    );
+    print_growth(&cluster, topics.len(), || fill(&topics))
+}
+
 /// Runs a step, and prints the growth of each node divided by `count`.
 fn print_growth(cluster: &Cluster, count: usize, step: impl FnOnce() -> Fallible<()>) -> Fallible<()> {
     let before = usage(cluster)?;
