@@ -8,7 +8,7 @@ set -euo pipefail
 for part in clients dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
-: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}"
+: "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BACKLOG_MB:=0}"
 for kind in "${kinds[@]}"; do declare -F "fault_$kind" >/dev/null || die "no fault $kind; there are: $(all_faults)"; done
 mapfile -t hosts < <(seq -f 's%g' "$NODES")
 declare -A injected=()
@@ -18,6 +18,7 @@ make_cluster() {
 	local h settings=(mqtt.session_durability="$DURABILITY" "${LOSSLESS[@]}")
 	# The checker allows no duplicates of QoS 2, which a node that goes on alone may cause.
 	[[ $DURABILITY != quorum ]] || settings+=(mqtt.session_replicas="$REPLICAS" mqtt.session_alone_after=off)
+	((BACKLOG_MB == 0)) || settings+=(node.max_memory=128MB zone.external.max_mqueue_bytes=0)
 	cc -shared -fPIC -o "$DIR/faults.so" tests/it/{failing_sync,wrong_clock}.c -ldl
 	preload=$DIR/faults.so
 	for h in "${hosts[@]}"; do
@@ -29,6 +30,16 @@ make_cluster() {
 	await_health
 }
 
+# The archive stays away while BACKLOG_MB of messages of 32 kB are queued for it.
+fill_backlog() {
+	local mb
+	clients archive away
+	for ((mb = 0; mb < BACKLOG_MB; mb += 16)); do
+		clients bulk 500
+		clients settle
+	done
+}
+
 end_run() {
 	local rc=$? kind verdicts=([0]="no violation" [130]=interrupted)
 	set +e
@@ -38,7 +49,7 @@ end_run() {
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
 	echo "$totals"
-	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST${FAULTS:+ FAULTS=$FAULTS}"
+	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST BACKLOG_MB=$BACKLOG_MB${FAULTS:+ FAULTS=$FAULTS}"
 	exit $rc
 }
 
@@ -46,7 +57,7 @@ lab "$NODES"
 trap end_run EXIT
 trap 'exit 130' INT TERM
 make_cluster
-start_clients --seed "$SEED" --rate "$RATE" --ballast "$BALLAST"
+start_clients --seed "$SEED" --rate "$RATE" --ballast "$BALLAST" --archive "$( ((BACKLOG_MB)) && echo true || echo false)"
 clients settle
 
 deck=()
@@ -56,6 +67,9 @@ while ((round < ROUNDS)); do
 	RANDOM=$((SEED * 100003 + round * 7919))
 	((${#deck[@]})) || { deck=("${kinds[@]}"); shuffle deck; }
 	kind=${deck[0]} deck=("${deck[@]:1}")
+	# The backlog waits through seven faults, and the eighth meets its delivery.
+	((BACKLOG_MB == 0 || round % 8 != 1)) || fill_backlog
+	((BACKLOG_MB == 0 || round % 8 != 0)) || clients archive back
 	choose_victims
 	injected[$kind]=$((${injected[$kind]:-0} + 1))
 	echo "round $round of $ROUNDS: $kind (at $SECONDS s, ${totals%%,*})"
@@ -65,4 +79,5 @@ while ((round < ROUNDS)); do
 	await_health
 	clients settle
 done
+((BACKLOG_MB == 0)) || clients archive back
 clients finish
