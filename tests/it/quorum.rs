@@ -5,6 +5,7 @@ mod groups;
 mod members;
 mod restoring;
 mod room;
+mod seen;
 mod sessions;
 mod settings;
 mod stopping;

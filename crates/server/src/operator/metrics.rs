@@ -122,6 +122,7 @@ impl Figures {
         self.add_counters(&mut all);
         self.add_gauges(&mut all);
         self.add_replica(&mut all);
+        self.add_replica_sizes(&mut all);
         self.add_problems(&mut all);
         all
     }
@@ -199,7 +200,7 @@ impl Figures {
                 "journal_bytes",
                 Kind::Gauge,
                 replica.journal_bytes,
-                "Size of the last checkpoint and of the log since.",
+                "Size of the files of the replica: queued messages, log and checkpoints.",
             ),
         ] {
             all.push(Metric::new(
@@ -208,6 +209,51 @@ impl Figures {
                 help,
                 Values::One(value as f64),
             ));
+        }
+    }
+
+    fn add_replica_sizes(&self, all: &mut Vec<Metric>) {
+        let replica = self.replica.clone().unwrap_or_default();
+        for (name, value, help) in [
+            (
+                "disk_free_bytes",
+                replica.disk_free_bytes.unwrap_or(0),
+                "Free space on the disk of these files.",
+            ),
+            (
+                "queued_bytes",
+                replica.queued_bytes,
+                "Size of the queued messages. A message counts for each queue that has it.",
+            ),
+            (
+                "largest_queue_bytes",
+                replica.largest_queues.first().map_or(0, |queue| queue.bytes),
+                "Size of the largest queue.",
+            ),
+            (
+                "queues_high",
+                replica.queues_high,
+                "Queues that have reached 75 % of their limit in bytes, or refuse publishers.",
+            ),
+            (
+                "oldest_message_seconds",
+                replica.oldest_queue.as_ref().map_or(0, |queue| queue.age_ms / 1000),
+                "Age of the oldest queued message.",
+            ),
+            (
+                "snapshot_bytes",
+                replica.snapshot_bytes.unwrap_or(0),
+                "Bytes that this node has got of a new copy, while one is under way.",
+            ),
+            ("snapshot_total_bytes", replica.snapshot_total_bytes.unwrap_or(0), "Size of that copy."),
+            (
+                "import_left",
+                replica.import.map_or(0, |import| import.total.saturating_sub(import.done)),
+                "Messages that this node has yet to import after a join or a split.",
+            ),
+        ] {
+            let name = format!("sessions.replicated.{name}");
+            all.push(Metric::new(name, Kind::Gauge, help, Values::One(value as f64)));
         }
     }
 
