@@ -19,7 +19,7 @@ pub fn switch_on(node: &Node) {
 }
 
 /// Returns the number of messages that wait.
-fn waiting(node: &Node) -> u64 {
+pub fn waiting(node: &Node) -> u64 {
     node.json(&["broker", "stats"])["delayed.count"].as_u64().unwrap()
 }
 
@@ -132,6 +132,7 @@ fn without_the_module_delayed_is_a_plain_topic() {
 #[test]
 fn a_join_moves_delayed_messages_to_the_backup() {
     let (mut old, mut new) = (Node::new(), with_module());
+    [&old, &new].into_iter().for_each(crate::node::sessions_of_4_4);
     old.start();
     new.start();
     new.client("p").publish("$delayed/3600/t", "x", 1);

@@ -1,5 +1,6 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
 
+mod delayed;
 mod failures;
 mod groups;
 mod members;
@@ -11,6 +12,7 @@ mod settings;
 mod stopping;
 mod switching;
 mod time;
+mod wills;
 
 use std::ops::RangeInclusive;
 

@@ -1,6 +1,7 @@
 //! Delayed messages: `$delayed/SECONDS/TOPIC`, as the module `emqx_mod_delayed` of 4.4 has them. The driver keeps them until
 //! they are due.
 
+use cluster::Stamp;
 use mqtt::Epoch;
 
 /// The beginning of their topics.
@@ -8,6 +9,19 @@ const PREFIX: &str = "$delayed/";
 
 /// The longest delay in seconds. A greater number is a point in time in seconds since 1970, at most that far in the future.
 const SECONDS_MAX: u64 = 4_294_967;
+
+/// Identifies a message on its node: the time when it is due, in milliseconds since 1970, then the time of its stamp, which is unique.
+pub type Key = u128;
+
+/// The key of a new message.
+pub fn key(due: Epoch, stamp: Stamp) -> Key {
+    Key::from(due.0) << 64 | Key::from(stamp.time)
+}
+
+/// Returns the time at which the message with that key is due.
+pub fn due(key: Key) -> Epoch {
+    Epoch((key >> 64) as u64)
+}
 
 /// True if messages to the topic are delayed.
 pub(crate) fn is_delayed(topic: &str) -> bool {

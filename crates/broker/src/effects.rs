@@ -316,7 +316,7 @@ pub trait Effects {
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
     /// disk, [`crate::Shard::stored`] is called with the ticket. Returns false if there is no room for it. Called where
     /// [`crate::Settings::delayed`] is set.
-    fn delay(&mut self, _message: &MessageRef<'_>, _due: Epoch, _ticket: Ticket) -> bool {
+    fn delay(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
         false
     }
 

@@ -7,7 +7,7 @@ pub mod access;
 mod client;
 mod client_info;
 mod counts;
-mod delayed;
+pub mod delayed;
 mod directory;
 mod drops;
 mod effects;

@@ -9,9 +9,11 @@
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
+//! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the log has copies |
 //! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
 
 mod backlog;
+mod copies;
 pub(crate) mod feed;
 mod filters;
 mod image;
@@ -21,6 +23,7 @@ mod lazy;
 mod listing;
 pub(crate) mod notice;
 pub(crate) mod outbox;
+mod paged;
 mod patrol;
 pub(crate) mod queue;
 mod replica;
@@ -32,6 +35,7 @@ mod sessions;
 mod table;
 mod walk;
 
+pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
 pub use import::{Import, Known};
 pub use notice::Notices;
 pub use patrol::{QueueFigures, Survey};

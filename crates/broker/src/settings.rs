@@ -17,6 +17,8 @@ pub struct Settings {
     pub registry: bool,
     /// True if `$delayed/SECONDS/TOPIC` delays a message (the module `emqx_mod_delayed`).
     pub delayed: bool,
+    /// True if some zone has `session_durability = quorum`.
+    pub replicates: bool,
     /// True if messages are retained (the plugin `emqx_retainer`). Otherwise the retain flag has no effect.
     pub retains: bool,
     /// True if subscribers do not get the empty message that clears a retained message (`retainer.stop_publish_clear_msg`).
@@ -33,6 +35,7 @@ impl Default for Settings {
             shared_ack: false,
             registry: true,
             delayed: false,
+            replicates: false,
             retains: true,
             clears_unseen: false,
             acl_cache: Some(AclCacheRules { entries_max: 32, ttl: Duration::from_secs(60) }),

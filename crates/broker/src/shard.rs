@@ -24,6 +24,7 @@ mod adopt;
 mod attach;
 mod burst;
 mod connect;
+mod copies;
 mod deliver;
 mod dispatch;
 mod ending;

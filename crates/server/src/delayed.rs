@@ -1,6 +1,8 @@
 //! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
 //! they are due. `broker` recognises the topics.
 
+pub(crate) mod copies;
+
 use std::collections::VecDeque;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -10,6 +12,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::Stamp;
+use broker::delayed::key;
+pub use broker::delayed::{Key, due};
+use broker::replicated::CopyQuery;
 use mqtt::{Epoch, Message, MessageRef};
 use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
@@ -35,23 +40,12 @@ const SLEEP_MAX: Duration = Duration::from_secs(1);
 /// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Longest time for which later messages wait until the replicated sessions have a batch.
-const LOG_LIMIT: Duration = Duration::from_secs(1);
+pub(crate) const LOG_LIMIT: Duration = Duration::from_secs(1);
 
-/// Key of a record: the time when it is due, in milliseconds since 1970, then the time of its stamp, which is unique. On disk it
-/// is big-endian, so that the records are in the order in which they are due.
-pub type Key = u128;
-
-fn key(due: Epoch, stamp: Stamp) -> Key {
-    Key::from(due.0) << 64 | Key::from(stamp.time)
-}
-
-/// Returns the time at which the message with that key is due.
-pub fn due(key: Key) -> Epoch {
-    Epoch((key >> 64) as u64)
-}
-
-/// The delayed messages of this node.
+/// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
 pub struct Delayed {
+    /// The replicated log gets copies of them, and they stay with a node that joins a cluster.
+    pub has_copies: bool,
     store: Store,
     space: Space,
     disk: Disk,
@@ -65,7 +59,7 @@ pub struct Delayed {
     is_sooner: Notify,
 }
 
-/// Messages that are due, and the keys to remove once they are published.
+/// Messages that are due, and the keys to remove once they are published. The keys of unreadable records are the last ones.
 #[derive(Default)]
 struct Batch {
     keys: Vec<Key>,
@@ -89,6 +83,7 @@ impl Delayed {
         }
         let (count, first) = (AtomicU64::new(count), Mutex::new(0));
         Ok(Delayed {
+            has_copies: false,
             store: store.clone(),
             space,
             disk,
@@ -148,16 +143,18 @@ impl Delayed {
 
     /// Deletes a message. Returns `false` if there is none with that key.
     pub fn delete(&self, key: Key) -> Result<bool, StoreError> {
-        let bytes = key.to_be_bytes();
-        let is_there = match self.store.scan_from(&self.space, &bytes)?.next() {
-            Some(record) => *record?.0 == bytes,
-            None => false,
-        };
+        let is_there = self.has(key)?;
         if is_there {
-            self.change(Change::Remove { key: bytes.into() }, None);
+            self.change(Change::Remove { key: key.to_be_bytes().into() }, None);
             self.count_removed(1);
         }
         Ok(is_there)
+    }
+
+    fn has(&self, key: Key) -> Result<bool, StoreError> {
+        let bytes = key.to_be_bytes();
+        let next = self.store.scan_from(&self.space, &bytes)?.next().transpose()?;
+        Ok(next.is_some_and(|(found, _)| *found == bytes))
     }
 
     /// Copies all messages to a file. Each entry is a length, a key and a message.
@@ -238,10 +235,15 @@ impl Delayed {
                 return Ok(key);
             }
             bytes += value.len();
-            batch.keys.push(key);
             match Message::from_bytes(&value) {
-                Ok(message) => batch.messages.push(message),
-                Err(_) => tracing::error!(key, "a delayed message cannot be read and is left out"),
+                Ok(message) => {
+                    batch.keys.insert(batch.messages.len(), key);
+                    batch.messages.push(message);
+                }
+                Err(_) => {
+                    tracing::error!(key, "a delayed message cannot be read and is left out");
+                    batch.keys.push(key);
+                }
             }
         }
         Ok(Key::MAX)
@@ -273,11 +275,12 @@ pub async fn publish(
     tokio::time::sleep(SETTLE).await;
     // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
     let mut held: VecDeque<Batch> = VecDeque::new();
+    let mut fence = copies::Fence::default();
     loop {
         while let Some(Batch { keys, messages }) = held.front_mut()
             && let Some(logged) = publish_batch(&shard, messages.clone()).await
         {
-            remove_when(logged, &delayed, std::mem::take(keys)).await;
+            remove_when(logged, &delayed, &shard, std::mem::take(keys)).await;
             held.pop_front();
         }
         if held.is_empty() {
@@ -295,7 +298,7 @@ pub async fn publish(
         let reader = Arc::clone(&delayed);
         // A slow disk must not block this thread, which serves the links to the peers.
         let taken = tokio::task::spawn_blocking(move || reader.take_due(Clock::epoch())).await;
-        let Batch { keys, mut messages } = match taken {
+        let mut batch = match taken {
             Ok(Ok(batch)) => batch,
             Ok(Err(error)) => {
                 tracing::error!(%error, "delayed messages cannot be read, trying again");
@@ -305,9 +308,11 @@ pub async fn publish(
             // The runtime is shutting down.
             Err(_) => return,
         };
-        if keys.is_empty() {
+        if batch.keys.is_empty() {
             continue;
         }
+        fence.filter(&mut batch, &shard).await;
+        let Batch { keys, mut messages } = batch;
         messages.retain(|message| !is_banned(&access_control, message));
         let mut refused = Vec::new();
         let logged = loop {
@@ -322,7 +327,7 @@ pub async fn publish(
             }
         };
         if refused.is_empty() {
-            remove_when(logged, &delayed, keys).await;
+            remove_when(logged, &delayed, &shard, keys).await;
         } else {
             held.push_back(Batch { keys, messages: refused });
         }
@@ -330,10 +335,16 @@ pub async fn publish(
 }
 
 /// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
-async fn remove_when(logged: oneshot::Receiver<()>, delayed: &Arc<Delayed>, keys: Vec<Key>) {
-    let delayed = Arc::clone(delayed);
+async fn remove_when(
+    logged: oneshot::Receiver<()>,
+    delayed: &Arc<Delayed>,
+    shard: &ShardHandle,
+    keys: Vec<Key>,
+) {
+    let (delayed, shard) = (Arc::clone(delayed), shard.clone());
     let removal = tokio::task::spawn_local(async move {
         if logged.await.is_ok() {
+            drop(copies::query(&shard, CopyQuery::Remove(keys.clone())));
             delayed.remove(&keys).await;
         }
     });

@@ -6,11 +6,11 @@ mod imports;
 mod journal;
 mod status;
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Batch, Known, Output, Replica, Sessions};
+use broker::replicated::{Batch, CopyAnswer, CopyQuery, Known, Output, Replica, Sessions};
 use broker::routes::Place;
 use config::{SessionDurability, Settings};
 use consensus::{Bytes, Fork, NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
@@ -69,10 +69,14 @@ pub enum ReplicaMessage {
     IsWantedByOthers(Reply<bool>),
     /// The node begins a log although its seeds are silent. True if it was waiting for them.
     Found(Reply<bool>),
+    /// Not answered while the node changes its cluster.
+    Copies(CopyQuery, Reply<CopyAnswer>),
+    /// `None` without a leader.
+    IsLeader(Reply<Option<bool>>),
 }
 
 /// True if some zone replicates its sessions.
-fn is_wanted(settings: &Settings) -> bool {
+pub fn is_wanted(settings: &Settings) -> bool {
     settings.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum)
 }
 
@@ -107,6 +111,8 @@ pub struct Host {
     /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
     /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,
+    /// Waiting for the answers to [`ReplicaMessage::Copies`], by their numbers.
+    copy_queries: BTreeMap<u64, Reply<CopyAnswer>>,
     /// The time of the next turn.
     pub wake_at: Option<u64>,
     pub alarms: Alarms,
@@ -130,6 +136,7 @@ impl Host {
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             importers: VecDeque::new(),
+            copy_queries: BTreeMap::new(),
             import: None,
             wake_at: None,
             alarms: Alarms::default(),
@@ -151,6 +158,24 @@ impl Host {
         match self.replica_mut() {
             Some(replica) => replica.submit(batch, now),
             None => self.early.push(batch),
+        }
+    }
+
+    pub fn query_copies(&mut self, query: CopyQuery, reply: Reply<CopyAnswer>, now: Now) {
+        let number = self.copy_queries.last_key_value().map_or(0, |(last, _)| last + 1);
+        if let Some(replica) = self.replica_mut() {
+            replica.query_copies(number, query, now);
+            self.copy_queries.insert(number, reply);
+        }
+    }
+
+    /// Called after each turn.
+    pub fn answer_copy_queries(&mut self) {
+        let Some((replica, _)) = &mut self.running else { return };
+        for (number, answer) in replica.take_copy_answers() {
+            if let Some(reply) = self.copy_queries.remove(&number) {
+                crate::shard::message::answer(reply, answer);
+            }
         }
     }
 
@@ -210,6 +235,7 @@ impl Host {
         let Some((replica, _)) = self.running.take() else { return Output::default() };
         let (recovery, output) = replica.wipe(import);
         self.importers.clear();
+        self.copy_queries.clear();
         (self.recovery, self.wake_at) = (Some(recovery), None);
         output
     }

@@ -273,7 +273,7 @@ impl RunningNode {
         self.background.push(spawn_local(opening));
         let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(watching));
-        let Shared { delayed, access_control, .. } = &*self.shared;
+        let Shared { delayed, access_control, clock, .. } = &*self.shared;
         let publishing = delayed::publish(
             delayed.clone(),
             self.shards[0].clone(),
@@ -281,6 +281,12 @@ impl RunningNode {
             self.operator.live_settings(),
         );
         self.background.push(spawn_local(publishing));
+        let keeper = delayed::copies::Keeper {
+            delayed: delayed.clone(),
+            shard: self.shards[0].clone(),
+            clock: clock.clone(),
+        };
+        self.background.push(spawn_local(keeper.run(self.operator.live_settings())));
         if let Some(file) = settings.management.bootstrap_apps_file.clone() {
             let operator = self.operator.clone();
             let creating = async move { operator.create_configured_applications(&file).await };
@@ -319,7 +325,9 @@ impl RunningNode {
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
         crate::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
-        if let count @ 1.. = self.shared.delayed.count() {
+        let has_heirs = self.shared.delayed.has_copies
+            && self.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
+        if !has_heirs && let count @ 1.. = self.shared.delayed.count() {
             tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
         }
 
@@ -396,6 +404,9 @@ fn start_operator(
     operator.clone().serve_peers(control);
     sys::publish_alarms(&operator, control);
     sys::publish_presence(&operator, control, &settings.broker);
+    if replica::is_wanted(settings) {
+        sys::publish_lost_clients(&operator, control);
+    }
     operator
 }
 

@@ -1,5 +1,7 @@
 //! Messages of the node about itself under `$SYS/brokers/`, and other periodic work.
 
+mod lost_clients;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +20,8 @@ use crate::shard::message::{ClientEvent, ShardCommand};
 use admin::format;
 use config::Broker;
 use platform::Clock;
+
+pub use lost_clients::publish_lost_clients;
 
 /// Shortest interval of publications, also if the settings have a shorter one.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -150,8 +154,12 @@ fn publish_one(operator: &Operator, topic: String, payload: String, retain: bool
 /// Publishes one message of the node itself, through its first shard.
 fn publish_with_qos(operator: &Operator, topic: String, payload: String, qos: QoS, retain: bool) {
     let Some(shard) = operator.shards.first() else { return };
+    shard.tell(ShardCommand::Publish(own_message(&topic, &payload, qos, retain)));
+}
+
+fn own_message(topic: &str, payload: &str, qos: QoS, retain: bool) -> mqtt::Message {
     let message = MessageRef {
-        topic: &topic,
+        topic,
         payload: payload.as_bytes(),
         properties: Properties::NONE,
         qos,
@@ -160,5 +168,5 @@ fn publish_with_qos(operator: &Operator, topic: String, payload: String, qos: Qo
         expiry: None,
         publisher: b"",
     };
-    shard.tell(ShardCommand::Publish(message.to_message()));
+    message.to_message()
 }

@@ -33,8 +33,10 @@ fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_
     });
     let mut live = nodes[0].client("live");
     live.subscribe("live", 1);
-    publisher.publish("$delayed/1/t", "held", 1);
-    publisher.publish("$delayed/2/live", "passes", 1);
+    assert_eq!(publisher.publish_with("$delayed/1/t", "refused", 1, false, vec![]), 0x97);
+    // A will and a message of QoS 0 are delayed without a copy in the log.
+    nodes[0].connect("dying").will("$delayed/1/t", "held", 1, false).open().reset();
+    publisher.publish("$delayed/2/live", "passes", 0);
     assert_eq!(live.message().text(), "passes");
 
     // Now the queue alone is above the limit.

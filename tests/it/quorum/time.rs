@@ -45,13 +45,12 @@ fn a_delayed_message_that_is_due_without_a_quorum_survives_a_restart() {
         crate::delayed::switch_on(node);
     });
     absent(&nodes[0], "device", "t", 1);
-    nodes[..2].iter_mut().for_each(Node::kill);
     let (mut live, mut publisher) = (nodes[2].client("live"), nodes[2].client("publisher"));
     live.subscribe("t", 1);
-    for number in ["1", "2"] {
-        publisher.publish("$delayed/1/t", number, 1);
-        assert_eq!(live.message().text(), number);
-    }
+    publisher.publish("$delayed/3/t", "1", 1);
+    publisher.publish("$delayed/4/t", "2", 1);
+    nodes[..2].iter_mut().for_each(Node::kill);
+    assert_eq!([(); 2].map(|()| live.message().text()), ["1", "2"]);
     // The node has given up on other requests of that age.
     assert_eq!(publisher.publish_with("t", "refused", 1, false, vec![]), 0x97);
     nodes[2].stop();

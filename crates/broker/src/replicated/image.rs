@@ -5,12 +5,14 @@ pub(super) mod format_1;
 use std::borrow::Cow;
 
 use consensus::codec::{self, Raw};
-use consensus::{Live, Moves};
+use consensus::{Blob, Live, Moves};
 use serde::{Deserialize, Serialize};
 
 use super::backlog::Cursor;
 use super::item::{Item, Stored};
 use super::session::Session;
+use super::sessions::delayed::DelayedRecord;
+use super::sessions::wills::WillRecord;
 use super::sessions::{Counters, Sessions};
 use super::walk::{Owner, Walk};
 
@@ -31,6 +33,8 @@ enum Record<'a> {
     Group(&'a str),
     /// Of the last session or group, see [`Cursor`].
     Items(Raw<'a>),
+    Will(WillRecord),
+    Delayed(DelayedRecord),
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +58,8 @@ impl<'a> SessionRecord<'a> {
 
 pub struct Image {
     walk: Walk,
+    /// They follow the queues.
+    copies: Box<dyn Iterator<Item = Record<'static>> + Send>,
     piece: Vec<u8>,
     has_addresses: bool,
 }
@@ -62,7 +68,9 @@ impl Image {
     pub(super) fn new(sessions: &Sessions) -> Image {
         let mut piece = Vec::new();
         codec::put(&mut piece, &Record::Counters(sessions.counters));
-        Image { walk: Walk::new(sessions), piece, has_addresses: true }
+        let (wills, delayed) = (sessions.wills.records(), sessions.delayed.records());
+        let copies = Box::new(wills.map(Record::Will).chain(delayed.map(Record::Delayed)));
+        Image { walk: Walk::new(sessions), copies, piece, has_addresses: true }
     }
 
     /// The image without its addresses, which is the same on all replicas.
@@ -99,6 +107,15 @@ impl consensus::Image for Image {
                 items.clear();
             }
         }
+        while piece.len() < PIECE_BYTES
+            && let Some(mut record) = self.copies.next()
+        {
+            if let Record::Delayed(DelayedRecord::Copy { address, len, sum, .. }) = &mut record {
+                live.add(&Blob { address: *address, len: *len, sum: *sum });
+                *address *= u64::from(self.has_addresses);
+            }
+            codec::put(&mut piece, &record);
+        }
         Some(piece).filter(|piece| !piece.is_empty())
     }
 }
@@ -123,6 +140,14 @@ impl Loader {
                 Record::Counters(counters) => self.sessions.counters = counters,
                 Record::Session(record) => self.add_session(record)?,
                 Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
+                Record::Will(record) => self.sessions.wills.load(record),
+                Record::Delayed(mut record) => {
+                    if let DelayedRecord::Copy { address, len, .. } = &mut record {
+                        *address = moves.translate(*address);
+                        (*len <= MESSAGE_BYTES_MAX && *address <= ADDRESS_MAX).then_some(())?;
+                    }
+                    self.sessions.delayed.load(record);
+                }
                 Record::Items(Raw(mut bytes)) => {
                     let (mut cursor, mut items) = (Cursor::default(), Vec::new());
                     while !bytes.is_empty() {

@@ -47,6 +47,10 @@ pub(crate) enum Notice {
     Errand(Box<(Errand, Delivery)>),
     /// The work queue of this group has no connected member with a replicated session.
     Offer(Arc<str>),
+    /// The log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
+    RenewWills,
+    /// The log has published the will of the connection with this client id and stamp.
+    WillPublished(Arc<str>, u64),
 }
 
 /// The reason why a shard has to find a member of a shared group for a message.

@@ -1,6 +1,6 @@
 //! The side of a shard: its requests until they are on a quorum of disks, and what waits for that.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use config::SessionDurability;
@@ -104,6 +104,16 @@ pub(crate) enum Then {
     Adopt,
 }
 
+/// The wills of the clean sessions, by the slots of their clients.
+#[derive(Default)]
+pub(crate) struct WillCopies {
+    /// The log has asked for them.
+    pub are_wanted: bool,
+    pub unsent: BTreeSet<u32>,
+    /// The stamps with which they were sent.
+    pub stamps: BTreeMap<u32, u64>,
+}
+
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub mode: Mode,
@@ -112,6 +122,7 @@ pub(crate) struct Outbox {
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
     pub fetches: Fetches,
+    pub wills: WillCopies,
     /// Slots whose [`Feed`] has to go on.
     pub touched: Vec<u32>,
     /// By the slot of the client.
@@ -227,6 +238,17 @@ impl Outbox {
         self.flush_staged();
         self.is_urgent = true;
         extension.put(&mut self.batch.requests);
+    }
+
+    /// The same for a request that may wait for others.
+    pub fn lazy_extension(&mut self, extension: &Extension<'_>) {
+        self.flush_staged();
+        extension.put(&mut self.batch.requests);
+    }
+
+    /// Without a quorum the wills stay with their clients, and take no further memory.
+    pub fn has_wills_to_send(&self) -> bool {
+        !self.wills.unsent.is_empty() && self.mode == Mode::Ready
     }
 
     /// The requests so far do not wait for others.
@@ -443,7 +465,8 @@ impl Outbox {
             return Some(Now(0));
         }
         let adopts = self.mode == Mode::Ready && (self.has_unadopted || self.adopting_from.is_some());
-        let sweeps = adopts || !self.waits.is_empty() || !self.open_wills.is_empty();
+        let sweeps =
+            adopts || !self.waits.is_empty() || !self.open_wills.is_empty() || self.has_wills_to_send();
         sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).min()
     }
 }

@@ -7,6 +7,7 @@ use consensus::{
     codec,
 };
 
+use super::copies::Copying;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
 use super::patrol::{self, Patrol, QueueFigures, Survey};
 use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
@@ -33,6 +34,8 @@ pub(super) enum Tag {
     Shard { shard: u16, batch: u64, has_routes: bool },
     Replica,
     Import,
+    Copies { query: u64, removals: usize },
+    Upkeep,
 }
 
 /// The results of a turn.
@@ -80,7 +83,8 @@ pub struct Replica {
     pub(super) node: NodeKey,
     /// The other nodes that run.
     pub(super) running: Vec<NodeKey>,
-    mode: Mode,
+    pub(super) mode: Mode,
+    pub(super) copying: Copying,
     feed: RouteFeed,
     unrouted: VecDeque<Unrouted>,
     /// A node that starts waits for a leader until then.
@@ -108,6 +112,7 @@ impl Replica {
             node: setup.node,
             running: Vec::new(),
             mode,
+            copying: Copying::default(),
             feed: RouteFeed::default(),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
@@ -146,6 +151,8 @@ impl Replica {
             .filter(|(_, standing)| *standing == Standing::Running)
             .map(|(node, _)| *node)
             .collect();
+        self.copying.members =
+            nodes.iter().filter(|(_, standing)| *standing != Standing::Gone).map(|(node, _)| *node).collect();
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
@@ -187,6 +194,9 @@ impl Replica {
             own.for_each(|(_, requests)| *requests = withdraw(requests, &refused).into());
         }
         for (address, id, probe) in probes {
+            if probe == Probe::Session {
+                self.cancel_will(&id);
+            }
             let table = &self.sessions().table;
             let is_it = |slot: u32| {
                 let has_work = || {
@@ -271,6 +281,7 @@ impl Replica {
         if now.at >= self.patrol_at {
             self.patrol(now);
         }
+        self.keep_up_copies(now);
         self.group.turn(now);
         self.tell_progress();
         let is_short = self.group.shortage(now).is_some();
@@ -341,6 +352,7 @@ impl Replica {
     fn tell_progress(&mut self) {
         let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
         for (ticket, contents) in loaded {
+            self.copying.loaded(ticket, &contents);
             self.scrubbing.take_if(|own| *own == ticket);
             if let Some((shard, number)) = self.fetches.remove(&ticket) {
                 sessions.tell(shard, Notice::Fetched(number, contents));
@@ -473,6 +485,7 @@ impl Replica {
     fn confirm(&mut self, now: Now) -> usize {
         let mut imported = 0;
         for tag in self.group.take_confirmed() {
+            self.copying.confirm(&tag);
             imported += usize::from(matches!(tag, Tag::Import));
             let Tag::Shard { shard, batch, has_routes } = tag else { continue };
             self.group.machine_mut().tell(shard, Notice::Confirmed(batch));

@@ -10,6 +10,8 @@ use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::item::Stored;
+pub(crate) use super::sessions::delayed::DelayedRequest;
+pub(crate) use super::sessions::wills::WillRequest;
 
 /// The first byte of an [`Extension`]. No frame begins with it.
 const EXTENSION: u8 = 0xe0;
@@ -82,11 +84,14 @@ pub(crate) enum Extension<'a> {
     },
     /// The node that went on alone has company again.
     Reunited,
+    Will(#[serde(borrow)] WillRequest<'a>),
+    Delayed(#[serde(borrow)] DelayedRequest<'a>),
 }
 
 impl<'a> Extension<'a> {
     pub fn put(&self, out: &mut Vec<u8>) {
-        let mut frame = vec![EXTENSION];
+        let mut frame = Vec::with_capacity(256);
+        frame.push(EXTENSION);
         codec::put(&mut frame, self);
         codec::put(out, &Request::Publish { by: Publisher::Any, frame: Raw(&frame) });
     }

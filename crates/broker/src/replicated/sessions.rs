@@ -2,6 +2,7 @@
 //! a request does needs a new version of the rules: [`Sessions::RULES`].
 
 mod adoption;
+pub(super) mod delayed;
 mod groups;
 mod messages;
 mod presence;
@@ -9,6 +10,7 @@ mod queues;
 #[cfg(test)]
 mod tests;
 mod versions;
+pub(super) mod wills;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::{from_fn, once};
@@ -67,6 +69,8 @@ pub struct Sessions {
     /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
     pub(super) work_queues: WorkQueues,
+    pub(super) wills: wills::Wills,
+    pub(super) delayed: delayed::DelayedCopies,
     pub(super) counters: Counters,
     /// Messages in all queues, and their bytes.
     pub(super) queued: u64,
@@ -109,6 +113,8 @@ impl Sessions {
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
             work_queues: WorkQueues::new(),
+            wills: Default::default(),
+            delayed: Default::default(),
             counters: Counters::default(),
             queued: 0,
             queued_bytes: 0,
@@ -179,7 +185,13 @@ impl Sessions {
                     self.end(slot);
                 }
             }
-            Request::Reset => self.lose(from, self.at),
+            Request::Reset => self.displace_all(from),
+        }
+    }
+
+    fn displace_all(&mut self, node: NodeKey) {
+        while let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() {
+            self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
         }
     }
 
@@ -327,6 +339,7 @@ impl Machine for Sessions {
 
     fn apply(&mut self, from: NodeKey, seen: u64, proposal: Written<'_>, position: Position) {
         self.at = position;
+        self.delayed.lost.remove(&from);
         let mut requests = Requests::new(proposal);
         while let Some(request) = requests.take() {
             self.request(from, seen, request, &mut requests);
@@ -335,9 +348,9 @@ impl Machine for Sessions {
 
     fn lose(&mut self, node: NodeKey, position: Position) {
         self.at = position;
-        while let Some(&(_, slot)) = self.attached.range((node, 0)..=(node, u32::MAX)).next() {
-            self.displace(slot, Cause::NoQuorum, Parting::NodeLost);
-        }
+        self.displace_all(node);
+        self.orphan_wills(node);
+        self.delayed.lose(node, position.unix);
     }
 
     fn finish(&mut self, position: Position) -> Vec<u8> {
@@ -346,11 +359,12 @@ impl Machine for Sessions {
             let Some(timer) = self.timers.first().filter(|timer| timer.at <= position.time) else { break };
             self.expire_session(timer.slot);
         }
+        self.publish_orphaned_wills();
         std::mem::take(&mut self.new_blobs)
     }
 
     fn due_at(&self) -> Option<u64> {
-        self.timers.first().map(|timer| timer.at)
+        self.timers.first().map(|timer| timer.at).into_iter().chain(self.wills.due_at()).min()
     }
 
     fn rules(&self) -> u8 {
@@ -366,7 +380,7 @@ impl Machine for Sessions {
     }
 
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {
-        self.import_subscriptions(fork)
+        self.import_subscriptions(fork).into_iter().chain(self.wills.salvage()).collect()
     }
 
     fn take_work(&mut self) -> Work {
@@ -375,7 +389,8 @@ impl Machine for Sessions {
 
     fn size(&self) -> Size {
         let backlog = self.queued * ITEM_BYTES;
-        Size { image: self.session_bytes + backlog, blobs: self.queued_bytes, backlog }
+        let image = self.session_bytes + self.wills.bytes + backlog;
+        self.delayed.add_to(Size { image, blobs: self.queued_bytes, backlog })
     }
 
     fn locate(&self, hint: Option<u32>, sums: BTreeSet<u64>) -> Vec<Blob> {

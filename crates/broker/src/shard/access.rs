@@ -130,6 +130,7 @@ impl Shard {
         let known = self.clients.iter().filter(|(_, client)| client.zone.enable_acl && client.serial > 0);
         let slots: Vec<u32> = known.map(|(slot, _)| slot).collect();
         for slot in slots {
+            self.recheck_will(slot, now);
             self.recheck_client(slot, now, fx);
         }
     }
@@ -179,6 +180,7 @@ impl Shard {
             && let Some(will) = &mut self.clients[slot].will
         {
             will.right = verdict.map(|verdict| Arc::new(verdict.into()));
+            self.note_will(slot);
         }
     }
 

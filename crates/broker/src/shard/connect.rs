@@ -221,6 +221,7 @@ impl Shard {
             }
         }
         self.clients.connected += 1;
+        self.note_will(slot);
         self.count_accepted(newcomer);
         fx.event(Event::Connected { client: Profile(&self.clients[slot]) });
         self.pump(slot, fx);

@@ -93,6 +93,7 @@ impl Shard {
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
         self.forget_unlogged(slot);
+        self.remove_will_copy(slot);
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;

@@ -98,15 +98,7 @@ impl Shard {
                 fx.step(Step::Dropped { client: None, why: "the mountpoint makes its topic too long" });
             }
         } else if self.is_delayed(topic) {
-            let (reason, stored) = self.delay(&message, fx);
-            if reason.is_error() {
-                self.clients[slot].info.counts.refused();
-            }
-            let staged = self.outbox.staged_count;
-            if reason.is_error() || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx)
-            {
-                self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
-            }
+            self.publish_later(slot, conn, published.ticket, &message, now, fx);
         } else {
             used = self.publish_now(slot, conn, published, &message, input, routes, now, fx);
         }
@@ -227,7 +219,7 @@ impl Shard {
     pub fn publish_local(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
         // No client waits for the disk, so the tickets are dropped.
         if self.is_delayed(message.topic) {
-            self.delay(message, fx);
+            self.delay(None, message, fx);
             return;
         }
         let mut cache = self.take_cache();
@@ -268,20 +260,53 @@ impl Shard {
         self.settings.delayed && delayed::is_delayed(topic)
     }
 
+    /// Takes the delayed message of a client, and answers it.
+    #[inline(never)]
+    fn publish_later(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if self.refuses_delayed(Some(slot), message.qos) {
+            self.stats.durable_refused += 1;
+            self.dropped(slot, DropReason::NoRoom, 1);
+            return self.refuse_publish(slot, conn, ack, fx);
+        }
+        let staged = self.outbox.staged_count;
+        let (reason, stored) = self.delay(Some(slot), message, fx);
+        if reason.is_error() {
+            self.clients[slot].info.counts.refused();
+        }
+        if reason.is_error() || !self.log_publish(slot, ack, reason, stored, staged, now, fx) {
+            self.answer_publish(slot, conn, ack, reason, stored, fx);
+        }
+    }
+
     /// Has a message published later. Returns the answer, and the ticket with which it comes if the message was accepted.
-    fn delay(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) -> (Reason, Option<Ticket>) {
+    fn delay(
+        &mut self,
+        publisher: Option<u32>,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> (Reason, Option<Ticket>) {
         let Some((topic, due)) = delayed::parse(message.topic, message.created) else {
             self.stats.messages_dropped += 1;
             self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::InvalidTopic, 1);
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.pending.ticket();
-        if !fx.delay(&MessageRef { topic, ..*message }, due, ticket) {
+        let (later, stamp) = (MessageRef { topic, ..*message }, fx.stamp());
+        if !fx.delay(&later, due, stamp, ticket) {
             self.stats.messages_dropped += 1;
             self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::Delayed, 1);
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;
+        self.copy_delayed(publisher, delayed::key(due, stamp), &later);
         if fx.follow(message) {
             fx.step(Step::Published);
             fx.step(Step::Delayed);

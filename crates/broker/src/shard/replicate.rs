@@ -81,6 +81,8 @@ impl Shard {
                     self.stats.delivery_dropped_expired += count;
                 }
                 Notice::Errand(errand) => self.take_errand(errand.0, errand.1, fx),
+                Notice::RenewWills => self.renew_wills(),
+                Notice::WillPublished(id, stamp) => self.will_was_published(&id, stamp, now, fx),
                 Notice::Offer(key) => self.answer_offer(&key, fx),
             }
         }
@@ -106,6 +108,9 @@ impl Shard {
 
     /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.
     pub fn is_refused_by_log(&self, message: &Message, fx: &impl Effects) -> bool {
+        if self.is_delayed(message.view().topic) {
+            return self.refuses_delayed(None, message.view().qos);
+        }
         self.outbox.refusal(message.view().topic).is_some() && self.is_for_log(message, fx)
     }
 
@@ -133,6 +138,7 @@ impl Shard {
                 self.refuse_overdue(wait, now, fx);
             }
             self.log_judged_wills(now);
+            self.send_wills(now);
             self.adopt_some(now, fx);
         }
     }

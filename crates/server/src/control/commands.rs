@@ -69,7 +69,7 @@ impl Control {
             ControlCommand::Routes(reply) => answer(reply, self.fx.routes()),
             ControlCommand::SharedGroups(reply) => answer(reply, self.fx.shared_groups()),
             ControlCommand::BackupDir(reply) => answer(reply, self.fx.data.backup_dir()),
-            ControlCommand::MoveDataAside(reply) => answer(reply, self.move_data_aside()),
+            ControlCommand::MoveDataAside(why, reply) => answer(reply, self.move_data_aside(&why)),
             ControlCommand::StartAnew => self.start_anew(),
             ControlCommand::Records(command) => self.execute_on_records(command),
             ControlCommand::Alarms(command) => execute_on_alarms(&mut self.alarms, command),

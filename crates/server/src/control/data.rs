@@ -91,12 +91,19 @@ impl NodeData {
     }
 
     /// Deletes all messages and access records. The caller has made a copy with [`NodeData::back_up`].
-    pub(super) fn wipe(&mut self) {
+    pub(super) fn wipe(&mut self, why: &cluster::Wipe) {
         self.release_lock();
         self.retained.write().wipe();
         self.access.wipe();
+        // Like replicated sessions, delayed messages with copies follow a node that joins, and stay in the cluster that it leaves.
+        if self.delayed.has_copies && matches!(why, cluster::Wipe::Join(_)) {
+            return;
+        }
         if let count @ 1.. = self.delayed.count() {
-            tracing::warn!(count, "delayed messages will not be published, as the node changes its cluster");
+            tracing::warn!(
+                count,
+                "delayed messages will not be published here, as the node changes its cluster"
+            );
         }
         if let Err(error) = self.delayed.wipe() {
             tracing::error!(%error, "delayed messages cannot be deleted, and will be published");

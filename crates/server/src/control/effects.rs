@@ -28,8 +28,8 @@ use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
-    CAN_REPLICATE, CAST_CONNECT_LANE, CAST_MOVES, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API, REQUEST_SYNC,
-    ROUTES,
+    CAN_REPLICATE, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
+    REQUEST_SYNC, ROUTES,
 };
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
@@ -42,6 +42,9 @@ use platform::inbox::Sender;
 
 /// Called when a client connects or disconnects.
 pub type OnClient = Box<dyn Fn(&ClientEvent)>;
+
+/// Called with the name and the client ids of a node that has failed.
+pub type OnLostClients = Box<dyn Fn(String, Vec<Arc<str>>)>;
 
 /// Answers a request of another node about this one.
 pub type ServeApi = Box<dyn Fn(IncomingRequest, Vec<u8>)>;
@@ -73,6 +76,7 @@ pub struct NodeFx {
     pub(super) is_closed: Arc<AtomicBool>,
     pub(super) serve_api: Option<ServeApi>,
     pub(super) on_client: Option<OnClient>,
+    pub(super) on_lost_clients: Option<OnLostClients>,
 }
 
 /// Effects that the control loop handles at the end of its turn.
@@ -117,6 +121,7 @@ impl NodeFx {
             is_closed: shared.is_closed.clone(),
             serve_api: None,
             on_client: None,
+            on_lost_clients: None,
         }
     }
 
@@ -252,6 +257,12 @@ impl Effects for NodeFx {
     }
 
     fn node_down(&mut self, node: NodeId, how: DownReason) {
+        if !matches!(how, DownReason::Stopped | DownReason::Left)
+            && let Some(report) = &self.on_lost_clients
+            && let Some(PeerState { name: Some(name), tables, .. }) = self.peers.get_mut(node)
+        {
+            report(name.to_string(), tables.keys(CLIENTS).cloned().collect());
+        }
         let place = self.peer(node).place;
         let absence = if how == DownReason::Silent { Absence::OutOfReach } else { Absence::Ended };
         self.interest.change(match absence {

@@ -106,7 +106,7 @@ pub enum ControlCommand {
     /// The directory for copies of data that a change of the cluster deletes.
     BackupDir(Reply<PathBuf>),
     /// Copies all data to the backup directory and deletes it. The inner receiver is signalled when the deletion is on disk.
-    MoveDataAside(Reply<io::Result<oneshot::Receiver<()>>>),
+    MoveDataAside(cluster::Wipe, Reply<io::Result<oneshot::Receiver<()>>>),
     /// Restarts the cluster machine as that of an empty node, after [`ControlCommand::MoveDataAside`].
     StartAnew,
     Records(RecordCommand),

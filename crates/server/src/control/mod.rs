@@ -319,6 +319,11 @@ impl Control {
         self.fx.on_client = Some(publish);
     }
 
+    /// Sets the function that gets the clients of a failed node.
+    pub fn on_lost_clients(&mut self, publish: effects::OnLostClients) {
+        self.fx.on_lost_clients = Some(publish);
+    }
+
     /// Notified when the list of members changes, or when a member starts or stops.
     pub fn members_changed(&self) -> Arc<Notify> {
         self.members_changed.clone()

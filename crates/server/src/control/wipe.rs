@@ -79,7 +79,7 @@ impl Control {
             for shard in &shards {
                 let _ = shard.ask(ShardCommand::Barrier).await;
             }
-            let Some(mut deleted) = move_data_aside(&control).await else { return };
+            let Some(mut deleted) = move_data_aside(&control, &why).await else { return };
             // Sync the deletion first: after a crash old data must not return under the new identity.
             while tokio::time::timeout(REMIND_EVERY, &mut deleted).await.is_err() {
                 tracing::error!(
@@ -92,11 +92,11 @@ impl Control {
     }
 
     /// Copies all data to the backup directory and deletes it. The receiver is signalled when the deletion is on disk.
-    pub(super) fn move_data_aside(&mut self) -> io::Result<oneshot::Receiver<()>> {
+    pub(super) fn move_data_aside(&mut self, why: &Wipe) -> io::Result<oneshot::Receiver<()>> {
         self.fx.data.back_up()?;
         self.clear_exclusive();
         self.has_stored_sessions = false;
-        self.fx.data.wipe();
+        self.fx.data.wipe(why);
         for node in self.fx.peers.ids() {
             self.fx.forget_node(node);
         }
@@ -130,9 +130,9 @@ impl Control {
 }
 
 /// Moves the data aside, and tries again until there is room for the copy. `None` if the node is stopping.
-async fn move_data_aside(control: &ControlHandle) -> Option<oneshot::Receiver<()>> {
+async fn move_data_aside(control: &ControlHandle, why: &Wipe) -> Option<oneshot::Receiver<()>> {
     loop {
-        match control.ask(ControlCommand::MoveDataAside).await {
+        match control.ask(|reply| ControlCommand::MoveDataAside(why.clone(), reply)).await {
             Ok(Ok(deleted)) => return Some(deleted),
             Ok(Err(error)) => {
                 tracing::error!(%error, "the data of this node cannot be copied to data/backup, and is not deleted before that: trying again");

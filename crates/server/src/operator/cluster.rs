@@ -44,7 +44,7 @@ impl Cluster for Operator {
                     clients: count("live_connections.count"),
                     sessions: count("sessions.count"),
                     retained: count("retained.count"),
-                    delayed: count("delayed.count"),
+                    delayed: if self.delayed.has_copies { 0 } else { count("delayed.count") },
                     backup: backup.display().to_string(),
                 }))
             }

@@ -2,6 +2,7 @@
 
 use admin::api::delayed::{DelayedMessage, DelayedMessages};
 use admin::api::{Listing, Page, Result, Scope};
+use broker::replicated::CopyQuery;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -67,6 +68,12 @@ impl Operator {
         let Ok(key) = u128::from_str_radix(key, 16) else { return false };
         let delayed = self.delayed.clone();
         let deleted = tokio::task::spawn_blocking(move || delayed.delete(key));
-        matches!(deleted.await, Ok(Ok(true)))
+        let is_deleted = matches!(deleted.await, Ok(Ok(true)));
+        if is_deleted {
+            // Without a quorum the copy is removed later.
+            let removed = crate::delayed::copies::query(&self.shards[0], CopyQuery::Remove(vec![key]));
+            let _ = tokio::time::timeout(crate::delayed::LOG_LIMIT, removed).await;
+        }
+        is_deleted
     }
 }

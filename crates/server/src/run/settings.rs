@@ -48,6 +48,7 @@ pub(crate) fn broker_settings(settings: &Settings) -> broker::Settings {
         shared_ack: broker.shared_dispatch_ack,
         registry: broker.enable_session_registry,
         delayed: modules.delayed,
+        replicates: crate::replica::is_wanted(settings),
         retains: retainer.enabled,
         clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
         acl_cache: access.acl_cache,

@@ -42,7 +42,9 @@ impl Storage {
             RetainedStore::open(&store, disk.disk(), clock.clone(), retainer, |stamp| stamps.push(stamp));
         let retained = Arc::new(RwLock::new(retained.map_err(unreadable)?));
         let delayed = Delayed::open(&store, disk.disk(), settings.modules.max_delayed_messages);
-        let delayed = Arc::new(delayed.map_err(unreadable)?);
+        let mut delayed = delayed.map_err(unreadable)?;
+        delayed.has_copies = crate::replica::is_wanted(settings);
+        let delayed = Arc::new(delayed);
         let access = AccessStore::open(&store, disk.disk(), clock.clone(), |stamp| stamps.push(stamp));
         let access = access.map_err(unreadable)?;
         let access_control = Arc::new(

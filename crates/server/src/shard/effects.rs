@@ -486,13 +486,13 @@ impl Effects for ShardEffects {
         self.shared.retained.write().apply_forwarded(message, stamp);
     }
 
-    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, ticket: Ticket) -> bool {
+    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
         // `must_hold` does not recognise a delayed message whose topic is an alias, so the queue may be longer than its limit.
         if self.shared.disk.bytes_waiting() >= 2 * DISK_BYTES_MAX {
             return false;
         }
         let then = self.when_stored(ticket);
-        self.shared.delayed.write(message, due, self.shared.clock.stamp(), then)
+        self.shared.delayed.write(message, due, stamp, then)
     }
 
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {

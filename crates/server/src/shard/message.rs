@@ -196,6 +196,8 @@ pub enum ShardCommand {
     Abandon,
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
+    /// Selects the client ids that no reachable node has.
+    Unclaimed { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Publishes a message of the node itself.
     Publish(Message),
     /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled

@@ -11,6 +11,7 @@ use crate::replicated::session::{Parting, Presence, Session};
 
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, attach: Attach<'_>) {
+        self.wills.note_attach(attach.terms.id, seen);
         let address = attach.address;
         let answer = self.answer(node, seen, attach);
         let slot = if let Answer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };

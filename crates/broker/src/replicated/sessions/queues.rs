@@ -205,6 +205,8 @@ impl Sessions {
         let all = self.table.iter().map(|(_, session)| &session.queue).chain(self.work_queues.values());
         let (queues, count) = (one.into_iter().chain(all.take_while(|_| slot.is_none())), sums.len());
         let blobs = queues.flat_map(|queue| queue.iter(0)).filter_map(|item| Some(item.stored?.blob));
+        let blobs =
+            blobs.chain(self.delayed.copies.iter().map(|(_, blob)| *blob).take_while(|_| slot.is_none()));
         blobs.filter(|blob| sums.remove(&blob.sum)).take(count).collect()
     }
 }

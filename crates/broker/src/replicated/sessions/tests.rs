@@ -109,6 +109,70 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     bytes
 }
 
+/// A request about the copy of a will or of a delayed message.
+fn copy_request(rng: &mut Rng, nodes: &[NodeKey]) -> Vec<u8> {
+    use delayed::DelayedRequest;
+    use wills::WillRequest;
+
+    let (id, stamp, node, message) =
+        (one_of(rng, &["u", "v", "w"]), rng.below(4), one_of(rng, nodes), body(rng));
+    let ([old, new], mut bytes) = ([(); 2].map(|()| u128::from(rng.below(4)) << 79), Vec::new());
+    match rng.below(10) {
+        0 | 1 => Extension::Will(WillRequest::Keep {
+            id,
+            stamp,
+            message: body(rng),
+            renewed_by: one_of(rng, &[None, Some(0)]),
+        }),
+        2 => Extension::Will(WillRequest::Remove { id, stamp }),
+        3 => Extension::Will(WillRequest::Published(node, stamp)),
+        4 | 5 => Extension::Delayed(DelayedRequest::Keep(old, Checked(message.0.as_bytes()))),
+        6 => Extension::Delayed(DelayedRequest::Remove(old)),
+        7 | 8 => Extension::Delayed(DelayedRequest::Inherit { owner: node, old, new }),
+        _ => Extension::Delayed(DelayedRequest::Forget(node)),
+    }
+    .put(&mut bytes);
+    bytes
+}
+
+#[test]
+fn an_image_has_the_copies_of_wills_and_delayed_messages() {
+    let nodes = [1, 2, 3].map(|n| NodeKey::of([n; 16]));
+    for seed in 0..100 {
+        let (mut rng, mut all, mut late) = (Rng::new(seed), Sessions::new(1, 0), Sessions::new(1, 1));
+        let mut journal = Vec::new();
+        for index in 1..300 {
+            let (from, lost) = (one_of(&mut rng, &nodes), nodes.get(rng.below(12) as usize));
+            let bytes = [copy_request(&mut rng, &nodes), request(&mut rng, &all)].concat();
+            let rules = if rng.below(60) == 0 { 0 } else { Sessions::RULES };
+            let (before, frozen) = (all.image().comparable(), all.image());
+            for (sessions, own) in [(&mut all, Some(nodes[0])), (&mut late, None)] {
+                let proposal = Written { bytes: &bytes, address: journal.len() as u64 };
+                journal.extend_from_slice(&bytes);
+                let (time, new_blobs) = (index * 1_000, journal.len() as u64);
+                let position = Position { index, time, unix: time, own, is_author: false, rules, new_blobs };
+                sessions.begin(position);
+                sessions.apply(from, index - 1, proposal, position);
+                lost.into_iter().for_each(|node| sessions.lose(*node, position));
+                journal.extend(sessions.finish(position));
+            }
+            let state =
+                |of: &Sessions| (of.image().comparable(), of.due_at(), of.size().image, of.size().blobs);
+            assert!(
+                frozen.comparable() == before && state(&all) == state(&late),
+                "seed {seed}, entry {index}"
+            );
+            for (_, blob) in late.delayed.copies.iter() {
+                assert!(blob.matches(&journal[blob.address as usize..][..blob.len as usize]));
+                assert_eq!(late.locate(None, [blob.sum].into()), [*blob]);
+            }
+            if rules == 0 || rng.below(20) == 0 {
+                late = copy_of(&late, &mut journal, rng.next());
+            }
+        }
+    }
+}
+
 /// Applies an entry, and writes it to a journal.
 fn apply(sessions: &mut Sessions, journal: &mut Vec<u8>, seen: u64, bytes: &[u8], position: Position) {
     let proposal = Written { bytes, address: journal.len() as u64 };

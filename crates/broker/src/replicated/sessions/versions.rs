@@ -22,6 +22,7 @@ impl Sessions {
             return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
         }
         self.counters.forked_until = 0;
+        (self.wills, self.delayed) = Default::default();
         for slot in slots {
             self.change_queue(slot, |editor| {
                 editor.queue.remove_qos0(u64::MAX);
@@ -73,6 +74,8 @@ impl Sessions {
                     self.append_imported(from, *adopted, others.whole);
                 }
             }
+            Extension::Will(request) => self.change_wills(from, request),
+            Extension::Delayed(request) => self.change_delayed(from, request, others.whole),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
             Extension::Passed(..) | Extension::Abandon(_) | Extension::Expire(_) => {}
         }

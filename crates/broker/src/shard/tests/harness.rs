@@ -177,7 +177,7 @@ impl Effects for Driver {
         self.retained.put(message, stamp);
     }
 
-    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, ticket: Ticket) -> bool {
+    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, _: Stamp, ticket: Ticket) -> bool {
         let has_room = self.delayed.len() < self.delayed_max;
         if has_room {
             self.delayed.push((due.0, message.to_message()));

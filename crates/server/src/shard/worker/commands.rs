@@ -141,6 +141,9 @@ impl Worker {
                 shard.evict(&client, now, fx);
                 answer(reply, ());
             }
+            ShardCommand::Unclaimed { ids, reply } => {
+                answer(reply, ids.into_iter().filter(|id| !shard.is_claimed(id)).collect())
+            }
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {

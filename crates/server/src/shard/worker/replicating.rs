@@ -65,6 +65,10 @@ impl Worker {
             ReplicaMessage::SetStopping(is_stopping, reply) => {
                 answer(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
+            ReplicaMessage::Copies(query, reply) => host.query_copies(query, reply, at),
+            ReplicaMessage::IsLeader(reply) => {
+                answer(reply, host.replica().and_then(|replica| replica.is_leader(at)))
+            }
             ReplicaMessage::Want => host.want(),
             ReplicaMessage::IsWantedByOthers(reply) => {
                 answer(reply, host.replica().is_some_and(|replica| replica.is_wanted_by_others(at)));
@@ -106,6 +110,7 @@ impl Worker {
         let output = replica.turn(at);
         host.wake_at = replica.wake_at(at);
         self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
+        host.answer_copy_queries();
         host.update_alarms(&self.shared.control, at);
         self.carry_out(output, now);
     }

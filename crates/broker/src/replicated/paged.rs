@@ -1,0 +1,62 @@
+//! A map in pages that are copied on write, so an image is taken at once.
+
+use std::borrow::Borrow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A key that knows its page.
+pub(super) trait PagedKey: Ord {
+    type Page: Ord + Copy;
+
+    fn page(&self) -> Self::Page;
+}
+
+/// No page is empty.
+#[derive(Clone)]
+pub(super) struct Paged<P, K, V>(BTreeMap<P, Arc<BTreeMap<K, V>>>);
+
+impl<P, K, V> Default for Paged<P, K, V> {
+    fn default() -> Self {
+        Paged(BTreeMap::new())
+    }
+}
+
+impl<P: Ord + Copy, K: PagedKey<Page = P> + Clone, V: Clone> Paged<P, K, V> {
+    pub fn get<Q: PagedKey<Page = P> + ?Sized>(&self, key: &Q) -> Option<&V>
+    where
+        K: Borrow<Q>,
+    {
+        if self.0.is_empty() { None } else { self.0.get(&key.page())?.get(key) }
+    }
+
+    pub fn insert(&mut self, key: K, value: V) {
+        Arc::make_mut(self.0.entry(key.page()).or_default()).insert(key, value);
+    }
+
+    pub fn remove<Q: PagedKey<Page = P> + ?Sized>(&mut self, key: &Q) -> Option<(K, V)>
+    where
+        K: Borrow<Q>,
+    {
+        let number = key.page();
+        let page = Arc::make_mut(self.0.get_mut(&number)?);
+        let removed = page.remove_entry(key);
+        if page.is_empty() {
+            self.0.remove(&number);
+        }
+        removed
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.0.values().flat_map(|page| page.iter())
+    }
+
+    /// For keys whose pages have their order.
+    pub fn iter_from(&self, first: K) -> impl Iterator<Item = (&K, &V)> {
+        self.0.range(first.page()..).flat_map(move |(_, page)| page.range(first.clone()..))
+    }
+
+    /// The present entries, whatever changes later.
+    pub fn frozen(&self) -> impl Iterator<Item = (K, V)> + use<P, K, V> {
+        self.0.clone().into_values().flat_map(Arc::unwrap_or_clone)
+    }
+}

@@ -1,0 +1,193 @@
+//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The log publishes those of a lost node.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use consensus::{Blob, NodeKey};
+use serde::{Deserialize, Serialize};
+
+use super::{DUE_MAX, Sessions};
+use crate::replicated::notice::Notice;
+use crate::replicated::paged::{Paged, PagedKey};
+use crate::replicated::request::{Body, Extension};
+
+/// Milliseconds for which the clients of a lost node can connect again, and the node can return.
+const GRACE_MS: u64 = 7_000;
+/// The same if one of two nodes goes on alone. It has waited for the other one before.
+const GRACE_ALONE_MS: u64 = 2_000;
+/// Bytes of a copy in an image beside its client id and its message, roughly.
+const COPY_BYTES: usize = 24;
+
+/// A `stamp` is the time of the claim of a client id, and tells its connections apart.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum WillRequest<'a> {
+    /// `renewed_by`: the shard, if it has sent this will before.
+    Keep { id: &'a str, stamp: u64, message: Body, renewed_by: Option<u16> },
+    /// The connection has ended, or its client has a newer one.
+    Remove { id: &'a str, stamp: u64 },
+    /// Another history has published the wills of a node up to this stamp.
+    Published(NodeKey, u64),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(in crate::replicated) struct WillCopy {
+    pub node: NodeKey,
+    pub stamp: u64,
+    /// The entry that has brought it.
+    kept_in: u64,
+    /// Set when its node is lost.
+    pub due_at: Option<u64>,
+    message: Body,
+}
+
+/// A part of an image.
+#[derive(Serialize, Deserialize)]
+pub(in crate::replicated) enum WillRecord {
+    Copy(Box<str>, WillCopy),
+    Published(NodeKey, u64),
+}
+
+#[derive(Default)]
+pub(in crate::replicated) struct Wills {
+    pub copies: Paged<u8, Arc<str>, WillCopy>,
+    timers: BTreeSet<(u64, Arc<str>)>,
+    /// The latest stamp among the published wills of each node.
+    published: BTreeMap<NodeKey, u64>,
+    pub bytes: u64,
+    /// The shards of this node have been asked for their wills. It is no part of the replicated state.
+    pub is_renewed: bool,
+}
+
+impl PagedKey for str {
+    type Page = u8;
+
+    fn page(&self) -> u8 {
+        Blob::new(0, self.as_bytes()).sum as u8
+    }
+}
+
+impl PagedKey for Arc<str> {
+    type Page = u8;
+
+    fn page(&self) -> u8 {
+        str::page(self)
+    }
+}
+
+impl Wills {
+    fn insert(&mut self, id: Arc<str>, copy: WillCopy) {
+        self.remove(&id);
+        self.bytes += bytes_of(&id, &copy);
+        self.timers.extend(copy.due_at.map(|at| (at, id.clone())));
+        self.copies.insert(id, copy);
+    }
+
+    fn remove(&mut self, id: &str) -> Option<WillCopy> {
+        let (id, copy) = self.copies.remove(id)?;
+        self.bytes -= bytes_of(&id, &copy);
+        if let Some(at) = copy.due_at {
+            self.timers.remove(&(at, id));
+        }
+        Some(copy)
+    }
+
+    fn remove_all(&mut self, matches: impl Fn(&WillCopy) -> bool) -> Vec<(WillCopy, Arc<str>)> {
+        let ids: Vec<_> =
+            self.copies.iter().filter(|(_, copy)| matches(copy)).map(|(id, _)| id.clone()).collect();
+        ids.into_iter().filter_map(|id| Some((self.remove(&id)?, id))).collect()
+    }
+
+    fn has_published(&self, node: NodeKey, stamp: u64) -> bool {
+        self.published.get(&node).is_some_and(|last| stamp <= *last)
+    }
+
+    /// A client connects through the log. Its CONNECT may have waited behind a split, and be older than the will.
+    pub fn note_attach(&mut self, id: &str, seen: u64) {
+        if self.copies.get(id).is_some_and(|copy| copy.due_at.is_some() || copy.kept_in <= seen) {
+            self.remove(id);
+        }
+    }
+
+    pub fn due_at(&self) -> Option<u64> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    /// A proposal for a history that replaces this one.
+    pub fn salvage(&self) -> Option<Vec<u8>> {
+        let mut requests = Vec::new();
+        for (node, stamp) in &self.published {
+            Extension::Will(WillRequest::Published(*node, *stamp)).put(&mut requests);
+        }
+        Some(requests).filter(|requests| !requests.is_empty())
+    }
+
+    pub fn records(&self) -> impl Iterator<Item = WillRecord> + use<> {
+        let published =
+            self.published.clone().into_iter().map(|(node, stamp)| WillRecord::Published(node, stamp));
+        published.chain(self.copies.frozen().map(|(id, copy)| WillRecord::Copy(Box::from(&*id), copy)))
+    }
+
+    pub fn load(&mut self, record: WillRecord) {
+        match record {
+            WillRecord::Copy(id, copy) => self.insert(id.into(), copy),
+            WillRecord::Published(node, stamp) => _ = self.published.insert(node, stamp),
+        }
+    }
+}
+
+fn bytes_of(id: &str, copy: &WillCopy) -> u64 {
+    (COPY_BYTES + id.len() + copy.message.0.as_bytes().len()) as u64
+}
+
+impl Sessions {
+    pub(super) fn change_wills(&mut self, from: NodeKey, request: WillRequest<'_>) {
+        let wills = &mut self.wills;
+        match request {
+            WillRequest::Keep { id, stamp, message, renewed_by } => {
+                match (wills.copies.get(id), renewed_by) {
+                    (Some(other), _)
+                        if other.node != from && other.stamp > stamp && other.due_at.is_none() => {}
+                    (None, Some(shard)) if wills.has_published(from, stamp) => {
+                        if self.at.own == Some(from) {
+                            self.tell(shard, Notice::WillPublished(id.into(), stamp));
+                        }
+                    }
+                    _ => wills.insert(
+                        id.into(),
+                        WillCopy { node: from, stamp, kept_in: self.at.index, due_at: None, message },
+                    ),
+                }
+            }
+            WillRequest::Remove { id, stamp } => {
+                if wills.copies.get(id).is_some_and(|copy| copy.stamp == stamp) {
+                    wills.remove(id);
+                }
+            }
+            WillRequest::Published(node, stamp) if !wills.has_published(node, stamp) => {
+                wills.published.insert(node, stamp);
+                wills.remove_all(|copy| copy.node == node && copy.stamp <= stamp);
+                wills.is_renewed &= self.at.own != Some(node);
+            }
+            WillRequest::Published(..) => {}
+        }
+    }
+
+    /// Starts the timers of the wills of a lost node. If it lives, it stops them by sending the wills again.
+    pub(super) fn orphan_wills(&mut self, node: NodeKey) {
+        let grace = if self.counters.forked_until == u64::MAX { GRACE_ALONE_MS } else { GRACE_MS };
+        for (copy, id) in self.wills.remove_all(|copy| copy.node == node && copy.due_at.is_none()) {
+            self.wills.insert(id, WillCopy { due_at: Some(self.at.time + grace), ..copy });
+        }
+        self.wills.is_renewed &= self.at.own != Some(node);
+    }
+
+    pub(super) fn publish_orphaned_wills(&mut self) {
+        for _ in 0..DUE_MAX {
+            let due = self.wills.timers.first().filter(|(at, _)| *at <= self.at.time).cloned();
+            let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { break };
+            let last = self.wills.published.entry(copy.node).or_default();
+            *last = copy.stamp.max(*last);
+            self.publish_will(&copy.message.0);
+        }
+    }
+}
