@@ -191,6 +191,11 @@ impl Group {
         self.replicated.iter().copied().chain(self.members.iter().map(|member| member.session()))
     }
 
+    /// The connected members without replicated sessions.
+    pub(crate) fn connected(&self) -> &[Target] {
+        &self.members[..self.online]
+    }
+
     /// The picked member among the connected ones, or among all.
     #[inline(always)]
     pub(crate) fn pick(&mut self, pick: Pick, connected_first: bool) -> Option<Target> {

@@ -4,8 +4,8 @@
 //! | file | task |
 //! |---|---|
 //! | `request`, `run`, `notice` | what shards and replica say to each other |
-//! | `session`, `queue`, `backlog`, `item` | one session, and the addresses of its messages |
-//! | `table`, `filters` | all sessions, and the index of their subscriptions |
+//! | `session`, `queue`, `pace`, `backlog`, `item` | one session, and the addresses of its messages |
+//! | `table`, `id_filter`, `filters` | all sessions, and the index of their subscriptions |
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
@@ -16,6 +16,7 @@ mod backlog;
 mod copies;
 pub(crate) mod feed;
 mod filters;
+mod id_filter;
 mod image;
 mod import;
 pub(crate) mod item;
@@ -23,6 +24,7 @@ mod lazy;
 mod listing;
 pub(crate) mod notice;
 pub(crate) mod outbox;
+mod pace;
 mod paged;
 mod patrol;
 pub(crate) mod queue;

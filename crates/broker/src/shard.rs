@@ -432,6 +432,7 @@ impl Shard {
     /// Current numbers of connections, sessions and subscriptions.
     pub fn gauges(&self) -> Gauges {
         Gauges {
+            replicated_routes: 0,
             connections: self.clients.connected,
             sessions: self.clients.len() as u64,
             subscriptions: self.subscriptions.count,

@@ -215,6 +215,8 @@ pub struct Gauges {
     pub subscriptions_shared: u64,
     /// Filters with subscribers on this shard (`topics.count`).
     pub filters: u64,
+    /// Filters of the whole cluster that only the replicated sessions know.
+    pub replicated_routes: u64,
     /// Sessions on disk (`sessions.stored`).
     pub sessions_stored: u64,
     /// Size of their log (`sessions.log_bytes`).
@@ -229,6 +231,7 @@ impl Gauges {
         self.subscriptions += other.subscriptions;
         self.subscriptions_shared += other.subscriptions_shared;
         self.filters += other.filters;
+        self.replicated_routes += other.replicated_routes;
         self.sessions_stored += other.sessions_stored;
         self.session_log_bytes += other.session_log_bytes;
     }

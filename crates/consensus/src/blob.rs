@@ -57,7 +57,11 @@ pub struct Draft {
 
 /// The parts of the journal that an image needs. It takes about a byte for each kilobyte, however many queues share a blob.
 #[derive(Default)]
-pub struct Live(BTreeMap<u64, Chunk>);
+pub struct Live {
+    chunks: BTreeMap<u64, Chunk>,
+    /// If there is this list, it gets the blobs instead.
+    pub(crate) listed: Option<Vec<Blob>>,
+}
 
 /// The blobs that begin in one part of the journal.
 #[derive(Default)]
@@ -68,8 +72,15 @@ struct Chunk {
 }
 
 impl Live {
+    pub(crate) fn listing() -> Live {
+        Live { listed: Some(Vec::new()), ..Live::default() }
+    }
+
     pub fn add(&mut self, blob: &Blob) {
-        let (chunk, offset) = (self.0.entry(blob.address / CHUNK).or_default(), blob.address % CHUNK);
+        if let Some(listed) = &mut self.listed {
+            return listed.push(*blob);
+        }
+        let (chunk, offset) = (self.chunks.entry(blob.address / CHUNK).or_default(), blob.address % CHUNK);
         for grain in offset / GRAIN..(offset + u64::from(blob.len)).min(CHUNK).div_ceil(GRAIN) {
             chunk.grains[grain as usize / 64] |= 1 << (grain % 64);
         }
@@ -79,7 +90,7 @@ impl Live {
     /// Ranges in ascending order. Each blob is wholly in the last one that begins at its address or before.
     pub(crate) fn extents(&self) -> Vec<Range<u64>> {
         let mut extents: Vec<Range<u64>> = Vec::new();
-        for (number, chunk) in &self.0 {
+        for (number, chunk) in &self.chunks {
             let first = extents.len();
             for grain in (0..CHUNK / GRAIN).filter(|n| chunk.grains[*n as usize / 64] >> (n % 64) & 1 == 1) {
                 let start = number * CHUNK + grain * GRAIN;

@@ -8,7 +8,7 @@ use crate::codec::{self, Raw};
 use crate::id::ReplicaId;
 use crate::journal::{Head, Journal, Location, Opening, State, Turn};
 use crate::log::Log;
-use crate::{Checkpoint, Effect, Image, Live, Machine, Written};
+use crate::{Checkpoint, Effect, Image, Live, Machine, Recovery, Written};
 
 #[derive(Deserialize)]
 enum Record<'a> {
@@ -69,6 +69,14 @@ impl Conversion {
             },
             None => {}
         }
+    }
+
+    /// True if a journal of format 2 has a history that this one is not part of.
+    pub fn differs_from<M: Machine>(&self, other: &Recovery<M>) -> bool {
+        other
+            .stored
+            .as_ref()
+            .is_some_and(|other| self.complete.as_ref().is_none_or(|own| own.head.group != other.group))
     }
 
     /// The records and the checkpoint of the same replica in format 2. `machine` is empty. `may_be_outdated`: the last write is

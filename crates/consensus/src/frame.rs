@@ -28,7 +28,7 @@ pub(crate) enum Frame<'a> {
         index: u64,
         parts: u64,
     },
-    Wanted(GroupId, Wanted),
+    Wanted(Wanted),
     /// The answer, with the blobs that the sender has.
     Found {
         ticket: u64,
@@ -40,8 +40,8 @@ pub(crate) enum Frame<'a> {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Wanted {
     pub ticket: u64,
-    /// The last entry that the sender has applied.
-    pub applied: u64,
+    /// A replica does not answer before it has applied this entry.
+    pub applied: Option<(GroupId, u64)>,
     /// See [`crate::Machine::locate`].
     pub hint: Option<u32>,
     pub sums: BTreeSet<u64>,

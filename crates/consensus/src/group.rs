@@ -13,6 +13,7 @@ mod report;
 mod room;
 mod snapshots;
 mod stopping;
+mod verify;
 
 use bytes::Bytes;
 
@@ -94,6 +95,8 @@ pub struct Group<M: Machine, T> {
     heir_since: Option<u64>,
     /// The time since which the other one of two nodes is silent.
     alone_since: Option<u64>,
+    /// The journal was intact at the start, and no other replica existed.
+    was_only_copy: bool,
     /// The term of a leader whose log contradicts this one, and since when.
     contradicted: Option<(u64, u64)>,
     /// See [`Group::set_may_found`].
@@ -139,6 +142,7 @@ impl<M: Machine, T> Group<M, T> {
             incoming: None,
             heir_since: None,
             alone_since: None,
+            was_only_copy: false,
             contradicted: None,
             may_found: true,
             room: Room::default(),
@@ -275,9 +279,9 @@ impl<M: Machine, T> Group<M, T> {
             }
             Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
             Frame::Received { index, parts } => self.parts_received(from, index, parts, now),
-            Frame::Wanted(group, wanted) if self.id() == Some(group) => self.find_for(from, wanted),
+            Frame::Wanted(wanted) => self.find_for(from, wanted),
             Frame::Found { ticket, blobs } => self.found_by(from, ticket, &blobs),
-            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) | Frame::Wanted(..) => {}
+            Frame::Status(_) | Frame::Raft(..) | Frame::Propose(..) => {}
         }
     }
 

@@ -76,6 +76,8 @@ pub trait Machine {
     fn rules(&self) -> u8;
     /// This node goes on alone, and the other one may do the same. They have different values of `is_first`.
     fn fork(&mut self, is_first: bool);
+    /// Entries are lost before the next one. Needs the rules of format 2.
+    fn skip_entries(&mut self);
     /// Proposals that bring the urgent part of this state into a history that replaces it. The driver imports the rest.
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>>;
 

@@ -1,6 +1,8 @@
 //! Reads a journal: the checkpoint, and then the records behind it. Committed entries are applied as they come, so that a long log
 //! takes no memory.
 
+use std::cmp::Reverse;
+
 use raft::eraftpb::{Entry, EntryType};
 
 use crate::entry::{self, Applier};
@@ -10,7 +12,7 @@ use crate::ledger::Ledger;
 use crate::lineage::Lineage;
 use crate::log::Log;
 use crate::notes::Notes;
-use crate::{Effect, Machine, Moves, Written, codec};
+use crate::{Effect, FORMAT_2_RULES, Machine, Moves, Written, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
@@ -26,6 +28,8 @@ pub(crate) struct Stored {
     pub next: u64,
     /// The group has had other replicas since the checkpoint.
     pub has_others: bool,
+    /// This one has been its only voter since then.
+    is_only_voter: bool,
 }
 
 pub struct Recovery<M: Machine> {
@@ -66,8 +70,19 @@ impl<M: Machine> Recovery<M> {
         let (has_others, mut log) = (head.replicas.all().count() > 1, Log::new(archive, head.replicas));
         log.add(&turn, locations).then_some(())?;
         let (group, replica, ledger) = (head.group, turn.state.replica, head.ledger);
+        let is_only_voter = log.replicas.voters == [replica] && !log.has_changes();
         let (commit, checkpoint, next) = (log.state.commit, address, address);
-        self.stored = Some(Stored { group, replica, log, ledger, lineage, checkpoint, next, has_others });
+        self.stored = Some(Stored {
+            group,
+            replica,
+            log,
+            ledger,
+            lineage,
+            checkpoint,
+            next,
+            has_others,
+            is_only_voter,
+        });
         self.apply(commit);
         Some(address)
     }
@@ -95,19 +110,31 @@ impl<M: Machine> Recovery<M> {
             return self.is_damaged = true;
         }
         stored.replica = turn.state.replica;
-        stored.has_others |= turn.entries.iter().any(|entry| entry.is_change);
+        if turn.entries.iter().any(|entry| entry.is_change) {
+            (stored.has_others, stored.is_only_voter) = (true, false);
+        }
         let commit = stored.log.state.commit;
         self.apply(commit);
     }
 
-    /// The only replica of a group has nobody to ask, so it goes on behind damaged entries. They must have been committed: a power
+    /// The only voter of a group may have nobody to ask, so it goes on behind damaged entries. They must have been committed: a power
     /// cut leaves gaps too, and nothing behind those was confirmed.
     fn bridges_gap(&mut self, turn: &Turn<'_>) -> bool {
-        let Some(stored) = self.stored.as_ref().filter(|stored| !stored.has_others) else { return false };
+        let Some(stored) = self
+            .stored
+            .as_ref()
+            .filter(|stored| stored.is_only_voter && self.machine.rules() >= FORMAT_2_RULES)
+        else {
+            return false;
+        };
         let (last, Some(first)) = (stored.log.last(), turn.entries.first()) else { return false };
         if first.index > last + 1 && turn.state.commit > last {
             self.apply(last);
-            if let Some(Stored { log, .. }) = &mut self.stored {
+            self.machine.skip_entries();
+            if let Some(Stored { log, group, lineage, .. }) = &mut self.stored {
+                // The state is not that of the log any more. As the least of all histories it is imported into any other one.
+                (*group, *lineage) =
+                    (GroupId { generation: 1, founded_at: Reverse(u64::MAX), ..*group }, Lineage::default());
                 *log = Log::after(first.index - 1, first.term, log.replicas.clone());
             }
         }
@@ -131,6 +158,10 @@ impl<M: Machine> Recovery<M> {
             log.archive_up_to(entry.index, SPAN_BYTES);
         }
         log.unload(up_to, 0);
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        self.is_damaged
     }
 
     /// The last write is incomplete. A power cut does that, but so does damage to a write that was synced.

@@ -293,8 +293,7 @@ impl Message {
     }
 
     /// Returns the number of references to the buffer.
-    #[cfg(test)]
-    pub(crate) fn reference_count(&self) -> usize {
+    pub fn reference_count(&self) -> usize {
         Arc::strong_count(&self.0)
     }
 

@@ -46,6 +46,9 @@ pub struct Other {
     pub is_old: bool,
 }
 
+/// Filters, each with the name of a node.
+pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
+
 /// A message to the replica.
 pub enum ReplicaMessage {
     Batch(Batch),
@@ -58,6 +61,9 @@ pub enum ReplicaMessage {
     BeginImport(Reply<Option<Known>>),
     Import(Vec<u8>, Reply<Option<()>>),
     ImportProgress(Option<imports::Progress>),
+    ImportDamaged(usize),
+    /// True if no import is left.
+    HasImported(Reply<bool>),
     /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.
     Wipe(Option<Fork>, Reply<()>),
     /// True once clients may connect.
@@ -145,6 +151,22 @@ impl Host {
 
     pub fn replica(&self) -> Option<&Replica> {
         self.running.as_ref().map(|(replica, _)| replica)
+    }
+
+    /// See [`Replica::routes`]. This node stands in for those that do not run.
+    pub fn routes(&self) -> Option<Routes> {
+        let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
+        Some(Box::new(routes.map(move |(filter, node)| {
+            let other =
+                view.others.iter().find(|other| other.key == node && other.standing == Standing::Running);
+            (filter, other.map_or(&view.name, |other| &other.name).clone())
+        })))
+    }
+
+    /// An import pauses before it costs the room that publishers need.
+    pub fn may_import(&self) -> bool {
+        let Room { disk_free, disk_reserve, .. } = self.journal.state().room;
+        disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
     }
 
     /// For an input. A turn follows.

@@ -93,6 +93,7 @@ fn sessions_on_a_quorum_of_disks_lose_nothing() {
         && c.elections > 1
         && c.snapshots > 2
         && c.recoveries > 0));
+    assert!(all.iter().any(|counts| counts.repairs > 0));
     assert_eq!(run(crate::QUORUM), all[0], "a seed repeats its run");
 }
 
@@ -102,4 +103,13 @@ fn sessions_on_a_quorum_of_disks_survive_the_procedures_of_operators() {
         println!("make sim SEED={seed}");
         assert!(crate::quorum::run(seed, 5_000, false).acknowledged > 0);
     }
+}
+
+#[test]
+fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
+    let run = |seed| {
+        println!("make sim SEED={seed}");
+        crate::quorum::run(seed, crate::CHAOS, false).merges
+    };
+    assert!((crate::QUORUM_PAIRS..crate::QUORUM_PAIRS + 60).map(run).sum::<u64>() > 10);
 }

@@ -41,7 +41,8 @@ impl Cursor {
                 &(step(&mut self.address, blob.address), step(&mut self.created, created), blob.len),
             );
             out.extend_from_slice(&blob.sum.to_le_bytes());
-            expiry.iter().chain(&retained).for_each(|number| codec::put(out, number));
+            expiry.iter().for_each(|seconds| codec::put(out, seconds));
+            retained.iter().for_each(|hash| codec::put(out, hash));
             self.address = self.address.wrapping_add(blob.len.into());
         }
     }
@@ -61,9 +62,8 @@ impl Cursor {
             };
             (self.address, self.created) =
                 (blob.address.wrapping_add(len.into()), self.created.wrapping_add_signed(created));
-            let mut optional =
-                |flag| if flags & flag == 0 { Some(None) } else { codec::take(bytes).map(Some) };
-            let (expiry, retained) = (optional(EXPIRY)?, optional(RETAINED)?);
+            let expiry = if flags & EXPIRY == 0 { None } else { Some(codec::take(bytes)?) };
+            let retained = if flags & RETAINED == 0 { None } else { Some(codec::take(bytes)?) };
             item.stored = Some(Stored { blob, created: self.created, expiry, retained, qos: flags & 3 });
         }
         Some(item)
@@ -211,7 +211,8 @@ mod tests {
     fn item(rng: &mut Rng) -> Item {
         let mut any = || rng.next() >> rng.below(64);
         let blob = Blob { address: any(), len: any() as u32, sum: any() };
-        let [expiry, retained, group] = [(); 3].map(|()| Some(any() as u32).filter(|n| n % 2 == 1));
+        let retained = std::num::NonZeroU64::new(any());
+        let [expiry, group] = [(); 2].map(|()| Some(any() as u32).filter(|n| n % 2 == 1));
         let stored = Some(Stored { blob, created: any(), expiry, retained, qos: 2 }).filter(|_| any() > 9);
         let affinity = group.map_or(0, |_| any() as u32);
         Item { position: any(), stored, options: any() as u32, group: group.unwrap_or(0), affinity }

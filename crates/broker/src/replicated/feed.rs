@@ -14,6 +14,8 @@ const READING_BYTES: u64 = 4 << 20;
 /// Bytes that all connections of a shard read ahead, and the range of one's share.
 const AHEAD_BYTES: usize = 8 << 20;
 const SHARE_BYTES: (usize, usize) = (4 << 10, 512 << 10);
+/// Connections share the messages that they have read from this size on.
+const SHARED_BYTES_MIN: usize = 1 << 10;
 
 /// The messages of a connection that are not in its mailbox yet.
 #[derive(Default)]
@@ -45,6 +47,9 @@ pub(crate) struct Fetches {
     under_way: BTreeMap<u64, (Reader, Vec<Blob>)>,
     bytes: u64,
     last: u64,
+    /// Messages that connections may still have, by their checksums, and the bytes that have come since unused ones were removed.
+    shared: BTreeMap<u64, Message>,
+    new_bytes: u64,
     /// The number of connections with a [`Feed`].
     pub feeds: usize,
     /// If there is any, the first one is being read.
@@ -75,11 +80,29 @@ impl Fetches {
     ) -> Option<(Reader, BTreeMap<u64, Option<Message>>)> {
         let (reader, blobs) = self.under_way.remove(&number)?;
         self.bytes -= total(&blobs);
-        let messages = contents
-            .into_iter()
-            .map(|bytes| Message::from_bytes(&bytes?).ok())
-            .chain(std::iter::repeat(None));
-        Some((reader, blobs.iter().map(|blob| blob.sum).zip(messages).collect()))
+        self.new_bytes += total(&blobs);
+        if self.new_bytes >= READING_BYTES {
+            self.shared.retain(|_, message| message.reference_count() > 1);
+            self.new_bytes = 0;
+        }
+        let mut read = BTreeMap::new();
+        for (blob, bytes) in blobs.iter().zip(contents.into_iter().chain(std::iter::repeat(None))) {
+            let message = self.shared.get(&blob.sum).cloned().or_else(|| Message::from_bytes(&bytes?).ok());
+            if let Some(large) =
+                message.as_ref().filter(|_| self.feeds > 1 && blob.len as usize >= SHARED_BYTES_MIN)
+            {
+                self.shared.insert(blob.sum, large.clone());
+            }
+            read.insert(blob.sum, message);
+        }
+        Some((reader, read))
+    }
+
+    pub fn end_feed(&mut self) {
+        self.feeds -= 1;
+        if self.feeds == 0 {
+            self.shared.clear();
+        }
     }
 }
 

@@ -50,11 +50,13 @@ impl Members {
     }
 }
 
-/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the log, and that need all.
+/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the log, and that need all; and those with a
+/// connection.
 #[derive(Clone, Copy, Default)]
 struct Demand {
     acknowledged: u32,
     all: u32,
+    attached: u32,
 }
 
 impl Demand {
@@ -85,7 +87,11 @@ impl Subscriber {
     fn demand(self, options: u32) -> Demand {
         let is_acknowledged = Options::unpack(options).qos > 0;
         let all = (self.keeps_qos0 && !self.is_attached) || (self.upgrades_qos && is_acknowledged);
-        Demand { acknowledged: u32::from(is_acknowledged || self.upgrades_qos), all: u32::from(all) }
+        Demand {
+            acknowledged: u32::from(is_acknowledged || self.upgrades_qos),
+            all: u32::from(all),
+            attached: self.is_attached.into(),
+        }
     }
 }
 
@@ -96,6 +102,8 @@ pub(super) struct Filters {
     plain: Table<Target>,
     /// By the id of the filter.
     demands: Vec<Demand>,
+    /// The number of plain filters that a connection has.
+    attached: usize,
     /// By `$share/<group>/<filter>` or `$queue/<filter>`.
     pub groups: BTreeMap<Arc<str>, Members>,
 
@@ -105,7 +113,13 @@ pub(super) struct Filters {
 
 impl Filters {
     pub fn new(seed: u64) -> Filters {
-        Filters { plain: Table::new(seed), demands: Vec::new(), groups: BTreeMap::new(), changes: None }
+        Filters {
+            plain: Table::new(seed),
+            demands: Vec::new(),
+            attached: 0,
+            groups: BTreeMap::new(),
+            changes: None,
+        }
     }
 
     /// The plain subscriptions to a topic. If a session has several, their order does not depend on the history of the index.
@@ -120,6 +134,11 @@ impl Filters {
             into.sort_unstable_by_key(|target| target.options().pack());
         }
         filters
+    }
+
+    /// The number of filters for which no shard has a route.
+    pub fn unrouted(&self) -> usize {
+        self.plain.len() - self.attached + self.groups.len()
     }
 
     /// The copy of a filter's text that the index has, so that many sessions share it.
@@ -164,6 +183,9 @@ impl Filters {
         let demand = &mut self.demands[id.0 as usize];
         let was = demand.place();
         demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
+        self.attached -= usize::from(demand.attached > 0);
+        demand.attached = demand.attached + more.attached - less.attached;
+        self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
         (demand.place() != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is: demand.place() })
     }

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::backlog::Cursor;
 use super::item::{Item, Stored};
+use super::pace::Pace;
 use super::session::Session;
 use super::sessions::delayed::DelayedRecord;
 use super::sessions::wills::WillRecord;
@@ -33,6 +34,8 @@ enum Record<'a> {
     Group(&'a str),
     /// Of the last session or group, see [`Cursor`].
     Items(Raw<'a>),
+    /// Of the last session.
+    Pace(Pace),
     Will(WillRecord),
     Delayed(DelayedRecord),
 }
@@ -88,7 +91,10 @@ impl consensus::Image for Image {
         {
             match (step.is_first, step.owner, step.session) {
                 (true, Owner::Session(slot), Some(session)) => {
-                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session)))
+                    codec::put(&mut piece, &Record::Session(SessionRecord::new(*slot, session)));
+                    if session.queue.pace != Pace::NONE {
+                        codec::put(&mut piece, &Record::Pace(session.queue.pace));
+                    }
                 }
                 (true, Owner::Group(key), _) => codec::put(&mut piece, &Record::Group(key)),
                 _ => {}
@@ -139,6 +145,10 @@ impl Loader {
             match codec::take(&mut piece)? {
                 Record::Counters(counters) => self.sessions.counters = counters,
                 Record::Session(record) => self.add_session(record)?,
+                Record::Pace(pace) => {
+                    let session = &mut self.sessions.table[self.owner.as_ref()?.slot()?];
+                    (session.queue.limits, session.queue.pace) = (session.limits(), pace);
+                }
                 Record::Group(key) => self.owner = Some(Owner::Group(key.into())),
                 Record::Will(record) => self.sessions.wills.load(record),
                 Record::Delayed(mut record) => {

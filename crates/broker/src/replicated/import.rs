@@ -1,44 +1,54 @@
 //! Brings the sessions of one history of the log into another one: after a join, a split of two nodes, or a fork (ADR 0034). The
-//! proposals are adoptions, which nodes of format 1 know too.
+//! sessions go first. The messages follow in the order of the journal, each once for all its queues.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use consensus::{Contents, Draft, Fork};
+use consensus::{Blob, Contents, Draft, Fork};
 
+use super::backlog::Backlog;
 use super::item::Item;
-use super::queue::packet_id;
-use super::request::{Adopted, Checked, Extension, Publisher, Request, Terms};
+use super::queue::{Queue, packet_id};
+use super::request::{Adopted, Checked, Extension, Recipient, Request, Terms};
 use super::session::{Presence, Session};
 use super::sessions::Sessions;
-use super::walk::{Owner, Walk};
-use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
-use crate::groups::Pick;
-use crate::routes::shared;
+use super::walk::Walk;
+use crate::groups::tag_of;
 
-/// Bytes from which a proposal takes no further message, and those that a session or a message takes beside its contents, roughly.
-const PROPOSAL_BYTES: u64 = 256 << 10;
-const PART_BYTES: u64 = 32;
+/// Bytes from which a proposal takes no further message.
+const PROPOSAL_BYTES: usize = 256 << 10;
 
 /// The queues of the history that goes on. Their messages are not imported again.
 pub struct Known(Walk);
 
-/// The proposals of an import.
+/// The proposals of an import. They need the current rules.
+#[derive(Default)]
 pub struct Import {
-    walk: Walk,
-    fork: Fork,
-    known: Walk,
-    slots: BTreeMap<Box<str>, u32>,
-    /// The checksums of the messages that the present owner has there, with their numbers.
-    there: BTreeMap<u64, u32>,
-    /// Messages that have been looked at, and all.
+    sessions: VecDeque<Vec<u8>>,
+    sources: Vec<Source>,
+    /// The address of the next message of each source.
+    next: BinaryHeap<Reverse<(u64, usize)>>,
+    /// Queued messages that have been proposed, and all.
     pub done: u64,
     pub total: u64,
 }
 
-enum Part {
-    Session(Box<Session>, Vec<Item>),
-    Group(Box<str>, Vec<Item>),
+/// The messages of one queue that the other history lacks.
+struct Source {
+    /// Empty for a work queue.
+    client: Arc<str>,
+    /// The keys of its groups by their tags.
+    groups: BTreeMap<u32, Arc<str>>,
+    items: Backlog,
+}
+
+/// An item, with the key of its group or else its client id.
+struct Addressed {
+    item: Item,
+    name: Arc<str>,
+    is_for_group: bool,
 }
 
 impl Sessions {
@@ -47,39 +57,35 @@ impl Sessions {
     }
 
     pub fn import(&self, fork: Fork, Known(known): Known) -> Import {
-        let filled =
-            |slot| Some((known.pages.get(slot).filter(|session| session.queue.len() > 0)?.id.clone(), slot));
-        let slots = (0..known.pages.end()).filter_map(filled).collect();
-        Import {
-            walk: Walk::new(self),
-            fork,
-            known,
-            slots,
-            there: BTreeMap::new(),
-            done: 0,
-            total: self.queued,
+        let sessions = (0..known.pages.end()).filter_map(|slot| known.pages.get(slot));
+        let queues: BTreeMap<&str, &Queue> =
+            sessions.filter(|s| s.queue.len() > 0).map(|s| (&*s.id, &s.queue)).collect();
+        let mut import = Import::default();
+        for (_, session) in self.table.iter() {
+            let items = lacking(&session.queue, queues.get(&*session.id).copied(), fork);
+            let has_work = session.subscriptions.iter().any(|s| self.work_queues.contains_key(&s.filter));
+            if items.len > 0 || has_work || was_used(session, fork) {
+                put_session(&mut import.sessions, session, fork);
+            }
+            let filters = session.subscriptions.iter().filter(|_| items.grouped > 0);
+            let groups = filters.map(|s| (tag_of(&s.filter), s.filter.clone())).collect();
+            import.add(Source { client: Arc::from(&*session.id), groups, items });
         }
+        for (key, queue) in &self.work_queues {
+            let (groups, items) =
+                ([(tag_of(key), key.clone())].into(), lacking(queue, known.groups.get(key), fork));
+            import.add(Source { client: Arc::default(), groups, items });
+        }
+        import
     }
 
-    /// Proposals with the sessions that a client has used since the fork, without their messages.
+    /// Proposals with the sessions that a client has used since the fork, without their messages. Nodes of format 1 know them too.
     pub(super) fn import_subscriptions(&self, fork: Fork) -> Vec<Vec<u8>> {
-        let (mut proposals, mut open) = (Vec::new(), Vec::new());
-        for session in self.table.iter().map(|(_, session)| session).filter(|session| was_used(session, fork))
-        {
-            // The client may hold these identifiers. It would take a later message with one of them for a repetition.
-            let held = session.queue.window.iter().filter(|item| item.qos() == 2);
-            put_session(
-                &mut open,
-                session,
-                fork,
-                held.map(|item| (packet_id(item.position), None, item.options, 0)).collect(),
-            );
-            if open.len() as u64 >= PROPOSAL_BYTES {
-                proposals.push(std::mem::take(&mut open));
-            }
+        let mut proposals = VecDeque::new();
+        for (_, session) in self.table.iter().filter(|(_, session)| was_used(session, fork)) {
+            put_session(&mut proposals, session, fork);
         }
-        proposals.extend(Some(open).filter(|open| !open.is_empty()));
-        proposals
+        proposals.into()
     }
 }
 
@@ -87,95 +93,110 @@ fn was_used(session: &Session, fork: Fork) -> bool {
     !matches!(session.presence, Presence::Detached { index, .. } if index <= fork.index)
 }
 
+/// The messages from behind the fork that the other queue does not have.
+fn lacking(own: &Queue, other: Option<&Queue>, fork: Fork) -> Backlog {
+    let mut there: Vec<u64> = other
+        .into_iter()
+        .flat_map(|queue| queue.iter(0))
+        .filter_map(|item| Some(item.stored?.blob.sum))
+        .collect();
+    there.sort_unstable();
+    // Equal messages are counted at the first one.
+    let mut matched = vec![0u32; there.len() + 1];
+    let mut is_there = |blob: Blob| {
+        let first = there.partition_point(|sum| *sum < blob.sum);
+        let is_there =
+            there.get(first + matched[first] as usize) == Some(&blob.sum) && there[first] == blob.sum;
+        matched[first] += u32::from(is_there);
+        is_there
+    };
+    own.iter(0)
+        .filter(|item| item.stored.is_some_and(|it| !is_there(it.blob) && it.blob.address >= fork.address))
+        .collect()
+}
+
+fn put_session(proposals: &mut VecDeque<Vec<u8>>, session: &Session, fork: Fork) {
+    let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
+    // The other side knows the will of an earlier connection.
+    let will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
+    // The client may hold these identifiers. It would take a later message with one of them for a repetition.
+    let held = session.queue.window.iter().filter(|item| item.qos() == 2);
+    let messages = held.map(|item| (packet_id(item.position), None, item.options, 0)).collect();
+    let (subscriptions, awaiting_rel) = (session.subscriptions.to_vec(), Vec::new());
+    let mut out = proposals.pop_back_if(|last| last.len() < PROPOSAL_BYTES).unwrap_or_default();
+    Extension::Import { subscribes: fork.index == 0 || session.has_been_attached_since(fork.index) }
+        .put(&mut out);
+    codec::put(
+        &mut out,
+        &Request::Adopt(Box::new(Adopted { terms, subscriptions, will, awaiting_rel, messages })),
+    );
+    proposals.push_back(out);
+}
+
+impl Import {
+    fn add(&mut self, source: Source) {
+        if let Some(first) = source.items.front().and_then(|item| item.stored) {
+            self.next.push(Reverse((first.blob.address, self.sources.len())));
+            self.total += source.items.len;
+            self.sources.push(source);
+        }
+    }
+
+    /// Takes the item with the lowest address.
+    fn pop(&mut self) -> Option<(Blob, Addressed)> {
+        let Reverse((_, n)) = self.next.pop()?;
+        let Source { client, groups, items } = &mut self.sources[n];
+        let item = items.pop()?;
+        self.next
+            .extend(items.front().and_then(|next| next.stored).map(|next| Reverse((next.blob.address, n))));
+        self.done += 1;
+        let group = groups.get(&item.group);
+        Some((
+            item.stored?.blob,
+            Addressed { item, name: group.unwrap_or(client).clone(), is_for_group: group.is_some() },
+        ))
+    }
+}
+
 impl Iterator for Import {
     type Item = Draft;
 
     fn next(&mut self) -> Option<Draft> {
-        let (mut parts, mut blobs, mut bytes, fork) = (Vec::new(), Vec::new(), 0, self.fork);
-        while bytes < PROPOSAL_BYTES
-            && let Some(mut step) = self.walk.step()
-        {
-            if step.is_first {
-                let slot = self.slots.get(step.name).copied().map(Owner::Session);
-                let owner = if step.session.is_some() { slot.as_ref() } else { Some(step.owner) };
-                let queue = owner.and_then(|owner| owner.find(&self.known.pages, &self.known.groups));
-                self.there.clear();
-                for stored in
-                    queue.into_iter().flat_map(|(_, queue)| queue.iter(0)).filter_map(|item| item.stored)
-                {
-                    *self.there.entry(stored.blob.sum).or_default() += 1;
-                }
-            }
-            let mut items = Vec::new();
-            step.take_items(|item| {
-                self.done += 1;
-                let Some(blob) = item.stored.map(|stored| stored.blob) else { return true };
-                if let Some(count @ 1..) = self.there.get_mut(&blob.sum) {
-                    *count -= 1;
-                } else if blob.address >= fork.address {
-                    blobs.push(blob);
-                    items.push(item);
-                    bytes += PART_BYTES + item.bytes();
-                }
-                bytes < PROPOSAL_BYTES
-            });
-            match step.session {
-                Some(session) if items.is_empty() && !was_used(session, fork) => {}
-                Some(session) => {
-                    bytes += PART_BYTES * (4 + session.subscriptions.len() as u64);
-                    let will = session.will.clone().filter(|_| step.is_first);
-                    parts.push(Part::Session(Box::new(Session { will, ..session.without_queue() }), items));
-                }
-                None => parts.push(Part::Group(step.name.into(), items)),
-            }
+        if let Some(proposal) = self.sessions.pop_front() {
+            return Some(Draft { blobs: Vec::new(), finish: Box::new(|_| proposal) });
         }
-        (!parts.is_empty())
-            .then(|| Draft { blobs, finish: Box::new(move |contents| encode(&parts, fork, &contents)) })
+        let (mut blobs, mut queues) = (Vec::<Blob>::new(), Vec::<Vec<Addressed>>::new());
+        let (mut message_bytes, mut name_bytes) = (0, 0);
+        while let Some(&Reverse((address, _))) = self.next.peek().filter(|_| name_bytes < 4 * PROPOSAL_BYTES)
+        {
+            let is_new = blobs.last().is_none_or(|last| last.address != address);
+            if is_new && message_bytes + name_bytes >= PROPOSAL_BYTES {
+                break;
+            }
+            let (blob, addressed) = self.pop()?;
+            if is_new {
+                message_bytes += blob.len as usize;
+                blobs.push(blob);
+                queues.push(Vec::new());
+            }
+            name_bytes += 8 + addressed.name.len();
+            queues.last_mut()?.push(addressed);
+        }
+        (!blobs.is_empty())
+            .then(|| Draft { blobs, finish: Box::new(move |contents| encode(&contents, &queues)) })
     }
 }
 
-fn encode(parts: &[Part], fork: Fork, contents: &Contents) -> Vec<u8> {
-    let (mut out, mut contents, mut bytes) = (Vec::new(), contents.iter(), Vec::new());
-    for part @ (Part::Session(_, items) | Part::Group(_, items)) in parts {
-        let intact =
-            items.iter().zip(&mut contents).filter_map(|(item, body)| Some((item, body.as_deref()?)));
-        match part {
-            Part::Session(session, _) => {
-                let messages = intact.map(|(item, body)| (0, Some(Checked(body)), item.options, item.group));
-                put_session(&mut out, session, fork, messages.collect());
-            }
-            Part::Group(key, _) => {
-                let (name, filter) = shared(key).unwrap_or_default();
-                for (item, body) in intact {
-                    let (publication, reach) = (Publication::default(), Reach::Picks(HOPS_MAX));
-                    frame::begin(&mut bytes, Head { publication, reach, retained: None, is_burst: false });
-                    let pick = item
-                        .affinity
-                        .checked_sub(1)
-                        .map_or(Pick::Index(0), |token| Pick::Sticky(token.into()));
-                    frame::pick(&mut bytes, name, filter, pick);
-                    bytes.extend_from_slice(body);
-                    codec::put(&mut out, &Request::Publish { by: Publisher::Any, frame: Raw(&bytes) });
-                }
-            }
+fn encode(messages: &Contents, queues: &[Vec<Addressed>]) -> Vec<u8> {
+    let mut out = Vec::new();
+    for (bytes, queues) in messages.iter().zip(queues) {
+        let recipients = queues.iter().map(|Addressed { item, name, is_for_group }| match is_for_group {
+            true => Recipient::Group { key: name, affinity: item.affinity },
+            false => Recipient::Session { id: name, options: item.options, group: item.group },
+        });
+        if let Some(bytes) = bytes {
+            Extension::Imported(Checked(bytes), recipients.collect()).put(&mut out);
         }
     }
     out
-}
-
-fn put_session(
-    out: &mut Vec<u8>,
-    session: &Session,
-    fork: Fork,
-    messages: Vec<(u16, Option<Checked<'_>>, u32, u32)>,
-) {
-    let terms = Terms { id: &session.id, rules: session.rules, facts: Raw(&session.facts) };
-    // The other side knows the will of an earlier connection.
-    let will = session.will.as_deref().filter(|_| session.attached_in > fork.index).cloned();
-    let (subscriptions, awaiting_rel) = (session.subscriptions.to_vec(), Vec::new());
-    Extension::Import { subscribes: fork.index == 0 || session.has_been_attached_since(fork.index) }.put(out);
-    codec::put(
-        out,
-        &Request::Adopt(Box::new(Adopted { terms, subscriptions, will, awaiting_rel, messages })),
-    );
 }

@@ -1,13 +1,13 @@
 //! A queued message without its bytes, which stay in the journal.
 
 use std::cell::OnceCell;
+use std::num::NonZeroU64;
 
 use consensus::Blob;
 use mqtt::message::EncodedMessage;
 use mqtt::{Message, MessageRef};
 
 use crate::Options;
-use crate::groups::stable_hash;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Item {
@@ -45,13 +45,13 @@ pub(crate) struct Stored {
     pub created: u64,
     pub expiry: Option<u32>,
     /// A hash of the topic, if the message is retained.
-    pub retained: Option<u32>,
+    pub retained: Option<NonZeroU64>,
     pub qos: u8,
 }
 
 impl Stored {
     pub fn new(blob: Blob, view: &MessageRef<'_>) -> Stored {
-        let retained = view.retain.then(|| stable_hash(view.topic.as_bytes()) as u32);
+        let retained = view.retain.then(|| NonZeroU64::MIN | Blob::new(0, view.topic.as_bytes()).sum);
         Stored { blob, created: view.created.0, expiry: view.expiry, retained, qos: view.qos as u8 }
     }
 }

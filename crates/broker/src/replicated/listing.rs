@@ -10,6 +10,7 @@ use super::Replica;
 use super::request::{Change, Facts, Request, Subscription};
 use super::session::{Presence, Session};
 use crate::groups::shared_key;
+use crate::routes::shared;
 use crate::stats::Gauges;
 use crate::{ClientFacts, ClientIdentity, ClientInfo, Options, SubscriptionInfo};
 
@@ -72,6 +73,7 @@ impl Replica {
     }
 
     pub fn add_gauges(&self, gauges: &mut Gauges) {
+        gauges.replicated_routes += self.sessions().filters.unrouted() as u64;
         for (_, (sessions, subscriptions)) in
             self.sessions().detached.iter().filter(|(node, _)| self.lists(**node))
         {
@@ -144,6 +146,19 @@ impl Replica {
             qos: Options::unpack(s.options).qos,
         };
         Some(self.listed(id)?.session.subscriptions.iter().map(info).collect())
+    }
+
+    /// The filters for which no shard has a route, each with the last node of its session. Another thread may go through them.
+    pub fn routes(&self) -> impl Iterator<Item = (Arc<str>, NodeKey)> + Send + use<> {
+        let pages = self.sessions().table.pages.clone();
+        (0..pages.end()).flat_map(move |slot| {
+            let Some(session) = pages.get(slot) else { return Vec::new() };
+            let unrouted = session
+                .subscriptions
+                .iter()
+                .filter(|s| !session.is_attached() || shared(&s.filter).is_some());
+            unrouted.map(|s| (s.filter.clone(), session.node)).collect()
+        })
     }
 
     /// The keys of the shared groups with replicated members.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use consensus::Contents;
 use mqtt::Message;
 
+use super::id_filter::IdFilter;
 use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
 use crate::Cause;
@@ -16,6 +17,8 @@ pub struct Notices(pub(crate) Vec<Notice>);
 #[derive(Debug)]
 pub(crate) enum Notice {
     Mode(Mode),
+    /// `None`: any client id may have a session.
+    Ids(Option<[IdFilter; 2]>),
     /// Whether new messages are refused, as disk or memory is short.
     Shortage(bool),
     /// Notices were missed, or none can come: all connections with replicated sessions have to end.
@@ -35,6 +38,8 @@ pub(crate) enum Notice {
     Refusing(Arc<str>, bool),
     /// So many queued messages have expired.
     Expired(u64),
+    /// For the metrics of the node.
+    Count(Counted),
     /// The next delivery comes from a member of a shared group that has gone.
     Inherits(Address),
     /// The connection has lost its session.
@@ -45,12 +50,24 @@ pub(crate) enum Notice {
         is_in_charge: bool,
     },
     Errand(Box<(Errand, Delivery)>),
-    /// The work queue of this group has no connected member with a replicated session.
-    Offer(Arc<str>),
+    /// The work queue of this group has messages. One shard of the cluster also ends it if the group has no members.
+    Offer {
+        key: Arc<str>,
+        is_in_charge: bool,
+    },
     /// The log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
     RenewWills,
     /// The log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
+}
+
+/// Something that has happened to a session.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Counted {
+    /// It has moved from this node to another one, or the other way.
+    TakenOver,
+    Discarded,
+    Terminated,
 }
 
 /// The reason why a shard has to find a member of a shared group for a message.
@@ -58,6 +75,8 @@ pub(crate) enum Notice {
 pub(crate) enum Errand {
     /// The group has no replicated member that takes it. It may move on so many times.
     Orphan { key: Arc<str>, hops: u8 },
+    /// The shard has asked for it, for its own members of this group.
+    Yielded(Arc<str>),
     /// Its session has ended, and the log knows the group only by its tag.
     Stray,
     /// The same of this absent client, which has left the group. It keeps such messages unless the group has a member.

@@ -11,6 +11,7 @@ use mqtt::session::AckTicket;
 use mqtt::{Message, Now, Reason};
 
 use super::feed::{Feed, Fetches, Reader};
+use super::id_filter::IdFilter;
 use super::item::Delivery;
 use super::notice::{Attached, Backlog, Mode};
 use super::request::{
@@ -117,6 +118,10 @@ pub(crate) struct WillCopies {
 #[derive(Default)]
 pub(crate) struct Outbox {
     pub mode: Mode,
+    /// Of the sessions, and of the copies of wills.
+    pub ids: Option<[IdFilter; 2]>,
+    /// The batch with the last request for messages of a work queue.
+    pub last_yield: u64,
     /// See [`super::notice::Notice::Shortage`].
     pub is_short: bool,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
@@ -171,6 +176,17 @@ impl Outbox {
         client.expiry > 0 && (self.adopts_all || client.zone.session_durability == SessionDurability::Quorum)
     }
 
+    /// False if a client id surely has no replicated session, and no copy of a will.
+    #[inline]
+    pub fn may_know(&self, id: &str) -> bool {
+        let may_contain = |[sessions, wills]: &[IdFilter; 2]| {
+            let hash = sessions.hash(id);
+            sessions.may_contain(hash) || wills.may_contain(hash)
+        };
+        self.ids.as_ref().is_none_or(may_contain)
+            || (!self.releasing.is_empty() && self.releasing.contains_key(id))
+    }
+
     pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
         self.attachments.get_mut(slot as usize)?.as_mut()
     }
@@ -181,7 +197,7 @@ impl Outbox {
             self.attachments.resize_with(slot as usize + 1, || None);
         }
         let former = std::mem::replace(&mut self.attachments[slot as usize], attachment);
-        former.inspect(|former| self.fetches.feeds -= usize::from(former.feed.is_some()))
+        former.inspect(|former| former.feed.iter().for_each(|_| self.fetches.end_feed()))
     }
 
     pub fn feed(&mut self, slot: u32) -> Option<&mut Feed> {

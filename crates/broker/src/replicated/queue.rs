@@ -5,14 +5,15 @@ use std::collections::VecDeque;
 
 use super::backlog::Backlog;
 use super::item::Item;
+use super::pace::Pace;
 
 pub(super) const PACKET_IDS: u64 = 65_535;
 /// A connection gets messages up to so many positions behind the oldest one, so that no two share a packet identifier.
 const HORIZON: u64 = PACKET_IDS;
-/// The window has what the client may have in flight, up to these bytes. Beyond that it has so many messages and bytes, which last
+/// The window has what the client may have in flight, up to these bytes. Beyond that it has up to so many messages and bytes, which last
 /// until the acknowledgements have passed the log.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
-const AHEAD: usize = 1_024;
+pub(super) const AHEAD: usize = 1_024;
 const AHEAD_BYTES: u64 = 1 << 20;
 
 pub(crate) fn packet_id(position: u64) -> u16 {
@@ -47,7 +48,8 @@ pub(super) enum Flow {
     Stopped,
     /// The rules of format 1: all up to the horizon. Those of QoS 0 are done with that.
     Unlimited,
-    Windowed,
+    /// With so many messages beyond those in flight.
+    Windowed(usize),
 }
 
 #[derive(Clone, Debug, Default)]
@@ -64,14 +66,18 @@ pub(super) struct Queue {
 pub(super) struct Contents {
     pub window: VecDeque<Item>,
     window_bytes: u64,
+    window_grouped: u32,
     pub backlog: Backlog,
     pub limits: Limits,
+    pub pace: Pace,
 }
 
 static EMPTY: Contents = Contents {
     window: VecDeque::new(),
     window_bytes: 0,
+    window_grouped: 0,
     backlog: Backlog::EMPTY,
+    pace: Pace::NONE,
     limits: Limits { count: 0, bytes: 0, refuses: false, in_flight: 0 },
 };
 
@@ -144,8 +150,9 @@ impl Queue {
     #[inline]
     fn hand(&mut self, item: Item, flow: Flow) -> Item {
         self.handed = item.position + 1;
-        if item.qos() > 0 || flow == Flow::Windowed {
+        if item.qos() > 0 || flow != Flow::Unlimited {
             self.window_bytes += item.bytes();
+            self.window_grouped += u32::from(item.group != 0);
             self.window.push_back(item);
         }
         item
@@ -158,6 +165,7 @@ impl Queue {
             let first = self.count_before(sent);
             let unsent: Backlog = self.window.drain(first..).collect();
             self.window_bytes -= unsent.bytes;
+            self.window_grouped -= unsent.grouped;
             self.backlog.prepend(unsent);
         }
     }
@@ -182,8 +190,19 @@ impl Contents {
         self.window.range(self.count_before(position)..).copied().chain(self.backlog.since(position))
     }
 
-    pub fn has_groups(&self) -> bool {
-        self.backlog.grouped > 0 || self.window.iter().any(|item| item.group != 0)
+    /// The number of messages from shared groups.
+    pub fn grouped(&self) -> u64 {
+        u64::from(self.backlog.grouped) + u64::from(self.window_grouped)
+    }
+
+    /// The flow of a connection with the current rules. A limit in messages is applied by its mailbox, so that has to get them.
+    pub fn windowed(&self, time: u64) -> Flow {
+        let ahead = if self.limits.count > 0 && !self.limits.refuses {
+            AHEAD
+        } else {
+            self.pace.recent(time).clamp(AHEAD / 32, AHEAD)
+        };
+        Flow::Windowed(ahead)
     }
 
     #[inline]
@@ -193,14 +212,15 @@ impl Contents {
         let has_room = match flow {
             Flow::Stopped => false,
             Flow::Unlimited => true,
-            Flow::Windowed if self.window.len() < in_flight => self.window_bytes < IN_FLIGHT_BYTES,
-            Flow::Windowed => self.window.len() < in_flight + AHEAD && self.window_bytes < AHEAD_BYTES,
+            Flow::Windowed(_) if self.window.len() < in_flight => self.window_bytes < IN_FLIGHT_BYTES,
+            Flow::Windowed(ahead) => self.window.len() < in_flight + ahead && self.window_bytes < AHEAD_BYTES,
         };
         has_room && position < first.position + HORIZON
     }
 
     fn insert(&mut self, item: Item) {
         self.window_bytes += item.bytes();
+        self.window_grouped += u32::from(item.group != 0);
         self.window.insert(self.window.partition_point(|other| other.position <= item.position), item);
     }
 
@@ -232,17 +252,19 @@ impl Contents {
     fn retain_in_window(&mut self, stays: impl FnMut(&mut Item) -> bool) {
         self.window.retain_mut(stays);
         self.window_bytes = self.window.iter().map(Item::bytes).sum();
+        self.window_grouped = self.window.iter().filter(|item| item.group != 0).count() as u32;
     }
 
     pub fn remove(&mut self, id: u16) {
         let Some(at) = self.find(id) else { return };
         self.window_bytes -= self.window[at].bytes();
+        self.window_grouped -= u32::from(self.window[at].group != 0);
         if at == 0 {
             self.window.pop_front()
         } else {
             self.window.remove(at)
         };
-        if self.window.is_empty() && self.backlog.len == 0 && self.window.capacity() > AHEAD / 4 {
+        if self.window.is_empty() && self.backlog.len == 0 && self.window.capacity() > AHEAD / 8 {
             self.window = VecDeque::new();
         }
     }
@@ -291,7 +313,7 @@ mod tests {
 
     #[test]
     fn a_packet_identifier_is_not_used_again_before_its_message_is_taken() {
-        for flow in [Flow::Unlimited, Flow::Windowed] {
+        for flow in [Flow::Unlimited, Flow::Windowed(0)] {
             let mut queue = Queue::default();
             push(&mut queue, 65_538, 1, 9);
             assert!(handed(&mut queue, flow).into_iter().eq(1..=65_535));
@@ -310,7 +332,7 @@ mod tests {
             let mut queue = Queue::default();
             queue.limits.in_flight = 32;
             push(&mut queue, 5_000, 1, len);
-            assert_eq!(handed(&mut queue, Flow::Windowed).len(), expected);
+            assert_eq!(handed(&mut queue, Flow::Windowed(AHEAD)).len(), expected);
         }
     }
 
@@ -318,7 +340,7 @@ mod tests {
     fn the_limits_spare_messages_that_may_have_been_sent() {
         for (count, bytes) in [(2, 0), (0, 29)] {
             let mut queue = Queue::default();
-            queue.limits = Limits { count, bytes, ..Limits::default() };
+            (queue.limits.count, queue.limits.bytes) = (count, bytes);
             push(&mut queue, 2, 2, 10);
             push(&mut queue, 1, 0, 10);
             assert_eq!(handed(&mut queue, Flow::Unlimited), [1, 2, 3]);
@@ -334,6 +356,6 @@ mod tests {
         [65_534, 2, 1].into_iter().for_each(|id| queue.push_sent(id, Item { options: 2, ..Item::default() }));
         push(&mut queue, 1, 1, 9);
         assert!(queue.iter(0).map(|item| packet_id(item.position)).eq([65_534, 1, 2, 3]));
-        assert_eq!(handed(&mut queue, Flow::Windowed), [3]);
+        assert_eq!(handed(&mut queue, Flow::Windowed(AHEAD)), [3]);
     }
 }

@@ -8,6 +8,7 @@ use consensus::{
 };
 
 use super::copies::Copying;
+use super::id_filter::IdFilter;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
 use super::patrol::{self, Patrol, QueueFigures, Survey};
 use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
@@ -92,6 +93,8 @@ pub struct Replica {
     /// A member runs a version without the log.
     has_old_member: bool,
     is_short: Option<bool>,
+    /// As the shards have it.
+    ids: Option<[IdFilter; 2]>,
     /// An entry with a subscription that another node has and this one has not, and since when.
     behind: Option<(u64, u64)>,
     left_out_since: Option<u64>,
@@ -118,6 +121,7 @@ impl Replica {
             starts_until: now.at + START_MS,
             has_old_member: false,
             is_short: None,
+            ids: None,
             behind: None,
             left_out_since: None,
             fetches: BTreeMap::new(),
@@ -207,8 +211,7 @@ impl Replica {
                 };
                 probe == Probe::Session || table[slot].queue.len() > 0 || has_work()
             };
-            let may_exist =
-                self.is_starting(now) || self.group.is_salvaging() || table.find(&id).is_some_and(is_it);
+            let may_exist = self.is_incomplete(now) || table.find(&id).is_some_and(is_it);
             let answer = if may_exist { Answer::AskAgain } else { Answer::NoSession };
             self.group.machine_mut().tell(shard, Notice::Answer(address, answer));
         }
@@ -239,7 +242,10 @@ impl Replica {
 
     /// True if the log takes the proposals of an [`super::Import`] now.
     pub fn may_import(&self) -> bool {
-        self.mode == Mode::Ready && self.is_short != Some(true) && !self.group.is_salvaging()
+        self.sessions().has_current_rules()
+            && self.mode == Mode::Ready
+            && self.is_short != Some(true)
+            && !self.group.is_salvaging()
     }
 
     pub fn import(&mut self, proposal: Vec<u8>) {
@@ -289,6 +295,7 @@ impl Replica {
             self.tell_all(|| Notice::Shortage(is_short));
         }
         self.update_mode(now);
+        self.share_ids(now);
         let source = self.source(now);
         let routes = self.feed.next(self.group.machine_mut(), source);
         self.group.set_marks(
@@ -367,6 +374,30 @@ impl Replica {
         }
     }
 
+    /// Members without replicated sessions take from the work queues through their shards.
+    fn offer_work(&mut self, now: Now) {
+        let is_leader = self.group.leader(now) == Some(self.node);
+        let Sessions { work_queues, notices, .. } = self.group.machine_mut();
+        for (shard, notices) in notices.iter_mut().enumerate().filter(|_| self.mode == Mode::Ready) {
+            let is_in_charge = is_leader && shard == 0;
+            notices.extend(work_queues.keys().map(|key| Notice::Offer { key: key.clone(), is_in_charge }));
+        }
+    }
+
+    /// True while the cluster may have sessions that this replica lacks.
+    fn is_incomplete(&self, now: Now) -> bool {
+        self.is_starting(now) || self.group.is_salvaging()
+    }
+
+    fn share_ids(&mut self, now: Now) {
+        let Sessions { table, wills, .. } = self.sessions();
+        let ids = Some([&table.known.filter, &wills.known.filter]).filter(|_| !self.is_incomplete(now));
+        if ids != self.ids.as_ref().map(|both| both.each_ref()) {
+            self.ids = ids.map(|both| both.map(IdFilter::clone));
+            self.group.machine_mut().tell_all(|| Notice::Ids(self.ids.clone()));
+        }
+    }
+
     fn patrol(&mut self, now: Now) {
         if std::mem::replace(&mut self.patrol_at, now.at + patrol::STEP_MS) / LOAN_MS
             != self.patrol_at / LOAN_MS
@@ -377,6 +408,7 @@ impl Replica {
             let blobs = self.patrol.scrub(self.group.machine(), now);
             self.scrubbing = (!blobs.is_empty()).then(|| self.group.load(None, blobs));
         }
+        self.offer_work(now);
         let mut requests = self.patrol.step(self.group.machine(), now);
         let is_busy = self.group.unconfirmed().any(|(tag, _)| matches!(tag, Tag::Replica));
         if self.group.leader(now) != Some(self.node) || !self.sessions().has_current_rules() || is_busy {
@@ -388,11 +420,6 @@ impl Replica {
         if !requests.is_empty() {
             self.group.propose(Tag::Replica, requests);
         }
-        let Sessions { work_queues, filters, notices, .. } = self.group.machine_mut();
-        let idle = work_queues
-            .keys()
-            .filter(|key| filters.groups.get(*key).is_none_or(|all| all.count().online == 0));
-        notices[0].extend(idle.cloned().map(Notice::Offer));
     }
 
     fn reset(&mut self) {

@@ -70,8 +70,8 @@ pub(crate) enum Request<'a> {
 pub(crate) enum Extension<'a> {
     /// A connection has sent its messages of QoS 0 before this position.
     Passed(Handle, u64),
-    /// The node takes messages from the work queue of a group, for members without replicated sessions.
-    Yield(&'a str),
+    /// The shard with this number takes messages from the work queue of a group, for members without replicated sessions.
+    Yield(&'a str, u16),
     /// The group has no member of any kind.
     Abandon(&'a str),
     /// Removes the expired messages that wait for the session in this slot, or for a group.
@@ -82,10 +82,19 @@ pub(crate) enum Extension<'a> {
     Import {
         subscribes: bool,
     },
+    /// A message from another history.
+    Imported(Checked<'a>, Vec<Recipient<'a>>),
     /// The node that went on alone has company again.
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
+}
+
+/// The fields are those of [`super::item::Item`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum Recipient<'a> {
+    Session { id: &'a str, options: u32, group: u32 },
+    Group { key: &'a str, affinity: u32 },
 }
 
 impl<'a> Extension<'a> {

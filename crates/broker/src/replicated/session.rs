@@ -94,13 +94,6 @@ impl Session {
         self.is_attached() || self.attached_in > entry || has_left
     }
 
-    pub fn without_queue(&self) -> Session {
-        let Session { id, facts, subscriptions, .. } = self;
-        let (id, facts, subscriptions, (will, awaiting_rel, queue)) =
-            (id.clone(), facts.clone(), subscriptions.clone(), Default::default());
-        Session { id, facts, subscriptions, will, awaiting_rel, queue, ..*self }
-    }
-
     pub fn limits(&self) -> Limits {
         let facts = codec::take::<Facts<'_>>(&mut &*self.facts);
         let (in_flight, bytes, refuses_at) =

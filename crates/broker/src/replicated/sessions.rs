@@ -29,6 +29,7 @@ use super::session::{Parting, Presence, Session};
 use super::table::SessionTable;
 use super::walk::{Owner, WorkQueues};
 use crate::Cause;
+use crate::routes::shared;
 use crate::subscription::Target;
 use queues::{Fill, Loans};
 
@@ -40,7 +41,7 @@ const SUBSCRIPTION_BYTES: u64 = 4;
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Counters {
-    /// The number of attachments so far.
+    /// The number of the last attachment.
     pub attachments: u64,
     /// The last entry with a new subscription.
     pub subscribed_in: u64,
@@ -93,6 +94,8 @@ pub struct Sessions {
     pub(super) backlogs: BTreeSet<u32>,
     pub(super) loans: Loans,
     work: Work,
+    /// Behind lost entries sessions may get other slots than their handles say. These are the new ones, by attachment.
+    slots_after_gap: Option<BTreeMap<u64, u32>>,
     /// Messages that the entry has made, such as wills.
     new_blobs: Vec<u8>,
     /// Empty between requests.
@@ -113,7 +116,7 @@ impl Sessions {
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
             work_queues: WorkQueues::new(),
-            wills: Default::default(),
+            wills: wills::Wills::new(seed),
             delayed: Default::default(),
             counters: Counters::default(),
             queued: 0,
@@ -128,6 +131,7 @@ impl Sessions {
             backlogs: BTreeSet::new(),
             loans: Loans::default(),
             work: Work::default(),
+            slots_after_gap: None,
             new_blobs: Vec::new(),
             targets: Vec::new(),
         }
@@ -162,14 +166,13 @@ impl Sessions {
                 Some(extension) => self.extension(from, extension, others),
                 None => self.publish(from, seen, by, frame.0, others),
             },
-            Request::Session(handle, Change::Taken(id)) if self.holds(from, handle) => {
-                self.remove_taken(handle.slot, once(id).chain(from_fn(|| others.take_id_like(id))));
-            }
-            Request::Session(handle, change) => {
-                if self.holds(from, handle) {
-                    self.change(handle.slot, change, others.whole);
+            Request::Session(handle, change) => match (self.held(from, handle), change) {
+                (Some(slot), Change::Taken(id)) => {
+                    self.remove_taken(slot, once(id).chain(from_fn(|| others.take_id_like(id))))
                 }
-            }
+                (Some(slot), change) => self.change(slot, change, others.whole),
+                (None, _) => {}
+            },
             Request::Attach(attach) => self.attach(from, seen, attach),
             Request::Absent(id, change) => {
                 let is_absent =
@@ -195,15 +198,13 @@ impl Sessions {
         }
     }
 
-    /// True if a connection still has its session.
-    fn holds(&self, from: NodeKey, handle: Handle) -> bool {
-        let presence = self
-            .table
-            .pages
-            .get(handle.slot)
-            .filter(|session| session.node == from)
-            .map(|session| session.presence);
-        matches!(presence, Some(Presence::Attached { attachment, .. }) if attachment == handle.attachment)
+    /// The slot of a connection's session, if it still has that.
+    fn held(&self, from: NodeKey, handle: Handle) -> Option<u32> {
+        let moved = self.slots_after_gap.as_ref().and_then(|slots| slots.get(&handle.attachment));
+        let slot = moved.copied().unwrap_or(handle.slot);
+        let session = self.table.pages.get(slot).filter(|session| session.node == from)?;
+        matches!(session.presence, Presence::Attached { attachment, .. } if attachment == handle.attachment)
+            .then_some(slot)
     }
 
     fn change(&mut self, slot: u32, change: Change<'_>, proposal: Written<'_>) {
@@ -250,7 +251,7 @@ impl Sessions {
         self.filters.change(old.as_ref().map(|old| (by, old)), new.map(|new| (by, new)));
         self.list(slot);
         self.session_bytes = self.session_bytes + new.map_or(0, bytes_of) - old.as_ref().map_or(0, bytes_of);
-        if self.crowded.get(&Owner::Session(slot)) == Some(&true) {
+        if self.crowded.get(&Owner::Session(slot)) == Some(&true) && shared(filter).is_none() {
             self.count_refusing(filter, i32::from(new.is_some()) - i32::from(old.is_some()));
         }
         old
@@ -332,6 +333,7 @@ impl Machine for Sessions {
 
     fn begin(&mut self, position: Position) {
         self.at = position;
+        self.slots_after_gap.take_if(|_| position.own.is_some());
         if position.rules != self.counters.rules {
             self.change_rules(position.rules);
         }
@@ -377,6 +379,10 @@ impl Machine for Sessions {
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
             self.table[slot].queue.next += PACKET_IDS / 3 * (1 + u64::from(is_first));
         }
+    }
+
+    fn skip_entries(&mut self) {
+        self.slots_after_gap.get_or_insert_default();
     }
 
     fn salvage(&self, fork: Fork) -> Vec<Vec<u8>> {

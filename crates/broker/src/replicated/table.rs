@@ -1,13 +1,13 @@
 //! All replicated sessions, by slot and by client id. They lie in pages that are copied on write, so an image is taken at once.
 
 use std::collections::BTreeSet;
-use std::hash::BuildHasher;
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
+use super::id_filter::IdFilterWriter;
 use super::session::Session;
 
 /// With its two counters a page just fits into 5 KiB, a size that the allocator has.
@@ -39,7 +39,7 @@ pub(super) struct SessionTable {
     pub pages: Pages,
     /// Slots, with the hashes of their client ids: the table grows without a look at the sessions.
     ids: HashTable<(u32, u32)>,
-    hasher: FixedState,
+    pub known: IdFilterWriter,
     /// The free slots below `used`.
     free: BTreeSet<u32>,
     used: u32,
@@ -62,7 +62,7 @@ impl IndexMut<u32> for SessionTable {
 impl SessionTable {
     pub fn new(seed: u64) -> SessionTable {
         let (pages, ids, free) = Default::default();
-        SessionTable { pages, ids, hasher: FixedState::with_seed(seed), free, used: 0 }
+        SessionTable { pages, ids, known: IdFilterWriter::new(FixedState::with_seed(seed), 0), free, used: 0 }
     }
 
     pub fn len(&self) -> usize {
@@ -88,6 +88,7 @@ impl SessionTable {
         self.used = self.used.max(slot + 1);
         let hash = self.hash(&session.id);
         self.ids.insert_unique(widen(hash), (slot, hash), |(_, hash)| widen(*hash));
+        self.known.insert(hash, self.ids.iter().map(|(_, hash)| *hash));
         *self.pages.place(slot) = Some(session);
     }
 
@@ -101,7 +102,7 @@ impl SessionTable {
     }
 
     fn hash(&self, id: &str) -> u32 {
-        self.hasher.hash_one(id) as u32
+        self.known.filter.hash(id)
     }
 }
 

@@ -56,7 +56,6 @@ pub(super) struct Walk {
 
 pub(super) struct Step<'a> {
     pub owner: &'a Owner,
-    pub name: &'a str,
     pub session: Option<&'a Session>,
     /// No earlier step has had this owner.
     pub is_first: bool,
@@ -81,11 +80,10 @@ impl Walk {
             self.owner = Some(Owner::after(self.owner.as_ref(), &self.pages, &self.groups)?);
         }
         let owner = self.owner.as_ref()?;
-        let ((name, queue), session) =
+        let ((_, queue), session) =
             (owner.find(&self.pages, &self.groups)?, owner.slot().and_then(|slot| self.pages.get(slot)));
         Some(Step {
             owner,
-            name,
             session,
             is_first: skipped.is_none(),
             queue,

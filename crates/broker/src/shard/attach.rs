@@ -71,6 +71,14 @@ impl Shard {
         self.outbox.mode != Mode::Off
     }
 
+    /// False for a clean session that has no replicated one to end.
+    #[inline]
+    pub(super) fn needs_log(&self, newcomer: &Newcomer, fx: &impl Effects) -> bool {
+        newcomer.expiry_secs() > 0
+            || fx.pressure() >= Pressure::Admission
+            || self.outbox.may_know(&newcomer.info.client_id)
+    }
+
     /// Lets a connection wait for the log. Its client is in the directory, without a session.
     pub(super) fn ask_log(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
         fx.pause(newcomer.conn);

@@ -119,7 +119,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.has_log() {
+        if self.has_log() && self.needs_log(&newcomer, fx) {
             let slot = self.clients.add(Client::new(
                 &newcomer,
                 stamp,

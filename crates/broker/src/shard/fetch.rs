@@ -2,21 +2,22 @@
 //! messages read from the disk as its mailbox empties.
 
 use consensus::Contents;
-use mqtt::session::Entry;
+use mqtt::session::{DeliveryOutcome, Entry};
 
 use super::Shard;
-use super::deliver::{OUTPUT_HIGH_BYTES, delivery};
+use super::deliver::{OUTPUT_HIGH_BYTES, delivery, granted};
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
-use crate::frame::Publication;
+use crate::frame::{HOPS_MAX, Publication};
 use crate::mailbox::QueuedMessage;
 use crate::replicated::feed::{Feed, Reader, complete, first_missing};
 use crate::replicated::item::{Delivery, Item};
 use crate::replicated::notice::{Backlog, Errand};
 use crate::replicated::queue::{packet_id, position_of};
 use crate::replicated::request::{Change, Extension, Request};
-use crate::subscription::{Options, Subscription};
+use crate::routes::shared;
+use crate::subscription::{Options, Subscription, Target};
 
 /// Bytes in a mailbox from which on further messages are left on the disk.
 const MAILBOX_BYTES: usize = 128 << 10;
@@ -104,7 +105,9 @@ impl Shard {
         let is_over = feed
             .take_if(|feed| feed.unread.is_empty() && feed.late_until == 0 && !feed.is_fetching)
             .is_some();
-        self.outbox.fetches.feeds -= usize::from(is_over);
+        if is_over {
+            self.outbox.fetches.end_feed();
+        }
         let (unread, holds_qos0) =
             feed.as_ref().map_or((0, false), |feed| (feed.unread.len(), feed.late_until > 0));
         let mailbox = &mut self.clients[slot].mailbox;
@@ -132,7 +135,7 @@ impl Shard {
         if item.expires_at() <= fx.epoch().0 && !has_begun {
             self.stats.delivery_dropped += 1;
             self.stats.delivery_dropped_expired += 1;
-            self.clients[slot].info.counts.delivered(mqtt::session::DeliveryOutcome::Expired, item.qos());
+            self.clients[slot].info.counts.delivered(DeliveryOutcome::Expired, item.qos());
             self.skip_logged(slot, &item);
             return feed.unread.pop_front().is_some();
         }
@@ -329,6 +332,20 @@ impl Shard {
         let Some(queued) = next.into_queued() else { return self.drops.add("", DropReason::Damaged, 1) };
         match errand {
             Errand::Orphan { key, hops } => self.give_to_another(&key, &queued.message, hops, fx),
+            Errand::Yielded(key) => match self.idlest_member(&key) {
+                Some((member, _)) => {
+                    let (view, mut options) = (queued.message.view(), member.options());
+                    options.qos = granted(options.qos, view.qos, &self.clients[member.session()].zone);
+                    options.retain_as_published &= view.retain;
+                    self.stats.messages_delivered += 1;
+                    self.accept_waited(
+                        member.session(),
+                        QueuedMessage::new(queued.message, options, queued.group),
+                        fx,
+                    );
+                }
+                None => self.give_to_another(&key, &queued.message, HOPS_MAX, fx),
+            },
             Errand::Stray => _ = self.give_back_to_group(&queued, fx),
             Errand::Left(id) => {
                 if let Some(key) = self.group_key(&queued, fx) {
@@ -338,14 +355,29 @@ impl Shard {
         }
     }
 
-    /// No member with a replicated session takes the work queue of a group now. Other members do, and it ends without any.
-    pub(super) fn answer_offer(&mut self, key: &str, fx: &impl Effects) {
-        let Some(group) = self.subscriptions.group(key, fx.interest()) else { return };
-        let can_take = group.eligible().all(|(member, _)| !member.place.is_log() && !member.is_absent);
-        if group.candidates.is_empty() {
+    /// Asks for messages of a work queue if a member without a replicated session has sent all that it had.
+    pub(super) fn take_work(&mut self, key: &str, fx: &impl Effects) {
+        let (last, next) = (self.outbox.last_yield, self.outbox.next_batch());
+        let is_idle =
+            self.outbox.fetches.errands.is_empty() && (last == next || self.outbox.is_confirmed(last));
+        if is_idle && fx.pressure() == Pressure::None && matches!(self.idlest_member(key), Some((.., 0))) {
+            self.outbox.extension(&Extension::Yield(key, self.subscriptions.place.number()));
+            self.outbox.last_yield = next;
+        }
+    }
+
+    /// The connected member of a group here with the fewest waiting messages, and their number.
+    fn idlest_member(&self, key: &str) -> Option<(Target, usize)> {
+        let group = shared(key).and_then(|(name, filter)| self.subscriptions.groups.find(name, filter))?;
+        let members = self.subscriptions.groups.group(group)?.connected().iter();
+        members
+            .map(|member| (*member, self.clients[member.session()].mailbox.len()))
+            .min_by_key(|(_, waiting)| *waiting)
+    }
+
+    pub(super) fn end_orphaned_work(&mut self, key: &str, fx: &impl Effects) {
+        if self.subscriptions.group(key, fx.interest()).is_some_and(|group| group.candidates.is_empty()) {
             self.outbox.extension(&Extension::Abandon(key));
-        } else if can_take && self.outbox.fetches.errands.is_empty() && fx.pressure() == Pressure::None {
-            self.outbox.extension(&Extension::Yield(key));
         }
     }
 }

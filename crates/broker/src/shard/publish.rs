@@ -177,7 +177,9 @@ impl Shard {
             // A PUBREC does not say so, as it does not end the exchange.
             let is_unwanted = recipients == Recipients::default() && message.qos == QoS::AtLeastOnce;
             let reason = if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success };
-            if !self.has_log() || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx) {
+            let may_wait =
+                self.has_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
+            if !may_wait || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx) {
                 self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
             }
             if let Some(burst) = &burst

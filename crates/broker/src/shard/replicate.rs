@@ -14,7 +14,7 @@ use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
 use crate::pending::Pending;
-use crate::replicated::notice::{Answer, Held, Notice};
+use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
@@ -80,10 +80,19 @@ impl Shard {
                     self.stats.delivery_dropped += count;
                     self.stats.delivery_dropped_expired += count;
                 }
+                Notice::Count(Counted::TakenOver) => self.stats.session_takeovered += 1,
+                Notice::Count(Counted::Discarded) => self.stats.session_discarded += 1,
+                Notice::Count(Counted::Terminated) => self.stats.session_terminated += 1,
                 Notice::Errand(errand) => self.take_errand(errand.0, errand.1, fx),
                 Notice::RenewWills => self.renew_wills(),
                 Notice::WillPublished(id, stamp) => self.will_was_published(&id, stamp, now, fx),
-                Notice::Offer(key) => self.answer_offer(&key, fx),
+                Notice::Offer { key, is_in_charge } => {
+                    self.take_work(&key, fx);
+                    if is_in_charge {
+                        self.end_orphaned_work(&key, fx);
+                    }
+                }
+                Notice::Ids(ids) => self.outbox.ids = ids,
             }
         }
         self.feed_touched(fx);
@@ -104,6 +113,11 @@ impl Shard {
     /// False while too much waits for the log.
     pub fn log_has_room(&self) -> bool {
         !self.outbox.is_crowded()
+    }
+
+    /// True if disk or memory is short, so that the replicated sessions take no messages.
+    pub fn is_log_short(&self) -> bool {
+        self.outbox.is_short
     }
 
     /// True if the replicated sessions have to keep a message, but a disk, a memory or a queue is full.

@@ -38,10 +38,12 @@ impl<M: Machine, T> Group<M, T> {
         let applied = engine.applied;
         engine.log_mut().archive_up_to(applied, self.setup.log_bytes / SPANS);
         for entry in &committed {
+            self.unfit_snapshot = None;
             if entry.entry_type == EntryType::EntryNormal {
                 self.apply(entry, now);
             } else if let (Some(engine), Some(change)) = (&mut self.engine, codec::decode(&entry.context)) {
                 engine.apply_change(change);
+                self.checkpoints.is_wanted = true;
             }
         }
         true

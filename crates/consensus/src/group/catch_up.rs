@@ -5,7 +5,7 @@ use crate::archive::Span;
 use crate::{Machine, Now, Read};
 
 /// The log on disk may be so many times [`crate::Setup::log_bytes`] for a running replica, however small the state is. The log in
-/// memory is that part of it.
+/// memory, and that for an absent replica, is that part of it.
 const RUNNING_FACTOR: u64 = 8;
 /// Bytes of credit that can be saved.
 const BURST_BYTES: i64 = 8 << 20;
@@ -61,7 +61,7 @@ impl<M: Machine, T> Group<M, T> {
         let snapshot = size.image + size.blobs.min(self.checkpoints.live_bytes_max(self.journal.end));
         let [for_absent, for_running] = match lacks_disk {
             true => [0, unit / RUNNING_FACTOR],
-            false => [unit, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
+            false => [unit / RUNNING_FACTOR, unit * RUNNING_FACTOR].map(|least| least.max(2 * snapshot)),
         };
         let by_all = self.peers.applied_by_all(engine.group).min(engine.matched_by_all());
         engine.trim(by_all.max(engine.log().archive.withheld), 0);

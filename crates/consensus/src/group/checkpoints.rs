@@ -22,6 +22,8 @@ pub(super) struct Checkpoints<I> {
     /// The time since which the checkpoint on disk does not fit the replica any more. Raft rests until another one is there.
     required_since: Option<u64>,
     retry_at: u64,
+    /// The replicas have changed. A start with a damaged log takes them from the checkpoint.
+    pub is_wanted: bool,
     /// Of the last one: its address, the address before which only its blobs were kept, and their bytes.
     address: u64,
     collected: u64,
@@ -54,6 +56,7 @@ impl<I> Checkpoints<I> {
             required_since,
             retry_at,
             address,
+            is_wanted: false,
             collected: 0,
             live_bytes,
             work,
@@ -128,7 +131,7 @@ impl<M: Machine, T> Group<M, T> {
         let (image, work) = (Some(self.machine.image()), std::mem::take(&mut self.checkpoints.work));
         self.checkpoints.writing =
             Some(Writing { image, live: Live::default(), address, kept, live_bytes: None, work });
-        self.journal.is_used = true;
+        (self.journal.is_used, self.checkpoints.is_wanted) = (true, false);
         Some(Checkpoint::Begin(opening))
     }
 
@@ -162,6 +165,8 @@ impl<M: Machine, T> Group<M, T> {
         } else {
             freed.max(released) > interval.max(all.live_bytes / 4)
         };
-        (is_due || grown + all.work.effort > interval) && self.checkpoint_fits() && self.incoming.is_none()
+        (is_due || all.is_wanted || grown + all.work.effort > interval)
+            && self.checkpoint_fits()
+            && self.incoming.is_none()
     }
 }

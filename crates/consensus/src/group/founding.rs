@@ -29,6 +29,7 @@ impl<M: Machine, T> Group<M, T> {
         self.clock = Clock::new(log.last(), latest.max(noted.time_at(now.unix, self.uptime(now))), now);
         (self.ledger, self.lineage) = (ledger, lineage);
         self.checkpoints = Checkpoints::new(checkpoint, self.machine.size().blobs.min(checkpoint));
+        self.was_only_copy = log.replicas.all().eq([replica]);
         // A node may have got a new identity, as the record of its members was lost.
         if replica.node() == self.setup.node {
             self.replica = replica;
@@ -42,7 +43,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn give_up_id(&mut self, why: Event, now: Now) {
         self.replica = ReplicaId::new(self.setup.node, &mut self.dice);
         self.engine = self.engine.take().map(|engine| engine.renamed(self.replica));
-        self.leadership = None;
+        (self.leadership, self.was_only_copy) = (None, false);
         self.checkpoints.require(now);
         self.out.push(Effect::Event(why));
     }
@@ -74,7 +75,7 @@ impl<M: Machine, T> Group<M, T> {
         self.heir_since = self.heir_since.or(Some(now.at)).filter(|_| gone.is_some());
         self.alone_since = self.alone_since.or(Some(now.at)).filter(|_| other.is_some());
         if let Some(founding) = &mut self.lineage.founding {
-            let has_company = engine.log().replicas.all().count() > 1;
+            let has_company = self.peers.statuses(now.at).any(|status| status.group == Some(engine.group));
             founding.without.take_if(|other| has_company || self.peers.standing(*other) == Standing::Gone);
         }
         if !engine.is_idle() || self.checkpoints.is_required() {
@@ -84,8 +85,10 @@ impl<M: Machine, T> Group<M, T> {
             |since: Option<u64>, wait| since.is_some_and(|since| now.at >= since.saturating_add(wait));
         let is_last = self.peers.members().next().is_none();
         if let Some(gone) = gone.filter(|_| is_last || is_over(self.heir_since, HEIR_MS)) {
+            // A single node that has got another name has another identity too, and still all its records.
+            let is_renamed = self.peers.is_empty() && self.was_only_copy;
             self.found_next(None, now);
-            self.out.push(Effect::Event(Event::Recovered { gone }));
+            self.out.push(Effect::Event(if is_renamed { Event::Founded } else { Event::Recovered { gone } }));
         } else if let Some((without, wait)) = other.zip(self.setup.alone_after)
             && is_over(self.alone_since, wait)
         {
@@ -95,13 +98,15 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    /// The other one of two nodes, if it is silent and there is no leader without it. A node of format 1 could not merge afterwards.
+    /// The other one of two nodes, if it is silent or its disk is stuck, and there is no leader without it.
+    /// A node of format 1 could not merge afterwards.
     fn silent_other(&self, engine: &Engine, now: Now) -> Option<NodeKey> {
+        let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
         let may_go_on =
             !self.is_stopping && !self.is_held_back(now) && self.machine.rules() >= FORMAT_2_RULES;
-        (may_go_on && engine.leader().is_none() && self.peers.statuses(now.at).next().is_none())
-            .then_some(())?;
-        <[NodeKey; 1]>::try_from(self.unheard(now)).ok().map(|[other]| other)
+        (may_go_on && engine.leader().is_none() && self.peers.statuses(now.at).all(is_stuck)).then_some(())?;
+        let others = self.peers.statuses(now.at).map(|status| status.replica.node()).chain(self.unheard(now));
+        <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok().map(|[other]| other)
     }
 
     /// Founds the next generation with all entries of this one.

@@ -77,9 +77,12 @@ impl<M: Machine, T> Group<M, T> {
             self.clear_journal();
         }
         if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
-            let is_obsolete = Some(head.group) == self.id()
-                && head.index > self.applied()
-                && !self.is_contradicted_by(&head);
+            let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
+                true => head.index > own.applied && !self.is_contradicted_by(&head),
+                false => {
+                    self.lineage.fork(Prefix(own.group, own.last_applied()), head.group, &ancestors).is_none()
+                }
+            });
             if is_obsolete && self.snapshot_fits(bytes, self.room.journal_bytes) {
                 self.discard(Event::Discarded);
             }

@@ -28,6 +28,8 @@ struct Load {
     blobs: Vec<Blob>,
     contents: Contents,
     stage: Stage,
+    /// It waits for members that are down or behind, which may have the only intact copy.
+    is_patient: bool,
 }
 
 enum Stage {
@@ -67,7 +69,14 @@ impl<M: Machine, T> Group<M, T> {
     pub fn load(&mut self, hint: Option<u32>, blobs: Vec<Blob>) -> u64 {
         let ticket = self.read_blobs(&blobs);
         let (contents, stage) = (vec![None; blobs.len()], Stage::Reading(ticket, blobs.clone()));
-        self.loads.own.insert(ticket, Load { hint, blobs, contents, stage });
+        self.loads.own.insert(ticket, Load { hint, blobs, contents, stage, is_patient: true });
+        ticket
+    }
+
+    /// The same without waiting for other members, as these may wait for the snapshot.
+    pub(super) fn load_for_snapshot(&mut self, blobs: Vec<Blob>) -> u64 {
+        let ticket = self.load(None, blobs);
+        self.loads.own.entry(ticket).and_modify(|load| load.is_patient = false);
         ticket
     }
 
@@ -117,31 +126,36 @@ impl<M: Machine, T> Group<M, T> {
         };
     }
 
-    /// Returns false if the load is over. It waits for a member that is down, which may have the only intact copy.
+    /// Returns false if the load is over.
     fn ask(&mut self, ticket: u64, load: &mut Load, now: Now) -> bool {
         let Stage::Asking { damaged, answered, again_at } = &mut load.stage else { return true };
         let Some(group) = self.id().filter(|_| !damaged.is_empty()) else { return false };
-        let can_answer =
-            |node: &NodeKey| self.heard.of(*node).is_some_and(|heard| heard.rules >= FORMAT_2_RULES);
+        let can_answer = |node: &NodeKey| {
+            (load.is_patient || self.peers.status(*node, now.at).is_some())
+                && self.heard.of(*node).is_some_and(|heard| heard.rules >= FORMAT_2_RULES)
+        };
         let others: Vec<_> =
             self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();
         if others.is_empty() {
-            self.out.push(Effect::Event(Event::BlobsLost(damaged.len())));
+            self.out.extend(load.is_patient.then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
         } else if now.at >= *again_at {
             if std::mem::replace(again_at, now.at + ASK_MS) == 0 {
                 self.out.push(Effect::Event(Event::BlobsDamaged(damaged.len())));
             }
-            let (applied, sums) = (self.applied(), damaged.iter().map(|blob| blob.sum).collect());
-            let frame =
-                codec::encode(&Frame::Wanted(group, Wanted { ticket, applied, hint: load.hint, sums }));
+            let (applied, sums) = (
+                load.is_patient.then(|| (group, self.applied())),
+                damaged.iter().map(|blob| blob.sum).collect(),
+            );
+            let frame = codec::encode(&Frame::Wanted(Wanted { ticket, applied, hint: load.hint, sums }));
             self.out.extend(others.iter().map(|node| Effect::Send(*node, frame.clone())));
         }
         !others.is_empty()
     }
 
-    /// A replica that is behind does not answer yet.
     pub(super) fn find_for(&mut self, node: NodeKey, Wanted { ticket, applied, hint, sums }: Wanted) {
-        if self.applied() >= applied && self.loads.for_peers.len() < FOR_PEERS_MAX {
+        if self.id().map(|group| (group, self.applied())) >= applied
+            && self.loads.for_peers.len() < FOR_PEERS_MAX
+        {
             let blobs = self.machine.locate(hint, sums);
             if blobs.iter().map(|blob| u64::from(blob.len)).sum::<u64>() <= FOR_PEER_BYTES_MAX {
                 let read = self.read_blobs(&blobs);

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::Group;
 use super::catch_up::Budget;
+use super::verify::Verification;
 use crate::blob::total;
 use crate::codec::{self, Raw};
 use crate::frame::{Frame, Part};
@@ -34,8 +35,14 @@ enum Stage<I> {
     Walking {
         head: Box<Head>,
         walk: I,
+        second_walk: I,
         live: Live,
         bytes: u64,
+        image: I,
+    },
+    Verifying {
+        verification: Box<Verification<I>>,
+        rest: VecDeque<Range<u64>>,
         image: I,
     },
     /// `reading`: the ticket for the first extents.
@@ -55,7 +62,10 @@ enum Stage<I> {
 impl<I> Outgoing<I> {
     /// True if a turn would bring it further without any input.
     pub fn has_work(&self) -> bool {
-        matches!(self.stage, Stage::Walking { .. })
+        match &self.stage {
+            Stage::Verifying { verification, .. } => verification.ticket.is_none(),
+            other => matches!(other, Stage::Walking { .. }),
+        }
     }
 
     fn send(&mut self, part: Part<'_>, now: Now, out: &mut Vec<Effect>) -> u64 {
@@ -89,7 +99,7 @@ impl<M: Machine, T> Group<M, T> {
             // The receiver writes its checkpoint, and then catches up.
             let is_writing = matches!(outgoing.stage, Stage::Sent)
                 && self.peers.status(*node, now.at).is_some_and(|status| status.is_stuck);
-            if matched > outgoing.index || is_writing || outgoing.has_work() {
+            if matched > outgoing.index || is_writing || outgoing.sent == 0 {
                 (outgoing.index, outgoing.progress_at) = (matched.max(outgoing.index), now.at);
             }
             matched < engine.applied && now.at < outgoing.progress_at + PATIENCE_MS
@@ -110,8 +120,10 @@ impl<M: Machine, T> Group<M, T> {
                     new.send(Part::BeginFormat1(head), now, &mut self.out);
                     new.stage = Stage::Format1 { drafts: self.machine.image_of_format_1(), loading: None };
                 } else {
-                    let (head, walk, image) = (Box::new(head), self.machine.image(), self.machine.image());
-                    new.stage = Stage::Walking { head, walk, live: Live::default(), bytes: 0, image };
+                    let (head, [walk, second_walk, image]) =
+                        (Box::new(head), [(); 3].map(|()| self.machine.image()));
+                    new.stage =
+                        Stage::Walking { head, walk, second_walk, live: Live::default(), bytes: 0, image };
                 }
                 new
             });
@@ -125,17 +137,32 @@ impl<M: Machine, T> Group<M, T> {
         let end = Part::End { leader: self.replica, term: self.own_term };
         let mut send = |part: Part<'_>, out: &mut Vec<Effect>| budget.spend(outgoing.send(part, now, out));
         outgoing.stage = match stage {
-            Stage::Walking { head, mut walk, mut live, bytes, image } => match walk.next_piece(&mut live) {
-                Some(piece) => Stage::Walking { head, walk, live, bytes: bytes + piece.len() as u64, image },
+            Stage::Walking { head, mut walk, second_walk, mut live, bytes, image } => match walk
+                .next_piece(&mut live)
+            {
+                Some(piece) => {
+                    Stage::Walking { head, walk, second_walk, live, bytes: bytes + piece.len() as u64, image }
+                }
                 None => {
                     let (extents, ancestors) = (live.extents(), self.lineage.ancestors.clone());
                     send(
                         Part::Begin { head: *head, ancestors, bytes: bytes + total(&extents) },
                         &mut self.out,
                     );
-                    Stage::with(extents.into(), image)
+                    Stage::Verifying {
+                        verification: Box::new(Verification::new(second_walk, bytes)),
+                        rest: extents.into(),
+                        image,
+                    }
                 }
             },
+            Stage::Verifying { mut verification, rest, image } => {
+                if rest.is_empty() || self.verify(&mut verification) {
+                    outgoing.stage = Stage::with(rest, image);
+                    return true;
+                }
+                Stage::Verifying { verification, rest, image }
+            }
             Stage::Extents { mut rest, reading: Some(ticket), image } => {
                 match self.reads.done.remove(&ticket) {
                     Some(all) => {
@@ -167,9 +194,10 @@ impl<M: Machine, T> Group<M, T> {
                 piece.map_or(Stage::Sent, |_| Stage::Image(image))
             }
             Stage::Format1 { mut drafts, .. } => match drafts.next() {
-                Some(draft) => {
-                    Stage::Format1 { drafts, loading: Some((self.load(None, draft.blobs.clone()), draft)) }
-                }
+                Some(draft) => Stage::Format1 {
+                    drafts,
+                    loading: Some((self.load_for_snapshot(draft.blobs.clone()), draft)),
+                },
                 None => {
                     send(end, &mut self.out);
                     Stage::Sent
@@ -193,7 +221,9 @@ impl<M: Machine, T> Group<M, T> {
         for outgoing in self.leadership.iter().flat_map(|leadership| leadership.snapshots.values()) {
             match &outgoing.stage {
                 Stage::Walking { .. } | Stage::Format1 { .. } => return None,
-                Stage::Extents { rest, .. } => all.extend(rest.iter().cloned()),
+                Stage::Verifying { rest, .. } | Stage::Extents { rest, .. } => {
+                    all.extend(rest.iter().cloned())
+                }
                 Stage::Image(_) | Stage::Sent => {}
             }
         }

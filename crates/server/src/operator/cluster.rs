@@ -56,7 +56,10 @@ impl Cluster for Operator {
 
     async fn cluster_leave(&self) -> Result<MembershipChange> {
         let former = self.cluster_id().await;
-        let handed_over = replica::until(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply));
+        let handed_over = async {
+            replica::until(&self.shards, ReplicaMessage::HasImported).await;
+            replica::until(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+        };
         let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
         let outcome = if is_handed_over { Some(self.run_command(Command::Leave).await) } else { None };
         replica::ask(&self.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;

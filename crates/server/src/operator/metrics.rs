@@ -139,7 +139,7 @@ impl Figures {
     }
 
     fn add_stats(&self, peaks: &mut BTreeMap<&'static str, u64>, all: &mut Vec<Metric>) {
-        let (gauges, routes) = (&self.gauges, self.cluster.routes);
+        let (gauges, routes) = (&self.gauges, self.cluster.routes + self.gauges.replicated_routes);
         for (name, value, help) in [
             ("connections", gauges.sessions, "Clients with a session, connected or not."),
             ("live_connections", gauges.connections, "Connected clients."),

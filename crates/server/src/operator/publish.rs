@@ -25,7 +25,7 @@ impl Publishing for Operator {
         };
         let messages: Vec<Message> = messages.iter().map(message).collect();
         let published =
-            self.shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok().flatten();
+            self.shards[0].ask(|reply| ShardCommand::PublishNew { messages, reply }).await.ok().flatten();
         let text = "the node is busy and has published nothing; try again";
         let logged = published.ok_or_else(|| refused(DropReason::Busy, "busy", text))?;
         let text =

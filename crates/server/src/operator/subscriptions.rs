@@ -1,5 +1,6 @@
 //! Subscriptions and routes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use admin::api::subscriptions::{Route, Subscription, SubscriptionFilter, Subscriptions};
@@ -75,18 +76,25 @@ impl Subscriptions for Operator {
         // The routes of members that are down are masked.
         admin::api::note_silent(self.status().await.stopped_nodes);
         let all = self.control.ask(ControlCommand::Routes).await.unwrap_or_default();
+        let replicated = self.ask_all(ShardCommand::ReplicatedRoutes).await;
         let own_name = self.name.clone();
         // There may be millions of routes, so another thread sorts them.
         let listing = tokio::task::spawn_blocking(move || {
+            let replicated: BTreeSet<_> = replicated.into_iter().flatten().flatten().collect();
             // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
             let plain = |filter| broker::routes::shared(filter).map_or(filter, |(_, plain)| plain);
-            let mut routes: Vec<(&str, &str)> = all
+            let mut routes: Vec<(&str, &str, &str)> = all
                 .iter()
-                .map(|(filter, node)| (plain(filter), node.as_ref().map_or(&*own_name, |name| name.as_str())))
-                .filter(|(filter, _)| topic.as_ref().is_none_or(|wanted| wanted == filter))
+                .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
+                .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
+                .map(|(filter, node)| (plain(filter), node, filter))
+                .filter(|(filter, ..)| topic.as_ref().is_none_or(|wanted| wanted == filter))
                 .collect();
             routes.sort_unstable();
-            page.of(routes.into_iter().map(|(topic, node)| Route { topic: topic.into(), node: node.into() }))
+            routes.dedup();
+            page.of(routes
+                .into_iter()
+                .map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
         });
         listing.await.map_err(|_| Refusal::node_down(&self.name))
     }

@@ -67,7 +67,7 @@ fn oldest(data_dir: &Path) -> Option<(PathBuf, Fork)> {
 fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()> {
     tell(ReplicaMessage::ImportProgress(Some(Progress { done: 0, total: 0 })));
     let keep = || store::segments::link(dir, &new_backup(data_dir)?.join("replica"));
-    let (mut segments, mut recovery) = recover(dir, 1, keep)?;
+    let (mut segments, mut recovery) = recover(dir, 1, || Ok(()))?;
     let mut import = recovery.final_state().import(fork, ask(tell, ReplicaMessage::BeginImport)?);
     for effect in recovery.take_effects() {
         if let Effect::Append(address, record) = effect {
@@ -75,6 +75,7 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
         }
     }
     segments.sync()?;
+    let has_gaps = recovery.is_damaged();
     drop(recovery);
     let (mut messages, mut damaged) = (0, 0);
     while let Some(draft) = import.next() {
@@ -91,11 +92,12 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
         ask(tell, |reply| ReplicaMessage::Import(proposal.clone(), reply))?;
         tell(ReplicaMessage::ImportProgress(Some(Progress { done: import.done, total: import.total })));
     }
-    if damaged > 0 {
+    if damaged > 0 || has_gaps {
+        keep()?;
         tracing::error!(
-            damaged,
-            "messages of earlier sessions of this node are damaged, and are not imported"
+            "earlier sessions of this node are damaged, and not all messages are imported; the files are in data/backup"
         );
+        tell(ReplicaMessage::ImportDamaged(damaged));
     }
     tracing::info!(messages = messages - damaged, "the earlier sessions of this node are imported");
     segments.clear()?;

@@ -16,7 +16,7 @@ use platform::inbox::Inbox;
 use store::Store;
 use tokio::sync::Notify;
 
-use super::settings::{broker_settings, cluster_setup, shard_count};
+use super::settings::{cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
 use crate::control::message::{ControlHandle, ControlMessage};

@@ -203,11 +203,15 @@ pub enum ShardCommand {
     /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled
     /// when replicated sessions have them. For shard 0.
     PublishAll { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// The same for messages that are not acknowledged yet, which a full queue may refuse.
+    PublishNew { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
     /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
     /// for these sessions are. For shard 0.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// The shared groups that have members with replicated sessions. For shard 0.
     ReplicatedGroups(Reply<Vec<Arc<str>>>),
+    /// The routes that only the replicated sessions know. For shard 0.
+    ReplicatedRoutes(Reply<Option<crate::replica::Routes>>),
     /// Figures for the metrics.
     Figures(Reply<Box<ShardFigures>>),
     /// Traces to write, messages to follow and figures to measure from now on, instead of the earlier ones.

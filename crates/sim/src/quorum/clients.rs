@@ -26,6 +26,12 @@ pub(super) struct Device {
     has_subscribed: bool,
 }
 
+impl Device {
+    pub fn has_connection(&self, attempt: u64) -> bool {
+        self.client.conn.as_ref().is_some_and(|conn| conn.attempt == attempt)
+    }
+}
+
 impl World {
     pub(super) fn add_devices(&mut self) {
         let audiences = Audience::ALL.into_iter().chain([Audience::Group]);
@@ -103,9 +109,7 @@ impl World {
     }
 
     pub(super) fn output(&mut self, attempt: u64, bytes: &[u8], is_closed: bool) {
-        let has_it =
-            |device: &Device| device.client.conn.as_ref().is_some_and(|conn| conn.attempt == attempt);
-        let Some(n) = self.devices.iter().position(has_it) else { return };
+        let Some(n) = self.devices.iter().position(|device| device.has_connection(attempt)) else { return };
         let (mut out, mut acks) = (Vec::new(), Vec::new());
         for event in self.devices[n].client.receive(bytes, &mut out, &mut acks) {
             self.trace(format_args!("c{n} {event:?}"));

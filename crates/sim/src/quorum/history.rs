@@ -38,6 +38,8 @@ impl Audience {
 pub struct Counts {
     pub faults: u64,
     pub connects: u64,
+    /// Connections that a node has ended for the sake of the log while their clients used them.
+    pub dismissed: u64,
     pub acknowledged: u64,
     pub wills: u64,
     pub elections: u64,

@@ -232,6 +232,8 @@ impl World {
             .map(|s| Event::Output { attempt: s.attempt, bytes: s.out.take_bytes(), is_closed: s.ended })
             .collect();
         process.io.sockets.retain(|socket| !socket.ended);
+        let is_used = |attempt: &u64| self.devices.iter().any(|device| device.has_connection(*attempt));
+        self.history.counts.dismissed += process.io.dismissed.drain(..).filter(is_used).count() as u64;
         let has_stopped = process.is_stopping && process.replica.set_stopping(true, clock);
         let shard = if process.shard.has_unopened() { Some(now) } else { process.shard.wake_at() };
         let due = shard.map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();

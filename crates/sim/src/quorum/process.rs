@@ -31,7 +31,7 @@ pub(super) struct Io {
     /// Sorted by their attempts, which are the numbers of their connections.
     pub sockets: Vec<Socket>,
     /// Connections that were ended for the sake of the log.
-    pub dismissed: u64,
+    pub dismissed: Vec<u64>,
 }
 
 impl Process {
@@ -46,7 +46,8 @@ impl Process {
             max_inflight: Some(4),
             ..Zone::default()
         };
-        let io = Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: 0 };
+        let io =
+            Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: Vec::new() };
         Process {
             shard: Shard::new(config),
             replica,
@@ -125,7 +126,7 @@ impl Effects for Io {
     }
 
     fn close(&mut self, conn: ConnId, cause: Cause) {
-        self.dismissed += u64::from(cause == Cause::NoQuorum);
+        self.dismissed.extend((cause == Cause::NoQuorum).then_some(u64::from(conn.0)));
         assert!(!std::mem::replace(&mut self.socket(conn).ended, true), "a connection is closed once");
     }
 

@@ -156,12 +156,9 @@ impl World {
     }
 
     fn stall(&mut self, n: usize) {
-        let dismissed = |world: &World| -> u64 {
-            world.hosts.iter().flat_map(|host| &host.process).map(|process| process.io.dismissed).sum()
-        };
         // Requests may wait for a second, and a new leader takes some of that.
         self.run_for(NOTICE_MS);
-        let before = dismissed(self);
+        let before = self.history.counts.dismissed;
         // Nodes that are short of disk keep less log for others, so this one may need a snapshot. It has missed the frames.
         self.set_room(0..self.hosts.len(), Room { disk_free: 0, disk_reserve: 1, ..Room::default() });
         self.cuts = (0..self.hosts.len()).map(|other| (other, n)).collect();
@@ -171,7 +168,7 @@ impl World {
         self.cuts.clear();
         self.set_room(0..self.hosts.len(), Room::default());
         self.run_for(NOTICE_MS);
-        assert_eq!(dismissed(self), before, "a short stall disconnects nobody");
+        assert_eq!(self.history.counts.dismissed, before, "a short stall disconnects nobody");
     }
 
     /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.

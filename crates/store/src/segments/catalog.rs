@@ -45,6 +45,7 @@ impl Catalog {
                 (Some("log"), [Some(start), salt @ Some(_)]) => {
                     found.push(Entry { start, end: start.saturating_add(bytes), salt, bytes })
                 }
+                (Some("packed"), _) if bytes == 0 => remove(&path)?,
                 (Some("packed"), [Some(start), Some(end)]) => {
                     found.push(Entry { start, end, salt: None, bytes })
                 }

@@ -39,7 +39,7 @@ impl Catalog {
         let mut files: Vec<Entry> = self.files.lock().values().copied().collect();
         // The last file tells a start where the journal ends.
         files.pop();
-        let (mut runs, mut open) = (Vec::new(), Run::default());
+        let (mut runs, mut open, mut last_end) = (Vec::new(), Run::default(), 0);
         for entry in files.into_iter().take_while(|entry| entry.end <= before) {
             let later = &live[live.partition_point(|extent| extent.end <= entry.start)..];
             let own = later.iter().take_while(|extent| extent.start < entry.end);
@@ -50,7 +50,12 @@ impl Catalog {
                 continue;
             }
             let stays = 2 * bytes >= entry.bytes && entry.bytes >= SMALL_BYTES;
-            if stays || open.bytes + bytes > SEGMENT_BYTES / 2 {
+            // The bytes of a lost file must keep their place between two files.
+            let gap = live.partition_point(|extent| extent.end <= last_end);
+            let follows_loss =
+                last_end < entry.start && live.get(gap).is_some_and(|extent| extent.start < entry.start);
+            last_end = entry.end;
+            if stays || follows_loss || open.bytes + bytes > SEGMENT_BYTES / 2 {
                 runs.push(std::mem::take(&mut open));
             }
             if !stays {
@@ -67,43 +72,65 @@ impl Catalog {
 
     fn pack(&self, Run { files, extents, .. }: &Run) -> io::Result<()> {
         let path = self.dir.join("new-packed");
-        let bytes = create_new(&path)
-            .and_then(|file| self.write_packed(file, extents))
-            .inspect_err(|_| drop(remove(&path)))?;
+        let write = |file| {
+            write(&file, extents, |some| self.read(some)).and_then(|bytes| file.sync_data().map(|()| bytes))
+        };
+        let bytes = create_new(&path).and_then(write).inspect_err(|_| drop(remove(&path)))?;
         let entry = Entry { start: files[0].start, end: files[files.len() - 1].end, salt: None, bytes };
         fs::rename(&path, self.path(entry))?;
         self.sync_names()?;
         self.replace(files, Some(entry))
     }
 
-    /// Returns the size of the file.
-    fn write_packed(&self, file: File, extents: &[Range<u64>]) -> io::Result<u64> {
-        let numbers: Vec<_> = extents.iter().flat_map(|e| [e.start, e.end]).map(u64::to_be_bytes).collect();
-        let (mut index, mut out) = (Vec::new(), BufWriter::new(&file));
-        record::encode(&mut index, 0, INDEX, &numbers);
-        out.write_all(&index)?;
-        let mut offset = index.len() as u64;
-        for some in extents.chunks(256) {
-            for bytes in self.read(some)? {
-                out.write_all(&bytes)?;
-                offset += bytes.len() as u64;
-            }
+    /// Adds bytes between two files. The next compaction merges such files.
+    pub(super) fn fill_gap(&self, start: u64, bytes: &[u8]) -> io::Result<()> {
+        let range = start..start + bytes.len() as u64;
+        let is_before = |entry: &Entry| entry.salt.is_some() && entry.start < start;
+        if self.covering(&range).iter().all(is_before)
+            && self.files.lock().range(range.end..).next().is_some()
+        {
+            let (entry, path) =
+                (Entry { start, end: range.end, salt: None, bytes: 0 }, self.dir.join("new-gap"));
+            let bytes = write(&create_new(&path)?, &[range], |_| Ok(vec![bytes.to_vec()]))?;
+            fs::rename(path, self.path(entry))?;
+            self.push(Entry { bytes, ..entry });
         }
-        out.write_all(&[&index[..], &offset.to_be_bytes()].concat())?;
-        out.flush()?;
-        file.sync_data()?;
-        Ok(file.metadata()?.len())
+        Ok(())
     }
 
     fn replace(&self, old: &[Entry], new: Option<Entry>) -> io::Result<()> {
         {
             let (_no_readers, mut files) = (self.reading.write(), self.files.lock());
             old.iter().for_each(|entry| _ = files.remove(&entry.start));
+            // A gap may have been filled meanwhile. The next start removes that file.
+            new.iter().for_each(|new| files.retain(|start, _| !(new.start..new.end).contains(start)));
             files.extend(new.map(|new| (new.start, new)));
         }
         let new = new.map(|new| self.path(new));
         old.iter().filter(|entry| Some(self.path(**entry)) != new).try_for_each(|entry| self.retire(*entry))
     }
+}
+
+/// Returns the size of the file.
+fn write(
+    file: &File,
+    extents: &[Range<u64>],
+    read: impl Fn(&[Range<u64>]) -> io::Result<Vec<Vec<u8>>>,
+) -> io::Result<u64> {
+    let numbers: Vec<_> = extents.iter().flat_map(|e| [e.start, e.end]).map(u64::to_be_bytes).collect();
+    let (mut index, mut out) = (Vec::new(), BufWriter::new(file));
+    record::encode(&mut index, 0, INDEX, &numbers);
+    out.write_all(&index)?;
+    let mut offset = index.len() as u64;
+    for some in extents.chunks(256) {
+        for bytes in read(some)? {
+            out.write_all(&bytes)?;
+            offset += bytes.len() as u64;
+        }
+    }
+    out.write_all(&[&index[..], &offset.to_be_bytes()].concat())?;
+    out.flush()?;
+    Ok(file.metadata()?.len())
 }
 
 /// The extents of a packed file, with their offsets.

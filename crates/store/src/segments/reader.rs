@@ -3,7 +3,7 @@
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
 
 use super::catalog::{Catalog, Entry};
 use super::{packed, record};
@@ -49,19 +49,19 @@ impl Catalog {
         Ok(last)
     }
 
-    /// Writes over damaged bytes. Returns false if no file has a place for them.
-    pub fn repair(&self, address: u64, bytes: &[u8]) -> io::Result<bool> {
+    /// Writes over damaged bytes. If their file is lost, they get one of their own.
+    pub fn repair(&self, address: u64, bytes: &[u8]) -> io::Result<()> {
         let (_held, mut written) = (self.reading.read(), 0);
         self.visit(
             address..address + bytes.len() as u64,
-            File::options().write(true).read(true),
+            File::options().write(true).read(true).create(true).mode(0o600),
             &mut None,
             |file, offset, part| {
                 written += part.len();
                 file.write_all_at(&bytes[part], offset)
             },
         )?;
-        Ok(written == bytes.len())
+        if written < bytes.len() { self.fill_gap(address, bytes) } else { Ok(()) }
     }
 
     /// Calls `act` for each part of a range that a file has: with its offset there, and its place in the range.

@@ -111,9 +111,22 @@ fn live_bytes_keep_their_addresses_and_little_else_stays() {
     // In the first index, and in the first extent.
     [25, 60].into_iter().for_each(|at| bytes[at] ^= 1);
     fs::write(packed, bytes).unwrap();
-    assert!(!has(dir, &live) && segments.catalog.repair(50, &expected(&live[0])).unwrap() && has(dir, &live));
+    assert!(!has(dir, &live) && segments.catalog.repair(50, &expected(&live[0])).is_ok() && has(dir, &live));
     segments.clear().unwrap();
     assert_eq!(paths(dir, ""), [] as [PathBuf; 0]);
+}
+
+#[test]
+fn the_bytes_of_a_lost_file_can_be_put_back() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(filled(dir.path(), 3));
+    fs::remove_file(&paths(dir.path(), "log")[1]).unwrap();
+    let (segments, live) =
+        (open(dir.path()), [part(0, 20..SEGMENT_BYTES), part(1, 20..90), part(1, 500..900)]);
+    live[1..].iter().for_each(|range| segments.catalog.repair(range.start, &expected(range)).unwrap());
+    assert!(has(dir.path(), &live));
+    segments.catalog.compact(segments.end, &live, || false).unwrap();
+    assert!(has(dir.path(), &live) && paths(dir.path(), "packed").len() == 1);
 }
 
 #[test]

@@ -6,10 +6,12 @@ use consensus::{NodeKey, Written};
 
 use super::Sessions;
 use crate::Cause;
-use crate::replicated::item::Item;
+use crate::frame::{HOPS_MAX, Reach};
+use crate::groups::Pick;
+use crate::replicated::item::{Item, Stored};
 use crate::replicated::lazy::Lazy;
 use crate::replicated::queue::{Flow, position_of};
-use crate::replicated::request::{Adopted, Subscription, Terms};
+use crate::replicated::request::{Adopted, Recipient, Subscription, Terms};
 use crate::replicated::session::Parting;
 
 impl Sessions {
@@ -94,8 +96,21 @@ impl Sessions {
             self.detach(slot, Parting::NodeLost, u64::MAX, |session| {
                 session.will = adopted.will.map(Box::new)
             });
-        } else if items.iter().any(|(_, item)| item.group != 0) {
-            self.return_to_groups(slot, None);
+        }
+    }
+
+    pub(super) fn queue_imported(&mut self, stored: Stored, recipient: &Recipient<'_>) {
+        match *recipient {
+            Recipient::Session { id, options, group } => {
+                let like = Item { options, group, ..Item::default() };
+                if let Some(slot) = self.table.find(id) {
+                    self.change_queue(slot, |editor| editor.push(&stored.into(), like));
+                }
+            }
+            Recipient::Group { key, affinity } => {
+                let pick = affinity.checked_sub(1).map_or(Pick::Index(0), |token| Pick::Sticky(token.into()));
+                self.queue_shared(key, pick, Reach::Picks(HOPS_MAX), &stored.into());
+            }
         }
     }
 }

@@ -8,17 +8,21 @@ use consensus::NodeKey;
 
 use super::Sessions;
 use super::messages::options_for;
+use super::queues::{Editor, Fill};
 use crate::DropReason;
 use crate::frame::{HOPS_MAX, Reach};
 use crate::groups::{Pick, tag_of};
 use crate::replicated::backlog::Backlog;
 use crate::replicated::item::{Arrival, Delivery, Item};
 use crate::replicated::notice::{Errand, Notice};
+use crate::replicated::queue::AHEAD;
 use crate::replicated::session::Session;
 use crate::subscription::Target;
 
-/// A member gets twice the messages that it may have in flight. That number counts as no more than this one.
+/// A member gets twice the messages that it may have in flight, and more if it is fast. That number counts as no more than this one.
 const IN_FLIGHT_MAX: u16 = 256;
+/// Messages that one request moves to members, at most.
+const SERVED_MAX: usize = 8_192;
 /// Messages and bytes that go to members without replicated sessions at a time.
 const YIELD_MAX: usize = 1_000;
 const YIELD_BYTES: u64 = 4 << 20;
@@ -30,19 +34,21 @@ impl Sessions {
             if let Some(hops) = hops.checked_sub(1).filter(|_| self.at.is_author) {
                 let item = Item { stored: Some(arrival.stored), ..Item::default() };
                 self.send_errand(
+                    0,
                     Errand::Orphan { key: key.into(), hops },
                     Delivery { item, message: arrival.message() },
                 );
             }
             return;
         };
-        let mut like = Item { group: tag_of(key), ..Item::default() };
+        let (mut like, mut own) = (Item { group: tag_of(key), ..Item::default() }, None);
         let member = match pick {
             Pick::Index(index) if !self.has_current_rules() => Some(members.nth(index.into())),
             Pick::Sticky(token) if !self.has_current_rules() => Some(members.nth_connected(token)),
             Pick::Sticky(token) => {
                 like.affinity = (token % u64::from(u32::MAX)) as u32 + 1;
-                members.connected_from(like.affinity - 1).next()
+                own = members.connected_from(like.affinity - 1).next();
+                own.filter(|own| !self.work_queues.contains_key(key) && !self.is_full(*own))
             }
             Pick::Index(_) if self.work_queues.contains_key(key) => None,
             Pick::Index(index) => {
@@ -59,30 +65,33 @@ impl Sessions {
         {
             self.tell(address.shard, Notice::Inherits(address));
         }
-        let add = |editor: &mut super::queues::Editor<'_>| match reach {
+        let add = |editor: &mut Editor<'_>| match reach {
             Reach::Picks(1..) => editor.push(arrival, like),
             _ => editor.publish(arrival, like),
         };
         match member {
             Some(member) => self.change_queue(member.session(), add),
-            None => self.change_work_queue(key, add),
+            None => {
+                self.change_work_queue(key, add);
+                own.into_iter().for_each(|own| self.serve(key, own));
+            }
         }
     }
 
-    fn has_room(&self, member: Target) -> bool {
-        self.room_of(member) > 0
+    fn is_full(&self, member: Target) -> bool {
+        Fill::of(&self.table[member.session()].queue).is_full
     }
 
     /// A member gets no more than its own limits allow.
-    fn room_of(&self, member: Target) -> u64 {
+    fn has_room(&self, member: Target) -> bool {
         let session = &self.table[member.session()];
         let (queue, limits) = (
             &session.queue,
             if session.queue.has_limits() { session.queue.limits } else { session.limits() },
         );
         let in_flight = u64::from(limits.in_flight.wrapping_sub(1).min(IN_FLIGHT_MAX - 1)) + 1;
-        let most = in_flight + in_flight.min(limits.count.wrapping_sub(1));
-        if queue.backlog.len > 0 { 0 } else { most.saturating_sub(queue.len()) }
+        let ahead = in_flight.max(queue.pace.recent(self.at.time).min(AHEAD) as u64);
+        queue.grouped() < in_flight + ahead.min(limits.count.wrapping_sub(1))
     }
 
     /// Gives a connected session messages of its groups. Each entry begins with another group.
@@ -100,19 +109,21 @@ impl Sessions {
 
     /// Takes messages from a work queue while a connected member has room. Those with an affinity go to their own member.
     fn serve(&mut self, key: &str, member: Target) {
-        let mut room = self.room_of(member);
-        let taken: Backlog = self.change_work_queue(key, |editor| {
-            let next = || {
-                room = room.checked_sub(u64::from(editor.queue.backlog.front()?.affinity == 0))?;
-                editor.queue.backlog.pop()
-            };
-            std::iter::from_fn(next).collect()
-        });
-        for item in taken.iter(0) {
+        for _ in 0..SERVED_MAX {
+            let first = self
+                .work_queues
+                .get(key)
+                .filter(|_| self.has_room(member))
+                .and_then(|queue| queue.backlog.front());
+            let Some(item) = first else { return };
             let own = item
                 .affinity
                 .checked_sub(1)
                 .and_then(|n| self.filters.groups.get(key)?.connected_from(n).next());
+            if own.is_some_and(|own| self.is_full(own)) {
+                return;
+            }
+            self.change_work_queue(key, |editor| editor.queue.backlog.pop());
             self.assign(own.unwrap_or(member), item);
         }
     }
@@ -137,8 +148,8 @@ impl Sessions {
         self.change_work_queue(key, |editor| std::mem::take(&mut editor.queue.backlog))
     }
 
-    /// A node takes some messages of a group for members without replicated sessions.
-    pub(super) fn yield_to(&mut self, node: NodeKey, key: &str) {
+    /// A shard takes some messages of a group for members without replicated sessions.
+    pub(super) fn yield_to(&mut self, node: NodeKey, shard: u16, key: &str) {
         let (key, mut bytes): (Arc<str>, _) = (key.into(), 0);
         let taken: Vec<Item> = self.change_work_queue(&key, |editor| {
             let next = || {
@@ -149,9 +160,9 @@ impl Sessions {
             std::iter::from_fn(next).take(YIELD_MAX).collect()
         });
         if self.at.own == Some(node) {
-            taken.into_iter().for_each(|item| {
-                self.send_errand(Errand::Orphan { key: key.clone(), hops: HOPS_MAX }, item.into())
-            });
+            taken
+                .into_iter()
+                .for_each(|item| self.send_errand(shard, Errand::Yielded(key.clone()), item.into()));
         }
     }
 
@@ -159,7 +170,7 @@ impl Sessions {
     /// has members. `with_members`: the key of a group in which a shard has found members without replicated sessions.
     pub(super) fn return_to_groups(&mut self, slot: u32, with_members: Option<&str>) {
         let session = &self.table[slot];
-        if session.is_attached() || !self.has_current_rules() || !session.queue.has_groups() {
+        if session.is_attached() || !self.has_current_rules() || session.queue.grouped() == 0 {
             return;
         }
         let (sent, mut groups) = (session.sent_qos2(self.at.unix), BTreeMap::new());
@@ -181,7 +192,7 @@ impl Sessions {
         for (key, items) in groups.into_values() {
             let Some(key) = key else {
                 if let Some(first) = items.front().filter(|_| self.at.is_author) {
-                    self.send_errand(Errand::Left(id.clone()), first.into());
+                    self.send_errand(0, Errand::Left(id.clone()), first.into());
                 }
                 continue;
             };
@@ -200,14 +211,14 @@ impl Sessions {
     pub(super) fn give_back(&mut self, session: &Session) {
         let sent =
             if self.has_current_rules() { session.sent_qos2(self.at.unix) } else { session.queue.handed };
-        let items = session.queue.has_groups().then(|| session.queue.iter(0)).into_iter().flatten();
+        let items = (session.queue.grouped() > 0).then(|| session.queue.iter(0)).into_iter().flatten();
         for item in items.filter(|item| item.group != 0 && item.qos() > 0 && item.stored.is_some()) {
             match session.subscriptions.iter().find(|s| tag_of(&s.filter) == item.group) {
                 _ if !is_owed(&item, sent) => {
                     self.drops.add(&session.id, DropReason::InDoubt, self.at.is_author.into())
                 }
                 Some(own) => self.pass_on(&own.filter, item.position, &item),
-                None if self.at.is_author => self.send_errand(Errand::Stray, item.into()),
+                None if self.at.is_author => self.send_errand(0, Errand::Stray, item.into()),
                 None => {}
             }
         }
@@ -219,9 +230,9 @@ impl Sessions {
         }
     }
 
-    fn send_errand(&mut self, errand: Errand, delivery: Delivery) {
+    fn send_errand(&mut self, shard: u16, errand: Errand, delivery: Delivery) {
         self.loans.add(&delivery.item);
-        self.tell(0, Notice::Errand(Box::new((errand, delivery))));
+        self.tell(shard, Notice::Errand(Box::new((errand, delivery))));
     }
 }
 

@@ -14,6 +14,7 @@ use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
 use crate::replicated::item::{Arrival, Item, Stored};
 use crate::replicated::notice::Notice;
+use crate::replicated::queue::Queue;
 use crate::replicated::request::{Checked, Publisher};
 use crate::replicated::run::Requests;
 use crate::replicated::session::{Parting, Presence, Session};
@@ -43,10 +44,8 @@ impl Sessions {
     ) {
         if let Publisher::Once(_, handle, id) = by {
             // The newer connection knows nothing of this message, and takes it when the client repeats it.
-            if !self.holds(from, handle) {
-                return;
-            }
-            let awaiting_rel = &mut self.table[handle.slot].awaiting_rel;
+            let Some(slot) = self.held(from, handle) else { return };
+            let awaiting_rel = &mut self.table[slot].awaiting_rel;
             if !awaiting_rel.contains(&id) {
                 awaiting_rel.push(id);
             }
@@ -78,7 +77,17 @@ impl Sessions {
 
     /// Removes messages that have reached their client, by their packet identifiers.
     pub(super) fn remove_taken(&mut self, slot: u32, ids: impl Iterator<Item = u16>) {
-        self.change_queue(slot, |editor| ids.for_each(|id| editor.queue.remove(id)));
+        self.take(slot, |queue| ids.for_each(|id| queue.remove(id)));
+    }
+
+    pub(super) fn take(&mut self, slot: u32, remove: impl FnOnce(&mut Queue)) {
+        let time = self.has_current_rules().then_some(self.at.time);
+        self.change_queue(slot, |editor| {
+            let before = editor.queue.len();
+            remove(editor.queue);
+            let taken = before - editor.queue.len();
+            time.into_iter().for_each(|time| editor.queue.pace.add(taken, time));
+        });
         self.refill(slot);
     }
 

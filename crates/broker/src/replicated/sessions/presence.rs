@@ -5,14 +5,23 @@ use consensus::NodeKey;
 use super::Sessions;
 use crate::Cause;
 use crate::replicated::lazy::Lazy;
-use crate::replicated::notice::{Answer, Attached, Notice};
+use crate::replicated::notice::{Answer, Attached, Counted, Notice};
+use crate::replicated::pace::Pace;
 use crate::replicated::request::{Attach, Handle, Terms};
 use crate::replicated::session::{Parting, Presence, Session};
+
+/// No entry has more.
+const ATTACHES_PER_ENTRY: u64 = 1 << 20;
 
 impl Sessions {
     pub(super) fn attach(&mut self, node: NodeKey, seen: u64, attach: Attach<'_>) {
         self.wills.note_attach(attach.terms.id, seen);
         let address = attach.address;
+        if self.has_current_rules() {
+            // The number depends only on the place of the request in the log, so the loss of an entry gives it to no other session.
+            self.counters.attachments =
+                (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
+        }
         let answer = self.answer(node, seen, attach);
         let slot = if let Answer::Attached(attached) = &answer { Some(attached.handle.slot) } else { None };
         if self.at.own == Some(node) {
@@ -38,7 +47,11 @@ impl Sessions {
             return Answer::NoSession;
         }
         let slot = kept.unwrap_or_else(|| self.begin_session(node, terms, Parting::Disconnected));
-        self.counters.attachments += 1;
+        if self.table[slot].node != node {
+            [self.table[slot].node, node].into_iter().for_each(|node| self.count(node, Counted::TakenOver));
+        }
+        self.counters.attachments += u64::from(!self.has_current_rules());
+        self.slots_after_gap.iter_mut().for_each(|slots| _ = slots.insert(self.counters.attachments, slot));
         let (attachment, index) = (self.counters.attachments, self.at.index);
         let (unix, counts_sent, forked_until) =
             (self.at.unix, self.has_current_rules(), self.counters.forked_until);
@@ -81,6 +94,7 @@ impl Sessions {
         }
         let Some(session) = self.table.pages.get(slot) else { return false };
         if cause == Cause::Discarded || session.rules.expiry == 0 {
+            self.count(session.node, Counted::Discarded);
             self.end(slot);
             return false;
         }
@@ -116,6 +130,7 @@ impl Sessions {
         self.change_queue(slot, |editor| {
             editor.queue.remove_qos0(sent);
             editor.queue.take_back(sent);
+            editor.queue.pace = Pace::NONE;
         });
         self.return_to_groups(slot, None);
         self.expire_session(slot);
@@ -130,6 +145,12 @@ impl Sessions {
         }
     }
 
+    fn count(&mut self, node: NodeKey, counted: Counted) {
+        if self.at.own == Some(node) {
+            self.tell(0, Notice::Count(counted));
+        }
+    }
+
     fn fire_will(&mut self, slot: u32) {
         if let Some(will) = self.update(slot, |session| session.will.take()) {
             self.publish_will(&will.message.0);
@@ -138,6 +159,7 @@ impl Sessions {
 
     pub(super) fn end(&mut self, slot: u32) {
         let session = self.remove(slot);
+        self.count(session.node, Counted::Terminated);
         if let Some(will) = &session.will {
             self.publish_will(&will.message.0);
         }

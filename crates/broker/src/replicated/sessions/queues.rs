@@ -53,7 +53,7 @@ pub(super) struct Fill {
     bytes: u64,
     is_crowded: bool,
     /// Its publishers are refused.
-    is_full: bool,
+    pub is_full: bool,
 }
 
 impl Fill {
@@ -70,10 +70,11 @@ impl Sessions {
     /// Changes the queue of a session. Then its connection gets what it may have, and the rest is cut to the limits.
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
         let (is_current, session) = (self.has_current_rules(), &mut self.table[slot]);
-        let flow = match (session.is_attached(), is_current) {
+        let (is_attached, time) = (session.is_attached(), self.at.time);
+        let flow_of = |queue: &Queue| match (is_attached, is_current) {
             (false, _) => Flow::Stopped,
             (true, false) => Flow::Unlimited,
-            (true, true) => Flow::Windowed,
+            (true, true) => queue.windowed(time),
         };
         if !session.queue.has_limits() {
             session.queue.limits = session.limits();
@@ -82,9 +83,11 @@ impl Sessions {
         let address = session.address_at(self.at.own);
         let to =
             address.and_then(|address| Some((address, self.notices.get_mut(usize::from(address.shard))?)));
-        let mut editor = Editor { queue: &mut session.queue, flow, to, published: (0, 0) };
+        let mut editor =
+            Editor { flow: flow_of(&session.queue), queue: &mut session.queue, to, published: (0, 0) };
         let result = change(&mut editor);
         let Editor { queue, mut to, published: (count, bytes), .. } = editor;
+        let flow = flow_of(queue);
         while let Some(item) = queue.hand_next(flow) {
             if let Some((address, notices)) = &mut to {
                 if flow == Flow::Unlimited && item.qos() == 0 {
@@ -172,9 +175,12 @@ impl Sessions {
         self.crowded.extend(is_crowded.then(|| (owner.clone(), is_full)));
         let filters = match owner {
             _ if was_full == is_full => Vec::new(),
-            Owner::Session(slot) => {
-                self.table[*slot].subscriptions.iter().map(|s| s.filter.clone()).collect()
-            }
+            Owner::Session(slot) => self.table[*slot]
+                .subscriptions
+                .iter()
+                .map(|s| s.filter.clone())
+                .filter(|filter| shared(filter).is_none())
+                .collect(),
             Owner::Group(key) => vec![key.clone()],
         };
         filters.iter().for_each(|filter| self.count_refusing(filter, if is_full { 1 } else { -1 }));

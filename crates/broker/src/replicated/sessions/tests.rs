@@ -65,7 +65,7 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
     let [first, second] = bodies.each_ref().map(|body| Checked(body.0.as_bytes()));
     match rng.below(24) {
         0 => Extension::Passed(Handle { slot, attachment }, rng.below(20)).put(&mut bytes),
-        1 => Extension::Yield(filter).put(&mut bytes),
+        1 => Extension::Yield(filter, 0).put(&mut bytes),
         2 => Extension::Abandon(filter).put(&mut bytes),
         3 => Extension::Expire(slot).put(&mut bytes),
         _ => {}

@@ -4,6 +4,8 @@
 use consensus::{FORMAT_2_RULES, NodeKey};
 
 use super::Sessions;
+use crate::replicated::notice::Notice;
+use crate::replicated::pace::Pace;
 use crate::replicated::request::{Extension, Request};
 use crate::replicated::run::Requests;
 
@@ -16,15 +18,20 @@ impl Sessions {
     #[cold]
     pub(super) fn change_rules(&mut self, rules: u8) {
         self.counters.rules = rules;
-        let slots: Vec<u32> =
-            self.table.iter().filter(|(_, session)| session.queue.len() > 0).map(|(slot, _)| slot).collect();
+        let slots: Vec<u32> = self
+            .table
+            .iter()
+            .filter(|(_, session)| session.queue.len() > 0 || session.is_attached())
+            .map(|(slot, _)| slot)
+            .collect();
         if self.has_current_rules() {
             return slots.into_iter().for_each(|slot| self.return_to_groups(slot, None));
         }
         self.counters.forked_until = 0;
-        (self.wills, self.delayed) = Default::default();
+        (self.wills, self.delayed) = (super::wills::Wills::new(self.seed), Default::default());
         for slot in slots {
             self.change_queue(slot, |editor| {
+                editor.queue.pace = Pace::NONE;
                 editor.queue.remove_qos0(u64::MAX);
                 editor.queue.retain(|item| {
                     item.affinity = 0;
@@ -48,11 +55,17 @@ impl Sessions {
         let unix = self.at.unix;
         match extension {
             _ if !self.has_current_rules() => {}
-            Extension::Passed(handle, end) if self.holds(from, handle) => {
-                self.change_queue(handle.slot, |editor| editor.queue.remove_qos0(end));
-                self.refill(handle.slot);
+            Extension::Passed(handle, end) => {
+                if let Some(slot) = self.held(from, handle) {
+                    self.take(slot, |queue| queue.remove_qos0(end));
+                }
             }
-            Extension::Yield(key) => self.yield_to(from, key),
+            Extension::Imported(message, recipients) => {
+                if let Some(stored) = message.stored(others.whole) {
+                    recipients.iter().for_each(|recipient| self.queue_imported(stored, recipient));
+                }
+            }
+            Extension::Yield(key, shard) => self.yield_to(from, shard, key),
             Extension::Abandon(key) if !self.filters.groups.contains_key(key) => {
                 drop(self.take_work_queue(key))
             }
@@ -77,7 +90,7 @@ impl Sessions {
             Extension::Will(request) => self.change_wills(from, request),
             Extension::Delayed(request) => self.change_delayed(from, request, others.whole),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
-            Extension::Passed(..) | Extension::Abandon(_) | Extension::Expire(_) => {}
+            Extension::Abandon(_) | Extension::Expire(_) => {}
         }
     }
 
@@ -85,7 +98,7 @@ impl Sessions {
         let before = self.queued;
         remove(self);
         if self.at.is_author {
-            self.tell(0, crate::replicated::notice::Notice::Expired(before - self.queued));
+            self.tell(0, Notice::Expired(before - self.queued));
         }
     }
 }

@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use consensus::{Blob, NodeKey};
+use foldhash::fast::FixedState;
 use serde::{Deserialize, Serialize};
 
 use super::{DUE_MAX, Sessions};
+use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
 use crate::replicated::request::{Body, Extension};
@@ -47,9 +49,11 @@ pub(in crate::replicated) enum WillRecord {
     Published(NodeKey, u64),
 }
 
-#[derive(Default)]
 pub(in crate::replicated) struct Wills {
     pub copies: Paged<u8, Arc<str>, WillCopy>,
+    count: usize,
+    /// A CONNECT with one of these client ids has to reach the replica.
+    pub known: IdFilterWriter,
     timers: BTreeSet<(u64, Arc<str>)>,
     /// The latest stamp among the published wills of each node.
     published: BTreeMap<NodeKey, u64>,
@@ -75,15 +79,28 @@ impl PagedKey for Arc<str> {
 }
 
 impl Wills {
+    /// `seed` is that of the sessions, so that one hash serves both filters.
+    pub fn new(seed: u64) -> Wills {
+        let (copies, timers, published) = Default::default();
+        let known = IdFilterWriter::new(FixedState::with_seed(seed), 0);
+        Wills { copies, count: 0, known, timers, published, bytes: 0, is_renewed: false }
+    }
+
     fn insert(&mut self, id: Arc<str>, copy: WillCopy) {
         self.remove(&id);
         self.bytes += bytes_of(&id, &copy);
         self.timers.extend(copy.due_at.map(|at| (at, id.clone())));
+        let filter = self.known.filter.clone();
+        let hash = filter.hash(&id);
         self.copies.insert(id, copy);
+        self.count += 1;
+        let mut all = self.copies.iter().map(|(id, _)| filter.hash(id));
+        self.known.insert(hash, (0..self.count).map(|_| all.next().unwrap_or(hash)));
     }
 
     fn remove(&mut self, id: &str) -> Option<WillCopy> {
         let (id, copy) = self.copies.remove(id)?;
+        self.count -= 1;
         self.bytes -= bytes_of(&id, &copy);
         if let Some(at) = copy.due_at {
             self.timers.remove(&(at, id));

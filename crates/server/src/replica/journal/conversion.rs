@@ -6,10 +6,11 @@ use std::path::Path;
 use std::sync::Arc;
 
 use broker::replicated::Sessions;
-use consensus::{Conversion, Effect};
+use consensus::{Conversion, Effect, Fork};
 use store::segments::{Catalog, Segments, format_1};
 
-use super::{DIR, checkpoints, new_backup, random, stamp};
+use super::{DIR, checkpoints, new_backup, random, recover, stamp};
+use crate::replica::imports;
 
 /// After a crash at any step the next call begins anew or completes it.
 pub(super) fn run(data_dir: &Path) -> io::Result<()> {
@@ -35,6 +36,10 @@ pub(super) fn run(data_dir: &Path) -> io::Result<()> {
 fn convert(from: &Path, to: &Path) -> io::Result<()> {
     let mut conversion = Conversion::default();
     let is_torn = format_1::read(from, |number, record| conversion.record(number, record))?;
+    // The old release has run in between, and has begun a log of its own as it did not see ours.
+    if conversion.differs_from(&recover(from, 1, || Ok(()))?.1) {
+        imports::set_aside(from, Fork::default())?;
+    }
     let Some(effects) = conversion.finish(Sessions::new(1, random()), is_torn || stamp::is_copy(from)) else {
         tracing::error!(
             "the journal of format 1 has no intact checkpoint: this node begins without replicated sessions"

@@ -82,6 +82,9 @@ impl Worker {
             ShardCommand::ReplicatedGroups(reply) => {
                 answer(reply, replica.map(|replica| replica.shared_groups()).unwrap_or_default())
             }
+            ShardCommand::ReplicatedRoutes(reply) => {
+                answer(reply, self.host.as_ref().and_then(|host| host.routes()))
+            }
             ShardCommand::Kick { client, reply } => {
                 answer(
                     reply,
@@ -146,14 +149,13 @@ impl Worker {
             }
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
+            ShardCommand::PublishNew { messages, reply } => {
+                let is_refused = messages.iter().any(|message| shard.is_refused_by_log(message, fx));
+                answer(reply, if is_refused { None } else { self.publish_all(&messages) });
+            }
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
-                let refuses = |message: &Message| {
-                    if is_behind {
-                        shard.is_for_log(message, fx)
-                    } else {
-                        shard.is_refused_by_log(message, fx)
-                    }
-                };
+                let refuses =
+                    |message: &Message| (is_behind || shard.is_log_short()) && shard.is_for_log(message, fx);
                 answer(reply, messages.into_iter().partition(refuses));
             }
             ShardCommand::Figures(reply) => {
@@ -269,7 +271,9 @@ impl Worker {
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
         let has_room = self.has_room()
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects));
+            && !messages
+                .iter()
+                .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),

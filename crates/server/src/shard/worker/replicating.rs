@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use admin::api::durable::ReplicaStatus;
 use broker::Ticket;
 use broker::replicated::{Output, Replica};
-use consensus::{Effect, NodeKey};
+use consensus::{Effect, Event, NodeKey};
 
 use super::*;
 use crate::replica::{Job, ReplicaMessage, Tell};
@@ -45,19 +45,19 @@ impl Worker {
             }
             ReplicaMessage::BeginImport(reply) => answer(
                 reply,
-                host.replica()
-                    .filter(|replica| replica.may_import())
-                    .map(|replica| replica.sessions().known()),
+                host.replica().filter(|_| host.may_import()).map(|replica| replica.sessions().known()),
             ),
-            ReplicaMessage::Import(proposal, reply) => {
-                match host.replica_mut().filter(|replica| replica.may_import()) {
-                    Some(replica) => {
-                        replica.import(proposal);
-                        host.importers.push_back(reply);
-                    }
-                    None => answer(reply, None),
+            ReplicaMessage::Import(proposal, reply) if host.may_import() => {
+                if let Some(replica) = host.replica_mut() {
+                    replica.import(proposal);
                 }
+                host.importers.push_back(reply);
             }
+            ReplicaMessage::Import(_, reply) => answer(reply, None),
+            ReplicaMessage::ImportDamaged(messages) => {
+                host.report(Event::BlobsLost(messages), &self.shared.control)
+            }
+            ReplicaMessage::HasImported(reply) => answer(reply, host.import.is_none()),
             ReplicaMessage::ImportProgress(progress) => host.import = progress,
             ReplicaMessage::IsReady(reply) => {
                 answer(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
@@ -131,7 +131,9 @@ impl Worker {
                 other => jobs.push(Job::Effect(other)),
             }
         }
-        host.importers.drain(..imported).for_each(|reply| answer(reply, Some(())));
+        // The rules of format 1 skip these proposals, which are then made again.
+        let is_applied = host.replica().is_some_and(|replica| replica.sessions().has_current_rules());
+        host.importers.drain(..imported).for_each(|reply| answer(reply, is_applied.then_some(())));
         self.queue_jobs(jobs);
         if !routes.is_empty() {
             self.effects.notes.push(Note::LogRoutes { changes: routes, ticket: REPLICA_ROUTES });
