@@ -443,9 +443,14 @@ fn data_deleted_by_a_join_does_not_return_if_the_node_is_killed_meanwhile() {
 
 #[test]
 fn the_doctor_reports_a_member_that_runs_twice_on_both_sides() {
-    let mut nodes = cluster_with(2, |node| node.set("node.dist_use_interface", "127.0.0.1"));
+    // With replicated sessions the twin takes the vote of the member, which has alarms of its own.
+    let mut nodes = cluster_with(2, |node| {
+        sessions_of_4_4(node);
+        node.set("node.dist_use_interface", "127.0.0.1");
+    });
     nodes[1].stop();
     let mut twin = Node::new();
+    sessions_of_4_4(&twin);
     copy_folder(&nodes[1].root.join("data"), &twin.root.join("data"));
     twin.set("node.name", &nodes[1].name);
     twin.set("node.dist_use_interface", "127.0.0.2");

@@ -1,9 +1,12 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
 
 mod delayed;
+mod disk;
 mod failures;
 mod groups;
+mod limits;
 mod members;
+mod merging;
 mod restoring;
 mod room;
 mod seen;
@@ -12,6 +15,7 @@ mod settings;
 mod stopping;
 mod switching;
 mod time;
+mod upgrading;
 mod wills;
 
 use std::ops::RangeInclusive;

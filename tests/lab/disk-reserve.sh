@@ -34,7 +34,7 @@ on s1 bash -c 'for n in $(seq 500); do
 	{ printf %03d "$n"; cat "$2"; } | mosquitto_pub -h "$1" -V 5 -q 1 -t t -s -d 2>&1 | grep "PUBACK.*RC:0" >/dev/null && printf "%03d\n" "$n"
 done; true' - "$(mqtt_host)" "$DIR/large" >"$DIR/taken"
 taken=$(wc -l <"$DIR/taken")
-((taken > 150 && taken < 300)) || fail "$taken messages of 200 kB were taken on a disk of 100 MiB"
+((taken > 400 && taken < 495)) || fail "$taken messages of 200 kB were taken on a disk of 100 MiB"
 until_ok 10 has_alarm
 stop s1 && start s1
 echo "-- another program takes the rest of the disk"

@@ -151,7 +151,11 @@ fn a_damaged_or_missing_journal_is_fetched_from_the_others() {
     let mut nodes = quorum(3);
     absent(&nodes[0], "device", "t", 1);
     publish(&nodes[0], 1..=50);
-    let damages: [fn(&mut Vec<u8>); 3] = [|bytes| bytes[2_000] ^= 4, |bytes| bytes[30] ^= 1, Vec::clear];
+    let damages: [fn(&mut Vec<u8>); 3] = [
+        |bytes| bytes.iter_mut().skip(2_000).take(1).for_each(|byte| *byte ^= 4),
+        |bytes| bytes[30] ^= 1,
+        Vec::clear,
+    ];
     for (n, damage) in damages.into_iter().enumerate() {
         nodes[n].kill();
         for file in fs::read_dir(nodes[n].root.join("data/replica")).expect("a journal").flatten() {

@@ -1,4 +1,4 @@
-//! A member of a shared group goes while it has messages. The other member gets them.
+//! Shared groups are work queues. If a member is slow or goes while it has messages, the other member gets them.
 
 use std::collections::BTreeSet;
 
@@ -85,7 +85,76 @@ fn a_connected_member_inherits_more_messages_than_its_queue_holds() {
         let mut heir = busy(&nodes[heir_at], 600, 1);
         // A clean start ends the session.
         internal().open().close();
-        until("the heir has all", || nodes[heir_at].json(&["clients", "show", "busy"])["mqueue_len"] == 99);
-        heir.message();
+        until("the heir or its group has all", || match durability {
+            "quorum" => ["sessions", "queued"].map(|field| replica(&nodes[0])[field].clone()) == [1, 100],
+            _ => nodes[heir_at].json(&["clients", "show", "busy"])["mqueue_len"] == 99,
+        });
+        for _ in 0..100 {
+            let id = heir.message().id;
+            heir.ack(0x40, id);
+        }
     }
+}
+
+#[test]
+fn no_message_waits_for_an_absent_member() {
+    for (strategy, is_other_persistent) in [("round_robin", true), ("hash_clientid", true), ("random", false)]
+    {
+        let nodes = quorum_with(2, |node| node.set("broker.shared_subscription_strategy", strategy));
+        absent(&nodes[0], "away", GROUP, 1);
+        publish(&nodes[0], 1..=150);
+        let mut other =
+            if is_other_persistent { device(&nodes[1], "other") } else { nodes[1].client("other") };
+        assert!(
+            other.subscribe(GROUP, 1).lines_until("150").into_iter().eq((1..150).map(|n| format!("t {n}")))
+        );
+        publish(&nodes[0], 151..=200);
+        gets(&nodes[0], &mut other, 151..=200);
+    }
+}
+
+#[test]
+fn a_member_that_is_ten_times_slower_gets_a_tenth_and_leaves_the_rest_when_it_disconnects() {
+    let node = &quorum(1)[0];
+    let mut slow = busy(node, 600, 1);
+    let mut fast = node.connect("fast").expiry(600).prop(prop::RECEIVE_MAX, prop::u16(1)).open();
+    fast.subscribe(GROUP, 1);
+    publish(node, 1..=300);
+    let mut got = BTreeSet::new();
+    for _ in 0..20 {
+        got.extend((0..10).map(|_| fast.message().text()));
+        let one = slow.message();
+        slow.ack(0x40, one.id);
+        got.insert(one.text());
+    }
+    slow.message();
+    slow.close();
+    got.extend((0..80).map(|_| fast.message().text()));
+    assert_eq!(got.len(), 300);
+}
+
+#[test]
+fn a_hash_strategy_keeps_a_publisher_with_one_member_however_slow_it_is() {
+    let node = &quorum_with(1, |node| node.set("broker.shared_subscription_strategy", "hash_clientid"))[0];
+    let _members = ["a", "b"].map(|id| {
+        let mut member = device(node, id);
+        member.subscribe(GROUP, 1);
+        member
+    });
+    publish(node, 1..=200);
+    until("one has all", || {
+        ["a", "b"].iter().any(|id| node.json(&["clients", "show", id])["mqueue_len"] == 168)
+    });
+}
+
+#[test]
+fn a_clean_member_that_reads_slowly_with_qos_0_loses_nothing_of_the_work_queue() {
+    let node = &quorum(1)[0];
+    absent(node, "away", GROUP, 1);
+    let (mut publisher, payload) = (node.client("publisher"), |n: u32| format!("{n:>100000}"));
+    (0..200).for_each(|n| publisher.publish("t", &payload(n), 1));
+    let mut clean = node.client("clean");
+    clean.subscribe(GROUP, 0);
+    until("its output is full", || node.json(&["clients", "show", "clean"])["mqueue_len"] != 0);
+    (0..200).for_each(|n| assert!(clean.message().text() == payload(n), "message {n}"));
 }

@@ -12,21 +12,28 @@ fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
 }
 
 #[test]
-fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_in() {
+fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_in() {
     let mut nodes = quorum_with(2, |node| {
         node.set("zone.external.max_mqueue_len", "0");
         crate::delayed::switch_on(node);
     });
     // The publisher's node has no limit.
     nodes[1].stop();
-    nodes[1].set("node.max_memory", "160MB");
+    nodes[1].set("node.max_memory", "100MB");
     nodes[1].start();
     let connect = |node: &Node| node.connect("device").level(Level::V311).keep().open();
     connect(&nodes[0]).subscribe("t", 1).subscribe("status", 1);
     let (mut publisher, payload) = (nodes[0].client("publisher"), "x".repeat(200_000));
-    let taken =
-        (0..1_000).take_while(|_| publisher.publish_with("t", &payload, 1, false, vec![]) == 0).count();
-    assert!((50..700).contains(&taken), "{taken} messages were taken");
+    let taken = 50;
+    (0..taken).for_each(|_| publisher.publish("t", &payload, 1));
+    // Each message is in this queue a thousand times.
+    let filter = |n: usize| (0..10).map(|level| ["a", "+"][n >> level & 1]).collect::<Vec<_>>().join("/");
+    let (mut hoarder, filters) = (device(&nodes[0], "hoarder"), Vec::from_iter((0..1_000).map(filter)));
+    let id = hoarder.send_subscribe(&filters.iter().map(String::as_str).collect::<Vec<_>>(), 1, vec![]);
+    hoarder.suback(id);
+    absent(&nodes[0], "hoarder", "other", 1);
+    let bursts = (0..1_000).take_while(|_| publisher.publish_burst(&filters[0], 1..=10) == [0; 10]).count();
+    assert!((50..700).contains(&bursts), "{bursts} bursts were taken");
     until("an alarm names the node", || {
         let alarms = nodes[0].ctl(&["alarms", "list"]).out;
         alarms.contains("sessions_memory_full") && alarms.contains(&nodes[1].name)
@@ -51,6 +58,7 @@ fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_
     client.publish("status", "back", 1);
     assert_eq!(first.payload.len(), payload.len());
     (1..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
+    nodes[0].ctl(&["clients", "kick", "hoarder"]).ok();
     let mut last = [(); 2].map(|()| client.message().text());
     last.sort();
     assert_eq!(last, ["back", "held"]);
@@ -60,6 +68,7 @@ fn publishers_are_refused_before_a_queue_fills_the_memory_and_its_consumer_gets_
 #[test]
 fn a_node_that_is_short_of_memory_admits_the_consumer_of_a_queue_in_memory() {
     let mut node = Node::new();
+    sessions_of_4_4(&node);
     node.set("node.max_memory", "100MB");
     node.set("zone.external.max_mqueue_len", "0");
     node.set("zone.external.force_shutdown_policy", "0|0MB");

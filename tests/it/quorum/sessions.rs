@@ -30,6 +30,19 @@ fn a_newer_connection_takes_the_session_and_a_clean_start_ends_it() {
     assert!(last.present);
     last.close();
     until("no session is left", || replica(&nodes[1])["sessions"] == 0);
+    let count = |node: &Node, name: &str| -> Option<u32> {
+        node.ctl(&["broker", "metrics"])
+            .out
+            .lines()
+            .find(|line| line.starts_with(name))?
+            .rsplit(' ')
+            .next()?
+            .parse()
+            .ok()
+    };
+    until("the nodes have counted it", || {
+        count(&nodes[1], "session.discarded") == Some(1) && count(&nodes[0], "session.takeovered") == Some(2)
+    });
 }
 
 #[test]
@@ -96,7 +109,8 @@ fn messages_that_are_too_large_for_the_client_leave_the_queue() {
 #[test]
 fn a_shared_group_has_members_of_both_kinds_and_takes_back_the_messages_of_one_that_ends() {
     let nodes = quorum_with(2, |node| node.set("broker.shared_subscription_strategy", "round_robin"));
-    absent(&nodes[0], "durable", "$share/g/t", 1);
+    let mut durable = device(&nodes[0], "durable");
+    durable.subscribe("$share/g/t", 1).acknowledge_by_hand();
     let mut clean = nodes[1].client("clean");
     clean.subscribe("$share/g/t", 1);
     publish(&nodes[0], 1..=10);
@@ -131,6 +145,7 @@ fn operators_see_and_change_sessions_without_a_connection() {
     nodes[0].ctl(&["subscriptions", "del", "device", "old"]).ok();
     until("the subscriptions have changed", || subscriptions() == "device -> t\n");
     publish(&nodes[1], 1..=2);
+    nodes[1].routes("t", &nodes[0]);
     nodes[1].ctl(&["durable", "status"]).has("1 replicated session with 2 messages").has("voter, lag 0");
     nodes[0].ctl(&["banned", "add", "clientid", "device"]).ok();
     until("the ban has ended the session", || replica(&nodes[1])["sessions"] == 0);

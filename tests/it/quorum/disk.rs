@@ -1,0 +1,175 @@
+//! Queued messages are on disk only: queues beyond the memory, compaction, catch-up, and damage.
+
+use std::fs;
+use std::path::PathBuf;
+
+use super::*;
+use crate::client::prop;
+
+const MESSAGE_BYTES: usize = 200_000;
+
+fn payload(number: u32) -> String {
+    format!("<{number:08}>").repeat(MESSAGE_BYTES / 10)
+}
+
+fn publish_large(node: &Node, numbers: RangeInclusive<u32>) {
+    let mut publisher = node.client("publisher");
+    numbers.for_each(|number| publisher.publish("t", &payload(number), 1));
+}
+
+fn gets_large(client: &mut Client, numbers: impl Iterator<Item = u32>) {
+    numbers.for_each(|number| {
+        assert!(client.message().payload == payload(number).as_bytes(), "message {number}")
+    });
+}
+
+fn files(node: &Node) -> impl Iterator<Item = PathBuf> {
+    fs::read_dir(node.root.join("data/replica")).expect("a journal").flatten().map(|file| file.path())
+}
+
+fn disk_use(node: &Node) -> u64 {
+    files(node).flat_map(fs::metadata).map(|file| file.len()).sum()
+}
+
+/// Changes a bit of a message.
+fn damage(node: &Node, number: u32) {
+    let mark = format!("<{number:08}>");
+    let hit = |path: &PathBuf| {
+        let bytes = fs::read(path).ok()?;
+        let at = bytes.windows(mark.len()).position(|window| window == mark.as_bytes())? + 1_000;
+        let file = fs::File::options().write(true).open(path).ok()?;
+        std::os::unix::fs::FileExt::write_all_at(&file, &[bytes[at] ^ 1], at as u64).ok()
+    };
+    assert!(files(node).any(|path| hit(&path).is_some()));
+}
+
+#[test]
+fn a_queue_of_twice_the_memory_survives_crashes_reaches_late_nodes_and_leaves_no_files() {
+    let small = |node: &Node| node.set("node.max_memory", "128MB");
+    let mut nodes = quorum_with(3, small);
+    absent(&nodes[0], "device", "t", 1);
+    publish_large(&nodes[0], 1..=1_000);
+    is_healthy(&nodes);
+    nodes[2].kill();
+    publish_large(&nodes[1], 1_001..=1_300);
+    nodes.iter_mut().for_each(Node::kill);
+    nodes.iter_mut().for_each(|node| _ = node.start());
+    is_healthy(&nodes);
+    assert!(disk_use(&nodes[2]) < 1_400 * MESSAGE_BYTES as u64, "it has got only what it had missed");
+    nodes[1].kill();
+    fs::remove_dir_all(nodes[1].root.join("data/replica")).expect("removed");
+    nodes[1].start();
+    is_healthy(&nodes);
+    let mut client = resumed(&nodes[1], "device");
+    gets_large(&mut client, 1..=1_300);
+    until("the disks are free", || nodes.iter().all(|node| disk_use(node) < 20 << 20));
+    assert!(nodes.iter().all(|node| !has_alarm(node, "sessions_damaged")));
+}
+
+#[test]
+fn a_damaged_checkpoint_costs_a_single_node_nothing() {
+    let node = &mut quorum(1)[0];
+    absent(node, "device", "t", 1);
+    publish_large(node, 1..=200);
+    let damages: [fn(&mut Vec<u8>); 2] = [|bytes| bytes[40] ^= 1, Vec::clear];
+    for (name, damage) in ["checkpoint-a", "checkpoint-b"].into_iter().zip(damages) {
+        node.kill();
+        let path = node.root.join("data/replica").join(name);
+        let mut bytes = fs::read(&path).expect("read");
+        damage(&mut bytes);
+        fs::write(path, bytes).expect("written");
+        node.start();
+    }
+    gets_large(&mut resumed(node, "device"), 1..=200);
+}
+
+#[test]
+fn a_damaged_message_costs_a_single_node_only_that_one_and_an_alarm_says_so() {
+    let node = &mut quorum(1)[0];
+    absent(node, "device", "t", 1);
+    publish_large(node, 1..=9);
+    node.kill();
+    damage(node, 3);
+    node.start();
+    until("the gap in the log is reported", || has_alarm(node, "sessions_recovered"));
+    damage(node, 6);
+    gets_large(&mut resumed(node, "device"), (1..=9).filter(|number| ![3, 6].contains(number)));
+    until("the message is reported", || {
+        has_alarm(node, "sessions_damaged") && has_alarm(node, "messages_dropped/damaged")
+    });
+}
+
+#[test]
+fn a_damaged_message_comes_from_another_node_and_is_repaired() {
+    let nodes = quorum(2);
+    ["first", "second"].into_iter().for_each(|id| absent(&nodes[0], id, "t", 1));
+    publish_large(&nodes[0], 1..=5);
+    for (node, id) in nodes.iter().zip(["first", "second"]) {
+        damage(node, 3);
+        gets_large(&mut resumed(node, id), 1..=5);
+        until("an alarm names the disk", || has_alarm(node, "sessions_damaged"));
+    }
+}
+
+#[test]
+fn expired_messages_leave_the_queue_of_an_absent_client() {
+    let node = &quorum(1)[0];
+    absent(node, "device", "t", 1);
+    absent(node, "member", "$share/g/t", 1);
+    publish(node, 1..=1);
+    node.client("publisher").publish_with("t", "short", 1, false, vec![(0x02, prop::u32(1))]);
+    publish(node, 2..=2);
+    until("it has gone", || replica(node)["queued"] == 4);
+    gets(node, &mut resumed(node, "device"), 1..=2);
+}
+
+#[test]
+fn new_messages_of_qos_0_do_not_overtake_a_long_queue() {
+    let node = &quorum(1)[0];
+    absent(node, "device", "t", 1);
+    let mut publisher = node.client("publisher");
+    until("the routes follow the session", || {
+        publisher.publish("t", "early", 0);
+        replica(node)["queued"] != 0
+    });
+    publisher.publish("t", "begin", 1);
+    (1..=9_000).for_each(|number| publisher.publish("t", &number.to_string(), 0));
+    publisher.publish("t", "9001", 1);
+    let mut client = resumed(node, "device");
+    publisher.publish("t", "live", 0);
+    client.lines_until("begin");
+    assert!(client.lines_until("live").into_iter().eq((1..=9_001).map(|number| format!("t {number}"))));
+    until("the queue is empty", || replica(node)["queued"] == 0);
+}
+
+#[test]
+fn a_snapshot_does_not_spread_a_damaged_message() {
+    let mut nodes = quorum(3);
+    absent(&nodes[0], "device", "t", 1);
+    publish_large(&nodes[0], 1..=5);
+    is_healthy(&nodes);
+    damage(&nodes[0], 3);
+    for n in [1, 2] {
+        nodes[n].kill();
+        fs::remove_dir_all(nodes[n].root.join("data/replica")).expect("removed");
+        nodes[n].start();
+        is_healthy(&nodes);
+    }
+    gets_large(&mut resumed(&nodes[2], "device"), 1..=5);
+}
+
+#[test]
+fn a_damaged_connect_costs_no_other_client_anything() {
+    let node = &mut quorum(1)[0];
+    let _victim = node.connect("victim").expiry(600).will("will", &payload(1)[..30_000], 1, false).open();
+    let ids = ["second", "third"];
+    let mut clients = ids.map(|id| device(node, id));
+    for (client, id) in clients.iter_mut().zip(ids) {
+        client.subscribe(id, 1).acknowledge_by_hand();
+        node.client("publisher").publish(id, "own", 1);
+    }
+    node.kill();
+    damage(node, 1);
+    node.start();
+    ids.into_iter().for_each(|id| assert_eq!(resumed(node, id).message().topic, id));
+}
