@@ -77,7 +77,7 @@ pub(crate) struct Head {
     pub ledger: Ledger,
 }
 
-/// The first piece of a checkpoint. Those of the image follow.
+/// The first piece of a checkpoint. The pieces of the image follow.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Opening<'a> {
     /// Of the first record that is later than the checkpoint.

@@ -151,7 +151,7 @@ fn a_hash_strategy_keeps_a_publisher_with_one_member_however_slow_it_is() {
 fn a_clean_member_that_reads_slowly_with_qos_0_loses_nothing_of_the_work_queue() {
     let node = &quorum(1)[0];
     absent(node, "away", GROUP, 1);
-    let (mut publisher, payload) = (node.client("publisher"), |n: u32| format!("{n:>100000}"));
+    let (mut publisher, payload) = (node.client("publisher"), |n: u32| format!("{n:>10}").repeat(10_000));
     (0..200).for_each(|n| publisher.publish("t", &payload(n), 1));
     let mut clean = node.client("clean");
     clean.subscribe(GROUP, 0);

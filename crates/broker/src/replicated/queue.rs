@@ -46,7 +46,7 @@ impl Limits {
 pub(super) enum Flow {
     /// There is no connection.
     Stopped,
-    /// The rules of format 1: all up to the horizon. Those of QoS 0 are done with that.
+    /// The rules of format 1: all up to the horizon. Messages of QoS 0 are done with that.
     Unlimited,
     /// With so many messages beyond those in flight.
     Windowed(usize),

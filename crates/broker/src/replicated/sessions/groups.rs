@@ -107,7 +107,7 @@ impl Sessions {
         groups.into_iter().for_each(|(key, member)| self.serve(&key, member));
     }
 
-    /// Takes messages from a work queue while a connected member has room. Those with an affinity go to their own member.
+    /// Takes messages from a work queue while a connected member has room. Messages with an affinity go to their own member.
     fn serve(&mut self, key: &str, member: Target) {
         for _ in 0..SERVED_MAX {
             let first = self

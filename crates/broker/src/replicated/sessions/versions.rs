@@ -1,4 +1,4 @@
-//! The two versions of the rules. Those of format 1 hold while any member runs a release that has no others, and then the state has
+//! The two versions of the rules. The rules of format 1 hold while any member runs a release that has no others, and then the state has
 //! nothing that such a member lacks. The current ones add the [`Extension`]s, windows, limits in bytes and work queues.
 
 use consensus::{FORMAT_2_RULES, NodeKey};
