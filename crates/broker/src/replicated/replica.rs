@@ -265,9 +265,9 @@ impl Replica {
 
     /// True once clients may connect after a start or a join, and the cluster can rely on this node.
     pub fn is_ready(&self, now: Now) -> bool {
-        self.feed.has_begun
-            && !self.is_starting(now)
-            && !(self.group.awaits_vote() && now.at < self.starts_until)
+        let waits = self.is_starting(now) || (self.group.awaits_vote() && now.at < self.starts_until);
+        // Silent seeds do not hold up the start.
+        self.feed.has_begun && (!waits || self.group.is_held_back(now))
     }
 
     /// Does everything that inputs have caused or that is due.

@@ -1,15 +1,17 @@
 //! The thread that writes checkpoints, and compacts the journal behind each.
 
 use std::io;
+use std::path::Path;
 use std::sync::mpsc::Receiver;
 
 use consensus::{Checkpoint, Effect};
 use store::segments::{Catalog, NewCheckpoint};
 
+use super::writer::gives_up_ballast;
 use super::{Job, Tell};
 use crate::replica::ReplicaMessage;
 
-pub(super) fn run(catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
+pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
     let (mut new, mut next, mut has_failed) = (None, None, false);
     while let Some(job) = next.take().or_else(|| inbox.recv().ok()) {
         match job {
@@ -24,6 +26,7 @@ pub(super) fn run(catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
                     has_failed &= result.is_err();
                 }
                 if let Err(error) = result
+                    && !gives_up_ballast(data_dir, &error)
                     && !std::mem::replace(&mut has_failed, true)
                 {
                     tracing::error!(%error, "the journal of replicated sessions cannot be compacted, trying again later");

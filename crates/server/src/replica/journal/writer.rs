@@ -71,8 +71,10 @@ impl Writer {
     pub fn start(self, tell: &Tell) -> io::Result<(Sender<Vec<Job>>, Sender<Effect>)> {
         let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
         let reader = spawn("journal-read", move |inbox| reader::run(&catalog, inbox, &replica))?;
-        let (catalog, replica) = (self.segments.catalog.clone(), tell.clone());
-        let checkpoints = spawn("checkpoint", move |inbox| checkpoints::run(&catalog, &inbox, &replica))?;
+        let (data_dir, catalog, replica) =
+            (self.data_dir.clone(), self.segments.catalog.clone(), tell.clone());
+        let checkpoints =
+            spawn("checkpoint", move |inbox| checkpoints::run(&data_dir, &catalog, &inbox, &replica))?;
         let (data_dir, replica) = (self.data_dir.clone(), tell.clone());
         let imports = spawn("import", move |wake| imports::run(&data_dir, &wake, &replica))?;
         let others = Others { replica: tell.clone(), checkpoints, imports };
@@ -168,8 +170,7 @@ impl Writer {
     /// Tries until the disk does it.
     fn persist(&mut self, action: impl Fn(&mut Segments) -> io::Result<()>) {
         while let Err(error) = action(&mut self.segments) {
-            let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-            if is_full && fs::remove_file(self.data_dir.join(BALLAST)).is_ok() {
+            if gives_up_ballast(&self.data_dir, &error) {
                 continue;
             }
             if self.state.lock().error.replace(error.to_string()).is_none() {
@@ -181,4 +182,10 @@ impl Writer {
             tracing::warn!("the journal of replicated sessions is written again");
         }
     }
+}
+
+/// Returns true if the disk was full, and has some room now.
+pub(super) fn gives_up_ballast(data_dir: &Path, error: &io::Error) -> bool {
+    let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+    is_full && fs::remove_file(data_dir.join(BALLAST)).is_ok()
 }

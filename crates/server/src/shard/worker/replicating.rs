@@ -60,6 +60,7 @@ impl Worker {
             ReplicaMessage::HasImported(reply) => answer(reply, host.import.is_none()),
             ReplicaMessage::ImportProgress(progress) => host.import = progress,
             ReplicaMessage::IsReady(reply) => {
+                host.look_around(&self.shared.memory);
                 answer(reply, host.replica().is_none_or(|replica| replica.is_ready(at)))
             }
             ReplicaMessage::SetStopping(is_stopping, reply) => {
