@@ -384,9 +384,9 @@ impl Replica {
         }
     }
 
-    /// True while the cluster may have sessions that this replica lacks.
+    /// True while the cluster may have sessions that this replica is about to get.
     fn is_incomplete(&self, now: Now) -> bool {
-        self.is_starting(now) || self.group.is_salvaging()
+        (self.is_starting(now) && !self.group.is_held_back(now)) || self.group.is_salvaging()
     }
 
     fn share_ids(&mut self, now: Now) {
