@@ -22,7 +22,7 @@ head -c 1000000 /dev/zero >"$DIR/large"
 stalled=$(pid s3)
 received() { wc -l <"$DIR/sink"; }
 has_received() { (($(received) > $1)); }
-# A node keeps at least 16 MB of the log for the others. On a busy machine less may pass during one stall.
+# More has to pass than the leader keeps in memory. On a busy machine less may pass during one stall.
 for _ in 1 2 3 4; do
 	publishers=() before=$(received)
 	for _ in 1 2 3 4; do client s1 pub -t large -f "$DIR/large" --repeat 30 & publishers+=($!); done

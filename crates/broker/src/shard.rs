@@ -44,6 +44,7 @@ mod storing;
 mod subscribe;
 #[cfg(test)]
 mod tests;
+mod work_queues;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

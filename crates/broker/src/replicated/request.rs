@@ -77,7 +77,7 @@ pub(crate) enum Extension<'a> {
     /// Removes the expired messages that wait for the session in this slot, or for a group.
     Expire(u32),
     ExpireInGroup(&'a str),
-    /// The [`Request::Adopt`] that follows is from another history. Its messages go behind those that wait. With `subscribes` an
+    /// The [`Request::Adopt`] that follows is from another history. It has only packet identifiers to release. With `subscribes` an
     /// existing session gets its subscriptions too.
     Import {
         subscribes: bool,

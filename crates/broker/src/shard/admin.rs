@@ -196,7 +196,7 @@ impl Shard {
             let unwritten = if let State::Connected { conn, .. } = client.state { output(conn) } else { 0 };
             match client.is_replicated {
                 false => client.kept_bytes() + unwritten,
-                // Its queue stays in memory without the connection, and goes only if the client reads on.
+                // Its queue stays without the connection, and goes only if the client reads on.
                 true if unwritten < OUTPUT_HIGH_BYTES => 0,
                 true => unwritten,
             }

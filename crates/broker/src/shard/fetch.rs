@@ -5,19 +5,18 @@ use consensus::Contents;
 use mqtt::session::{DeliveryOutcome, Entry};
 
 use super::Shard;
-use super::deliver::{OUTPUT_HIGH_BYTES, delivery, granted};
+use super::deliver::{OUTPUT_HIGH_BYTES, delivery};
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
-use crate::frame::{HOPS_MAX, Publication};
+use crate::frame::Publication;
 use crate::mailbox::QueuedMessage;
 use crate::replicated::feed::{Feed, Reader, complete, first_missing};
 use crate::replicated::item::{Delivery, Item};
-use crate::replicated::notice::{Backlog, Errand};
+use crate::replicated::notice::Backlog;
 use crate::replicated::queue::{packet_id, position_of};
-use crate::replicated::request::{Change, Extension, Request};
-use crate::routes::shared;
-use crate::subscription::{Options, Subscription, Target};
+use crate::replicated::request::{Change, Extension};
+use crate::subscription::{Options, Subscription};
 
 /// Bytes in a mailbox from which on further messages are left on the disk.
 const MAILBOX_BYTES: usize = 128 << 10;
@@ -191,7 +190,7 @@ impl Shard {
         self.send_or_enqueue(slot, queued, fx);
     }
 
-    fn accept_waited(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
+    pub(super) fn accept_waited(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         self.allow_inherited(slot);
         self.send_or_enqueue(slot, queued, fx);
     }
@@ -259,7 +258,7 @@ impl Shard {
         if is_ranked { (RANKED_BYTES / fetches.feeds.max(1)).max(fetches.share()) } else { fetches.share() }
     }
 
-    fn start_fetches(&mut self) {
+    pub(super) fn start_fetches(&mut self) {
         while let Some(reader) = self.outbox.fetches.next_reader() {
             let (hint, blobs) = match reader {
                 Reader::Errands => (
@@ -315,75 +314,10 @@ impl Shard {
         }
         self.start_fetches();
     }
-
-    pub(super) fn take_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
-        let fetches = &mut self.outbox.fetches;
-        if fetches.errands.is_empty() {
-            if next.missing().is_none() {
-                return self.run_errand(errand, next, fx);
-            }
-            fetches.waiting.push_back(Reader::Errands);
-        }
-        fetches.errands.push_back((errand, next));
-        self.start_fetches();
-    }
-
-    fn run_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
-        let Some(queued) = next.into_queued() else { return self.drops.add("", DropReason::Damaged, 1) };
-        match errand {
-            Errand::Orphan { key, hops } => self.give_to_another(&key, &queued.message, hops, fx),
-            Errand::Yielded(key) => match self.idlest_member(&key) {
-                Some((member, _)) => {
-                    let (view, mut options) = (queued.message.view(), member.options());
-                    options.qos = granted(options.qos, view.qos, &self.clients[member.session()].zone);
-                    options.retain_as_published &= view.retain;
-                    self.stats.messages_delivered += 1;
-                    self.accept_waited(
-                        member.session(),
-                        QueuedMessage::new(queued.message, options, queued.group),
-                        fx,
-                    );
-                }
-                None => self.give_to_another(&key, &queued.message, HOPS_MAX, fx),
-            },
-            Errand::Stray => _ = self.give_back_to_group(&queued, fx),
-            Errand::Left(id) => {
-                if let Some(key) = self.group_key(&queued, fx) {
-                    self.outbox.request(&Request::Absent(&id, Change::Unsubscribe(&key)));
-                }
-            }
-        }
-    }
-
-    /// Asks for messages of a work queue if a member without a replicated session has sent all that it had.
-    pub(super) fn take_work(&mut self, key: &str, fx: &impl Effects) {
-        let (last, next) = (self.outbox.last_yield, self.outbox.next_batch());
-        let is_idle =
-            self.outbox.fetches.errands.is_empty() && (last == next || self.outbox.is_confirmed(last));
-        if is_idle && fx.pressure() == Pressure::None && matches!(self.idlest_member(key), Some((.., 0))) {
-            self.outbox.extension(&Extension::Yield(key, self.subscriptions.place.number()));
-            self.outbox.last_yield = next;
-        }
-    }
-
-    /// The connected member of a group here with the fewest waiting messages, and their number.
-    fn idlest_member(&self, key: &str) -> Option<(Target, usize)> {
-        let group = shared(key).and_then(|(name, filter)| self.subscriptions.groups.find(name, filter))?;
-        let members = self.subscriptions.groups.group(group)?.connected().iter();
-        members
-            .map(|member| (*member, self.clients[member.session()].mailbox.len()))
-            .min_by_key(|(_, waiting)| *waiting)
-    }
-
-    pub(super) fn end_orphaned_work(&mut self, key: &str, fx: &impl Effects) {
-        if self.subscriptions.group(key, fx.interest()).is_some_and(|group| group.candidates.is_empty()) {
-            self.outbox.extension(&Extension::Abandon(key));
-        }
-    }
 }
 
 impl Delivery {
-    fn into_queued(self) -> Option<QueuedMessage> {
+    pub(super) fn into_queued(self) -> Option<QueuedMessage> {
         let Item { position, options, group, .. } = self.item;
         Some(QueuedMessage { publication: Publication(position), message: self.message?, options, group })
     }

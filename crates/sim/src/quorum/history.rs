@@ -46,7 +46,7 @@ pub struct Counts {
     pub snapshots: u64,
     pub recoveries: u64,
     pub repairs: u64,
-    /// Times that one of two nodes has gone on alone.
+    /// Times that one of two nodes has gone on alone, after which messages may come twice and out of order.
     pub alone: u64,
     pub merges: u64,
 }
@@ -64,8 +64,6 @@ struct Published {
 #[derive(Default)]
 pub(super) struct History {
     pub counts: Counts,
-    /// Messages may come twice and out of order: a node has gone on alone, or the damaged log of an only voter was imported.
-    pub may_repeat: bool,
     messages: Vec<Published>,
     latest: BTreeMap<(Audience, String), u64>,
     wills_expected: BTreeSet<String>,
@@ -103,7 +101,7 @@ impl History {
         assert!(Audience::Wills.wants(topic), "the subscriber of wills has a filter for {topic}");
         self.counts.wills += 1;
         let first = *self.wills_delivered.entry(topic.into()).or_insert(packet_id);
-        assert!(packet_id == first || self.may_repeat, "the will {topic} is published once");
+        assert!(packet_id == first || self.counts.alone > 0, "the will {topic} is published once");
     }
 
     pub fn deliver(&mut self, audience: Audience, topic: &str, payload: &[u8]) {
@@ -113,13 +111,13 @@ impl History {
         assert_eq!(message.topic, topic);
         if message.receivers.contains(&audience) {
             return assert!(
-                message.qos == QoS::AtLeastOnce || self.may_repeat,
+                message.qos == QoS::AtLeastOnce || self.counts.alone > 0,
                 "{audience:?} gets the QoS 2 message {number} once"
             );
         }
         message.receivers.push(audience);
         let latest = self.latest.entry((audience, topic.into())).or_default();
-        message.is_late |= number < *latest && audience != Audience::Group && !self.may_repeat;
+        message.is_late |= number < *latest && audience != Audience::Group && self.counts.alone == 0;
         *latest = number.max(*latest);
         assert!(
             !(message.is_late && message.is_acknowledged),

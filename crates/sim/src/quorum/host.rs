@@ -296,8 +296,6 @@ impl World {
             Effect::Event(event) => {
                 self.trace(format_args!("n{n} {event:?}"));
                 self.history.count(&event);
-                self.history.may_repeat |=
-                    self.history.counts.alone > 0 || (self.has_rot && event == consensus::Event::Merged);
             }
         }
     }

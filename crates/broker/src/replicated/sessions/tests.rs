@@ -338,5 +338,5 @@ fn long_queues_make_small_images_of_both_formats() {
         assert!(sessions.image().comparable() == copy_of(&sessions, &mut journal, 1).image().comparable());
     }
     assert!(journal.len() - bodies < bodies + 3 * items.len(), "format 1 has each message once");
-    assert!(sessions.image().comparable().concat().len() < 4 * items.len() * 32);
+    assert!(sessions.image().comparable().concat().len() < 4 * items.len() * 26);
 }
