@@ -68,7 +68,7 @@ impl Node {
     fn dispatch(&mut self, from: NodeId, kind: u8, body: &[u8], fx: &mut dyn Effects) {
         match kind {
             frame::MEMBERS => self.handle_members(from, body, fx),
-            frame::ROSTER => self.handle_roster(from, body),
+            frame::ROSTER => self.handle_roster(from, body, fx),
             frame::JOIN_REQUEST => self.handle_join_request(from, body, fx),
             frame::JOIN_GRANT => self.handle_join_grant(from, body, fx),
             frame::JOIN_REFUSE => self.handle_join_refusal(from, body, fx),

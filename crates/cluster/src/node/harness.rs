@@ -196,6 +196,8 @@ pub(crate) struct Harness {
     cut: BTreeSet<(usize, usize)>,
     /// Percentage of packets that are lost and sent again.
     pub loss: u32,
+    /// Milliseconds by which overloaded hosts delay each handshake and packet at most.
+    pub overload: u64,
     pub at: u64,
     /// The seed that repeats this run.
     seed: u64,
@@ -213,6 +215,7 @@ impl Harness {
             connections: Vec::new(),
             cut: BTreeSet::new(),
             loss: 0,
+            overload: 0,
             at: 0,
             seed,
             rng: StdRng::seed_from_u64(seed),
@@ -370,7 +373,7 @@ impl Harness {
         for (link, bytes) in std::mem::take(&mut self.hosts[i].driver.sent) {
             self.packets += 1;
             self.bytes += bytes.len() as u64;
-            let mut delay = self.rng.random_range(1..4);
+            let mut delay = self.rng.random_range(1..4 + self.overload / 8);
             let mut again = 200;
             while self.loss > 0 && self.rng.random_range(0..100) < self.loss {
                 delay += again;
@@ -481,7 +484,7 @@ impl Harness {
                     let link = LinkId(self.serial);
                     let mut pending = |dial, peer: handshake::Peer, own| {
                         // Usually reported at once; sometimes the thread is busy.
-                        let longest = if self.rng.random_ratio(1, 8) { 60 } else { 2 };
+                        let longest = self.overload + if self.rng.random_ratio(1, 8) { 60 } else { 2 };
                         Some(PendingHandshake {
                             at: self.at + self.rng.random_range(0..longest),
                             dial,

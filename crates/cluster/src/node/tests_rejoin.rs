@@ -381,3 +381,35 @@ fn leaves_renames_and_faults_end_in_one_cluster_after_a_restart() {
         harness.assert_one_cluster(&[0, 1, 2, 3]);
     }
 }
+
+#[test]
+fn members_of_one_cluster_that_join_another_at_once_see_each_other_there() {
+    for seed in 0..40 {
+        let mut harness = Harness::new(6, seed);
+        for i in 2..6 {
+            assert_eq!(harness.join(i, 1), Outcome::Done);
+        }
+        harness.overload = 100 + seed % 8 * 100;
+        let target = harness.hosts[0].name.clone();
+        for i in 1..6 {
+            harness.command(i, Command::Join(target.clone()));
+        }
+        harness.run(12_000);
+        harness.assert_one_cluster(&[0, 1, 2, 3, 4, 5]);
+    }
+}
+
+#[test]
+fn overloaded_nodes_that_find_each_other_bit_by_bit_form_one_cluster() {
+    for seed in 0..10 {
+        let (mut harness, mut rng) = (Harness::new(10, seed), StdRng::seed_from_u64(seed));
+        harness.overload = 100 + seed % 10 * 100;
+        for _ in 0..10 {
+            let target = harness.hosts[rng.random_range(0..10)].name.clone();
+            harness.command(rng.random_range(0..10), Command::Join(target));
+            harness.run(rng.random_range(0..500));
+        }
+        harness.discover_for(28);
+        harness.assert_one_cluster(&Vec::from_iter(0..10));
+    }
+}

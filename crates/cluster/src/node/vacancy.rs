@@ -66,9 +66,13 @@ impl Node {
         let _ = self.send(to, frame::ROSTER, &body);
     }
 
-    pub(super) fn handle_roster(&mut self, from: NodeId, body: &[u8]) {
+    pub(super) fn handle_roster(&mut self, from: NodeId, body: &[u8], fx: &mut dyn Effects) {
         let (Some(roster), Some(peer)) = (Roster::decode(body), self.peers.get(&from)) else { return };
-        if roster.cluster == self.local.cluster || self.local.is_known_to_others() {
+        if roster.cluster == self.local.cluster {
+            // The handshake began before this node joined. If the sender joined meanwhile too, nothing else corrects the two views.
+            return self.handle_members(from, body, fx);
+        }
+        if self.local.is_known_to_others() {
             return;
         }
         let sender = peer.name.clone();
