@@ -15,7 +15,7 @@ fn small(node: &Node) {
 }
 
 /// Returns the resident memory of the node in bytes, now and at most.
-fn resident(node: &Node) -> (u64, u64) {
+pub fn resident(node: &Node) -> (u64, u64) {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).expect("the node runs");
     let of = |name: &str| {
         let line = status.lines().find(|line| line.starts_with(name)).expect("Linux says so");

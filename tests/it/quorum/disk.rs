@@ -12,12 +12,12 @@ fn payload(number: u32) -> String {
     format!("<{number:08}>").repeat(MESSAGE_BYTES / 10)
 }
 
-fn publish_large(node: &Node, numbers: RangeInclusive<u32>) {
+pub fn publish_large(node: &Node, numbers: RangeInclusive<u32>) {
     let mut publisher = node.client("publisher");
     numbers.for_each(|number| publisher.publish("t", &payload(number), 1));
 }
 
-fn gets_large(client: &mut Client, numbers: impl Iterator<Item = u32>) {
+pub fn gets_large(client: &mut Client, numbers: impl Iterator<Item = u32>) {
     numbers.for_each(|number| {
         assert!(client.message().payload == payload(number).as_bytes(), "message {number}")
     });
@@ -32,7 +32,7 @@ fn disk_use(node: &Node) -> u64 {
 }
 
 /// Changes a bit of a message.
-fn damage(node: &Node, number: u32) {
+pub fn damage(node: &Node, number: u32) {
     let mark = format!("<{number:08}>");
     let hit = |path: &PathBuf| {
         let bytes = fs::read(path).ok()?;
@@ -172,4 +172,36 @@ fn a_damaged_connect_costs_no_other_client_anything() {
     damage(node, 1);
     node.start();
     ids.into_iter().for_each(|id| assert_eq!(resumed(node, id).message().topic, id));
+}
+
+#[test]
+fn many_consumers_that_return_at_once_do_not_load_their_queues_into_memory() {
+    let node = &quorum_with(1, |node| node.set("node.max_memory", "128MB"))[0];
+    let ids: Vec<String> = (0..50).map(|n| format!("device-{n}")).collect();
+    ids.iter().for_each(|id| absent(node, id, "t", 1));
+    publish_large(node, 1..=30);
+    let mut clients: Vec<Client> = ids.iter().map(|id| resumed(node, id)).collect();
+    (1..=30).for_each(|number| clients.iter_mut().for_each(|client| gets_large(client, number..=number)));
+    let (_, peak) = crate::overload::resident(node);
+    assert!(peak < 150 << 20, "{peak} bytes of memory for queues of 300 MB");
+}
+
+#[test]
+fn a_new_copy_keeps_to_its_rate_and_shows_its_progress() {
+    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_move_rate", "2MB"));
+    absent(&nodes[0], "device", "t", 1);
+    publish_large(&nodes[0], 1..=100);
+    nodes[2].kill();
+    fs::remove_dir_all(nodes[2].root.join("data/replica")).expect("removed");
+    let (others, new) = nodes.split_at_mut(2);
+    let began = std::time::Instant::now();
+    std::thread::scope(|scope| {
+        scope.spawn(|| _ = new[0].start());
+        until("the progress is shown", || {
+            others[0].ctl(&["durable", "status"]).out.contains("of a new copy of 19.")
+        });
+    });
+    is_healthy(&nodes);
+    assert!(began.elapsed().as_secs() >= 5, "only 8 MB come at once");
+    gets_large(&mut resumed(&nodes[2], "device"), 1..=100);
 }

@@ -1,6 +1,8 @@
 //! Two histories of the sessions become one: after one of two nodes has gone on alone, and at a join. `lab/two-nodes.sh` has a split.
 
+use super::disk::{damage, gets_large, publish_large};
 use super::*;
+use crate::disk::with_failing_syncs;
 
 fn pair(alone_after: &str) -> Vec<Node> {
     let nodes = quorum_with(2, |node| node.set("mqtt.session_alone_after", alone_after));
@@ -101,4 +103,49 @@ fn a_message_for_many_sessions_is_imported_once() {
     nodes[1].join(&nodes[0]);
     are_merged(&nodes, 20);
     assert!(replica(&nodes[0])["journal_bytes"].as_u64().is_some_and(|bytes| bytes < 2_000_000));
+}
+
+#[test]
+fn one_of_two_nodes_goes_on_while_the_disk_of_the_other_is_stuck() {
+    for stuck in [0, 1] {
+        let mut nodes = [Node::new(), Node::new()];
+        let switch = with_failing_syncs(&mut nodes[stuck]);
+        for node in &mut nodes {
+            node.set("mqtt.session_alone_after", "2s");
+            node.set("mqtt.session_quorum_wait", "60s");
+            node.start();
+        }
+        nodes[1].join(&nodes[0]);
+        is_healthy(&nodes);
+        let sound = &nodes[1 - stuck];
+        absent(sound, "device", "t", 1);
+        std::fs::write(&switch, "").expect("written");
+        publish(sound, 1..=3);
+        until("an alarm says so", || has_alarm(sound, "sessions_alone"));
+        std::fs::remove_file(switch).expect("removed");
+        are_merged(&nodes, 3);
+        has_all_once(&nodes, "device", 1..=3);
+    }
+}
+
+#[test]
+fn a_node_that_leaves_right_after_its_join_finishes_its_import_first() {
+    let nodes = [quorum(1).remove(0), quorum(1).remove(0)];
+    absent(&nodes[1], "device", "t", 1);
+    publish_large(&nodes[1], 1..=200);
+    nodes[1].join(&nodes[0]);
+    until("it has left", || nodes[1].ctl(&["cluster", "leave"]).out.contains("successfully"));
+    gets_large(&mut resumed(&nodes[0], "device"), 1..=200);
+}
+
+#[test]
+fn a_damaged_message_costs_an_import_only_that_one_and_an_alarm_says_so() {
+    let nodes = [quorum(1).remove(0), quorum(1).remove(0)];
+    absent(&nodes[1], "device", "t", 1);
+    publish_large(&nodes[1], 1..=5);
+    damage(&nodes[1], 3);
+    nodes[1].join(&nodes[0]);
+    are_merged(&nodes, 4);
+    until("the damage is reported", || has_alarm(&nodes[1], "sessions_damaged"));
+    gets_large(&mut resumed(&nodes[0], "device"), [1, 2, 4, 5].into_iter());
 }
