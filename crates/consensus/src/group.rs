@@ -36,7 +36,6 @@ use loads::Loads;
 use reads::Reads;
 pub use report::{Report, Role};
 pub use room::{Room, Shortage};
-use snapshots::Outgoing;
 
 /// Milliseconds between two statuses while nothing changes.
 const STATUS_MS: u64 = 200;
@@ -337,8 +336,9 @@ impl<M: Machine, T> Group<M, T> {
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
         let has_round = self.engine.as_ref().is_some_and(|engine| engine.has_round(&self.journal));
-        let mut snapshots = self.leadership.iter().flat_map(|leadership| leadership.snapshots.values());
-        let has_work = (has_round && !self.checkpoints.is_required()) || snapshots.any(Outgoing::has_work);
+        let is_sending = |own: &Leadership<_>| own.snapshots.values().any(|one| one.has_work(&own.budget));
+        let has_work = (has_round && !self.checkpoints.is_required())
+            || self.leadership.as_ref().is_some_and(is_sending);
         self.is_active(now).then_some(if has_work { now.at } else { self.tick_at })
     }
 

@@ -1,5 +1,7 @@
 //! The earlier generations of a log. If one history replaces another, they tell which part of that one has to be imported (ADR 0034).
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 use crate::NodeKey;
@@ -44,15 +46,36 @@ impl Lineage {
         self.founding = Some(founding);
     }
 
+    /// Damaged entries of the log `of` are skipped, so the state is not that of the log any more. Returns the least of all
+    /// histories, which any other one replaces.
+    pub fn leave_gap(&mut self, of: GroupId) -> GroupId {
+        if self.before_gap(of).is_none() {
+            *self = Lineage { ancestors: vec![Prefix(of, (0, 0))], founding: None };
+        }
+        least(of)
+    }
+
+    /// The log of which `group` is a copy with a gap.
+    pub fn before_gap(&self, group: GroupId) -> Option<GroupId> {
+        self.ancestors.first().filter(|_| group == least(group)).map(|Prefix(of, _)| *of)
+    }
+
     /// `None` if the history `group` with these ancestors has all that is `applied` here.
     pub fn fork(&self, applied: Prefix, group: GroupId, ancestors: &[Prefix]) -> Option<Fork> {
         let includes = |Prefix(own, (term, index))| {
             ancestors.iter().any(|Prefix(group, last)| *group == own && last.0 >= term && last.1 >= index)
         };
+        if let Some(whole) = self.before_gap(applied.0) {
+            return (group != whole && !includes(Prefix(whole, applied.1))).then(Fork::default);
+        }
         // With format 1 only the longest log founds a generation.
         let is_of_format_1 = ancestors.is_empty() && group.generation > applied.0.generation;
         let shared = self.founding.filter(|founding| includes(founding.committed));
         let fork = shared.map(|founding| Fork { index: founding.committed.1.1, address: founding.address });
         (!includes(applied) && !is_of_format_1).then(|| fork.unwrap_or_default())
     }
+}
+
+fn least(of: GroupId) -> GroupId {
+    GroupId { generation: 1, founded_at: Reverse(u64::MAX), ..of }
 }

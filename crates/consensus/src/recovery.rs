@@ -1,8 +1,6 @@
 //! Reads a journal: the checkpoint, and then the records behind it. Committed entries are applied as they come, so that a long log
 //! takes no memory.
 
-use std::cmp::Reverse;
-
 use raft::eraftpb::{Entry, EntryType};
 
 use crate::entry::{self, Applier};
@@ -132,9 +130,7 @@ impl<M: Machine> Recovery<M> {
             self.apply(last);
             self.machine.skip_entries();
             if let Some(Stored { log, group, lineage, .. }) = &mut self.stored {
-                // The state is not that of the log any more. As the least of all histories it is imported into any other one.
-                (*group, *lineage) =
-                    (GroupId { generation: 1, founded_at: Reverse(u64::MAX), ..*group }, Lineage::default());
+                *group = lineage.leave_gap(*group);
                 *log = Log::after(first.index - 1, first.term, log.replicas.clone());
             }
         }

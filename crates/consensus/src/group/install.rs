@@ -11,7 +11,7 @@ use crate::id::ReplicaId;
 use crate::journal::Head;
 use crate::lineage::{Lineage, Prefix};
 use crate::log::Log;
-use crate::{Effect, Event, Machine, Moves, NodeKey, Now, Written, codec};
+use crate::{Effect, Event, Fork, Machine, Moves, NodeKey, Now, Written, codec};
 
 pub(super) struct Incoming<L> {
     from: NodeKey,
@@ -79,9 +79,7 @@ impl<M: Machine, T> Group<M, T> {
         if let Some(bytes) = total.filter(|bytes| !self.snapshot_fits(*bytes, 0)) {
             let is_obsolete = self.engine.as_ref().is_some_and(|own| match head.group == own.group {
                 true => head.index > own.applied && !self.is_contradicted_by(&head),
-                false => {
-                    self.lineage.fork(Prefix(own.group, own.last_applied()), head.group, &ancestors).is_none()
-                }
+                false => self.fork(&head, &ancestors).is_none(),
             });
             if is_obsolete && self.snapshot_fits(bytes, self.room.journal_bytes) {
                 self.discard(Event::Discarded);
@@ -105,6 +103,16 @@ impl<M: Machine, T> Group<M, T> {
             unconfirmed,
             progress_at,
         })
+    }
+
+    /// The part of this history that the one of a snapshot lacks.
+    fn fork(&self, head: &Head, ancestors: &[Prefix]) -> Option<Fork> {
+        let own = self.engine.as_ref()?;
+        // An only voter has confirmed each entry that is on its disk, but applies the last ones only as a leader.
+        let was_only_voter =
+            self.lineage.before_gap(own.group).is_some() && own.log().replicas.voters.len() == 1;
+        let confirmed = if was_only_voter { own.last() } else { own.last_applied() };
+        self.lineage.fork(Prefix(own.group, confirmed), head.group, ancestors)
     }
 
     /// Returns false if the piece is malformed.
@@ -146,9 +154,7 @@ impl<M: Machine, T> Group<M, T> {
             if !engine.restore(&head, leader, term) {
                 return;
             }
-            let applied = self.engine.as_ref().map(|own| Prefix(own.group, own.last_applied()));
-            if let Some(fork) = applied.and_then(|applied| self.lineage.fork(applied, head.group, &ancestors))
-            {
+            if let Some(fork) = self.fork(&head, &ancestors) {
                 self.set_aside(fork);
                 self.out.push(Effect::Event(Event::Merged));
             }

@@ -61,9 +61,9 @@ enum Stage<I> {
 
 impl<I> Outgoing<I> {
     /// True if a turn would bring it further without any input.
-    pub fn has_work(&self) -> bool {
+    pub fn has_work(&self, budget: &Budget) -> bool {
         match &self.stage {
-            Stage::Verifying { verification, .. } => verification.ticket.is_none(),
+            Stage::Verifying { verification, .. } => verification.ticket.is_none() && budget.has_credit(),
             other => matches!(other, Stage::Walking { .. }),
         }
     }
@@ -157,7 +157,7 @@ impl<M: Machine, T> Group<M, T> {
                 }
             },
             Stage::Verifying { mut verification, rest, image } => {
-                if rest.is_empty() || self.verify(&mut verification) {
+                if rest.is_empty() || self.verify(&mut verification, budget) {
                     outgoing.stage = Stage::with(rest, image);
                     return true;
                 }

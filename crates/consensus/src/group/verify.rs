@@ -3,9 +3,12 @@
 use std::collections::VecDeque;
 
 use super::Group;
+use super::catch_up::Budget;
 use crate::{Blob, Image, Live, Machine};
 
 const LOAD_BYTES: u64 = 1 << 20;
+/// Nothing is sent or written meanwhile, so the disk is read at this multiple of [`crate::Setup::move_rate`].
+const RATE_FACTOR: u64 = 4;
 /// Addresses that are remembered, at most. Many queues may have the same blob.
 const SEEN_MAX: u64 = 1 << 18;
 
@@ -34,8 +37,10 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn verify(
         &mut self,
         Verification { image, blobs, seen, ticket }: &mut Verification<M::Image>,
+        budget: &mut Budget,
     ) -> bool {
-        if ticket.is_some_and(|ticket| self.loads.done.remove(&ticket).is_none()) {
+        ticket.take_if(|ticket| self.loads.done.remove(ticket).is_some());
+        if ticket.is_some() || !budget.has_credit() {
             return false;
         }
         if blobs.is_empty() {
@@ -51,6 +56,7 @@ impl<M: Machine, T> Group<M, T> {
         let mut bytes = 0;
         let next = || blobs.pop_front_if(|_| bytes < LOAD_BYTES).inspect(|blob| bytes += u64::from(blob.len));
         let some: Vec<Blob> = std::iter::from_fn(next).collect();
+        budget.spend(bytes / RATE_FACTOR);
         *ticket = (!some.is_empty()).then(|| self.load_for_snapshot(some));
         false
     }
