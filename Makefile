@@ -66,7 +66,7 @@ test-lab: ## several hosts, made of network namespaces
 	@tools/setup.sh lab
 	@tools/test.sh lab
 
-stories: ## the procedures of docs/operate on real nodes under traffic; ONLY="a b" picks some
+stories: ## the procedures of docs/guide on real nodes under traffic; ONLY="a b" picks some
 	@tools/setup.sh lab
 	@tools/test.sh stories $(ONLY)
 
@@ -106,7 +106,7 @@ chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5,
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
-soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; writes the results to docs/figures.md
+soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; writes the results to docs/performance.md
 	@tools/setup.sh lab
 	@tools/soak.sh
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the long tests: network splits, packet loss, twenty nodes, rolling changes, the simulation. Each result replaces its row in
-# docs/figures.md.
+# docs/performance.md.
 #
 # Usage: ROUNDS=20 SECS=600 SEEDS=100000 tools/soak.sh [heal|loss|twenty|rolling|seeds|sim ...]
 set -euo pipefail
@@ -10,7 +10,7 @@ export INSTALLATION
 . tools/lib.sh
 export ROUNDS=${ROUNDS:-20} SECS=${SECS:-600}
 SEEDS=${SEEDS:-100000}
-page=docs/figures.md
+page=docs/performance.md
 logs=$(target_dir)/test-logs
 mkdir -p "$logs"
 failed=0

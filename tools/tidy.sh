@@ -73,10 +73,10 @@ table=$(sed -n '/^## Operator stories/,$p' tests/README.md)
 named=$(sed -n 's/^|.*| \(`.*`\) |$/\1/p' <<<"$table" | tr -d '`,' | xargs -n 1 | sort -u)
 stories=$(grep -l '^# Test: ' tests/stories/*.sh | xargs basename -s .sh | sort)
 for story in $(comm -3 <(echo "$named") <(echo "$stories")); do fault "the story $story is not both in tests/README.md and in tests/stories"; done
-for page in docs/operate/*.md; do
+for page in docs/guide/*.md; do
 	[[ $page == *.zh.md || $table == *"$page"* ]] || fault "tests/README.md names no story for $page"
 done
-for link in $(grep -oE 'docs/operate/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u); do
+for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u); do
 	anchors=$(sed -n 's/^##* //p' "${link%#*}" | tr 'A-Z ' 'a-z-' | tr -cd 'a-z0-9\n-')
 	grep -qxF "${link#*#}" <<<"$anchors" || fault "tests/README.md names the heading $link, which does not exist"
 done

@@ -1,4 +1,4 @@
-# Alert rules for Prometheus. They expect that one job scrapes all nodes of a cluster: see docs/operate/monitoring.md.
+# Alert rules for Prometheus. They expect that one job scrapes all nodes of a cluster: see docs/guide/monitoring.md.
 # An alert with severity "page" needs somebody now.
 groups:
   - name: emqx

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Test: the examples of docs/operate/access.md print what the page says, and the first client of README.md gets its message.
+# Test: the examples of docs/guide/authentication.md print what the page says, and the first client of README.md gets its message.
 set -euo pipefail
 [[ -z ${BROKERS:-} ]] || { echo "needs nodes of its own"; exit 77; }
 . "$(dirname "$0")/lib.sh"
-page=$PWD/docs/operate/access.md readme=$PWD/README.md readme_zh=$PWD/README.zh.md
+page=$PWD/docs/guide/authentication.md readme=$PWD/README.md readme_zh=$PWD/README.zh.md
 mqtt=$(port "$A")
 cd "$nodes/a"
 
@@ -32,7 +32,7 @@ commands=$(blocks sh "$readme" | grep -A 2 '^mosquitto_sub') || die "README.md h
 [[ $(in_node "$commands
 sleep 1; kill \$!") == "hello/world hi" ]] || die "the subscriber of README.md did not get its message"
 
-echo "-- docs/operate/access.md"
+echo "-- docs/guide/authentication.md"
 # An export of EMQ X 4.4: the user joe with the password `public`, salted and hashed by SHA-256.
 cat >emqx-export.json <<'T'
 {"version": "4.4",

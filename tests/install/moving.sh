@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: docs/operate/moving.md moves a host of EMQ X 4.4 with its users, rights and messages; then a killed node, for a cluster.
+# Test: docs/guide/moving.md moves a host of EMQ X 4.4 with its users, rights and messages; then a killed node, for a cluster.
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 grep -q overlay /proc/filesystems || skip "this kernel has no overlay file system for the old host"
@@ -86,7 +86,7 @@ run_page() {
 		x1:'$ '*) compare "$command" "$said" "$@"; command=${line#'$ '} said='' examples=$((examples + 1)) ;;
 		x1:*) said+=$line$'\n' ;;
 		esac
-	done <docs/operate/moving.md
+	done <docs/guide/moving.md
 	((examples)) || fail "the page has no commands in: $section"
 }
 compare() {

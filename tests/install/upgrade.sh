@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Test: a cluster of release 66cae53 takes the steps of docs/operate/upgrade.md node by node, and back, and keeps its data.
+# Test: a cluster of release 66cae53 takes the steps of docs/guide/upgrade.md node by node, and back, and keeps its data.
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 git cat-file -e '66cae53^{commit}' 2>/dev/null || skip "this clone does not have the commit 66cae53"
 old=$(tools/released.sh 66cae53)
 lab 2
-steps=$(awk '$0 == "```sh" {on = 1; next} $0 == "```" {on = 0} on' docs/operate/upgrade.md)
-[[ $steps == *"cluster status"* ]] || fail "docs/operate/upgrade.md has no steps"
+steps=$(awk '$0 == "```sh" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/upgrade.md)
+[[ $steps == *"cluster status"* ]] || fail "docs/guide/upgrade.md has no steps"
 
 for h in s1 s2; do INSTALLATION=$old node $h "emqx@$h.emqx.io"; start $h; done
 says "Join the cluster successfully." ctl s2 cluster join emqx@s1.emqx.io

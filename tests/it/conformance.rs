@@ -1,5 +1,5 @@
 //! Tests of the normative statements of MQTT, byte by byte, with publisher and subscriber on one node and on two of three nodes.
-//! The tags before a scenario name the statements that it covers; `docs/conformance.md` is generated from them.
+//! The tags before a scenario name the statements that it covers; `docs/dev/conformance.md` is generated from them.
 
 mod connect;
 mod publish;

@@ -490,7 +490,7 @@ pub(crate) fn earlier(a: Option<Now>, b: Option<Now>) -> Option<Now> {
 mod tests {
     use super::*;
 
-    /// A million clients are a million of these: see docs/figures.md.
+    /// A million clients are a million of these: see docs/performance.md.
     #[test]
     fn a_client_takes_at_most_160_bytes_and_its_info_96() {
         assert!(size_of::<Client>() <= 160, "{}", size_of::<Client>());

@@ -1,7 +1,7 @@
-//! Generates `docs/conformance.md`, a table of all normative statements of MQTT and the tests that cover them.
+//! Generates `docs/dev/conformance.md`, a table of all normative statements of MQTT and the tests that cover them.
 //!
 //! A test names a statement with a tag in its comment: `[MQTT-3.1.2-1]` for 5.0, `[MQTT-3.1.2-1] (3.1.1)` for 3.1.1.
-//! This test fails for a statement that has neither a test nor, in `docs/conformance/statements.tsv`, a reason why it
+//! This test fails for a statement that has neither a test nor, in `docs/dev/conformance/statements.tsv`, a reason why it
 //! cannot be tested here. It also fails for a tag that names no statement. `UPDATE=1` writes the page, and removes the
 //! reasons of statements that now have a test.
 #![allow(clippy::unwrap_used, reason = "a test should panic on unexpected results")]
@@ -80,7 +80,7 @@ fn tagged() -> BTreeMap<Statement, BTreeSet<String>> {
 
 #[test]
 fn every_statement_has_a_test_or_a_reason() {
-    let place = root().join("docs/conformance/statements.tsv");
+    let place = root().join("docs/dev/conformance/statements.tsv");
     let table = fs::read_to_string(&place).unwrap();
     let tagged = tagged();
     let (mut known, mut faults) = (BTreeSet::new(), vec![]);
@@ -123,13 +123,13 @@ fn every_statement_has_a_test_or_a_reason() {
          `UPDATE=1 cargo test -p flockmq-mqtt --test conformance`.\n\n{tests} statements have tests. The other \
          {clients} apply only to clients, or to features that the server does not offer.\n\n| version | statement | tests |\n|---|---|---|\n{rows}"
     );
-    let target = root().join("docs/conformance.md");
+    let target = root().join("docs/dev/conformance.md");
     if std::env::var_os("UPDATE").is_some() {
         fs::write(&target, page).unwrap();
         fs::write(&place, marks).unwrap();
     } else if fs::read_to_string(&target).unwrap_or_default() != page || marks != table {
         faults.push(
-            "docs/conformance.md is stale: UPDATE=1 cargo test -p flockmq-mqtt --test conformance".into(),
+            "docs/dev/conformance.md is stale: UPDATE=1 cargo test -p flockmq-mqtt --test conformance".into(),
         );
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));

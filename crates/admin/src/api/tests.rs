@@ -171,7 +171,7 @@ fn the_reference_page_lists_all_endpoints() {
          answers.\n\
          The API is served on the Unix socket `ctl.sock` in the data directory, only to the owner of the node. If the file system \
          has no sockets, `ctl.sock` is a file that names the directory with the socket.\n\
-         [The HTTP API](../operate/http-api.md) has the same paths on ports, with a login and the answers of EMQ X 4.4.\n\n\
+         [The HTTP API](../guide/http-api.md) has the same paths on ports, with a login and the answers of EMQ X 4.4.\n\n\
          | method | path | description |\n|---|---|---|\n",
     );
     for row in endpoints::<FakeNode>() {

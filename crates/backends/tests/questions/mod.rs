@@ -6,9 +6,9 @@ use std::sync::Arc;
 use broker::access::{Operation, QoS, Verdict};
 use login::{BackEnd, ClientProfile, Fault, LoginAnswer};
 
-/// Returns the examples of a language in a section of `docs/operate/back-ends.md`.
+/// Returns the examples of a language in a section of `docs/guide/back-ends.md`.
 pub fn documented(section: &str, language: &str) -> String {
-    let page = std::fs::read_to_string("../../docs/operate/back-ends.md").expect("reads the page");
+    let page = std::fs::read_to_string("../../docs/guide/back-ends.md").expect("reads the page");
     let section =
         page.split("\n## ").find(|text| text.starts_with(section)).expect("the page has this section");
     let blocks = section.split("\n```").filter_map(|block| block.strip_prefix(language)?.strip_prefix('\n'));

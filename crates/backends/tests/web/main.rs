@@ -28,9 +28,9 @@ fn open(dir: &Path, plugin: &str, lines: &str) -> Result<Arc<dyn BackEnd>, Strin
     Ok(backends::open(&settings)?.remove(0))
 }
 
-/// Returns the first code block of a language behind a heading of docs/operate/back-ends.md.
+/// Returns the first code block of a language behind a heading of docs/guide/back-ends.md.
 fn example(heading: &str, language: &str) -> String {
-    let page = std::fs::read_to_string("../../docs/operate/back-ends.md").unwrap();
+    let page = std::fs::read_to_string("../../docs/guide/back-ends.md").unwrap();
     let section = page.split_once(&format!("\n## {heading}\n")).unwrap().1;
     let block = section.split_once(&format!("\n```{language}\n")).unwrap().1;
     block.split_once("```").unwrap().0.to_owned()

@@ -592,7 +592,7 @@ fn packets_that_a_client_may_not_send_close_the_connection() {
     }
 }
 
-/// A node with a million connections needs a million sessions: see docs/figures.md.
+/// A node with a million connections needs a million sessions: see docs/performance.md.
 #[test]
 fn a_session_stays_small() {
     assert!(size_of::<Session>() <= 112, "{}", size_of::<Session>());

@@ -409,7 +409,7 @@ All figures are those of one node, since its start. A metric has the same value 
 | stat (a gauge) | `emqx_sessions_count` | `sessions.count` in `/api/v4/stats` | `stats/sessions.count` |
 | gauge, histogram | `emqx_vm_cpu_use` | – | – |
 
-[Monitoring](../operate/monitoring.md) says how Prometheus reads them.
+[Monitoring](../guide/monitoring.md) says how Prometheus reads them.
 
 | name | Prometheus | type | meaning |
 |---|---|---|---|

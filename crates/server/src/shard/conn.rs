@@ -291,7 +291,7 @@ mod tests {
     use super::*;
     use crate::shard::output::Output;
 
-    /// Every idle connection costs this much: see docs/figures.md.
+    /// Every idle connection costs this much: see docs/performance.md.
     #[test]
     fn a_connection_stays_small() {
         assert!(size_of::<Conn>() <= 96, "{}", size_of::<Conn>());

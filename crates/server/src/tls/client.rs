@@ -1,4 +1,4 @@
-//! TLS with a client on a non-blocking socket. The ClientHello decides which library serves it (docs/adr/0028). The libraries
+//! TLS with a client on a non-blocking socket. The ClientHello decides which library serves it (docs/dev/adr/0028). The libraries
 //! only turn bytes into bytes; the socket and the buffers are here, and an idle client has no buffer.
 
 mod by_openssl;

@@ -99,7 +99,7 @@ pub enum ServerTls {
     Quic(Arc<rustls::ServerConfig>),
 }
 
-/// The same settings in both libraries (docs/adr/0028).
+/// The same settings in both libraries (docs/dev/adr/0028).
 pub struct StreamTls {
     /// `None` if the settings or the keys leave rustls no clients.
     pub rustls: Option<Arc<rustls::ServerConfig>>,

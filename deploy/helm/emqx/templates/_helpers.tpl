@@ -69,7 +69,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- /* The node refuses to start with them, too: everybody could connect. */}}
 {{- $plugins := regexReplaceAll "{[^}]*false *}" (print .Values.emqxLoadedPlugins) "" | print ($config.EMQX_LOADED_PLUGINS | default "") }}
 {{- with regexFind "emqx_(exhook|lua_hook)" $plugins }}
-  {{- fail (printf "%s is not available. Take it out of the plugins, and see docs/operate/access.md." .) }}
+  {{- fail (printf "%s is not available. Take it out of the plugins, and see docs/guide/authentication.md." .) }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}
