@@ -87,7 +87,7 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk
+bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk
 	@tools/setup.sh bench
 	@tools/bench.sh
 
@@ -106,7 +106,7 @@ chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5,
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
-soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; writes the results to docs/performance.md
+soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; reports to target/soak
 	@tools/setup.sh lab
 	@tools/soak.sh
 

@@ -14,6 +14,6 @@ if [[ ${ONLY:-} == durable ]]; then
 	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} \
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
 fi
-# Only a complete run updates docs/benchmarks.md.
+# docs/performance.md takes its figures from this report.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \
-	$([[ -n ${ONLY:-} ]] || echo --out docs/benchmarks.md) "$@"
+	--out "$(target_dir)/bench/report.md" "$@"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Runs the long tests: network splits, packet loss, twenty nodes, rolling changes, the simulation. Each result replaces its row in
-# docs/performance.md.
+# Runs the long tests: network splits, packet loss, twenty nodes, rolling changes, the simulation. Each result adds a line to
+# soak/report.tsv in the target directory. docs/performance.md and docs/dev/reliability.md take their figures from there.
 #
 # Usage: ROUNDS=20 SECS=600 SEEDS=100000 tools/soak.sh [heal|loss|twenty|rolling|seeds|sim ...]
 set -euo pipefail
@@ -10,15 +10,13 @@ export INSTALLATION
 . tools/lib.sh
 export ROUNDS=${ROUNDS:-20} SECS=${SECS:-600}
 SEEDS=${SEEDS:-100000}
-page=docs/performance.md
+report=$(target_dir)/soak/report.tsv
 logs=$(target_dir)/test-logs
-mkdir -p "$logs"
+mkdir -p "$logs" "${report%/*}"
 failed=0
 
 note() { # WHAT HOW-MUCH RESULT
-	local row="| $1 | $2 | $3 | $(git rev-parse --short HEAD) |"
-	ROW=$row awk -v run="| $1 | " 'index($0, run) == 1 {$0 = ENVIRON["ROW"]} 1' "$page" >"$page.new"
-	mv "$page.new" "$page"
+	printf '%s\t%s\t%s\t%s\n' "$(git rev-parse --short HEAD)" "$1" "$2" "$3" >>"$report"
 	say "$1 ($2): $3"
 }
 run() { # WHAT HOW-MUCH SUMMARY-OF-THE-LOG COMMAND...
@@ -49,4 +47,5 @@ for what; do
 	*) die "no such run: $what" ;;
 	esac
 done
+say "the report is $report"
 exit $failed
