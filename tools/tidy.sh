@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the layout: dependencies between crates, purity, module trees, file names, generated pages, untracked files.
+# Checks the layout: dependencies between crates, purity, module trees, file names, links, generated pages, untracked files.
 # Writes nothing. Prints every fault, then fails.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -82,6 +82,7 @@ for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u
 done
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
+node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done
 
