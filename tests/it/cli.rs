@@ -155,8 +155,8 @@ fn control_commands_have_the_texts_and_exit_states_of_4_4() {
     }
     let said = node.ctl(&["nosuch"]);
     assert_eq!(said.code, 1);
-    said.has("Usage: emqx_ctl");
-    assert_eq!(node.ctl(&[]).code, 0);
+    said.has("Unknown command `nosuch`.");
+    node.ctl(&[]).has("Usage: emqx_ctl").ok();
 
     let broker = node.ctl(&["broker"]);
     for start in ["sysdescr  : ", "version   : ", "uptime    : ", "datetime  : "] {

@@ -37,6 +37,7 @@ pub use log_level::Level;
 pub use problem::{Origin, Problem, Problems};
 pub use rows::GROUPS;
 pub use settings::*;
+pub use suggest::nearest_word;
 pub use switches::{Switch, SwitchFile, Switches};
 pub use table::{Effect, Group, Kind, Row};
 pub use value::{ListenAddress, Rate, Secret};

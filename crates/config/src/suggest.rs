@@ -66,6 +66,13 @@ fn filled_in(row: &Row, key: &str) -> String {
     filled.join(".")
 }
 
+/// Returns the one of these words that `typed` is probably a misspelling of.
+pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let limit = (typed.len() / 2).min(3);
+    let (edits, word) = words.map(|word| (distance(typed, word, limit + 1), word)).min()?;
+    (edits <= limit).then_some(word)
+}
+
 /// Returns the number of letters to insert, delete or change. It stops at `limit`.
 fn distance(a: &str, b: &str, limit: usize) -> usize {
     // A very long key is not a typing error, and comparing it would take long.

@@ -138,10 +138,11 @@ fn run_command(
     if commands().any(|command| command.first_word() == *first) {
         return print_usage(Some(first), json, out);
     }
-    let mut usage = Vec::new();
-    print_usage(None, false, &mut usage)?;
+    let nearest = config::nearest_word(&first.to_lowercase(), commands().map(|command| command.first_word()));
+    let hint = nearest.map(|word| format!(" Did you mean `{word}`?")).unwrap_or_default();
+    let text = format!("Unknown command `{first}`.{hint}\n`emqx_ctl help` lists all commands.\n");
     let message = format!("there is no command {first}");
-    Err(Failure::message("unknown_command", &message, String::from_utf8_lossy(&usage)))
+    Err(Failure::message("unknown_command", &message, text))
 }
 
 /// Prints the usage of the commands with this first word, or of all.

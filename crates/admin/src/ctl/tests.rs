@@ -588,7 +588,11 @@ fn the_usage_has_the_format_of_4_4() {
     let (status, all, _) = run_line("", &node);
     assert_eq!(status, 0);
     assert_eq!(run_line("help", &node), (0, all.clone(), String::new()));
-    assert_eq!(run_line("nosuch", &node), (1, all.clone(), String::new()));
+    let cluster = " Did you mean `cluster`?";
+    for (word, hint) in [("nosuch", ""), ("clsuter", cluster), ("CLUSTER", cluster)] {
+        let text = format!("Unknown command `{word}`.{hint}\n`emqx_ctl help` lists all commands.\n");
+        assert_eq!(run_line(word, &node), (1, text, String::new()));
+    }
     let rule = "-".repeat(110);
     let status = format!("{:<70}# Show broker status", "status");
     assert!(all.starts_with(&format!("Usage: emqx_ctl\n{rule}\n{status}\n{rule}\nbroker ")), "{all}");
