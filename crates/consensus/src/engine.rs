@@ -31,7 +31,7 @@ pub(crate) struct Engine {
     vote_sync: u64,
     /// The last term in which a leader was known.
     led_term: u64,
-    /// Ticks that this replica waits before its next campaign. Raft's own random numbers could not be repeated.
+    /// Milliseconds that this replica waits before its next campaign. Raft's own random numbers could not be repeated.
     patience: u64,
 }
 
@@ -152,16 +152,16 @@ impl Engine {
     pub fn tick(&mut self, dice: &mut Dice) {
         self.raw.tick();
         if self.leader().is_some() {
-            (self.led_term, self.patience) = (self.term(), dice.within(1..6));
+            (self.led_term, self.patience) = (self.term(), dice.within(TICK_MS..6 * TICK_MS));
             if self.raw.raft.election_elapsed as u64 > SILENT_TICKS {
                 self.forget_leader();
             }
             return;
         }
         // Pre-votes disturb nobody, so they follow one another quickly. Each term without a leader gives slow disks more time.
-        let ticks = self.patience << self.term().saturating_sub(self.led_term).min(5);
+        let ticks = (self.patience << self.term().saturating_sub(self.led_term).min(5)) / TICK_MS;
         if self.raw.raft.election_elapsed as u64 >= ticks && self.raw.raft.promotable() && self.is_idle() {
-            (self.raw.raft.election_elapsed, self.patience) = (0, dice.within(2..6));
+            (self.raw.raft.election_elapsed, self.patience) = (0, dice.within(2 * TICK_MS..6 * TICK_MS));
             let _ = self.raw.campaign();
         }
     }

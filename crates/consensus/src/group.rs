@@ -225,7 +225,7 @@ impl<M: Machine, T> Group<M, T> {
 
     /// Takes the tags of the proposals that are on a quorum of disks and applied here.
     pub fn take_confirmed(&mut self) -> Vec<T> {
-        std::mem::take(&mut self.proposals.confirmed)
+        if self.is_founding() { Vec::new() } else { std::mem::take(&mut self.proposals.confirmed) }
     }
 
     pub fn take_effects(&mut self) -> Vec<Effect> {
@@ -255,6 +255,10 @@ impl<M: Machine, T> Group<M, T> {
         let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
         match frame {
             Frame::Status(status) if status.replica.node() == from => {
+                // A leader that was silent has probably missed proposals.
+                if self.peers.silence(from, now.at) > 2 * STATUS_MS && self.leader(now) == Some(from) {
+                    self.proposals.resend();
+                }
                 if self.peers.hear(from, status, now.at) && self.peers.standing(from) == Standing::Running {
                     self.told = None;
                 }

@@ -77,6 +77,10 @@ impl<T> Proposals<T> {
         Some((self.applied + self.sent as u64, next))
     }
 
+    pub fn resend(&mut self) {
+        self.resend_at = 0;
+    }
+
     /// So many proposals are applied. They are fewer than before if another history has replaced that of this node.
     pub fn confirm(&mut self, applied: u64, now: u64) {
         if applied < self.applied {

@@ -37,6 +37,7 @@ enum Event {
     },
     Act(usize),
     Fault,
+    PowerCut(usize),
     Start(usize),
     /// The links between all hosts work again.
     Heal,
@@ -154,6 +155,7 @@ impl World {
                 Event::Output { attempt, bytes, is_closed } => self.output(attempt, &bytes, is_closed),
                 Event::Act(device) => self.act(device),
                 Event::Fault => self.fault(),
+                Event::PowerCut(host) => self.cut_power(host),
                 Event::Start(host) => self.start(host),
                 Event::Heal => self.heal(),
             }

@@ -113,3 +113,16 @@ fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
     };
     assert!((crate::QUORUM_PAIRS..crate::QUORUM_PAIRS + 60).map(run).sum::<u64>() > 10);
 }
+
+#[test]
+fn seeds_of_stories_that_have_found_faults_hold() {
+    for seed in [
+        17_196_647_082, // A voter imported its damaged log although the others had all of it.
+        17_196_648_936, // One of two voters stopped without a hand-over, as it did not know yet that the other one ran.
+        17_196_649_524, // Proposals that a stalled leader had missed were repeated too late.
+        17_196_649_728, // Two candidates drew the same pause in nine terms.
+    ] {
+        println!("make sim SEED={seed}");
+        assert!(crate::quorum::run(seed, crate::CHAOS, false).acknowledged > 0);
+    }
+}

@@ -149,3 +149,17 @@ fn a_damaged_message_costs_an_import_only_that_one_and_an_alarm_says_so() {
     until("the damage is reported", || has_alarm(&nodes[1], "sessions_damaged"));
     gets_large(&mut resumed(&nodes[0], "device"), [1, 2, 4, 5].into_iter());
 }
+
+#[test]
+fn an_import_does_not_go_on_with_the_packet_identifiers_of_the_other_history() {
+    let nodes = [quorum(1).remove(0), quorum(1).remove(0)];
+    absent(&nodes[0], "device", "t", 2);
+    let mut client = device(&nodes[1], "device");
+    client.subscribe("t", 2).acknowledge_by_hand();
+    nodes[1].client("publisher").publish("t", "held", 2);
+    assert_eq!(client.message().id, 1);
+    nodes[1].join(&nodes[0]);
+    // The client may hold the identifier 2 as well, if the journal lacks its last entry.
+    let message = resumed(&nodes[0], "device").message();
+    assert_eq!((message.text(), message.id), ("held".into(), 1));
+}

@@ -104,6 +104,8 @@ pub struct Replica {
     patrol_at: u64,
     /// The ticket of the patrol's read.
     scrubbing: Option<u64>,
+    /// The notices for each shard that wait while [`Group::is_founding`].
+    withheld: Vec<Vec<Notice>>,
 }
 
 impl Replica {
@@ -128,6 +130,7 @@ impl Replica {
             patrol: Patrol::new(now),
             patrol_at: 0,
             scrubbing: None,
+            withheld: Vec::new(),
         };
         replica.tell_all(|| Notice::Mode(mode));
         replica
@@ -288,7 +291,7 @@ impl Replica {
             self.patrol(now);
         }
         self.keep_up_copies(now);
-        self.group.turn(now);
+        self.turn_group(now);
         self.tell_progress();
         let is_short = self.group.shortage(now).is_some();
         if self.is_short.replace(is_short) != Some(is_short) {
@@ -311,6 +314,20 @@ impl Replica {
             |all: &mut Vec<Notice>| std::mem::replace(all, Vec::with_capacity((2 * all.len()).min(4_096)));
         let notices = notices.map(|(shard, all)| (shard, Notices(take(all))));
         Output { effects, notices: notices.collect(), routes, imported }
+    }
+
+    fn turn_group(&mut self, now: Now) {
+        let was_founding = self.group.is_founding();
+        if !was_founding {
+            for (notices, earlier) in self.group.machine_mut().notices.iter_mut().zip(self.withheld.drain(..))
+            {
+                notices.splice(..0, earlier);
+            }
+        }
+        self.group.turn(now);
+        if !was_founding && self.group.is_founding() {
+            self.withheld = self.group.machine_mut().notices.iter_mut().map(std::mem::take).collect();
+        }
     }
 
     /// The time of the next turn if no input comes.

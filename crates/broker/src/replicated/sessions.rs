@@ -376,8 +376,10 @@ impl Machine for Sessions {
     /// The two sides use different packet identifiers, so that a client which changes sides takes no new message for a repetition.
     fn fork(&mut self, is_first: bool) {
         self.counters.forked_until = u64::MAX;
+        // With exact thirds, a side that forks twice would meet the other one.
+        let step = PACKET_IDS / 3 * (1 + u64::from(is_first)) + 3_000;
         for slot in self.table.iter().map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.table[slot].queue.next += PACKET_IDS / 3 * (1 + u64::from(is_first));
+            self.table[slot].queue.next += step;
         }
     }
 

@@ -60,6 +60,12 @@ impl<M: Machine, T> Group<M, T> {
         !self.may_found && (!self.exists(now) || has_lost_members)
     }
 
+    /// True until a generation that this node has founded is on disk. Only that commits the last entries of the former one, so
+    /// their output has to wait.
+    pub fn is_founding(&self) -> bool {
+        self.lineage.founding.is_some() && self.own_term == 0 && self.checkpoints.is_required()
+    }
+
     pub(super) fn found_if_due(&mut self, now: Now) {
         let Some(engine) = &self.engine else {
             let is_first = self.peers.members().all(|node| node > self.setup.node);
@@ -104,7 +110,9 @@ impl<M: Machine, T> Group<M, T> {
         let is_stuck = |status: &Status| status.is_stuck && status.group == Some(engine.group);
         let may_go_on =
             !self.is_stopping && !self.is_held_back(now) && self.machine.rules() >= FORMAT_2_RULES;
-        (may_go_on && engine.leader().is_none() && self.peers.statuses(now.at).all(is_stuck)).then_some(())?;
+        // An only voter elects itself when its checkpoint is written, however long that takes.
+        let needs_other = engine.leader().is_none() && engine.log().replicas.voters != [self.replica];
+        (may_go_on && needs_other && self.peers.statuses(now.at).all(is_stuck)).then_some(())?;
         let others = self.peers.statuses(now.at).map(|status| status.replica.node()).chain(self.unheard(now));
         <[NodeKey; 1]>::try_from(Vec::from_iter(others)).ok().map(|[other]| other)
     }

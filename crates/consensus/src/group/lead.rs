@@ -31,7 +31,7 @@ const REPLACE_MS: u64 = 10_000;
 /// Milliseconds before a stop changes the voters. Nodes that all stop at once keep their votes, so that any quorum can start again.
 const STOPS_MS: u64 = 500;
 /// Milliseconds of silence after which a node that stops has probably gone.
-const STOPPED_MS: u64 = 300;
+pub(super) const STOPPED_MS: u64 = 300;
 /// Entries that a replica may lack and still count as caught up.
 const CAUGHT_UP: u64 = 16;
 

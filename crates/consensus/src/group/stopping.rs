@@ -3,6 +3,7 @@
 //! Two nodes that stop at once must not count on each other. So each waits until all running voters have heard of its stop.
 
 use super::Group;
+use super::lead::STOPPED_MS;
 use crate::engine::Engine;
 use crate::frame::Consent;
 use crate::{Machine, NodeKey, Now, Standing};
@@ -16,6 +17,15 @@ impl<M: Machine, T> Group<M, T> {
     /// True if the others go on without this node as well as they can.
     pub fn is_dispensable(&self, now: Now) -> bool {
         let Some(engine) = &self.engine else { return true };
+        // The frames of a node that has started may come before the news that it runs.
+        let may_be_back = |node| {
+            self.peers.standing(node) == Standing::Down
+                && self.peers.last_status(node).is_some_and(|status| !status.is_stopping)
+                && self.peers.silence(node, now.at) < STOPPED_MS
+        };
+        if self.peers.members().any(may_be_back) {
+            return false;
+        }
         let voters = &engine.log().replicas.voters;
         let running = voters.iter().map(|id| id.node());
         let running = running.filter(|node| self.peers.standing(*node) == Standing::Running);

@@ -110,6 +110,17 @@ impl World {
         }
     }
 
+    /// Random faults seldom hit the milliseconds in which one of two nodes changes its history.
+    pub(super) fn aim_at(&mut self, n: usize, event: &consensus::Event) {
+        use consensus::Event::{Alone, Merged, Recovered};
+        let is_change = matches!(event, Alone { .. } | Merged | Recovered { .. });
+        if is_change && self.is_pair && self.phase == Phase::Chaos && self.rng.random_ratio(1, 4) {
+            self.trace(format_args!("n{n} is about to lose power"));
+            self.history.counts.faults += 1;
+            self.after(1..20, Event::PowerCut(n));
+        }
+    }
+
     /// The process ends when the others can do without it.
     pub(super) fn stop(&mut self, n: usize) {
         if let Some(process) = &mut self.hosts[n].process {
@@ -119,7 +130,7 @@ impl World {
     }
 
     /// Any of the unsynced records may have reached the disk, or a part of one.
-    fn cut_power(&mut self, n: usize) {
+    pub(super) fn cut_power(&mut self, n: usize) {
         let disk = &mut self.hosts[n].disk;
         for address in disk.records.range(disk.synced..).map(|(address, _)| *address).collect::<Vec<_>>() {
             let fate = self.rng.random_range(0..6);

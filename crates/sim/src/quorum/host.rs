@@ -296,6 +296,7 @@ impl World {
             Effect::Event(event) => {
                 self.trace(format_args!("n{n} {event:?}"));
                 self.history.count(&event);
+                self.aim_at(n, &event);
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::frame::{HOPS_MAX, Reach};
 use crate::groups::Pick;
 use crate::replicated::item::{Item, Stored};
 use crate::replicated::lazy::Lazy;
-use crate::replicated::queue::{Flow, position_of};
+use crate::replicated::queue::{Flow, packet_id, position_of};
 use crate::replicated::request::{Adopted, Recipient, Subscription, Terms};
 use crate::replicated::session::Parting;
 
@@ -84,12 +84,15 @@ impl Sessions {
         let (items, is_new) = (items(&adopted, proposal), self.table.find(adopted.terms.id).is_none());
         let slot = self.prepare(node, adopted.terms, adopted.subscriptions);
         self.change_queue(slot, |editor| {
+            let own_id = packet_id(editor.queue.next);
             for (id, item) in &items {
                 if item.stored.is_none() {
                     editor.queue.next = position_of(*id, editor.queue.next);
                 }
                 editor.queue.push(*item, Flow::Stopped);
             }
+            // The client may hold further identifiers of the other history, so new messages go on with those of this one.
+            editor.queue.next = position_of(own_id, editor.queue.next);
         });
         let session = &self.table[slot];
         if is_new || (adopted.will.is_some() && !session.is_attached() && !session.is_prepared()) {
