@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Test: the examples of docs/guide/authentication.md print what the page says, and the first client of README.md gets its message.
+# Test: the examples of the guide on MQTT features, authentication, ACL and bans work, and so does the first message of README.md.
 set -euo pipefail
 [[ -z ${BROKERS:-} ]] || { echo "needs nodes of its own"; exit 77; }
 . "$(dirname "$0")/lib.sh"
-page=$PWD/docs/guide/authentication.md readme=$PWD/README.md readme_zh=$PWD/README.zh.md
+guide=$PWD/docs/guide readme=$PWD/README.md readme_zh=$PWD/README.zh.md
 mqtt=$(port "$A")
 cd "$nodes/a"
 
@@ -26,13 +26,42 @@ $want"
 	echo "ok: $1"
 }
 
+# run_pages MINIMUM PAGE... : applies the settings of the pages and checks their commands, of which there are at least MINIMUM.
+run_pages() {
+	local line examples=0 language='' file='' command='' said=''
+	while IFS= read -r line; do
+		case $language:$line in
+		:'```'*) language=${line#'```'} file='' ;;
+		*:'```')
+			[[ -z $command ]] || check "$command" "$said"
+			language='' command=''
+			;;
+		# The first line names the file: of settings, which are set one by one, or of rules, which replace the old ones.
+		conf:'# '*) file=${line#'# '} ;;
+		conf:*) set_key "$file" "${line%% = *}" "${line#* = }" ;;
+		erlang:'%% '*) file=${line#'%% '}; : >"$file" ;;
+		erlang:*) echo "$line" >>"$file" ;;
+		console:'$ '*)
+			[[ -z $command ]] || check "$command" "$said"
+			command=${line#'$ '} said='' examples=$((examples + 1))
+			;;
+		console:*) said+=${said:+$'\n'}$line ;;
+		esac
+	done < <(cat "${@:2}")
+	((examples >= $1)) || die "only $examples commands in ${*:2}"
+}
+
 echo "-- README.md"
 diff <(blocks sh "$readme") <(blocks sh "$readme_zh") || die "the README files differ in their commands"
-commands=$(blocks sh "$readme" | grep -A 2 '^mosquitto_sub') || die "README.md has no subscriber"
-[[ $(in_node "$commands
-sleep 1; kill \$!") == "hello/world hi" ]] || die "the subscriber of README.md did not get its message"
+# The README uses the first port of `make cluster`.
+commands=$(blocks sh "$readme" | grep '^mosquitto_') || die "README.md has no subscriber"
+[[ $(in_node "${commands//-p 18831/-p 1883}") == "hello/world hi" ]] || die "the subscriber of README.md did not get its message"
 
-echo "-- docs/guide/authentication.md"
+echo "-- MQTT features"
+run_pages 16 "$guide/mqtt-features.md"
+until_ok 60 grep -qx open valve.txt || die "the exclusive subscriber did not get its message"
+
+echo "-- authentication, ACL and bans"
 # An export of EMQ X 4.4: the user joe with the password `public`, salted and hashed by SHA-256.
 cat >emqx-export.json <<'T'
 {"version": "4.4",
@@ -40,24 +69,4 @@ cat >emqx-export.json <<'T'
    "password": "c2FsdGYyZWY3ZjlhZWRiMmMzYjUwNDBiYzE2NjkxYTExNzc3NThhOTJhZDkxZTFlZTc3NzcwMjE1YTMzMmJmNjA5OWY="}],
  "acl_mnesia": [{"type": "username", "type_value": "joe", "topic": "plant/joe/#", "action": "pub", "access": "allow", "created_at": 1}]}
 T
-examples=0 language='' file='' command='' said=''
-while IFS= read -r line; do
-	case $language:$line in
-	:'```'*) language=${line#'```'} file='' ;;
-	*:'```')
-		[[ -z $command ]] || check "$command" "$said"
-		language='' command=''
-		;;
-	# The first line names the file: of settings, which are set one by one, or of rules, which replace the old ones.
-	conf:'# '*) file=${line#'# '} ;;
-	conf:*) set_key "$file" "${line%% = *}" "${line#* = }" ;;
-	erlang:'%% '*) file=${line#'%% '}; : >"$file" ;;
-	erlang:*) echo "$line" >>"$file" ;;
-	console:'$ '*)
-		[[ -z $command ]] || check "$command" "$said"
-		command=${line#'$ '} said='' examples=$((examples + 1))
-		;;
-	console:*) said+=${said:+$'\n'}$line ;;
-	esac
-done <"$page"
-((examples > 25)) || die "the page has only $examples commands"
+run_pages 26 "$guide"/{authentication,acl,bans}.md

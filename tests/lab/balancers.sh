@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# Test: the examples for HAProxy and nginx in docs/guide/listeners.md send clients only to nodes that are ready.
+# Test: the examples for HAProxy and nginx in docs/guide/load-balancers.md send clients only to nodes that are ready.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 for c in haproxy nginx curl; do command -v $c >/dev/null || skip "needs the program $c"; done
 lab 4
 
 # example LANGUAGE : prints the example in this language.
-example() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" docs/guide/listeners.md | sed '1d;$d'; }
+example() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/p" docs/guide/load-balancers.md | sed '1d;$d'; }
 
 # connect HOST : publishes a message through the balancer of that host.
 connect() { on cli mosquitto_pub -h "$($NET addr "$1")" -t t -q 1 -m x; }

@@ -1,13 +1,13 @@
 #!/usr/bin/env bash
-# Test: every block of docs/guide/cluster.md: the settings of each strategy form a cluster, the commands work; the Chinese page has the same blocks.
+# Test: every block of docs/guide/{cluster,discovery}.md: each strategy forms a cluster, the commands work; the Chinese pages have the same blocks.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
-page=docs/guide/cluster.md
-blocks() { awk -v kind="$1" '$0 == "```" kind {n++; on = 1; print "-- " n; next} $0 == "```" {on = 0} on' "$2"; }
+# blocks LANGUAGE SUFFIX : prints the numbered code blocks of both pages.
+blocks() { awk -v kind="$1" '$0 == "```" kind {n++; on = 1; print "-- " n; next} $0 == "```" {on = 0} on' docs/guide/{cluster,discovery}"$2"; }
 for kind in conf sh; do
-	diff <(blocks $kind $page) <(blocks $kind docs/guide/cluster.zh.md) || fail "the pages differ in their blocks of $kind"
+	diff <(blocks $kind .md) <(blocks $kind .zh.md) || fail "the pages differ in their blocks of $kind"
 done
-block() { blocks "$1" $page | awk -v n="$2" '/^-- /{at = $2; next} at == n'; }
+block() { blocks "$1" .md | awk -v n="$2" '/^-- /{at = $2; next} at == n'; }
 command -v etcd >/dev/null || skip "needs the program etcd"
 export DNS_DIR=$TARGET_DIR/lab/dns$$ ETCD_DIR=$TARGET_DIR/lab/etcd$$ K8S_DIR=$TARGET_DIR/lab/k8s$$ IN=svc
 lab 2
