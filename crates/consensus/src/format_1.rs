@@ -71,12 +71,12 @@ impl Conversion {
         }
     }
 
-    /// True if a journal of format 2 has a history that this one is not part of.
+    /// True if a journal of format 2 may have entries that neither this one nor another node has.
     pub fn differs_from<M: Machine>(&self, other: &Recovery<M>) -> bool {
-        other
-            .stored
-            .as_ref()
-            .is_some_and(|other| self.complete.as_ref().is_none_or(|own| own.head.group != other.group))
+        other.stored.as_ref().is_some_and(|other| {
+            other.log.replicas.voters == [other.replica]
+                || self.complete.as_ref().is_none_or(|own| own.head.group != other.group)
+        })
     }
 
     /// The records and the checkpoint of the same replica in format 2. `machine` is empty. `may_be_outdated`: the last write is

@@ -157,6 +157,7 @@ impl<M: Machine, T> Group<M, T> {
             Some(stored) => {
                 let has_others = stored.has_others || stored.log.has_changes();
                 group.resume(stored, notes.written, now);
+                group.proposals.push_salvaged();
                 if is_damaged || (is_torn && has_others) {
                     group.give_up_id(Event::Damaged, now);
                 } else if is_copy && has_others {

@@ -10,7 +10,7 @@ use crate::ledger::Ledger;
 use crate::lineage::Lineage;
 use crate::log::Log;
 use crate::notes::Notes;
-use crate::{Effect, FORMAT_2_RULES, Machine, Moves, Written, codec};
+use crate::{Effect, FORMAT_2_RULES, Fork, Machine, Moves, Written, codec};
 
 const SPAN_BYTES: u64 = 1 << 20;
 
@@ -41,7 +41,7 @@ pub struct Recovery<M: Machine> {
     /// See [`Recovery::copied`].
     pub(crate) is_copy: bool,
     pub(crate) notes: Notes,
-    /// [`Machine::salvage`] of the state that this node had before it joined.
+    /// [`Machine::salvage`] of the histories that this node had before.
     pub(crate) salvaged: Vec<Vec<u8>>,
     pub(crate) out: Vec<Effect>,
 }
@@ -179,6 +179,11 @@ impl<M: Machine> Recovery<M> {
     pub fn final_state(&mut self) -> &M {
         self.apply(u64::MAX);
         &self.machine
+    }
+
+    /// Takes the [`Machine::salvage`] of a journal that waits for its import. The last process may have ended before it was applied.
+    pub fn salvage(&mut self, mut set_aside: Recovery<M>, fork: Fork) {
+        self.salvaged.extend(set_aside.final_state().salvage(fork));
     }
 
     /// All records have been taken. `end` is that of [`Recovery::new`].

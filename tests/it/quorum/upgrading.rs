@@ -48,3 +48,22 @@ fn sessions_on_disk_open_whole_and_survive_the_next_crash() {
         }
     }
 }
+
+#[test]
+fn a_second_upgrade_after_a_rollback_to_the_old_files_loses_nothing_of_the_time_between() {
+    let mut node = upgraded("quorum", "quorum");
+    absent(&node, "later", "t", 1);
+    publish(&node, 5..=6);
+    // The import reads this for a while, and the node serves meanwhile.
+    absent(&node, "archive", "large", 1);
+    (0..50).for_each(|_| node.client("bulk").publish("large", &"x".repeat(900_000), 1));
+    node.stop();
+    let backups = node.root.join("data/backup").read_dir().expect("a backup").flatten();
+    let old = backups.map(|backup| backup.path().join("replica")).find(|old| old.exists());
+    crate::node::copy_folder(&old.expect("the old files"), &node.root.join("data/replica"));
+    publish(node.start(), 7..=7);
+    let mut client = resumed(&node, "later");
+    let mut got = [(); 3].map(|()| client.message().text());
+    got.sort();
+    assert_eq!(got, ["5", "6", "7"]);
+}

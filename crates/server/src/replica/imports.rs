@@ -1,6 +1,7 @@
 //! A journal that another history has replaced waits in `data/replica.import/TIME-INDEX-ADDRESS`, where the last two numbers are its
 //! [`Fork`]. This thread proposes its contents, and removes it when all are applied. After a crash it begins anew (ADR 0034).
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::Receiver;
@@ -40,7 +41,7 @@ pub(super) fn set_aside(journal: &Path, Fork { index, address }: Fork) -> io::Re
 /// `wake` signals a new journal.
 pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &Tell) {
     loop {
-        while let Some((dir, fork)) = oldest(data_dir) {
+        while let Some((dir, fork)) = waiting(data_dir).pop_first() {
             match import(data_dir, &dir, fork, tell) {
                 Ok(()) => tell(ReplicaMessage::ImportProgress(None)),
                 Err(error) => {
@@ -55,13 +56,14 @@ pub(super) fn run(data_dir: &Path, wake: &Receiver<()>, tell: &Tell) {
     }
 }
 
-fn oldest(data_dir: &Path) -> Option<(PathBuf, Fork)> {
+/// The journals that are not imported yet, the oldest first.
+pub(super) fn waiting(data_dir: &Path) -> BTreeMap<PathBuf, Fork> {
     let journal = |entry: fs::DirEntry| {
         let name = entry.file_name();
         let (index, address) = name.to_str()?.split_once('-')?.1.split_once('-')?;
         Some((entry.path(), Fork { index: index.parse().ok()?, address: address.parse().ok()? }))
     };
-    fs::read_dir(data_dir.join(DIR)).ok()?.flatten().filter_map(journal).min_by(|a, b| a.0.cmp(&b.0))
+    fs::read_dir(data_dir.join(DIR)).into_iter().flatten().flatten().filter_map(journal).collect()
 }
 
 fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()> {

@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
 
-use super::ReplicaMessage;
+use super::{ReplicaMessage, imports};
 use writer::Writer;
 
 const DIR: &str = "replica";
@@ -63,6 +63,12 @@ impl Journal {
             recover(&dir, shards, keep).map_err(|error| failure("cannot be read", error))?;
         if stamp::is_copy(&dir) {
             recovery.copied();
+        }
+        for (dir, fork) in imports::waiting(data_dir) {
+            // The import reports a journal that cannot be read.
+            if let Ok((_, set_aside)) = recover(&dir, 1, || Ok(())) {
+                recovery.salvage(set_aside, fork);
+            }
         }
         let state = Arc::default();
         let unstarted = Some(Writer::new(segments, data_dir, Arc::clone(&state)));

@@ -314,7 +314,8 @@ fn alone(view: &View) -> String {
 fn no_copy(status: &ReplicaStatus) -> Option<String> {
     if let Some(bytes) = status.unfit_snapshot_bytes {
         return Some(format!(
-            "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues",
+            "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues. \
+             Do not delete data/replica: it may have messages that no other node has",
             size(bytes)
         ));
     }

@@ -94,7 +94,10 @@ impl World {
         }
         self.trace(format_args!("n{n} starts"));
         let (host, seed) = (&mut self.hosts[n], self.rng.random());
-        let recovery = host.disk.recover(seed);
+        let mut recovery = host.disk.recover(seed);
+        for (disk, fork) in &mut host.disk.set_aside {
+            recovery.salvage(disk.recover(0), *fork);
+        }
         (host.run, host.paused_until) = (host.run + 1, 0);
         let log_bytes = [2_000, 20_000, 1 << 20][self.rng.random_range(0..3)];
         let uptime = Uptime { boot: 1 + seed % 2, ms: 0 };

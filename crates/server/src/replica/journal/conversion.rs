@@ -36,7 +36,7 @@ pub(super) fn run(data_dir: &Path) -> io::Result<()> {
 fn convert(from: &Path, to: &Path) -> io::Result<()> {
     let mut conversion = Conversion::default();
     let is_torn = format_1::read(from, |number, record| conversion.record(number, record))?;
-    // The old release has run in between, and has begun a log of its own as it did not see ours.
+    // The old release has run in between, with a new log or a restored one, as it did not see ours.
     if conversion.differs_from(&recover(from, 1, || Ok(()))?.1) {
         imports::set_aside(from, Fork::default())?;
     }
