@@ -28,7 +28,7 @@ got=$(device -W 2 2>/dev/null || true)
 [[ ${got#before$'\n'} == after ]] || fail "the session got: $got"
 
 echo "-- a queue that fills the disk, through restarts"
-# Each message begins with its number, as a refused one may arrive too (docs/guide/sessions.md).
+# Each message begins with its number, as a refused one may arrive too (docs/guide/session-recovery.md).
 head -c 200000 /dev/zero | tr '\0' x >"$DIR/large"
 on s1 bash -c 'for n in $(seq 500); do
 	{ printf %03d "$n"; cat "$2"; } | mosquitto_pub -h "$1" -V 5 -q 1 -t t -s -d 2>&1 | grep "PUBACK.*RC:0" >/dev/null && printf "%03d\n" "$n"
