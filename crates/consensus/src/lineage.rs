@@ -56,7 +56,7 @@ impl Lineage {
     }
 
     /// The log of which `group` is a copy with a gap.
-    pub fn before_gap(&self, group: GroupId) -> Option<GroupId> {
+    fn before_gap(&self, group: GroupId) -> Option<GroupId> {
         self.ancestors.first().filter(|_| group == least(group)).map(|Prefix(of, _)| *of)
     }
 

@@ -115,12 +115,17 @@ fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
 }
 
 #[test]
-fn seeds_of_stories_that_have_found_faults_hold() {
+fn seeds_that_have_found_faults_in_queues_on_disk_hold() {
     for seed in [
         17_196_647_082, // A voter imported its damaged log although the others had all of it.
         17_196_648_936, // One of two voters stopped without a hand-over, as it did not know yet that the other one ran.
         17_196_649_524, // Proposals that a stalled leader had missed were repeated too late.
         17_196_649_728, // Two candidates drew the same pause in nine terms.
+        17_196_672_487, // A voter that did not know a new one yet took the quorum for lost, and stopped without a hand-over.
+        17_180_939_467, // A snapshot replaced the last intact copy of a message while its receiver was paused.
+        17_180_944_627, // A message counted as lost although another load had repaired it.
+        17_448_341_023, // The last entries of an only voter were not imported.
+        17_448_401_884,
     ] {
         println!("make sim SEED={seed}");
         assert!(crate::quorum::run(seed, crate::CHAOS, false).acknowledged > 0);

@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use raft::eraftpb::EntryType;
+
 use super::Group;
 use super::apply::Clock;
 use super::snapshots::PATIENCE_MS;
@@ -108,9 +110,13 @@ impl<M: Machine, T> Group<M, T> {
     /// The part of this history that the one of a snapshot lacks.
     fn fork(&self, head: &Head, ancestors: &[Prefix]) -> Option<Fork> {
         let own = self.engine.as_ref()?;
-        // An only voter has confirmed each entry that is on its disk, but applies the last ones only as a leader.
-        let was_only_voter =
-            self.lineage.before_gap(own.group).is_some() && own.log().replicas.voters.len() == 1;
+        // An only voter has confirmed each entry that is on its disk, but after a start it applies the last ones only as a leader.
+        // The entry that took the vote of the other node may be one of them.
+        let voters = &own.log().replicas.voters;
+        let is_changing =
+            own.log().since(own.applied).any(|entry| entry.entry_type != EntryType::EntryNormal);
+        let was_only_voter = voters.iter().any(|id| id.node() == self.setup.node)
+            && voters.len() <= 1 + usize::from(is_changing);
         let confirmed = if was_only_voter { own.last() } else { own.last_applied() };
         self.lineage.fork(Prefix(own.group, confirmed), head.group, ancestors)
     }

@@ -28,8 +28,9 @@ struct Load {
     blobs: Vec<Blob>,
     contents: Contents,
     stage: Stage,
-    /// It waits for members that are down or behind, which may have the only intact copy.
-    is_patient: bool,
+    /// The receiver of the snapshot that it is for. Any other load waits for all members that are down or behind, which may have the
+    /// only intact copy.
+    receiver: Option<NodeKey>,
 }
 
 enum Stage {
@@ -69,14 +70,14 @@ impl<M: Machine, T> Group<M, T> {
     pub fn load(&mut self, hint: Option<u32>, blobs: Vec<Blob>) -> u64 {
         let ticket = self.read_blobs(&blobs);
         let (contents, stage) = (vec![None; blobs.len()], Stage::Reading(ticket, blobs.clone()));
-        self.loads.own.insert(ticket, Load { hint, blobs, contents, stage, is_patient: true });
+        self.loads.own.insert(ticket, Load { hint, blobs, contents, stage, receiver: None });
         ticket
     }
 
-    /// The same without waiting for other members, as these may wait for the snapshot.
-    pub(super) fn load_for_snapshot(&mut self, blobs: Vec<Blob>) -> u64 {
+    /// The same for a snapshot. Of the silent members it waits only for the receiver, whose copy the snapshot replaces.
+    pub(super) fn load_for_snapshot(&mut self, receiver: NodeKey, blobs: Vec<Blob>) -> u64 {
         let ticket = self.load(None, blobs);
-        self.loads.own.entry(ticket).and_modify(|load| load.is_patient = false);
+        self.loads.own.entry(ticket).and_modify(|load| load.receiver = Some(receiver));
         ticket
     }
 
@@ -131,19 +132,21 @@ impl<M: Machine, T> Group<M, T> {
         let Stage::Asking { damaged, answered, again_at } = &mut load.stage else { return true };
         let Some(group) = self.id().filter(|_| !damaged.is_empty()) else { return false };
         let can_answer = |node: &NodeKey| {
-            (load.is_patient || self.peers.status(*node, now.at).is_some())
+            (load.receiver.is_none_or(|receiver| receiver == *node)
+                || self.peers.status(*node, now.at).is_some())
                 && self.heard.of(*node).is_some_and(|heard| heard.rules >= FORMAT_2_RULES)
         };
         let others: Vec<_> =
             self.peers.members().filter(can_answer).filter(|n| !answered.contains(n)).collect();
         if others.is_empty() {
-            self.out.extend(load.is_patient.then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
+            self.out
+                .extend(load.receiver.is_none().then_some(Effect::Event(Event::BlobsLost(damaged.len()))));
         } else if now.at >= *again_at {
             if std::mem::replace(again_at, now.at + ASK_MS) == 0 {
                 self.out.push(Effect::Event(Event::BlobsDamaged(damaged.len())));
             }
             let (applied, sums) = (
-                load.is_patient.then(|| (group, self.applied())),
+                load.receiver.is_none().then(|| (group, self.applied())),
                 damaged.iter().map(|blob| blob.sum).collect(),
             );
             let frame = codec::encode(&Frame::Wanted(Wanted { ticket, applied, hint: load.hint, sums }));
@@ -165,15 +168,17 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     pub(super) fn found_by(&mut self, node: NodeKey, ticket: u64, blobs: &[Raw<'_>]) {
-        let Some(load) = self.loads.own.get_mut(&ticket) else { return };
-        let Stage::Asking { damaged, answered, .. } = &mut load.stage else { return };
         let found = by_sum(blobs.iter().map(|bytes| Bytes::copy_from_slice(bytes.0)));
-        answered.extend((!answered.contains(&node)).then_some(node));
-        damaged.retain(|blob| {
-            let intact = found.get(&blob.sum).filter(|bytes| blob.matches(bytes));
-            self.out.extend(intact.map(|bytes| Effect::Repair(blob.address, bytes.clone())));
-            intact.is_none()
-        });
-        load.fill(&found);
+        // Other loads may miss the same blobs, and the node may be gone before it answers them.
+        for (own, load) in &mut self.loads.own {
+            let Stage::Asking { damaged, answered, .. } = &mut load.stage else { continue };
+            answered.extend((*own == ticket && !answered.contains(&node)).then_some(node));
+            damaged.retain(|blob| {
+                let intact = found.get(&blob.sum).filter(|bytes| blob.matches(bytes));
+                self.out.extend(intact.map(|bytes| Effect::Repair(blob.address, bytes.clone())));
+                intact.is_none()
+            });
+            load.fill(&found);
+        }
     }
 }

@@ -134,6 +134,7 @@ impl<M: Machine, T> Group<M, T> {
     fn advance(&mut self, outgoing: &mut Outgoing<M::Image>, budget: &mut Budget, now: Now) -> bool {
         let may_send = budget.has_credit() && outgoing.sent < outgoing.received + WINDOW;
         let (stage, before) = (std::mem::replace(&mut outgoing.stage, Stage::Sent), outgoing.sent);
+        let receiver = outgoing.replica.node();
         let end = Part::End { leader: self.replica, term: self.own_term };
         let mut send = |part: Part<'_>, out: &mut Vec<Effect>| budget.spend(outgoing.send(part, now, out));
         outgoing.stage = match stage {
@@ -157,7 +158,7 @@ impl<M: Machine, T> Group<M, T> {
                 }
             },
             Stage::Verifying { mut verification, rest, image } => {
-                if rest.is_empty() || self.verify(&mut verification, budget) {
+                if rest.is_empty() || self.verify(&mut verification, receiver, budget) {
                     outgoing.stage = Stage::with(rest, image);
                     return true;
                 }
@@ -196,7 +197,7 @@ impl<M: Machine, T> Group<M, T> {
             Stage::Format1 { mut drafts, .. } => match drafts.next() {
                 Some(draft) => Stage::Format1 {
                     drafts,
-                    loading: Some((self.load_for_snapshot(draft.blobs.clone()), draft)),
+                    loading: Some((self.load_for_snapshot(receiver, draft.blobs.clone()), draft)),
                 },
                 None => {
                     send(end, &mut self.out);

@@ -29,7 +29,11 @@ impl<M: Machine, T> Group<M, T> {
         let voters = &engine.log().replicas.voters;
         let running = voters.iter().map(|id| id.node());
         let running = running.filter(|node| self.peers.standing(*node) == Standing::Running);
-        if 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len() {
+        // A leader has a quorum, although this node may not have heard of a new voter yet.
+        let follows = self.leader(now).is_some_and(|leader| leader != self.setup.node);
+        if !follows
+            && 2 * (running.clone().count() + usize::from(voters.contains(&self.replica))) <= voters.len()
+        {
             return true;
         }
         let stays = |node| self.peers.last_status(node).is_none_or(|s| !s.is_stopping && !s.is_stuck);

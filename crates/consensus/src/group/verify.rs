@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use super::Group;
 use super::catch_up::Budget;
-use crate::{Blob, Image, Live, Machine};
+use crate::{Blob, Image, Live, Machine, NodeKey};
 
 const LOAD_BYTES: u64 = 1 << 20;
 /// Nothing is sent or written meanwhile, so the disk is read at this multiple of [`crate::Setup::move_rate`].
@@ -37,6 +37,7 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn verify(
         &mut self,
         Verification { image, blobs, seen, ticket }: &mut Verification<M::Image>,
+        receiver: NodeKey,
         budget: &mut Budget,
     ) -> bool {
         ticket.take_if(|ticket| self.loads.done.remove(ticket).is_some());
@@ -57,7 +58,7 @@ impl<M: Machine, T> Group<M, T> {
         let next = || blobs.pop_front_if(|_| bytes < LOAD_BYTES).inspect(|blob| bytes += u64::from(blob.len));
         let some: Vec<Blob> = std::iter::from_fn(next).collect();
         budget.spend(bytes / RATE_FACTOR);
-        *ticket = (!some.is_empty()).then(|| self.load_for_snapshot(some));
+        *ticket = (!some.is_empty()).then(|| self.load_for_snapshot(receiver, some));
         false
     }
 }
