@@ -176,12 +176,14 @@ impl Control {
     ) {
         let _abort_on_panic = AbortOnPanic;
         let mut messages = Vec::new();
-        loop {
+        let mut is_stopping = false;
+        while !is_stopping {
             let sleep = self.sleep_time();
             tokio::select! {
                 () = bell.notified() => {}
                 () = tokio::time::sleep(sleep) => {}
-                _ = &mut stop => break,
+                // The inbox may have the last alarms.
+                _ = &mut stop => is_stopping = true,
             }
             inbox.take(&mut messages);
             for message in messages.drain(..) {
