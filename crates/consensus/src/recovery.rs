@@ -118,16 +118,17 @@ impl<M: Machine> Recovery<M> {
     /// The only voter of a group may have nobody to ask, so it goes on behind damaged entries. They must have been committed: a power
     /// cut leaves gaps too, and nothing behind those was confirmed.
     fn bridges_gap(&mut self, turn: &Turn<'_>) -> bool {
-        let Some(stored) = self
-            .stored
-            .as_ref()
-            .filter(|stored| stored.is_only_voter && self.machine.rules() >= FORMAT_2_RULES)
-        else {
-            return false;
-        };
+        let Some(stored) = self.stored.as_ref().filter(|stored| stored.is_only_voter) else { return false };
         let (last, Some(first)) = (stored.log.last(), turn.entries.first()) else { return false };
-        if first.index > last + 1 && turn.state.commit > last {
+        let is_behind_gap = first.index > last + 1 && turn.state.commit > last;
+        if is_behind_gap {
+            // The last entry before the gap may be the one that raises the rules.
             self.apply(last);
+        }
+        if self.machine.rules() < FORMAT_2_RULES {
+            return false;
+        }
+        if is_behind_gap {
             self.machine.skip_entries();
             if let Some(Stored { log, group, lineage, .. }) = &mut self.stored {
                 *group = lineage.leave_gap(*group);
