@@ -84,15 +84,16 @@ impl Sessions {
         let (items, is_new) = (items(&adopted, proposal), self.table.find(adopted.terms.id).is_none());
         let slot = self.prepare(node, adopted.terms, adopted.subscriptions);
         self.change_queue(slot, |editor| {
-            let own_id = packet_id(editor.queue.next);
-            for (id, item) in &items {
-                if item.stored.is_none() {
-                    editor.queue.next = position_of(*id, editor.queue.next);
-                }
-                editor.queue.push(*item, Flow::Stopped);
+            let (own_id, queue) = (packet_id(editor.queue.next), &mut *editor.queue);
+            for (id, item) in items.iter().filter(|(_, item)| item.stored.is_none()) {
+                queue.next = position_of(*id, queue.next);
+                queue.push(*item, Flow::Stopped);
             }
-            // The client may hold further identifiers of the other history, so new messages go on with those of this one.
-            editor.queue.next = position_of(own_id, editor.queue.next);
+            // The client may hold further identifiers of the other history, so messages go on with those of this one.
+            queue.next = position_of(own_id, queue.next);
+            for (_, item) in items.iter().filter(|(_, item)| item.stored.is_some()) {
+                queue.push(*item, Flow::Stopped);
+            }
         });
         let session = &self.table[slot];
         if is_new || (adopted.will.is_some() && !session.is_attached() && !session.is_prepared()) {
