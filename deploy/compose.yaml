@@ -5,7 +5,7 @@
 #   docker compose up --detach --wait
 #   docker compose exec emqx1 emqx_ctl cluster status
 x-node: &node
-  image: flockmq:0.1.0
+  image: flockmq:0.3.0
   restart: unless-stopped
   # A node takes up to 10 s to stop.
   stop_grace_period: 30s

@@ -15,14 +15,18 @@ cluster:
 consensus:
 store:
 broker: mqtt cluster consensus config
-platform: mqtt cluster store
-login: cluster broker store config platform
-backends: broker config platform login discovery
-discovery: cluster config platform
-emqx4: mqtt config login
+platform: mqtt cluster store config
+net: config platform
+connectors: config platform net
+auth: cluster broker store config platform net connectors
+backends: broker config platform auth net
+discovery: cluster config platform net
+emqx4: mqtt config auth
+node: mqtt cluster consensus broker store config platform net auth discovery
+observe: mqtt cluster broker config platform net auth node
 dashboard:
-admin: mqtt config platform login discovery emqx4 dashboard
-server: mqtt cluster consensus broker store config platform login backends discovery emqx4 admin
+admin: mqtt cluster broker config platform net auth backends discovery emqx4 dashboard node observe
+server: mqtt cluster consensus broker store config platform net auth backends discovery emqx4 node observe admin
 sim: mqtt cluster consensus broker
 bench: mqtt cluster broker store config platform server
 '
@@ -82,6 +86,7 @@ for link in $(grep -oE 'docs/guide/[a-z-]+\.md#[a-z0-9-]+' <<<"$table" | sort -u
 done
 
 tools/comments.sh || fault "comments open with a question word instead of their subject (listed above)"
+node tools/cycles.mjs || fault "import cycles are too large (listed above)"
 node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done

@@ -196,7 +196,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: emqx
-          image: flockmq:0.1.0
+          image: flockmq:0.3.0
           imagePullPolicy: IfNotPresent
           envFrom:
             - configMapRef:

@@ -3,7 +3,16 @@
 //! This crate does not know how a node works. The server implements [`api::Node`], and the API asks only that.
 
 pub mod api;
+pub mod audit;
+pub mod backups;
+pub mod certificate_alarms;
 pub mod ctl;
-pub mod doctor;
-pub mod format;
+pub mod exports;
 pub mod http;
+pub mod http_ports;
+pub mod opentelemetry;
+pub mod operator;
+pub mod plugins;
+pub mod push_gateway;
+pub mod sys;
+pub mod transfer;

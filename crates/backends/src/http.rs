@@ -6,13 +6,13 @@ use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
 
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use broker::access::{Operation, Verdict};
 use config::{HttpBackEnd, HttpRequest};
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Request, StatusCode, Uri};
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use serde_json::Value;
 
 use crate::connection::TimeLimits;

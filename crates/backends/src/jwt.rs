@@ -7,11 +7,11 @@ mod rights;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, TokenRights};
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
 use broker::access::{Operation, Verdict};
 use config::JwtBackEnd;
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, TokenRights};
 use serde_json::Value;
 
 use key_set::{KeySet, Lookup};

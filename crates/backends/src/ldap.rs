@@ -6,11 +6,11 @@ mod stored_password;
 
 use std::time::Duration;
 
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use broker::access::rules::covers;
 use broker::access::{Operation, Verdict};
 use config::{LdapBackEnd, LdapFilter};
 use ldap3::{SearchEntry, dn_escape, ldap_escape, parse_filter};
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use serde_json::Value;
 
 use crate::connection::{Server, Shared, TimeLimits};

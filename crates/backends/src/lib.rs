@@ -23,8 +23,8 @@ pub mod tls;
 
 use std::sync::Arc;
 
+use auth::BackEnd;
 use config::{BackEndSettings, BackEndSource, Settings};
-use login::BackEnd;
 use reloading::Reloading;
 
 /// Opens the back ends that are switched on, in the order of `data/loaded_plugins`. They connect when they are asked first.

@@ -5,9 +5,9 @@ mod tls;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use broker::access::{Operation, Verdict};
 use config::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers, ServerAddress};
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use mongodb::bson::{Bson, Document, doc};
 use mongodb::error::ErrorKind;
 use mongodb::event::EventHandler;

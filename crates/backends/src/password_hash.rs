@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
+use auth::Fault;
+use auth::passwords::{LegacyHash, PASSWORD_BYTES_MAX, hex, is_equal};
 use bcrypt::HashParts;
-use login::Fault;
-use login::passwords::{LegacyHash, PASSWORD_BYTES_MAX, hex, is_equal};
 use tokio::sync::Semaphore;
 
 /// Highest accepted cost of a bcrypt hash. One more doubles the time; 15 takes some seconds.

@@ -1,8 +1,8 @@
 //! Placeholders for the names of a client.
 
+use auth::ClientProfile;
 use broker::access::rules::covers;
 use broker::access::{Subject, Verdict};
-use login::ClientProfile;
 
 /// Fills `%u`, `%c`, `%C` and `%d` in. A name that the client does not have leaves its placeholder.
 pub fn fill(text: &str, client: &ClientProfile) -> String {

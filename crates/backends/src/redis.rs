@@ -6,9 +6,9 @@ use std::borrow::Cow;
 use std::time::Duration;
 
 use ::redis::{Cmd, RedisError, Value};
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, Restriction};
 use broker::access::{Operation, Verdict};
 use config::{RedisBackEnd, RedisCommands};
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer, Restriction};
 
 use crate::connection::TimeLimits;
 use crate::password_hash::PasswordHash;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::{Answering, BackEnd, ClientProfile, LoginAnswer};
 use broker::access::{Operation, Verdict};
 use config::BackEndSource;
-use login::{Answering, BackEnd, ClientProfile, LoginAnswer};
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 use tokio::time::Instant;

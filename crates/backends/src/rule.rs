@@ -1,9 +1,9 @@
 //! Rules in the JSON of EMQX 5, as tokens, documents and directories may have them:
 //! `{"permission": "allow", "action": "publish", "topic": "a/#", "qos": [1], "retain": false}`.
 
+use auth::{ClientProfile, Fault, Restriction};
 use broker::access::rules::{ClientMatcher, Operations, Rule, Rules, Topics};
 use broker::access::{Operation, Verdict};
-use login::{ClientProfile, Fault, Restriction};
 use serde_json::Value;
 
 use crate::placeholders::subject;

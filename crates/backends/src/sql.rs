@@ -7,9 +7,9 @@ mod value;
 
 use std::time::Duration;
 
+use auth::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 use broker::access::{Operation, Verdict};
 use config::SqlBackEnd;
-use login::{Answering, BackEnd, ClientProfile, Denial, Fault, Grant, LoginAnswer};
 
 use crate::connection::{Server, TimeLimits};
 use crate::password_hash::PasswordHash;

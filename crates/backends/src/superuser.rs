@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use login::Fault;
+use auth::Fault;
 
 /// Takes a query for superusers that the server refuses for "no", as 4.4 does: the shipped files have such queries, and many
 /// databases lack their columns.

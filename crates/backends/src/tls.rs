@@ -98,7 +98,7 @@ impl Checks {
         let path: PathBuf = settings
             .cacertfile
             .clone()
-            .or_else(discovery::http::system_authorities)
+            .or_else(net::http::system_authorities)
             .ok_or("the certificate of the server cannot be checked: no file of authorities")?;
         let text = std::fs::read(&path).map_err(|why| unusable(&path, &why))?;
         let all = X509::stack_from_pem(&text).map_err(|why| unusable(&path, &why))?;

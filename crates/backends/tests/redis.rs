@@ -6,8 +6,8 @@ mod questions;
 use std::path::Path;
 use std::process::Command;
 
+use auth::BackEnd;
 use broker::access::Operation;
-use login::BackEnd;
 use process::redis::{run, server};
 use process::{Process, certificates, free_port, wait_for};
 use questions::{back_end, client, documented, fault_of, login, right, try_back_end};
@@ -447,8 +447,8 @@ async fn values_may_be_any_bytes_and_errors_of_super_cmd_mean_no() {
         assert_eq!(fault_of(&*with(&format!("auth_cmd = {command}")), "u").await, concerns, "{command}");
     }
     let raw = with("auth_cmd = HGET mqtt_user:%u raw\nauth.redis.password_hash = plain");
-    assert!(matches!(raw.login(&client("u"), Some(b"\xfe")).await, Ok(login::LoginAnswer::Allow(_))));
-    assert!(matches!(raw.login(&client("u"), Some(b"\xff")).await, Ok(login::LoginAnswer::Deny(_))));
+    assert!(matches!(raw.login(&client("u"), Some(b"\xfe")).await, Ok(auth::LoginAnswer::Allow(_))));
+    assert!(matches!(raw.login(&client("u"), Some(b"\xff")).await, Ok(auth::LoginAnswer::Deny(_))));
     assert!(login(&*raw, &client("text"), Some("p")).await.contains("mqtt_user:text"));
     assert_eq!(right(&*raw, &client("u"), Operation::PUBLISH, "a").await, "allow");
     assert_eq!(right(&*raw, &client("u"), Operation::PUBLISH, "\u{fffd}").await, "deny");

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::access::AllowAll;
-use broker::routes::{Change, Interest, Place};
+use broker::routes::{Change, Destination, Interest};
 use broker::{
     Cause, ConnId, ConnInfo, Effects, Event, Extent, Input, InterestChange, Settings, Shard, ShardConfig,
     Stamp, Ticket, Wait, Zone,
@@ -125,7 +125,7 @@ impl Effects for MemoryEffects {
 
     fn resume(&mut self, _: ConnId) {}
 
-    fn forward(&mut self, _: Place, frame: [&[u8]; 2]) {
+    fn forward(&mut self, _: Destination, frame: [&[u8]; 2]) {
         frame.iter().for_each(|piece| self.forwards.extend_from_slice(piece));
         self.ends.push(self.forwards.len());
     }
@@ -147,7 +147,7 @@ impl Effects for MemoryEffects {
         Stamp { time: self.stamps, node: 1 }
     }
 
-    fn send_handoff(&mut self, _: Place, _: &str, _: &[u8]) {}
+    fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
 
     fn retain(&mut self, _: &Message, _: Ticket) -> (Wait, Option<Stamp>) {
         (Wait::Over, None)
@@ -170,7 +170,7 @@ struct Node {
 impl Node {
     fn new(number: u64, clients: usize) -> Node {
         let shard = Shard::new(ShardConfig {
-            place: Place::shard(0),
+            destination: Destination::shard(0),
             node_key: number + 1,
             seed: number + 77,
             settings: Settings::default(),
@@ -240,7 +240,7 @@ fn feed(node: &mut Node, conn: ConnId, mut bytes: &[u8]) {
 /// Processes a frame of another node. callgrind counts this function.
 #[inline(never)]
 fn process_frame(node: &mut Node, frame: &[u8]) {
-    node.shard.forwarded(Place::peer(0), frame, &mut node.effects);
+    node.shard.forwarded(Destination::peer(0), frame, &mut node.effects);
 }
 
 /// The clients and nodes of a case.
@@ -281,8 +281,8 @@ impl Cluster {
             feed(&mut nodes[far], conn, &bytes);
         }
         if case.across {
-            let (place, filter) = (Place::peer(1), filter.as_str().into());
-            nodes[0].effects.interest.apply(&Change::Add { place, filter });
+            let (destination, filter) = (Destination::peer(1), filter.as_str().into());
+            nodes[0].effects.interest.apply(&Change::Add { destination, filter });
         }
         let payload = [b'x'; 100];
         let template = |n| PublishTemplate::new(wire::Version::V4, &topic(n), case.qos, false, &payload);

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::process::Command;
 use std::sync::Arc;
 
-use broker::routes::{Change, Interest, Member, Place, Table};
+use broker::routes::{Change, Destination, Interest, Member, Table};
 
 use crate::{Fallible, process};
 
@@ -130,7 +130,7 @@ fn route_bytes(shape: &Shape, count: usize) -> Fallible<f64> {
     let (mut one, mut other) = (Interest::new(1), Interest::new(1));
     for n in 0..count {
         let filter: Arc<str> = (shape.filter)(n).into();
-        let change = Change::Add { place: Place::peer((n % PEERS) as u16), filter };
+        let change = Change::Add { destination: Destination::peer((n % PEERS) as u16), filter };
         one.apply(&change);
         other.apply(&change);
     }

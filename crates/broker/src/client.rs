@@ -13,7 +13,7 @@ use crate::access::{AclCache, Grant, Rights, Subject, Verdict};
 use crate::counts::Counts;
 use crate::mailbox::{Mailbox, QueuedMessage};
 use crate::newcomer::{Newcomer, WaitingNewcomer};
-use crate::routes::{Place, Set};
+use crate::routes::{Destination, Set};
 use crate::session_log::Header;
 use crate::subscription::{Options, Subscription};
 use crate::targets::RouteCache;
@@ -176,7 +176,7 @@ pub(crate) struct Adopting {
 
 /// A session that another node was asked for.
 pub(crate) struct Fetching {
-    pub(crate) from: Place,
+    pub(crate) from: Destination,
     pub(crate) request: u64,
     /// The claim with which the session was asked for. The client may have connected again since, with a newer claim.
     pub(crate) stamp: Stamp,
@@ -192,7 +192,7 @@ pub(crate) struct Fetching {
 /// The request of another node for a session.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SessionRequest {
-    pub(crate) from: Place,
+    pub(crate) from: Destination,
     pub(crate) request: u64,
     /// The session shall end, not move.
     pub(crate) discard: bool,
@@ -200,7 +200,7 @@ pub(crate) struct SessionRequest {
 }
 
 impl SessionRequest {
-    /// Puts the request in the place of the next one, unless that has the newer claim. Returns the one that gets nothing.
+    /// Puts the request in place of the next one, unless that has the newer claim. Returns the one that gets nothing.
     pub(crate) fn replace(self, next: &mut Option<SessionRequest>) -> Option<SessionRequest> {
         if next.is_some_and(|known| known.stamp > self.stamp) { Some(self) } else { next.replace(self) }
     }
@@ -230,7 +230,7 @@ impl Disconnected {
 
 /// A session that was given to another node.
 pub(crate) struct Leaving {
-    pub(crate) to: Place,
+    pub(crate) to: Destination,
     pub(crate) request: u64,
     /// The claim with which the peer asked.
     pub(crate) stamp: Stamp,
@@ -265,7 +265,7 @@ pub(crate) enum ArrivingStep {
 
 /// A session for which another node may still have messages.
 pub(crate) struct Arriving {
-    pub(crate) from: Place,
+    pub(crate) from: Destination,
     pub(crate) request: u64,
     /// Messages that have to wait for those of the other node.
     pub(crate) held: VecDeque<QueuedMessage>,
@@ -280,7 +280,7 @@ pub(crate) struct Arriving {
 }
 
 impl Arriving {
-    pub(crate) fn new(from: Place, request: u64, step: ArrivingStep, give_up_at: Now) -> Arriving {
+    pub(crate) fn new(from: Destination, request: u64, step: ArrivingStep, give_up_at: Now) -> Arriving {
         Arriving {
             from,
             request,

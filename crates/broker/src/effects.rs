@@ -15,7 +15,7 @@ use crate::drops::DropReason;
 use crate::holders::HolderChange;
 use crate::newcomer::ConnInfo;
 use crate::retained::Search;
-use crate::routes::{GroupCount, Interest, Place};
+use crate::routes::{Destination, GroupCount, Interest};
 
 /// Identifies a question of a shard. The driver returns it with the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -46,7 +46,7 @@ pub enum Wait {
     Later,
 }
 
-/// The places that have to know this shard's routes.
+/// The destinations that have to know this shard's routes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Extent {
     /// The other shards of this node: their `Interest` includes all changes made so far.
@@ -57,7 +57,7 @@ pub enum Extent {
     Delivered,
 }
 
-/// A change of this shard's subscriptions, for the `Interest` of all other places.
+/// A change of this shard's subscriptions, for the `Interest` of all other destinations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum InterestChange<'a> {
     /// The first session of this shard has subscribed the filter.
@@ -184,7 +184,7 @@ pub enum Step<'a> {
     /// It waits for the time of its publication.
     Delayed,
     /// Another node has sent it.
-    Arrived(Place),
+    Arrived(Destination),
     Retained,
     /// A filter of this shard matches, with this number of clients and shared groups.
     Matched {
@@ -195,7 +195,7 @@ pub enum Step<'a> {
     Unwanted,
     /// It goes to another node, or waits for one that is out of reach.
     Forwarded {
-        to: Place,
+        to: Destination,
         is_absent: bool,
     },
     /// It waits for a client.
@@ -219,7 +219,7 @@ pub trait Effects {
     /// The wall clock, for times that outlive the process. It is read once a turn.
     fn epoch(&self) -> Epoch;
 
-    /// The snapshot of the other places' interest. It does not change during a turn.
+    /// The snapshot of the other destinations' interest. It does not change during a turn.
     fn interest(&self) -> &Interest;
 
     /// The output of a connection, which is sent at the end of the turn. It exists from [`crate::Shard::connect`] until the
@@ -237,7 +237,7 @@ pub trait Effects {
     /// the answers to later packets must not overtake it. A driver that does not hold them back lets answers overtake.
     fn hold_back(&mut self, _conn: ConnId, _but: Passing) {}
 
-    /// Keeps the output of a connection back until all places know the routes of this shard.
+    /// Keeps the output of a connection back until all destinations know the routes of this shard.
     fn hold_until_routed(&mut self, _conn: ConnId) {}
 
     /// Keeps the output of a connection back until the next entry of [`crate::Shard::log_sessions`] is on disk.
@@ -266,20 +266,20 @@ pub trait Effects {
         true
     }
 
-    /// Sends a frame to another place, in order with all other frames of this shard to it. It comes in two pieces, so that the
+    /// Sends a frame to another destination, in order with all other frames of this shard to it. It comes in two pieces, so that the
     /// payload need not be copied.
-    fn forward(&mut self, place: Place, frame: [&[u8]; 2]);
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]);
 
     /// Reports messages that waited for a peer and are dropped.
-    fn dropped_for(&mut self, _peer: Place, _reason: DropReason, _count: u64) {}
+    fn dropped_for(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
 
     /// Passes a change to the [`crate::holders::Holders`] of this node, in order with [`Effects::interest_changed`].
     fn holders_changed(&mut self, _change: HolderChange) {}
 
-    /// Passes a change of this shard's subscriptions to the other places.
+    /// Passes a change of this shard's subscriptions to the other destinations.
     fn interest_changed(&mut self, change: InterestChange<'_>);
 
-    /// Asks whether the places in `extent` know all changes made so far. If not yet, [`crate::Shard::routes_in`] is called with
+    /// Asks whether the destinations in `extent` know all changes made so far. If not yet, [`crate::Shard::routes_in`] is called with
     /// the ticket.
     fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait;
 
@@ -298,10 +298,10 @@ pub trait Effects {
 
     /// Sends bytes to the home shard of a client id on a peer, for [`crate::Shard::receive_handoff`]. They arrive reliably and in
     /// order as long as the peer is up.
-    fn send_handoff(&mut self, peer: Place, client: &str, bytes: &[u8]);
+    fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]);
 
     /// The same for the bytes of a whole session, which the driver may copy piece by piece.
-    fn send_session(&mut self, peer: Place, client: &str, session: crate::Parcel) {
+    fn send_session(&mut self, peer: Destination, client: &str, session: crate::Parcel) {
         self.send_handoff(peer, client, &session.to_vec());
     }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use cluster::Stamp;
 
 use crate::effects::Ticket;
-use crate::routes::Place;
+use crate::routes::Destination;
 
 /// The origin of a claim: a shard of this node, and the ticket of its question.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ pub enum Effect {
 #[derive(Default)]
 pub struct Exclusive {
     own: BTreeMap<Arc<str>, Claim>,
-    peers: BTreeMap<Arc<str>, Vec<(Place, Entry)>>,
+    peers: BTreeMap<Arc<str>, Vec<(Destination, Entry)>>,
     /// Peers whose claims count.
-    serving: BTreeSet<Place>,
+    serving: BTreeSet<Destination>,
     rounds: BTreeMap<RoundId, Round>,
     round: u64,
 }
@@ -205,7 +205,7 @@ impl Exclusive {
     /// An entry of a peer has changed; `None`: it was removed.
     pub fn peer_entry(
         &mut self,
-        peer: Place,
+        peer: Destination,
         filter: &Arc<str>,
         value: Option<&[u8]>,
         out: &mut Vec<Effect>,
@@ -220,12 +220,12 @@ impl Exclusive {
     }
 
     /// The peer cannot be reached: its claims do not count.
-    pub fn mask(&mut self, peer: Place) {
+    pub fn mask(&mut self, peer: Destination) {
         self.serving.remove(&peer);
     }
 
     /// The peer can be reached again. The copy of its claims may be outdated, so a round decides about conflicts.
-    pub fn unmask(&mut self, peer: Place, out: &mut Vec<Effect>) {
+    pub fn unmask(&mut self, peer: Destination, out: &mut Vec<Effect>) {
         self.serving.insert(peer);
         let filters: Vec<Arc<str>> = self.own.keys().map(Arc::clone).collect();
         for filter in filters {
@@ -234,7 +234,7 @@ impl Exclusive {
     }
 
     /// The peer has left the cluster.
-    pub fn forget(&mut self, peer: Place) {
+    pub fn forget(&mut self, peer: Destination) {
         self.serving.remove(&peer);
         self.peers.retain(|_, claims| {
             claims.retain(|(of, _)| *of != peer);
@@ -355,7 +355,7 @@ mod tests {
                 ended: Vec::new(),
             };
             for (a, b) in (0..count).flat_map(|a| (0..count).map(move |b| (a, b))).filter(|(a, b)| a != b) {
-                harness.nodes[a].unmask(Place::peer(b as u16), &mut Vec::new());
+                harness.nodes[a].unmask(Destination::peer(b as u16), &mut Vec::new());
             }
             harness
         }
@@ -388,7 +388,7 @@ mod tests {
         /// Delivers all entries that one node has sent to another.
         fn deliver(&mut self, from: usize, to: usize) {
             for (filter, value) in self.sent.remove(&(from, to)).unwrap_or_default() {
-                let peer = Place::peer(from as u16);
+                let peer = Destination::peer(from as u16);
                 self.input(to, |exclusive, out| exclusive.peer_entry(peer, &filter, value.as_deref(), out));
             }
         }
@@ -397,7 +397,7 @@ mod tests {
         fn end_round(&mut self) {
             let (node, round) = self.rounds.remove(0);
             for other in (0..self.nodes.len()).filter(|other| *other != node) {
-                if self.nodes[node].serving.contains(&Place::peer(other as u16)) {
+                if self.nodes[node].serving.contains(&Destination::peer(other as u16)) {
                     self.deliver(node, other);
                     self.deliver(other, node);
                 }
@@ -430,13 +430,13 @@ mod tests {
         }
 
         fn split(&mut self, a: usize, b: usize) {
-            self.nodes[a].mask(Place::peer(b as u16));
-            self.nodes[b].mask(Place::peer(a as u16));
+            self.nodes[a].mask(Destination::peer(b as u16));
+            self.nodes[b].mask(Destination::peer(a as u16));
         }
 
         fn heal(&mut self, a: usize, b: usize) {
-            self.input(a, |exclusive, out| exclusive.unmask(Place::peer(b as u16), out));
-            self.input(b, |exclusive, out| exclusive.unmask(Place::peer(a as u16), out));
+            self.input(a, |exclusive, out| exclusive.unmask(Destination::peer(b as u16), out));
+            self.input(b, |exclusive, out| exclusive.unmask(Destination::peer(a as u16), out));
         }
     }
 
@@ -487,7 +487,7 @@ mod tests {
         harness.settle();
         // Node 1 has restarted and does not know the claim yet.
         harness.nodes[1] = Exclusive::default();
-        harness.input(1, |exclusive, out| exclusive.unmask(Place::peer(0), out));
+        harness.input(1, |exclusive, out| exclusive.unmask(Destination::peer(0), out));
         harness.ask(1, 2, "b", "t", 5);
         harness.deliver(1, 0);
         assert_eq!(harness.holders(), [(0, "a")]);
@@ -551,9 +551,9 @@ mod tests {
         let mut harness = Harness::new(2);
         harness.ask(0, 1, "a", "t", 1);
         harness.settle();
-        harness.nodes[1].mask(Place::peer(0));
+        harness.nodes[1].mask(Destination::peer(0));
         harness.ask(1, 2, "b", "t", 2);
-        harness.nodes[1].forget(Place::peer(0));
+        harness.nodes[1].forget(Destination::peer(0));
         assert!(harness.nodes[1].peers.is_empty());
         harness.input(1, |exclusive, out| exclusive.clear(out));
         assert_eq!(harness.answers(), [(1, true), (2, true)]);

@@ -1,5 +1,5 @@
-//! The frame that one place sends to another for one PUBLISH: the members of shared groups that were picked there, and the
-//! message in its canonical encoding. Plain subscribers are not in it; the receiving place looks them up.
+//! The frame that one destination sends to another for one PUBLISH: the members of shared groups that were picked there, and the
+//! message in its canonical encoding. Plain subscribers are not in it; the receiving destination looks them up.
 //!
 //! Layout: kind of contents (1), flags (1), publication (8), number of picks (2), the stamp if the message is retained (16);
 //! each pick: kind (1), value (8), length of the group's name (2), name, length of its filter (2), filter; the rest is the
@@ -17,10 +17,10 @@ const BURST: u8 = 2;
 const PICKS_ONLY: u8 = 1;
 /// Flag: the message is retained, and its stamp follows.
 const RETAINED: u8 = 2;
-/// The upper six bits of the flags: how often the message may still move on to another place.
+/// The upper six bits of the flags: how often the message may still move on to another destination.
 const HOPS_SHIFT: u32 = 2;
-/// Moves of a group message to another place, at most, if picked members have gone. A place learns of that a moment later than
-/// the others: when members of several places end at the same time, the message must not go round for ever.
+/// Moves of a group message to another destination, at most, if picked members have gone. A destination learns of that a moment later than
+/// the others: when members of several destinations end at the same time, the message must not go round for ever.
 pub(crate) const HOPS_MAX: u8 = 8;
 
 /// Bytes of a frame before its picks, without a stamp.
@@ -33,12 +33,12 @@ const STICKY: u8 = 1;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Publication(pub(crate) u64);
 
-/// The receivers of a frame's message at its place.
+/// The receivers of a frame's message at its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Reach {
     /// Every plain subscriber, and the picks.
     Everyone,
-    /// Only the picks. If they have gone, the message may move on to another place this many times.
+    /// Only the picks. If they have gone, the message may move on to another destination this many times.
     Picks(u8),
 }
 

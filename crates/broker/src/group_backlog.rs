@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mqtt::{Message, Now};
 
-use crate::routes::Place;
+use crate::routes::Destination;
 
 /// Bytes of the messages of all groups.
 pub(crate) const BYTES_MAX: usize = 32 << 20;
@@ -28,7 +28,7 @@ pub(crate) struct GroupBacklog {
 /// The messages of one group.
 struct Waiting {
     /// The last peer at which a member was picked.
-    place: Place,
+    destination: Destination,
     messages: VecDeque<Message>,
     /// The number of messages at the last search, and at the one before.
     lengths: [usize; 2],
@@ -49,21 +49,21 @@ impl GroupBacklog {
         self.groups.keys()
     }
 
-    /// Adds a message whose member was picked at `place`.
-    pub(crate) fn push(&mut self, key: &str, place: Place, message: Message) {
-        let new = || Waiting { place, messages: VecDeque::new(), lengths: [0; 2], bytes: 0 };
+    /// Adds a message whose member was picked at `destination`.
+    pub(crate) fn push(&mut self, key: &str, destination: Destination, message: Message) {
+        let new = || Waiting { destination, messages: VecDeque::new(), lengths: [0; 2], bytes: 0 };
         let waiting = self.groups.entry(key.to_owned()).or_insert_with(new);
-        if place.is_peer() {
-            waiting.place = place;
+        if destination.is_peer() {
+            waiting.destination = destination;
         }
         waiting.bytes += size(&message);
         self.bytes += size(&message);
         waiting.messages.push_back(message);
     }
 
-    /// Drops one message if there are too many, and returns the place of its group. It is the oldest message of the group `key`, or of
+    /// Drops one message if there are too many, and returns the destination of its group. It is the oldest message of the group `key`, or of
     /// the largest group if `key` has less than the average: a busy group must not displace a quiet one.
-    pub(crate) fn drop_excess(&mut self, key: &str) -> Option<Place> {
+    pub(crate) fn drop_excess(&mut self, key: &str) -> Option<Destination> {
         if self.bytes <= BYTES_MAX {
             return None;
         }
@@ -73,28 +73,28 @@ impl GroupBacklog {
             _ => self.groups.iter().max_by_key(|(_, waiting)| waiting.bytes)?.0.clone(),
         };
         let waiting = self.groups.get_mut(&key)?;
-        let (bytes, place) = (size(&waiting.messages.pop_front()?), waiting.place);
+        let (bytes, destination) = (size(&waiting.messages.pop_front()?), waiting.destination);
         waiting.bytes -= bytes;
         self.bytes -= bytes;
         if waiting.messages.is_empty() {
             self.groups.remove(&key);
         }
-        Some(place)
+        Some(destination)
     }
 
-    /// Takes the oldest messages of a group, with its place: all, or a portion and as many as have come since the last search.
-    pub(crate) fn take(&mut self, key: &str, takes_all: bool) -> Option<(Place, Vec<Message>)> {
+    /// Takes the oldest messages of a group, with its destination: all, or a portion and as many as have come since the last search.
+    pub(crate) fn take(&mut self, key: &str, takes_all: bool) -> Option<(Destination, Vec<Message>)> {
         let waiting = self.groups.get_mut(key)?;
         let left = if takes_all { 0 } else { waiting.lengths[1].saturating_sub(PORTION) };
         let messages: Vec<Message> =
             waiting.messages.drain(..waiting.messages.len().saturating_sub(left)).collect();
-        let (bytes, place) = (messages.iter().map(size).sum::<usize>(), waiting.place);
+        let (bytes, destination) = (messages.iter().map(size).sum::<usize>(), waiting.destination);
         (waiting.bytes, waiting.lengths[0]) = (waiting.bytes - bytes, waiting.messages.len());
         self.bytes -= bytes;
         if waiting.messages.is_empty() {
             self.groups.remove(key);
         }
-        Some((place, messages))
+        Some((destination, messages))
     }
 
     /// Begins a search for members. Returns the keys of all groups.

@@ -1,4 +1,4 @@
-//! Shared groups: the members that a shard has, and how the publisher's shard picks one member among all places. Every
+//! Shared groups: the members that a shard has, and how the publisher's shard picks one member among all destinations. Every
 //! node orders the members alike (by node, by shard, by arrival), so that `hash` strategies choose the same member for
 //! all publishers.
 
@@ -11,7 +11,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 use smallvec::SmallVec;
 
-use crate::routes::{GroupCount, Place};
+use crate::routes::{Destination, GroupCount};
 use crate::settings::Settings;
 use crate::subscription::Target;
 
@@ -123,7 +123,7 @@ impl Groups {
     }
 }
 
-/// The choice of a member at its place.
+/// The choice of a member at its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pick {
     /// The member with this number, modulo their count.
@@ -164,7 +164,7 @@ impl Group {
         self.replicated.retain(|other| *other != session);
         self.set_connected(session, false);
         let Some(at) = self.position(session) else { return false };
-        // The removed member is offline now, so the last member, which takes its place, is offline too.
+        // The removed member is offline now, so the last member, which takes its destination, is offline too.
         self.members.swap_remove(at);
         self.sticky.retain(|(_, s)| *s != session);
         true
@@ -228,7 +228,7 @@ impl Group {
         others.map(|at| self.members[at]).filter(move |m| m.session() != session)
     }
 
-    /// The count of members that other places are told.
+    /// The count of members that other destinations are told.
     pub(crate) fn count(&self, connected_first: bool) -> GroupCount {
         let members = self.members.len() as u32;
         GroupCount { members, online: if connected_first { self.online as u32 } else { members } }
@@ -265,33 +265,35 @@ pub(crate) struct GroupTargets {
     pub(crate) candidates: SmallVec<[Candidate; 2]>,
 }
 
-/// Members of a group at one place.
+/// Members of a group at one destination.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Candidate {
     pub(crate) node_key: u64,
-    pub(crate) place: Place,
+    pub(crate) destination: Destination,
     pub(crate) count: GroupCount,
-    /// The number of the group on this shard; `None` for other places.
+    /// The number of the group on this shard; `None` for other destinations.
     pub(crate) own: Option<u32>,
-    /// The place is out of reach, and has sessions that live on.
+    /// The destination is out of reach, and has sessions that live on.
     pub(crate) is_absent: bool,
 }
 
 impl GroupTargets {
-    /// The places where a member may be picked, with the count of members that may be: the connected ones, or all if none is.
+    /// The destinations where a member may be picked, with the count of members that may be: the connected ones, or all if none is.
     pub(crate) fn eligible(&self) -> impl Iterator<Item = (&Candidate, u64)> + Clone {
         let someone_online = self.candidates.iter().any(|c| c.count.online > 0);
         let count = move |c: &Candidate| if someone_online { c.count.online } else { c.count.members };
         self.candidates.iter().map(move |c| (c, u64::from(count(c)))).filter(|(_, count)| *count > 0)
     }
 
-    /// That place, if a member may be picked there.
-    pub(crate) fn eligible_at(&self, place: Place) -> Option<Candidate> {
-        self.eligible().find(|(candidate, _)| candidate.place == place).map(|(candidate, _)| *candidate)
+    /// That destination, if a member may be picked there.
+    pub(crate) fn eligible_at(&self, destination: Destination) -> Option<Candidate> {
+        self.eligible()
+            .find(|(candidate, _)| candidate.destination == destination)
+            .map(|(candidate, _)| *candidate)
     }
 }
 
-/// Counts the members through the places; `pick` gets the count and returns a number below it. The result is the place of
+/// Counts the members through the destinations; `pick` gets the count and returns a number below it. The result is the destination of
 /// that member, and its number there. `None`: there is no member.
 pub(crate) fn nth_member<'a>(
     eligible: impl Iterator<Item = (&'a Candidate, u64)> + Clone,
@@ -325,7 +327,7 @@ pub(crate) struct Picks {
 #[derive(Clone, Copy, Debug)]
 enum Last {
     RoundRobin(u32),
-    Sticky(Place),
+    Sticky(Destination),
 }
 
 /// Groups that one publisher remembers.
@@ -364,7 +366,7 @@ pub(crate) fn stable_hash(bytes: &[u8]) -> u64 {
     hash ^ (hash >> 32)
 }
 
-/// Chooses a place, and the member there. `None`: the group has no members.
+/// Chooses a destination, and the member there. `None`: the group has no members.
 pub(crate) fn choose(
     group: &GroupTargets,
     publisher: &Publisher<'_>,
@@ -388,17 +390,20 @@ pub(crate) fn choose(
             nth_member(group.eligible(), next).map(by_index)
         }
         SharedStrategy::Sticky => {
-            let before =
-                if let Some(Last::Sticky(place)) = picks.find(group.key) { Some(*place) } else { None };
-            let chosen = before.and_then(|place| group.eligible_at(place)).or_else(|| {
+            let before = if let Some(Last::Sticky(destination)) = picks.find(group.key) {
+                Some(*destination)
+            } else {
+                None
+            };
+            let chosen = before.and_then(|destination| group.eligible_at(destination)).or_else(|| {
                 let (chosen, _) = nth_member(group.eligible(), |count| rng.below(count))?;
-                picks.note(group.key, Last::Sticky(chosen.place));
+                picks.note(group.key, Last::Sticky(chosen.destination));
                 Some(chosen)
             })?;
             Some((chosen, Pick::Sticky(publisher.token)))
         }
         SharedStrategy::Local => {
-            let near = group.eligible().filter(|(candidate, _)| !candidate.place.is_peer());
+            let near = group.eligible().filter(|(candidate, _)| !candidate.destination.is_peer());
             let chosen = nth_member(near, |count| rng.below(count));
             chosen.or_else(|| nth_member(group.eligible(), |count| rng.below(count))).map(by_index)
         }
@@ -409,7 +414,10 @@ pub(crate) fn choose(
 fn by_hash(group: &GroupTargets, key: &[u8]) -> Option<(Candidate, Pick)> {
     let hash = stable_hash(key);
     let (candidate, index) = nth_member(group.eligible(), |count| hash % count)?;
-    Some((candidate, if candidate.place.is_log() { Pick::Sticky(hash >> 32) } else { Pick::Index(index) }))
+    Some((
+        candidate,
+        if candidate.destination.is_log() { Pick::Sticky(hash >> 32) } else { Pick::Index(index) },
+    ))
 }
 
 /// Random numbers from a seed (SplitMix64). Good enough to spread messages, not for secrets.
@@ -440,10 +448,10 @@ impl Rng {
 mod tests {
     use super::*;
 
-    fn targets(strategy: SharedStrategy, counts: &[(Place, u32, u32)]) -> GroupTargets {
-        let candidate = |&(place, members, online): &(Place, u32, u32)| Candidate {
-            node_key: u64::from(place.0),
-            place,
+    fn targets(strategy: SharedStrategy, counts: &[(Destination, u32, u32)]) -> GroupTargets {
+        let candidate = |&(destination, members, online): &(Destination, u32, u32)| Candidate {
+            node_key: u64::from(destination.0),
+            destination,
             count: GroupCount { members, online },
             own: None,
             is_absent: false,
@@ -462,12 +470,13 @@ mod tests {
         let pick = |n| {
             let client = client_of(n);
             let publisher = Publisher { client: client.as_bytes(), topic: b"t", token: 9 };
-            choose(group, &publisher, &mut picks, &mut rng).map(|(c, p)| (c.place.0, p))
+            choose(group, &publisher, &mut picks, &mut rng).map(|(c, p)| (c.destination.0, p))
         };
         (0..times).filter_map(pick).collect()
     }
 
-    const SPREAD: &[(Place, u32, u32)] = &[(Place(0), 1, 1), (Place(256), 2, 2), (Place(257), 3, 3)];
+    const SPREAD: &[(Destination, u32, u32)] =
+        &[(Destination(0), 1, 1), (Destination(256), 2, 2), (Destination(257), 3, 3)];
 
     #[test]
     fn round_robin_picks_every_member_once_in_each_round() {
@@ -480,9 +489,9 @@ mod tests {
     #[test]
     fn random_gives_each_member_an_equal_share() {
         let seen = run(&targets(SharedStrategy::Random, SPREAD), 6000, |_| "p".into());
-        for (place, members) in [(0, 1), (256, 2), (257, 3)] {
-            let got = seen.iter().filter(|(p, _)| *p == place).count();
-            assert!(got.abs_diff(members * 1000) < 200, "{place}: {got}");
+        for (destination, members) in [(0, 1), (256, 2), (257, 3)] {
+            let got = seen.iter().filter(|(p, _)| *p == destination).count();
+            assert!(got.abs_diff(members * 1000) < 200, "{destination}: {got}");
         }
     }
 
@@ -500,27 +509,33 @@ mod tests {
             assert!(seen.iter().all(|s| *s == seen[0]), "{strategy:?}");
         }
         let many = run(&targets(SharedStrategy::HashClientId, SPREAD), 600, |n| format!("client{n}"));
-        let mut places: Vec<_> = many.iter().map(|(p, _)| *p).collect();
-        places.sort_unstable();
-        places.dedup();
-        assert_eq!(places, [0, 256, 257]);
+        let mut destinations: Vec<_> = many.iter().map(|(p, _)| *p).collect();
+        destinations.sort_unstable();
+        destinations.dedup();
+        assert_eq!(destinations, [0, 256, 257]);
     }
 
     #[test]
     fn local_picks_members_of_the_node_while_there_are_any() {
-        let seen =
-            run(&targets(SharedStrategy::Local, &[(Place(1), 1, 1), (Place(256), 9, 9)]), 50, |_| "p".into());
+        let seen = run(
+            &targets(SharedStrategy::Local, &[(Destination(1), 1, 1), (Destination(256), 9, 9)]),
+            50,
+            |_| "p".into(),
+        );
         assert!(seen.iter().all(|(p, _)| *p == 1));
-        let seen =
-            run(&targets(SharedStrategy::Local, &[(Place(1), 1, 0), (Place(256), 9, 9)]), 50, |_| "p".into());
+        let seen = run(
+            &targets(SharedStrategy::Local, &[(Destination(1), 1, 0), (Destination(256), 9, 9)]),
+            50,
+            |_| "p".into(),
+        );
         assert!(seen.len() == 50 && seen.iter().all(|(p, _)| *p == 256));
     }
 
     #[test]
     fn connected_members_are_picked_before_others() {
-        let group = targets(SharedStrategy::Random, &[(Place(0), 5, 0), (Place(256), 5, 1)]);
+        let group = targets(SharedStrategy::Random, &[(Destination(0), 5, 0), (Destination(256), 5, 1)]);
         assert!(run(&group, 50, |_| "p".into()).iter().all(|s| *s == (256, Pick::Index(0))));
-        let nobody = targets(SharedStrategy::Random, &[(Place(0), 5, 0)]);
+        let nobody = targets(SharedStrategy::Random, &[(Destination(0), 5, 0)]);
         assert_eq!(run(&nobody, 50, |_| "p".into()).len(), 50);
         assert!(run(&targets(SharedStrategy::Random, &[]), 5, |_| "p".into()).is_empty());
     }

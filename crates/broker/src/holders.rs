@@ -16,7 +16,7 @@ use mqtt::Now;
 
 use crate::frame::Reader;
 use crate::groups::stable_hash;
-use crate::routes::{Change, Place};
+use crate::routes::{Change, Destination};
 use crate::sorted::{Keyed, Sorted};
 use absence::PeerHolders;
 
@@ -29,7 +29,7 @@ const SESSION: u64 = 0;
 #[derive(Default)]
 pub struct Holders {
     own: Sorted<Entry>,
-    peers: BTreeMap<Place, PeerHolders>,
+    peers: BTreeMap<Destination, PeerHolders>,
 }
 
 /// The hash of a client id.
@@ -69,7 +69,7 @@ pub enum HolderChange {
     Entry(Key, Option<Lifetime>),
     Moved(Move),
     /// More bytes of messages wait for a silent node.
-    Queued(Place, usize),
+    Queued(Destination, usize),
 }
 
 /// The part of a [`HolderChange`] that the peers have to know.
@@ -106,8 +106,8 @@ impl Holders {
                 self.apply_move(moved);
                 Some(Announcement::Move(moved.encode()))
             }
-            HolderChange::Queued(place, bytes) => {
-                self.peers.get_mut(&place)?.queued(bytes);
+            HolderChange::Queued(destination, bytes) => {
+                self.peers.get_mut(&destination)?.queued(bytes);
                 None
             }
         }
@@ -120,19 +120,19 @@ impl Holders {
     }
 
     /// An entry of a peer was set or removed. Malformed entries are ignored.
-    pub fn peer_entry(&mut self, place: Place, key: &[u8], value: Option<&[u8]>, now: Now) {
+    pub fn peer_entry(&mut self, destination: Destination, key: &[u8], value: Option<&[u8]>, now: Now) {
         let Some(key) = key.strip_prefix(&[KEY_MARK]).and_then(Key::decode) else { return };
-        self.peer(place).set(key, value.and_then(Lifetime::decode), now);
+        self.peer(destination).set(key, value.and_then(Lifetime::decode), now);
     }
 
     /// A snapshot of a peer's table begins.
-    pub fn peer_reset(&mut self, place: Place) {
-        self.peer(place).reset();
+    pub fn peer_reset(&mut self, destination: Destination) {
+        self.peer(destination).reset();
     }
 
     /// The snapshot of a peer's table is complete.
-    pub fn peer_complete(&mut self, place: Place) {
-        self.peer(place).is_complete = true;
+    pub fn peer_complete(&mut self, destination: Destination) {
+        self.peer(destination).is_complete = true;
     }
 
     /// Takes the bytes of one or more [`Announcement::Move`] of a peer.
@@ -141,30 +141,36 @@ impl Holders {
     }
 
     /// Sets the key of a peer's node, see [`Change::NodeKey`].
-    pub fn set_node_key(&mut self, place: Place, node_key: u64) {
-        self.peer(place).node_key = node_key;
+    pub fn set_node_key(&mut self, destination: Destination, node_key: u64) {
+        self.peer(destination).node_key = node_key;
     }
 
     /// A peer is silent. `filters`: the plain and shared filters of its routes.
-    pub fn peer_silent<'a>(&mut self, place: Place, filters: impl Iterator<Item = &'a Arc<str>>, now: Now) {
-        self.peer(place).begin_absence(filters, now);
+    pub fn peer_silent<'a>(
+        &mut self,
+        destination: Destination,
+        filters: impl Iterator<Item = &'a Arc<str>>,
+        now: Now,
+    ) {
+        self.peer(destination).begin_absence(filters, now);
     }
 
     /// A peer serves again, or its process has ended.
-    pub fn end_absence(&mut self, place: Place) {
-        self.peer(place).end_absence();
+    pub fn end_absence(&mut self, destination: Destination) {
+        self.peer(destination).end_absence();
     }
 
     /// Removes a peer that is no longer a member.
-    pub fn forget(&mut self, place: Place) {
-        self.peers.remove(&place);
+    pub fn forget(&mut self, destination: Destination) {
+        self.peers.remove(&destination);
     }
 
     /// Returns the routes that have lost their last holder since the last call, also by the expiry of sessions.
     pub fn take_abandoned(&mut self, now: Now) -> Vec<Change> {
         let mut changes = Vec::new();
-        for (&place, peer) in &mut self.peers {
-            changes.extend(peer.take_abandoned(now).into_iter().map(|key| Change::Abandon { place, key }));
+        for (&destination, peer) in &mut self.peers {
+            changes
+                .extend(peer.take_abandoned(now).into_iter().map(|key| Change::Abandon { destination, key }));
         }
         changes
     }
@@ -174,8 +180,8 @@ impl Holders {
         self.peers.values().filter_map(PeerHolders::wake_at).min()
     }
 
-    fn peer(&mut self, place: Place) -> &mut PeerHolders {
-        self.peers.entry(place).or_default()
+    fn peer(&mut self, destination: Destination) -> &mut PeerHolders {
+        self.peers.entry(destination).or_default()
     }
 
     fn apply_move(&mut self, moved: Move) {

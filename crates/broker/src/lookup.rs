@@ -5,11 +5,11 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use crate::groups::{Candidate, GroupTargets, group_key};
-use crate::routes::{Interest, Place, Share, shared};
+use crate::routes::{Destination, Interest, Share, shared};
 use crate::subscriptions::Subscriptions;
 use crate::targets::{RouteCache, Targets};
 
-/// Publishers on other nodes for which the place of their group member is remembered (`sticky`). When there are more, all are
+/// Publishers on other nodes for which the destination of their group member is remembered (`sticky`). When there are more, all are
 /// forgotten and choose again.
 const STICKY_MAX: usize = 100_000;
 
@@ -23,14 +23,14 @@ pub(crate) fn versions(subscriptions: &Subscriptions, interest: &Interest) -> (u
 pub(crate) struct SharedTargets {
     /// The targets of the last topic with many, for its next publisher.
     pub(crate) many: Targets,
-    /// The routes of the last message that came from another place or from this node itself.
+    /// The routes of the last message that came from another destination or from this node itself.
     pub(crate) relayed: Option<Box<RouteCache>>,
-    /// The places of group members by publisher and group, for publishers on other nodes (`sticky`).
-    sticky: HashMap<u64, Place, FixedState>,
+    /// The destinations of group members by publisher and group, for publishers on other nodes (`sticky`).
+    sticky: HashMap<u64, Destination, FixedState>,
 }
 
 impl Subscriptions {
-    /// All members of one group by place, ordered by node and place.
+    /// All members of one group by destination, ordered by node and destination.
     fn members(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
         let mut found = GroupTargets {
             key: group_key(name, filter),
@@ -44,25 +44,32 @@ impl Subscriptions {
         {
             found.candidates.push(Candidate {
                 node_key: self.node_key,
-                place: self.place,
+                destination: self.destination,
                 count: group.count(self.rules().connected_first),
                 own: Some(number),
                 is_absent: false,
             });
         }
-        let others = interest.of_group(name, filter).filter(|share| share.place != self.place);
+        let others = interest.of_group(name, filter).filter(|share| share.destination != self.destination);
         found.candidates.extend(others.map(|share| self.candidate(&share, interest)));
         // Messages wait for members out of reach only where there are no others.
         if found.candidates.iter().any(|c| !c.is_absent) {
             found.candidates.retain(|c| !c.is_absent);
         }
-        found.candidates.sort_by_key(|c| (c.node_key, c.place));
+        found.candidates.sort_by_key(|c| (c.node_key, c.destination));
         found
     }
 
     fn candidate(&self, share: &Share, interest: &Interest) -> Candidate {
-        let node_key = if share.place.is_peer() { interest.node_key(share.place) } else { self.node_key };
-        Candidate { node_key, place: share.place, count: share.count, own: None, is_absent: share.is_absent }
+        let node_key =
+            if share.destination.is_peer() { interest.node_key(share.destination) } else { self.node_key };
+        Candidate {
+            node_key,
+            destination: share.destination,
+            count: share.count,
+            own: None,
+            is_absent: share.is_absent,
+        }
     }
 
     /// The members of the group with this key (`$share/<group>/<filter>` or `$queue/<filter>`).
@@ -74,14 +81,14 @@ impl Subscriptions {
     /// The members of a group on this node. An index counts through its shards in their order.
     pub(crate) fn group_here(&self, name: &str, filter: &str, interest: &Interest) -> GroupTargets {
         let mut found = self.members(name, filter, interest);
-        found.candidates.retain(|c| !c.place.is_peer());
+        found.candidates.retain(|c| !c.destination.is_peer());
         found
     }
 
     /// Looks up the targets of `topic`.
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
         targets.reset(topic, versions(self, interest));
-        let Targets { own, places, absent, groups, has_log, .. } = targets;
+        let Targets { own, destinations, absent, groups, has_log, .. } = targets;
         self.index.matches(topic, |_, targets| {
             for target in targets {
                 match target.group() {
@@ -96,24 +103,25 @@ impl Subscriptions {
         });
         let mut last = None;
         interest.matches(topic, |filter, share| match share.group {
-            _ if share.place == self.place => {}
-            None if share.place.is_log() => {
+            _ if share.destination == self.destination => {}
+            None if share.destination.is_log() => {
                 *has_log = true;
-                absent.retain(|place| *place != Place::LOG);
-                if !places.contains(&Place::LOG) {
-                    if share.place == Place::LOG { &mut *places } else { &mut *absent }.push(Place::LOG);
+                absent.retain(|destination| *destination != Destination::LOG);
+                if !destinations.contains(&Destination::LOG) {
+                    if share.destination == Destination::LOG { &mut *destinations } else { &mut *absent }
+                        .push(Destination::LOG);
                 }
             }
             None => {
-                let places = if share.is_absent { &mut *absent } else { &mut *places };
-                if !places.contains(&share.place) {
-                    places.push(share.place);
+                let destinations = if share.is_absent { &mut *absent } else { &mut *destinations };
+                if !destinations.contains(&share.destination) {
+                    destinations.push(share.destination);
                 }
             }
             Some(number) => {
-                *has_log |= share.place.is_log();
+                *has_log |= share.destination.is_log();
                 let name = interest.group(number);
-                // A group comes once for each place with members, one after the other. A group with members here has been added
+                // A group comes once for each destination with members, one after the other. A group with members here has been added
                 // above.
                 let is_known = last.replace(number) == Some(number);
                 if !is_known && self.groups.find(name, filter).is_none() {
@@ -121,7 +129,7 @@ impl Subscriptions {
                 }
             }
         });
-        places.sort_unstable();
+        destinations.sort_unstable();
     }
 }
 
@@ -171,15 +179,15 @@ impl SharedTargets {
         }
     }
 
-    /// The place of this node where a publisher on another node has its group member so far, if any member is still there.
-    pub(crate) fn sticky_place(&self, here: &GroupTargets, token: u64) -> Option<Candidate> {
+    /// The destination of this node where a publisher on another node has its group member so far, if any member is still there.
+    pub(crate) fn sticky_destination(&self, here: &GroupTargets, token: u64) -> Option<Candidate> {
         here.eligible_at(*self.sticky.get(&(token ^ here.key))?)
     }
 
-    pub(crate) fn remember_sticky(&mut self, here: &GroupTargets, token: u64, place: Place) {
+    pub(crate) fn remember_sticky(&mut self, here: &GroupTargets, token: u64, destination: Destination) {
         if self.sticky.len() >= STICKY_MAX {
             self.sticky.clear();
         }
-        self.sticky.insert(token ^ here.key, place);
+        self.sticky.insert(token ^ here.key, destination);
     }
 }

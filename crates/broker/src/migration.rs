@@ -10,7 +10,7 @@ use crate::effects::Effects;
 use crate::frame::{Publication, Reader, put_bytes, put_text};
 use crate::mailbox::{QueuedMessage, Replay};
 use crate::parcel::Parcel;
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::subscription::Options;
 
 const VERSION: u8 = 1;
@@ -258,7 +258,7 @@ impl SessionRequest {
     }
 
     /// Passes the request on to the node that has the session by now.
-    pub(crate) fn pass_on(self, owner: Place, client: &str, fx: &mut impl Effects) {
+    pub(crate) fn pass_on(self, owner: Destination, client: &str, fx: &mut impl Effects) {
         let key = fx.interest().node_key(self.from);
         let message = HandoffMessage::AskFor { key, discard: self.discard, stamp: self.stamp };
         fx.send_handoff(owner, client, &message.encode(client, self.request));

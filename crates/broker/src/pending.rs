@@ -39,7 +39,7 @@ pub(crate) struct ExclusiveSubscribe {
     pub(crate) serial: u64,
     pub(crate) packet_id: u16,
     pub(crate) codes: Vec<u8>,
-    /// Other places are being told of other filters of the packet.
+    /// Other destinations are being told of other filters of the packet.
     pub(crate) is_announced: bool,
     pub(crate) wanted: Vec<ExclusiveFilter>,
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::split_table::SplitTable;
 
 /// Client ids in [`Registry::end_older_later`]. Beyond that older sessions live until they expire.
@@ -27,9 +27,9 @@ pub enum Absence {
 pub struct Registry {
     hasher: FixedState,
     claims: SplitTable<Entry>,
-    masked: Vec<Place>,
-    /// The masked places that may still run.
-    out_of_reach: Vec<Place>,
+    masked: Vec<Destination>,
+    /// The masked destinations that may still run.
+    out_of_reach: Vec<Destination>,
     /// Client ids whose last session has ended on this shard while a node out of reach has an older one, with the claim of that
     /// last session.
     ended: HashMap<Arc<str>, Stamp, FixedState>,
@@ -37,7 +37,7 @@ pub struct Registry {
 
 struct Entry {
     client: Arc<str>,
-    place: Place,
+    destination: Destination,
     stamp: Stamp,
 }
 
@@ -54,35 +54,40 @@ impl Registry {
     }
 
     /// The peer has claimed the client id at `stamp`.
-    pub fn claim(&mut self, place: Place, client: &Arc<str>, stamp: Stamp) {
+    pub fn claim(&mut self, destination: Destination, client: &Arc<str>, stamp: Stamp) {
         let hash = self.hasher.hash_one(&**client);
-        if let Some(entry) =
-            self.claims.part_mut(hash).find_mut(hash, |e| e.place == place && *e.client == **client)
+        if let Some(entry) = self
+            .claims
+            .part_mut(hash)
+            .find_mut(hash, |e| e.destination == destination && *e.client == **client)
         {
             entry.stamp = stamp;
             return;
         }
         let hasher = &self.hasher;
-        let entry = Entry { client: Arc::clone(client), place, stamp };
+        let entry = Entry { client: Arc::clone(client), destination, stamp };
         self.claims.part_mut(hash).insert_unique(hash, entry, |e| hasher.hash_one(&*e.client));
     }
 
     /// The peer has released the client id. Returns the stamp of its claim.
-    pub fn release(&mut self, place: Place, client: &str) -> Option<Stamp> {
+    pub fn release(&mut self, destination: Destination, client: &str) -> Option<Stamp> {
         let hash = self.hasher.hash_one(client);
-        let found =
-            self.claims.part_mut(hash).find_entry(hash, |e| e.place == place && *e.client == *client).ok()?;
+        let found = self
+            .claims
+            .part_mut(hash)
+            .find_entry(hash, |e| e.destination == destination && *e.client == *client)
+            .ok()?;
         Some(found.remove().0.stamp)
     }
 
     /// The peer does not serve: its claims do not count.
-    pub fn mask(&mut self, place: Place, absence: Absence) {
-        if !self.masked.contains(&place) {
-            self.masked.push(place);
+    pub fn mask(&mut self, destination: Destination, absence: Absence) {
+        if !self.masked.contains(&destination) {
+            self.masked.push(destination);
         }
-        self.out_of_reach.retain(|p| *p != place);
+        self.out_of_reach.retain(|p| *p != destination);
         if absence == Absence::OutOfReach {
-            self.out_of_reach.push(place);
+            self.out_of_reach.push(destination);
         }
     }
 
@@ -92,39 +97,39 @@ impl Registry {
     }
 
     /// The peer can be reached again. Returns the client ids that it claims, sorted.
-    pub fn unmask(&mut self, place: Place) -> Vec<(Arc<str>, Stamp)> {
-        self.masked.retain(|p| *p != place);
-        self.out_of_reach.retain(|p| *p != place);
-        let of_place = self.claims.iter().filter(|e| e.place == place);
-        let mut back: Vec<_> = of_place.map(|e| (e.client.clone(), e.stamp)).collect();
+    pub fn unmask(&mut self, destination: Destination) -> Vec<(Arc<str>, Stamp)> {
+        self.masked.retain(|p| *p != destination);
+        self.out_of_reach.retain(|p| *p != destination);
+        let of_destination = self.claims.iter().filter(|e| e.destination == destination);
+        let mut back: Vec<_> = of_destination.map(|e| (e.client.clone(), e.stamp)).collect();
         back.sort();
         back
     }
 
     /// The peer has left the cluster: its claims are removed.
-    pub fn forget(&mut self, place: Place) {
-        self.claims.retain(|e| e.place != place);
-        self.masked.retain(|p| *p != place);
-        self.out_of_reach.retain(|p| *p != place);
+    pub fn forget(&mut self, destination: Destination) {
+        self.claims.retain(|e| e.destination != destination);
+        self.masked.retain(|p| *p != destination);
+        self.out_of_reach.retain(|p| *p != destination);
     }
 
     /// The reachable peer with the newest claim.
-    pub fn owner(&self, client: &str) -> Option<(Place, Stamp)> {
+    pub fn owner(&self, client: &str) -> Option<(Destination, Stamp)> {
         let hash = self.hasher.hash_one(client);
         let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
-        let newest = claims.filter(|e| !self.masked.contains(&e.place)).max_by_key(|e| e.stamp);
-        newest.map(|e| (e.place, e.stamp))
+        let newest = claims.filter(|e| !self.masked.contains(&e.destination)).max_by_key(|e| e.stamp);
+        newest.map(|e| (e.destination, e.stamp))
     }
 
     /// The reachable peers whose claims of the client id are older than `stamp`.
-    pub fn older(&self, client: &str, stamp: Stamp) -> Vec<Place> {
+    pub fn older(&self, client: &str, stamp: Stamp) -> Vec<Destination> {
         let hash = self.hasher.hash_one(client);
         let claims =
             self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client && e.stamp < stamp);
-        let mut places: Vec<Place> = claims.map(|e| e.place).collect();
-        places.retain(|place| !self.masked.contains(place));
-        places.sort_unstable();
-        places
+        let mut destinations: Vec<Destination> = claims.map(|e| e.destination).collect();
+        destinations.retain(|destination| !self.masked.contains(destination));
+        destinations.sort_unstable();
+        destinations
     }
 
     /// The last session of a client has ended here: an older session on a node out of reach shall end when that node is back.
@@ -148,10 +153,11 @@ impl Registry {
     }
 
     /// The peers out of reach whose claims of the client id are older than `stamp`.
-    pub(crate) fn left_behind(&self, client: &str, stamp: Stamp) -> Vec<Place> {
+    pub(crate) fn left_behind(&self, client: &str, stamp: Stamp) -> Vec<Destination> {
         let hash = self.hasher.hash_one(client);
         let claims = || self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
-        let has_older = |place: &Place| claims().any(|e| e.place == *place && e.stamp < stamp);
+        let has_older =
+            |destination: &Destination| claims().any(|e| e.destination == *destination && e.stamp < stamp);
         self.out_of_reach.iter().copied().filter(has_older).collect()
     }
 
@@ -163,7 +169,7 @@ impl Registry {
                 .claims
                 .part(hash)
                 .iter_hash(hash)
-                .any(|e| *e.client == *client && self.out_of_reach.contains(&e.place))
+                .any(|e| *e.client == *client && self.out_of_reach.contains(&e.destination))
     }
 }
 
@@ -174,7 +180,7 @@ mod tests {
     #[test]
     fn the_reachable_peer_with_the_newest_claim_is_the_owner() {
         let mut registry = Registry::new(1);
-        let (a, b) = (Place::peer(0), Place::peer(1));
+        let (a, b) = (Destination::peer(0), Destination::peer(1));
         let at = |time| Stamp { time, node: 0 };
         registry.claim(a, &"x".into(), at(1));
         registry.claim(b, &"x".into(), at(2));

@@ -67,7 +67,7 @@ use crate::permissions::Permissions;
 use crate::publication_marks::{MigrationDedup, PublicationMarks};
 use crate::registry::Registry;
 use crate::replicated::outbox::Outbox;
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::session_log::SessionLog;
 use crate::settings::Settings;
 use crate::stats::{Gauges, Stats};
@@ -81,8 +81,8 @@ const SEARCHES_A_TURN: usize = 8;
 
 /// The configuration of a shard.
 pub struct ShardConfig {
-    /// The shard's own place.
-    pub place: Place,
+    /// The shard's own destination.
+    pub destination: Destination,
     /// Identifies the node on every node, for the order of group members; not 0.
     pub node_key: u64,
     /// Different for each shard and each start.
@@ -101,7 +101,7 @@ pub struct Shard {
     targets: SharedTargets,
     group_backlog: GroupBacklog,
     /// Bytes that wait for each silent peer and that [`crate::holders`] does not know yet.
-    unreported_bytes: BTreeMap<Place, usize>,
+    unreported_bytes: BTreeMap<Destination, usize>,
     /// The node stops, so messages of groups prefer members on other nodes.
     is_stopping: bool,
     /// By slot, see [`Shard::spares_consumer`].
@@ -142,12 +142,12 @@ pub struct Input<'a> {
 impl Shard {
     /// A shard without clients.
     pub fn new(config: ShardConfig) -> Shard {
-        let ShardConfig { place, node_key, seed, settings, access } = config;
+        let ShardConfig { destination, node_key, seed, settings, access } = config;
         let mut rng = Rng::new(seed);
         Shard {
             permissions: Permissions::new(access, settings.acl_cache),
             clients: Directory::new(rng.next()),
-            subscriptions: Subscriptions::new(place, node_key, rng.next(), seed, (&settings).into()),
+            subscriptions: Subscriptions::new(destination, node_key, rng.next(), seed, (&settings).into()),
             targets: SharedTargets::new(),
             group_backlog: GroupBacklog::default(),
             unreported_bytes: BTreeMap::new(),
@@ -444,7 +444,7 @@ impl Shard {
         }
     }
 
-    /// Does `pending` once the places in `extent` know all routes of this shard.
+    /// Does `pending` once the destinations in `extent` know all routes of this shard.
     fn when_routes_in(&mut self, extent: Extent, pending: Pending, now: Now, fx: &mut impl Effects) {
         let ticket = self.pending.ticket();
         self.pending.insert(ticket, pending);

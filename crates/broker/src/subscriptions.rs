@@ -1,4 +1,4 @@
-//! The subscriptions of a shard's sessions: an index from filters to sessions and shared groups. Changes that other places
+//! The subscriptions of a shard's sessions: an index from filters to sessions and shared groups. Changes that other destinations
 //! have to know go out as [`InterestChange`]s.
 
 use std::collections::BTreeMap;
@@ -10,13 +10,13 @@ use crate::client::Client;
 use crate::effects::{Effects, InterestChange, Ticket};
 use crate::groups::{Group, GroupRules, Groups, shared_key};
 use crate::holders::{Holder, HolderChange, Lifetime};
-use crate::routes::{FilterId, GroupCount, Member, Place, Set, Table};
+use crate::routes::{Destination, FilterId, GroupCount, Member, Set, Table};
 use crate::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
 pub(crate) struct Subscriptions {
     /// This shard.
-    pub(crate) place: Place,
+    pub(crate) destination: Destination,
     /// See [`crate::ShardConfig::node_key`].
     pub(crate) node_key: u64,
     pub(crate) index: Table<Target>,
@@ -41,21 +41,21 @@ pub(crate) struct Subscriptions {
 pub(crate) struct Added {
     /// The session had no such subscription.
     pub(crate) is_new: bool,
-    /// Other places were told.
+    /// Other destinations were told.
     pub(crate) is_announced: bool,
 }
 
 impl Subscriptions {
     /// No subscriptions; `index_seed` decides how filters are hashed, `group_seed` how groups are.
     pub(crate) fn new(
-        place: Place,
+        destination: Destination,
         node_key: u64,
         index_seed: u64,
         group_seed: u64,
         rules: GroupRules,
     ) -> Subscriptions {
         Subscriptions {
-            place,
+            destination,
             node_key,
             index: Table::new(index_seed),
             groups: Groups::new(group_seed),
@@ -244,7 +244,7 @@ impl Subscriptions {
         }
     }
 
-    /// Tells the other places how many members a group has here.
+    /// Tells the other destinations how many members a group has here.
     fn announce_members(&mut self, number: u32, fx: &mut impl Effects) {
         self.groups_version += 1;
         if let Some(group) = self.groups.group(number) {
@@ -253,7 +253,7 @@ impl Subscriptions {
         }
     }
 
-    /// Everything that other places were told: plain filters, and groups with their members.
+    /// Everything that other destinations were told: plain filters, and groups with their members.
     pub(crate) fn announced(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         let has_plain = |targets: &[Target]| targets.iter().any(|t| t.group().is_none());
         let plain = self.index.iter().filter(|(_, _, targets)| has_plain(targets)).map(|(_, f, _)| f);

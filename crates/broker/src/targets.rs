@@ -1,8 +1,8 @@
-//! The targets of a topic, seen from one shard: its sessions, other places, and shared groups. Each publisher keeps the targets
+//! The targets of a topic, seen from one shard: its sessions, other destinations, and shared groups. Each publisher keeps the targets
 //! of its last topic. `lookup.rs` finds them.
 
 use crate::groups::{GroupTargets, Picks};
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::subscription::Target;
 
 /// Sessions, and groups, that a publisher remembers. If many clients publish to all the others, a list for each of them takes
@@ -17,10 +17,10 @@ pub(crate) struct Targets {
     versions: (u64, u64),
     /// Sessions of this shard.
     pub(crate) own: Vec<Target>,
-    /// Places with plain subscribers.
-    pub(crate) places: Vec<Place>,
-    /// Places out of reach with persistent sessions, for which acknowledged messages wait. Also the log, if it wants only those.
-    pub(crate) absent: Vec<Place>,
+    /// Destinations with plain subscribers.
+    pub(crate) destinations: Vec<Destination>,
+    /// Destinations out of reach with persistent sessions, for which acknowledged messages wait. Also the log, if it wants only those.
+    pub(crate) absent: Vec<Destination>,
     pub(crate) groups: Vec<GroupTargets>,
     /// Some target is the log.
     pub(crate) has_log: bool,
@@ -51,7 +51,7 @@ impl Targets {
         self.topic.clear();
         self.topic.push_str(topic);
         self.own.clear();
-        self.places.clear();
+        self.destinations.clear();
         self.absent.clear();
         self.groups.clear();
         self.is_any_twice = None;
@@ -74,18 +74,25 @@ impl Targets {
 
     /// True if the topic has no subscribers.
     pub(crate) fn is_empty(&self) -> bool {
-        self.own.is_empty() && self.places.is_empty() && self.groups.is_empty() && self.absent.is_empty()
+        self.own.is_empty()
+            && self.destinations.is_empty()
+            && self.groups.is_empty()
+            && self.absent.is_empty()
     }
 
     /// True if all subscribers are out of reach.
     pub(crate) fn are_only_absent(&self) -> bool {
         let is_absent = |group: &GroupTargets| group.candidates.iter().all(|c| c.is_absent);
-        self.own.is_empty() && self.places.is_empty() && self.groups.iter().all(is_absent)
+        self.own.is_empty() && self.destinations.is_empty() && self.groups.iter().all(is_absent)
     }
 
-    /// The places out of reach where an acknowledged message may have to wait.
-    pub(crate) fn out_of_reach(&self) -> impl Iterator<Item = Place> {
+    /// The destinations out of reach where an acknowledged message may have to wait.
+    pub(crate) fn out_of_reach(&self) -> impl Iterator<Item = Destination> {
         let of_groups = self.groups.iter().flat_map(|group| &group.candidates).filter(|c| c.is_absent);
-        self.absent.iter().copied().filter(|place| !place.is_log()).chain(of_groups.map(|c| c.place))
+        self.absent
+            .iter()
+            .copied()
+            .filter(|destination| !destination.is_log())
+            .chain(of_groups.map(|c| c.destination))
     }
 }

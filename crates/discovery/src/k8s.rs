@@ -14,9 +14,10 @@ use std::time::Duration;
 use reqwest::StatusCode;
 use serde_json::Value;
 
-use super::{DiscoveryHandle, http};
+use super::DiscoveryHandle;
 use config::value::without_login;
 use config::{AddressType, ClientTls};
+use net::http;
 
 /// Directory with the pod's credentials for the API server. Kubernetes renews the token in it from time to time.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";

@@ -8,13 +8,11 @@ mod datagram;
 mod dns;
 pub mod epmd;
 mod etcd;
-pub mod http;
 mod k8s;
 mod mcast;
 mod node;
 mod round;
 mod seeds;
-pub mod tls;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};

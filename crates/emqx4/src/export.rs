@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use login::{Account, AccountKind, Action, Ban, Kind, Restriction, Right, Role, is_name};
+use auth::{Account, AccountKind, Action, Ban, Kind, Restriction, Right, Role, is_name};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;

@@ -15,9 +15,9 @@ mod write;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use auth::passwords::{self, LegacyHash, legacy_hash};
+use auth::{Account, AccountKind, Action, Ban, Kind, Right, Role};
 use config::Secret;
-use login::passwords::{self, LegacyHash, legacy_hash};
-use login::{Account, AccountKind, Action, Ban, Kind, Right, Role};
 use mqtt::{Epoch, Message};
 use serde_json::{Value, json};
 
@@ -56,12 +56,12 @@ pub struct Record {
 }
 
 /// Holder, topic and action of a right. The holder `Kind::All` has an empty name.
-pub type RightKey = (Kind, String, String, Action, login::Restriction);
+pub type RightKey = (Kind, String, String, Action, auth::Restriction);
 
 /// A user of `emqx_auth_mnesia`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
-    /// Salt and hash, for [`login::passwords::legacy_hash`].
+    /// Salt and hash, for [`auth::passwords::legacy_hash`].
     pub secret: Vec<u8>,
     /// Milliseconds since 1970.
     pub created_at: u64,
@@ -147,8 +147,8 @@ impl Data {
         });
         let users = self.users.iter().map(move |((kind, name), user)| {
             let hash = legacy_hash(algorithm, &user.secret)?;
-            let user = login::User { hash, scram: None, created_at: user.created_at };
-            record("users", login::User::key(*kind, name), json!(user), user.created_at)
+            let user = auth::User { hash, scram: None, created_at: user.created_at };
+            record("users", auth::User::key(*kind, name), json!(user), user.created_at)
         });
         let rights = self.rights.iter().map(move |((kind, name, ..), right)| {
             record("rights", right.key(*kind, name), json!(right), right.created_at)

@@ -1,7 +1,7 @@
 //! The records of EMQ X 4.4 in its tables. Their definitions are in `include/` of its applications.
 
+use auth::{Account, AccountKind, Action, Ban, Kind, Right, Role, is_name};
 use config::erlang_term::Term;
-use login::{Account, AccountKind, Action, Ban, Kind, Right, Role, is_name};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
 
@@ -165,7 +165,7 @@ fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Optio
         _ => return None,
     };
     let topic = text(topic).filter(|topic| is_name(topic))?;
-    Some(Right { topic, action, allow, only: login::Restriction::default(), created_at: time(created_at)? })
+    Some(Right { topic, action, allow, only: auth::Restriction::default(), created_at: time(created_at)? })
 }
 
 /// `{banned, {Kind, Who}, By, Reason, At, Until}`, with an address as a tuple of numbers.

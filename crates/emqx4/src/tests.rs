@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use auth::{AccessStore, Action, Kind};
 use config::erlang_term::{Term, parse};
-use login::{AccessStore, Action, Kind};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, MessageRef, Properties, Property, QoS};
 use serde_json::json;
@@ -310,12 +310,12 @@ fn an_export_comes_back_as_it_was() {
     let disk = platform::disk::start(store.clone()).unwrap();
     let clock = Arc::new(platform::Clock::new(cluster::NodeId([1; 16])));
     let mut access = AccessStore::open(&store, disk.disk(), clock, |_| {}).unwrap();
-    let joe = login::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
+    let joe = auth::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
     let right = |topic: &str, created_at| Right {
         topic: topic.to_owned(),
         action: Action::Pub,
         allow: true,
-        only: login::Restriction::default(),
+        only: auth::Restriction::default(),
         created_at,
     };
     let ban = Ban { by: "by".to_owned(), reason: "\u{1}\"".to_owned(), at: 1, until: None };
@@ -329,7 +329,7 @@ fn an_export_comes_back_as_it_was() {
     };
     let night = Account { name: String::new(), expires_at: None, role: Role::Operator, ..viewer.clone() };
     let records = [
-        (login::User::key(Kind::Username, "joe"), json!(joe)),
+        (auth::User::key(Kind::Username, "joe"), json!(joe)),
         (right("new", 8).key(Kind::All, ""), json!(right("new", 8))),
         (right("old", 7).key(Kind::ClientId, "c"), json!(right("old", 7))),
         (Ban::key(Kind::PeerHost, "10.0.0.1"), json!(ban)),

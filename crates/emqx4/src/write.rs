@@ -3,9 +3,9 @@
 
 use std::io::{self, Write};
 
+use auth::{Account, AccountKind, Ban, Kind, Lists, Right, passwords};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
-use login::{Account, AccountKind, Ban, Kind, Lists, Right, passwords};
 use mqtt::Message;
 use serde_json::{Value, json};
 

@@ -18,11 +18,11 @@ use std::process::ExitCode;
 
 pub use texts::{ulimit_warning, without_effect};
 
-use crate::product::{PRODUCT, VERSION};
-use crate::ready::{Ready, StartError};
 use crate::run::Findings;
 use admin::ctl;
 use config::{Environment, Settings};
+use node::ready::{Ready, StartError};
+use platform::product::{PRODUCT, VERSION};
 
 /// The function that runs a node. It reports when the node is ready, and returns when the node has stopped.
 pub type Node = fn(Settings, Ready) -> Result<(), StartError>;

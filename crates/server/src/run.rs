@@ -15,38 +15,38 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use broker::routes::Place;
+use broker::routes::Destination;
 use broker::{ShardConfig, StoredSession};
 use tokio::sync::oneshot;
 use tokio::task::{self, spawn_local};
 
-use crate::control::{self, Control};
-use crate::crl;
-use crate::delayed;
-use crate::http_ports::HttpPorts;
-use crate::listeners::Listeners;
-use crate::log::NOTICE;
-use crate::ocsp;
-use crate::operator::{Operator, Phase};
-use crate::plugins::{Plugins, PluginsHandle};
-use crate::ready::{Ready, StartError};
-use crate::replica::{self, Host, ReplicaMessage, hand_over};
-use crate::service_manager;
-use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
-use crate::shard::{Shared, Unstarted};
 use crate::stop;
-use crate::sys;
-use crate::tls;
 use admin::api;
+use admin::http_ports::HttpPorts;
+use admin::operator::{Operator, Phase};
+use admin::plugins::{Plugins, PluginsHandle};
+use admin::sys;
+use auth::Authorizer;
 use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
-use login::Authorizer;
+use net::tls;
+use net::tls::ocsp;
+use node::control::{self, Control};
+use node::delayed;
+use node::listeners::Listeners;
+use node::listeners::crl;
+use node::ready::{Ready, StartError};
+use node::replica::{self, Host, ReplicaMessage, hand_over};
+use node::service_manager;
+use node::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
+use node::shard::{Shared, Unstarted};
 use platform::disk::DiskThread;
+use platform::log::NOTICE;
 use prepare::PreparedNode;
 
 pub use examine::{Findings, examine};
 pub use import::{Stored, import};
-pub(crate) use settings::broker_settings;
+use node::settings::broker_settings;
 
 /// Time for clients to take their last bytes when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(4);
@@ -148,41 +148,41 @@ impl RunningNode {
             Plugins { operator: operator.clone(), shared: shared.clone(), http_ports: http_ports.clone() };
         let mut background = vec![
             spawn_local(plugins.run(plugin_requests)),
-            spawn_local(crate::back_end_alarms::watch(shared.access_control.clone(), handle.clone())),
-            spawn_local(crate::push_gateway::run(operator.clone())),
+            spawn_local(observe::alarms::back_ends::watch(shared.access_control.clone(), handle.clone())),
+            spawn_local(admin::push_gateway::run(operator.clone())),
             spawn_local(sys::publish(operator.clone(), settings.broker.clone(), members_changed)),
             spawn_local(operator.clone().recreate_configured_users(is_alone)),
             spawn_local(operator.clone().keep_traces()),
             spawn_local(operator.clone().keep_measured()),
             spawn_local(operator.clone().copy_peer_hours()),
-            spawn_local(crate::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(crate::disk_alarms::watch(
+            spawn_local(node::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
+            spawn_local(observe::alarms::disk::watch(
                 store,
                 disk.disk(),
                 settings.node.data_dir.clone(),
                 handle.clone(),
             )),
-            spawn_local(crate::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
-            spawn_local(crate::connection_alarms::watch(
+            spawn_local(node::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
+            spawn_local(observe::alarms::connections::watch(
                 settings,
                 listeners.clone(),
                 shared.has_peers.clone(),
                 shards.clone(),
                 handle.clone(),
             )),
-            spawn_local(crate::host_alarms::watch(
+            spawn_local(observe::alarms::host::watch(
                 settings.host_alarms,
                 settings.node.data_dir.clone(),
                 handle.clone(),
             )),
-            spawn_local(crate::certificate_alarms::watch(operator.clone())),
+            spawn_local(admin::certificate_alarms::watch(operator.clone())),
         ];
         if let Some(schedule) = settings.backups {
             let transfer = operator.transfer.clone();
-            background.push(spawn_local(crate::backups::make(schedule, transfer, handle.clone())));
+            background.push(spawn_local(admin::backups::make(schedule, transfer, handle.clone())));
         }
         if let Some(receiver) = &settings.opentelemetry {
-            background.push(spawn_local(crate::opentelemetry::export(operator.clone(), receiver.clone())));
+            background.push(spawn_local(admin::opentelemetry::export(operator.clone(), receiver.clone())));
         }
         if std::process::id() == 1 {
             background.push(spawn_local(reaper::reap_orphans()));
@@ -237,7 +237,7 @@ impl RunningNode {
     async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
-        let unconfirmed = crate::downtime::unconfirmed(&settings.node.data_dir);
+        let unconfirmed = node::downtime::unconfirmed(&settings.node.data_dir);
         for mut session in sessions {
             session.discount(unconfirmed);
             let zone = settings.zones.get(session.zone()).or_else(|| settings.zones.get(""));
@@ -266,7 +266,7 @@ impl RunningNode {
             self.background.push(spawn_local(ocsp::refresh(how.clone())));
         }
         if self.shared.stores_sessions {
-            self.background.push(spawn_local(crate::downtime::note(settings.node.data_dir.clone())));
+            self.background.push(spawn_local(node::downtime::note(settings.node.data_dir.clone())));
         }
         listeners.open(&self.shards, ready);
         let opening = listeners.clone().open_when_free(self.shards.clone(), self.shared.control.clone());
@@ -297,7 +297,7 @@ impl RunningNode {
         ready.ready();
         tracing::info!(shards = self.shards.len(), "the node serves");
         // Most of it has only run for the start.
-        crate::host::release_code();
+        platform::host::release_code();
     }
 
     /// Stops the node: first discovery, then the clients, the cluster, and the disk last.
@@ -324,7 +324,7 @@ impl RunningNode {
         drain(&self.shards).await;
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
-        crate::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
+        node::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
         let has_heirs = self.shared.delayed.has_copies
             && self.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
         if !has_heirs && let count @ 1.. = self.shared.delayed.count() {
@@ -367,7 +367,7 @@ fn start_shards(
     let (mut threads, mut replica) = (Vec::new(), Some(replica));
     for (number, unstarted) in unstarted.into_iter().enumerate() {
         let config = ShardConfig {
-            place: Place::shard(number as u16),
+            destination: Destination::shard(number as u16),
             node_key,
             seed: u64::from_ne_bytes(platform::random::bytes()),
             settings: broker_settings(settings),

@@ -31,7 +31,7 @@ pub fn limit() -> io::Result<()> {
             "the node did not stop in time and is ended. Retained messages that were acknowledged, users and bans are on disk; \
              everything else that waited for the disk is lost"
         );
-        crate::log::end();
+        platform::log::end();
         std::process::exit(1);
     };
     std::thread::Builder::new().name("stop-limit".into()).spawn(limiting).map(drop)

@@ -9,7 +9,7 @@ use std::process::{Command, ExitCode, Output};
 use std::time::{Duration, Instant};
 
 use config::Settings;
-use server::ready::{Ready, StartError};
+use node::ready::{Ready, StartError};
 
 fn main() -> ExitCode {
     let program = std::env::current_exe().expect("a process knows its program");
@@ -68,7 +68,7 @@ fn node(settings: Settings, ready: Ready) -> Result<(), StartError> {
         return Err(StartError("port 4370 is in use".to_owned()));
     }
     if settings.node.short_name() == "fault" {
-        let _abort_on_panic = server::abort_on_panic::AbortOnPanic;
+        let _abort_on_panic = platform::abort_on_panic::AbortOnPanic;
         panic!("the panic of this test");
     }
     let runtime =
@@ -149,7 +149,7 @@ const CONF: &str =
     "node.name = emqx@127.0.0.1\nnode.cookie = secret\nnode.data_dir = data\nlog.level = info\n";
 
 fn a_node_starts_answers_and_stops() {
-    let version = server::product::VERSION;
+    let version = platform::product::VERSION;
     let install = Installation::new("", CONF);
     let refused = "Node 'emqx@127.0.0.1' not responding to pings.\n";
     assert_eq!(install.run(&["ping"]), (1, String::new(), refused.to_owned()));

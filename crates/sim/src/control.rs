@@ -8,7 +8,7 @@ use broker::exclusive::{Effect, Exclusive, RoundId};
 use broker::holders::Holders;
 use broker::registry::Absence;
 use broker::retained::Retained;
-use broker::routes::{Change, GroupCount, Interest, Place};
+use broker::routes::{Change, Destination, GroupCount, Interest};
 use cluster::replica::{Buckets, Clock, Origin};
 use cluster::{
     Cause, CommandId, DialId, DownReason, Effects, Event, Incarnation, LinkId, MapId, NodeId, NodeName,
@@ -49,18 +49,18 @@ pub type LanePosition = (usize, u16, u64);
 /// Messages of control to a shard, in order.
 #[derive(Debug)]
 pub enum ShardMessage {
-    Forward { from: Place, bytes: TracedBytes },
+    Forward { from: Destination, bytes: TracedBytes },
     RoutesIn(Ticket),
     Exclusive { ticket: Ticket, granted: Vec<bool> },
     ExclusiveEnded { ticket: Ticket, filter: String },
     Stored(Ticket),
-    Handoff { from: Place, bytes: TracedBytes },
-    PeerClaim { peer: Place, client: String, stamp: Stamp },
-    PeerRelease { peer: Place, client: String },
-    PeerMasked(Place, Absence),
-    PeerInterrupted(Place),
-    PeerUnmasked(Place, Incarnation),
-    PeerForgotten(Place),
+    Handoff { from: Destination, bytes: TracedBytes },
+    PeerClaim { peer: Destination, client: String, stamp: Stamp },
+    PeerRelease { peer: Destination, client: String },
+    PeerMasked(Destination, Absence),
+    PeerInterrupted(Destination),
+    PeerUnmasked(Destination, Incarnation),
+    PeerForgotten(Destination),
 }
 
 /// Effects of the cluster machine and of control that are queued but not yet executed.
@@ -245,10 +245,10 @@ impl Control {
     pub fn forget(&mut self, node: NodeId) {
         let Some(slot) = self.slots.remove(&node) else { return };
         self.serving.remove(&node);
-        self.interest.apply(&Change::Forget { place: Place::peer(slot) });
-        self.exclusive.forget(Place::peer(slot));
-        self.holders.forget(Place::peer(slot));
-        self.tell_shards(|| ShardMessage::PeerForgotten(Place::peer(slot)));
+        self.interest.apply(&Change::Forget { destination: Destination::peer(slot) });
+        self.exclusive.forget(Destination::peer(slot));
+        self.holders.forget(Destination::peer(slot));
+        self.tell_shards(|| ShardMessage::PeerForgotten(Destination::peer(slot)));
         self.peer_tables.retain(|(of, _), _| *of != node);
         self.unconfirmed.retain(|(of, _), _| *of != node);
     }
@@ -260,39 +260,43 @@ impl Control {
     }
 
     fn entry_changed(&mut self, node: NodeId, table: TableId, key: &[u8], value: Option<&[u8]>) {
-        let place = Place::peer(self.slot(node));
+        let destination = Destination::peer(self.slot(node));
         let text = String::from_utf8_lossy(key).into_owned();
         match table {
             ROUTES => {
                 let key: std::sync::Arc<str> = text.into();
                 self.interest.apply(&match value {
-                    Some(_) => Change::Add { place, filter: key.clone() },
-                    None => Change::Remove { place, filter: key.clone() },
+                    Some(_) => Change::Add { destination, filter: key.clone() },
+                    None => Change::Remove { destination, filter: key.clone() },
                 });
                 if value == Some(&[1]) {
-                    self.interest.apply(&Change::Persistent { place, key, on: true });
+                    self.interest.apply(&Change::Persistent { destination, key, on: true });
                 }
             }
             LASTING_GROUPS => {
-                self.interest.apply(&Change::Persistent { place, key: text.into(), on: value.is_some() });
+                self.interest.apply(&Change::Persistent {
+                    destination,
+                    key: text.into(),
+                    on: value.is_some(),
+                });
             }
             GROUPS => self.interest.apply(&Change::Members {
-                place,
+                destination,
                 key: text.into(),
                 count: value.map(GroupCount::from_bytes).unwrap_or_default(),
             }),
-            HOLDERS => self.holders.peer_entry(place, key, value, mqtt::Now(self.now.at)),
+            HOLDERS => self.holders.peer_entry(destination, key, value, mqtt::Now(self.now.at)),
             EXCLUSIVE => {
-                self.exclusive.peer_entry(place, &text.into(), value, &mut self.exclusive_effects);
+                self.exclusive.peer_entry(destination, &text.into(), value, &mut self.exclusive_effects);
             }
             _ => {
                 let shard = home_shard(&text, self.shards);
                 let message = match value.and_then(Stamp::decode) {
                     Some(stamp) => {
                         self.clock.observe(stamp, self.now);
-                        ShardMessage::PeerClaim { peer: place, client: text, stamp }
+                        ShardMessage::PeerClaim { peer: destination, client: text, stamp }
                     }
-                    None => ShardMessage::PeerRelease { peer: place, client: text },
+                    None => ShardMessage::PeerRelease { peer: destination, client: text },
                 };
                 self.effects.push(NodeEffect::ToShard(shard, message));
             }
@@ -351,8 +355,8 @@ impl Effects for Control {
         let keys = self.peer_tables.entry((node, table)).or_default().keys().cloned().collect();
         self.unconfirmed.insert((node, table), keys);
         if table == HOLDERS {
-            let place = Place::peer(self.slot(node));
-            self.holders.peer_reset(place);
+            let destination = Destination::peer(self.slot(node));
+            self.holders.peer_reset(destination);
         }
     }
 
@@ -362,40 +366,40 @@ impl Effects for Control {
             self.entry_changed(node, table, &key, None);
         }
         if table == HOLDERS {
-            let place = Place::peer(self.slot(node));
-            self.holders.peer_complete(place);
+            let destination = Destination::peer(self.slot(node));
+            self.holders.peer_complete(destination);
         }
     }
 
     fn node_down(&mut self, node: NodeId, how: DownReason) {
         let absence = if how == DownReason::Silent { Absence::OutOfReach } else { Absence::Ended };
         assert!(self.serving.remove(&node).is_some(), "only a node that serves is masked");
-        let place = Place::peer(self.slot(node));
+        let destination = Destination::peer(self.slot(node));
         self.interest.apply(&match absence {
-            Absence::OutOfReach => Change::OutOfReach { place },
-            Absence::Ended => Change::Mask { place },
+            Absence::OutOfReach => Change::OutOfReach { destination },
+            Absence::Ended => Change::Mask { destination },
         });
         if absence == Absence::OutOfReach {
             let tables =
                 [ROUTES, LASTING_GROUPS].into_iter().filter_map(|table| self.peer_tables.get(&(node, table)));
             let filters: Vec<_> =
                 tables.flatten().map(|(key, _)| String::from_utf8_lossy(key).into()).collect();
-            self.holders.peer_silent(place, filters.iter(), mqtt::Now(self.now.at));
+            self.holders.peer_silent(destination, filters.iter(), mqtt::Now(self.now.at));
         }
-        self.exclusive.mask(place);
-        self.tell_shards(|| ShardMessage::PeerMasked(place, absence));
+        self.exclusive.mask(destination);
+        self.tell_shards(|| ShardMessage::PeerMasked(destination, absence));
     }
 
     fn node_ended(&mut self, node: NodeId) {
-        let place = Place::peer(self.slot(node));
-        self.interest.apply(&Change::Mask { place });
-        self.holders.end_absence(place);
-        self.tell_shards(|| ShardMessage::PeerMasked(place, Absence::Ended));
+        let destination = Destination::peer(self.slot(node));
+        self.interest.apply(&Change::Mask { destination });
+        self.holders.end_absence(destination);
+        self.tell_shards(|| ShardMessage::PeerMasked(destination, Absence::Ended));
     }
 
     fn casts_lost(&mut self, node: NodeId) {
-        let place = Place::peer(self.slot(node));
-        self.tell_shards(|| ShardMessage::PeerInterrupted(place));
+        let destination = Destination::peer(self.slot(node));
+        self.tell_shards(|| ShardMessage::PeerInterrupted(destination));
     }
 
     fn node_up(&mut self, node: NodeId, incarnation: Incarnation) {
@@ -403,11 +407,11 @@ impl Effects for Control {
             self.serving.insert(node, incarnation).is_none(),
             "only a node that does not serve is unmasked"
         );
-        let place = Place::peer(self.slot(node));
-        self.interest.apply(&Change::Unmask { place });
-        self.holders.end_absence(place);
-        self.exclusive.unmask(place, &mut self.exclusive_effects);
-        self.tell_shards(|| ShardMessage::PeerUnmasked(place, incarnation));
+        let destination = Destination::peer(self.slot(node));
+        self.interest.apply(&Change::Unmask { destination });
+        self.holders.end_absence(destination);
+        self.exclusive.unmask(destination, &mut self.exclusive_effects);
+        self.tell_shards(|| ShardMessage::PeerUnmasked(destination, incarnation));
     }
 
     fn records(&mut self, map: MapId) -> Option<&mut dyn Records> {
@@ -415,7 +419,7 @@ impl Effects for Control {
     }
 
     fn cast(&mut self, from: NodeId, kind: u16, body: &[u8]) {
-        let from = Place::peer(self.slot(from));
+        let from = Destination::peer(self.slot(from));
         if kind == MOVES {
             self.holders.peer_moves(body);
         } else if kind == HANDOFF
@@ -443,9 +447,9 @@ impl Effects for Control {
     fn event(&mut self, event: Event) {
         match &event {
             Event::Up { id, name, .. } => {
-                let place = Place::peer(self.slot(*id));
-                self.interest.apply(&Change::NodeKey { place, key: node_key(name) });
-                self.holders.set_node_key(place, node_key(name));
+                let destination = Destination::peer(self.slot(*id));
+                self.interest.apply(&Change::NodeKey { destination, key: node_key(name) });
+                self.holders.set_node_key(destination, node_key(name));
             }
             Event::Left { id, .. } => self.forget(*id),
             Event::Repair { .. } => self.repairs += 1,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use broker::access::AllowAll;
 use broker::exclusive::RoundId;
-use broker::routes::Place;
+use broker::routes::Destination;
 use broker::{Settings, Shard, ShardConfig, StoredSessions};
 use cluster::{Identity, Incarnation, Node, NodeId, NodeName, Now, Setup, Stamp, TableId};
 use rand::RngExt;
@@ -92,15 +92,15 @@ impl Process {
             node.loaded(*stamp);
         }
         let workers = (0..shards).map(|n| {
-            let place = Place::shard(n as u16);
+            let destination = Destination::shard(n as u16);
             let shard = Shard::new(ShardConfig {
-                place,
+                destination,
                 node_key: node_key(name),
                 seed: rng.random(),
                 settings: Settings::default(),
                 access: Box::new(AllowAll),
             });
-            Worker { shard, io: ShardIo::new(place) }
+            Worker { shard, io: ShardIo::new(destination) }
         });
         let workers = workers.collect();
         let incarnation = node.identity().incarnation;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use broker::holders::HolderChange;
 use broker::retained::Search;
-use broker::routes::{GroupCount, Interest, Place};
+use broker::routes::{Destination, GroupCount, Interest};
 use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait};
 use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
 use cluster::{Incarnation, NodeId, Now, Origin, Records};
@@ -41,7 +41,7 @@ pub enum ControlMessage {
     Lasting { key: String, on: bool },
     Holders(HolderChange),
     Claim { client: String, stamp: Option<Stamp> },
-    Handoff { peer: Place, bytes: TracedBytes },
+    Handoff { peer: Destination, bytes: TracedBytes },
     SyncRoutes { extent: Extent, ticket: Ticket },
     AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
     GiveBack { filter: String, ticket: Ticket },
@@ -97,7 +97,7 @@ impl Sink for Frames {
 
 /// Sockets, lanes and outgoing messages of one shard.
 pub struct ShardIo {
-    pub place: Place,
+    pub destination: Destination,
     /// By connection number; free numbers are reused.
     pub sockets: Vec<Option<Socket>>,
     /// By the peer's slot.
@@ -114,9 +114,9 @@ pub struct ShardIo {
 }
 
 impl ShardIo {
-    pub fn new(place: Place) -> Self {
+    pub fn new(destination: Destination) -> Self {
         Self {
-            place,
+            destination,
             sockets: Vec::new(),
             lanes_out: BTreeMap::new(),
             lanes_in: BTreeMap::new(),
@@ -184,12 +184,12 @@ impl Effects for ShardEffects<'_> {
         self.io.socket(conn).paused = false;
     }
 
-    fn forward(&mut self, place: Place, frame: [&[u8]; 2]) {
-        if !place.is_peer() {
-            assert!(place != self.io.place, "a shard does not forward to itself");
-            return self.io.to_siblings.push((place.number(), frame.concat()));
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        if !destination.is_peer() {
+            assert!(destination != self.io.destination, "a shard does not forward to itself");
+            return self.io.to_siblings.push((destination.number(), frame.concat()));
         }
-        let Some(out) = self.io.lanes_out.get_mut(&place.number()) else { return self.io.refused += 1 };
+        let Some(out) = self.io.lanes_out.get_mut(&destination.number()) else { return self.io.refused += 1 };
         let length = frame[0].len() + frame[1].len();
         if !out.lane.has_room_for(length) && !self.control.serving.contains_key(&out.peer) {
             out.stream = None;
@@ -234,7 +234,7 @@ impl Effects for ShardEffects<'_> {
         self.control.clock.tick(self.node.identity().id, None, self.now)
     }
 
-    fn send_handoff(&mut self, peer: Place, client: &str, bytes: &[u8]) {
+    fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
         assert_eq!(broker::handoff_client_id(bytes), Some(client), "the bytes name the client");
         self.io.to_control.push(ControlMessage::Handoff { peer, bytes: TracedBytes(bytes.to_vec()) });
     }

@@ -239,8 +239,10 @@ fn routes(world: &World, host: usize, topic: &str) -> Vec<(NodeId, Incarnation)>
     if let Some(process) = &world.hosts[host].process {
         process.control.interest.matches(topic, |_, share| {
             if share.group.is_none()
-                && let Some(peer) =
-                    process.control.peer_in(share.place.number()).filter(|_| share.place.is_peer())
+                && let Some(peer) = process
+                    .control
+                    .peer_in(share.destination.number())
+                    .filter(|_| share.destination.is_peer())
             {
                 peers.extend(process.control.serving.get(&peer).map(|run| (peer, *run)));
             }

@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use auth::{Account, AccountKind, Role, passwords};
 use emqx4::lenient;
-use login::{Account, AccountKind, Role, passwords};
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};

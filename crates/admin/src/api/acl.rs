@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use login::{Action, Kind, Restriction, Right, is_name};
+use auth::{Action, Kind, Restriction, Right, is_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};

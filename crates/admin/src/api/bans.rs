@@ -3,8 +3,8 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use auth::Kind;
 use emqx4::lenient;
-use login::Kind;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

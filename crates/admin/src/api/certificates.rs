@@ -3,8 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
+pub use net::tls::installation::Certificate;
 
 use super::answer::Answer;
 use super::endpoint::{Endpoint, endpoint_table};
@@ -20,20 +19,6 @@ pub(super) fn endpoints<N: Certificates>() -> Vec<Endpoint<N>> {
 
 pub trait Certificates: Send + Sync + 'static {
     fn certificates(&self, scope: Scope) -> impl Future<Output = Result<Vec<Certificate>>> + Send;
-}
-
-/// A certificate in use. Times are milliseconds since 1970.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct Certificate {
-    /// `mqtt:ssl:external`, `https:management`, or `cluster` for connections between nodes.
-    pub listener: String,
-    pub file: String,
-    pub subject: String,
-    /// Host names and addresses that it is valid for.
-    pub names: Vec<String>,
-    pub issuer: String,
-    pub not_before: u64,
-    pub not_after: u64,
 }
 
 async fn certificates<N: Certificates>(node: Arc<N>, request: Request) -> Result<Answer> {

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+pub use node::status::{Denials, DeniedAction};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -12,7 +13,7 @@ use super::endpoint::{Endpoint, endpoint_table};
 use super::page::{Listing, Page};
 use super::refusal::{Refusal, Result};
 use super::request::{Request, Scope};
-use crate::format::local_time;
+use platform::format::local_time;
 
 pub(super) fn endpoints<N: Clients>() -> Vec<Endpoint<N>> {
     endpoint_table! {
@@ -134,28 +135,6 @@ pub struct ClientCounts {
     /// Missing if nothing was denied.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub acl_denied: Option<Denials>,
-}
-
-/// The publishes and subscriptions that the ACL has denied to a client since it connected.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct Denials {
-    pub publish: u64,
-    pub subscribe: u64,
-    pub last_action: DeniedAction,
-    /// The first 256 characters of the topic or filter.
-    pub last_topic: String,
-    pub last_qos: u8,
-    pub last_retain: bool,
-    /// Milliseconds since 1970.
-    pub last_at: u64,
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum DeniedAction {
-    #[default]
-    Publish,
-    Subscribe,
 }
 
 /// A client as JSON. Each instant appears twice: as text, like in 4.4, and exactly.

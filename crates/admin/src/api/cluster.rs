@@ -1,11 +1,11 @@
 //! Membership of the cluster, automatic discovery, and the examination of connections between nodes.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::future::Future;
 use std::sync::Arc;
 
 use discovery::DiscoveryAnswer;
+pub use node::status::ClusterStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -14,7 +14,7 @@ use super::endpoint::{Endpoint, endpoint_table};
 use super::health::{Health, Problem};
 use super::refusal::{Code, Refusal, Result};
 use super::request::Request;
-use crate::doctor::Finding;
+use node::doctor::Finding;
 
 pub(super) fn endpoints<N: Cluster + Health>() -> Vec<Endpoint<N>> {
     endpoint_table! {
@@ -66,15 +66,6 @@ pub struct ClusterReport {
     /// The most urgent first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<Problem>>,
-}
-
-/// The members of a cluster. Names are sorted by bytes.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
-pub struct ClusterStatus {
-    pub running_nodes: Vec<String>,
-    pub stopped_nodes: Vec<String>,
-    /// Digests by owner node and table. Once replication has caught up they are equal on all nodes.
-    pub digests: BTreeMap<String, BTreeMap<String, String>>,
 }
 
 /// The result of a join, a leave or a force-leave.
@@ -336,12 +327,14 @@ async fn doctor<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeMap;
+
     use discovery::DiscoveryCandidate;
     use serde_json::json;
 
     use super::*;
     use crate::api::fake::{FakeNode, check_endpoints};
-    use crate::doctor::Verdict;
+    use node::doctor::Verdict;
 
     fn status_of(node: &FakeNode) -> ClusterStatus {
         let digests = BTreeMap::from([("routes".into(), "00ff".into())]);

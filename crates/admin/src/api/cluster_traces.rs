@@ -6,7 +6,7 @@ use std::future::Future;
 use std::io;
 use std::sync::Arc;
 
-use login::ClusterTrace;
+use auth::ClusterTrace;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use super::endpoint::{Endpoint, endpoint_table};
 use super::openapi::Archive;
 use super::refusal::{Code, Refusal, Result};
 use super::request::{Request, SELF, Scope};
-use crate::format::{parse_rfc3339, rfc3339};
+use platform::format::{parse_rfc3339, rfc3339};
 
 /// Most traces at a time, the stopped ones included.
 const TRACES_MAX: usize = 30;

@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+pub use node::status::{ImportProgress, QueueStatus, ReplicaStatus, Role, StoredSessions};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,125 +53,6 @@ pub struct NodeDurable {
     pub node: String,
     #[serde(flatten)]
     pub sessions: StoredSessions,
-}
-
-/// Sessions on disk, and clients whose requests are acknowledged when they are there too.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct StoredSessions {
-    /// Some zone of the node stores its sessions: `mqtt.session_durability`.
-    pub enabled: bool,
-    /// Sessions that are on the disk of this node only.
-    pub sessions: u64,
-    /// Size of their log.
-    pub log_bytes: u64,
-    /// Clients that wait for the disk.
-    pub waiting: u64,
-    /// The longest wait, in milliseconds.
-    pub waiting_ms: u64,
-    /// Its copy of the sessions on a quorum of disks, if the cluster has those.
-    #[serde(default)]
-    pub replica: Option<ReplicaStatus>,
-}
-
-/// One node's copy of the replicated sessions, and their group as that node sees it.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ReplicaStatus {
-    pub role: Role,
-    /// Clients of this node can use the sessions.
-    pub has_quorum: bool,
-    pub leader: Option<String>,
-    pub voters: Vec<String>,
-    /// Voters that answer, whose disks work, and that are at most a second behind.
-    #[serde(default)]
-    pub copies: Vec<String>,
-    /// `mqtt.session_replicas`, or the number of members if that is less.
-    #[serde(default)]
-    pub copies_wanted: u64,
-    /// Persistent sessions of this node wait for a leader or for a copy.
-    #[serde(default)]
-    pub is_waiting: bool,
-    /// Nodes that do not answer.
-    pub unheard: Vec<String>,
-    /// Grows when nodes go on after the loss of a quorum. 0: the node has no copy yet.
-    pub generation: u32,
-    /// Grows with each election.
-    pub term: u64,
-    /// The last entry of the log that the node has applied, and the number of later ones.
-    pub applied: u64,
-    pub lag: u64,
-    /// Bytes that have come of a new copy, while one is under way.
-    pub snapshot_bytes: Option<u64>,
-    pub journal_bytes: u64,
-    pub is_disk_stuck: bool,
-    pub sessions: u64,
-    /// Messages that wait in the sessions or are not acknowledged.
-    pub queued: u64,
-    /// Messages that the full queues of absent clients have dropped while this process was the leader.
-    pub dropped: u64,
-    /// Size of the queued messages. A message counts for each queue that has it.
-    #[serde(default)]
-    pub queued_bytes: u64,
-    /// Up to ten queues with most bytes, the largest first. With many sessions the list is some seconds old.
-    #[serde(default)]
-    pub largest_queues: Vec<QueueStatus>,
-    /// The queue with the oldest message.
-    #[serde(default)]
-    pub oldest_queue: Option<QueueStatus>,
-    /// Queues that have reached 75 % of `max_mqueue_bytes`, or refuse publishers.
-    #[serde(default)]
-    pub queues_high: u64,
-    /// Free space on the disk of the journal, if it is known.
-    #[serde(default)]
-    pub disk_free_bytes: Option<u64>,
-    /// Size of the new copy that is under way, if it is known.
-    #[serde(default)]
-    pub snapshot_total_bytes: Option<u64>,
-    /// Size of a new copy for which the disk has no room.
-    #[serde(default)]
-    pub unfit_snapshot_bytes: Option<u64>,
-    /// The node adds the sessions that it had before a join or during a split.
-    #[serde(default)]
-    pub import: Option<ImportProgress>,
-    /// This node goes on without the other one of two: `mqtt.session_alone_after`.
-    #[serde(default)]
-    pub is_alone: bool,
-    /// A member runs an earlier release: limits in bytes, work queues, going on alone and surviving wills are off.
-    #[serde(default)]
-    pub has_old_rules: bool,
-}
-
-/// The queue of a replicated session or of a shared group.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct QueueStatus {
-    /// A client id, or the filter of a shared group.
-    pub name: String,
-    pub messages: u64,
-    pub bytes: u64,
-    /// `max_mqueue_bytes`; 0 is no limit.
-    pub bytes_max: u64,
-    /// When it is full, it refuses publishers and does not drop its oldest message: `mqueue_overflow`.
-    pub refuses: bool,
-    /// Age of its first message, in milliseconds.
-    pub age_ms: u64,
-}
-
-/// The progress of an import, in messages. Both numbers are 0 while the node reads its files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ImportProgress {
-    pub done: u64,
-    pub total: u64,
-}
-
-/// A learner has a copy but no vote. A waiting node has neither.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-#[schemars(rename = "ReplicaRole")]
-pub enum Role {
-    Leader,
-    Voter,
-    Learner,
-    #[default]
-    Waiting,
 }
 
 async fn durable_sessions<N: DurableSessions>(node: Arc<N>, _: Request) -> Result<Answer> {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use login::{Account, AccountKind};
+use auth::{Account, AccountKind};
 use parking_lot::Mutex;
 use serde_json::Value;
 

@@ -4,6 +4,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use axum::http::StatusCode;
+pub use node::status::Impact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -25,22 +26,6 @@ pub trait Health: Send + Sync + 'static {
 
     /// The problems of all members, the most urgent first. Takes up to a second.
     fn problems(&self) -> impl Future<Output = Vec<Problem>> + Send;
-}
-
-/// The effect of a problem, the mildest first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "snake_case")]
-pub enum Impact {
-    /// The node serves, but a member or a copy of the data is missing.
-    AtRisk,
-    /// The node serves, but has dropped or refused some messages or logins.
-    Loss,
-    /// The node lacks room for messages. It is ready unless another member does better.
-    RefusesMessages,
-    /// The node refuses new clients. It is ready unless another member does better.
-    RefusesClients,
-    /// The node lacks its cluster or a quorum, and is not ready.
-    Unavailable,
 }
 
 /// An active alarm that affects clients or data, or a member whose state is unknown.

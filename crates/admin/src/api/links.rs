@@ -3,6 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
+pub use node::status::{ClusterEvent, Link, LinkWord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -31,46 +32,6 @@ pub trait Links: Send + Sync + 'static {
 pub struct NodeLinks {
     pub node: String,
     pub links: Vec<Link>,
-}
-
-/// The connection of a node to another member.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct Link {
-    /// The other member.
-    pub node: String,
-    pub state: LinkWord,
-    /// Time of a question to the other node and its answer; `None` if there was no answer within a second.
-    pub round_trip_ms: Option<f64>,
-    /// Bytes and frames that the other node has not acknowledged.
-    pub waiting_bytes: u64,
-    pub waiting_frames: u64,
-    /// Beginning of the state, in milliseconds since 1970; `None` if it is older than the process.
-    pub since: Option<u64>,
-    /// A sentence about the fault.
-    pub error: Option<String>,
-}
-
-/// The state of a connection.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-#[serde(rename_all = "lowercase")]
-pub enum LinkWord {
-    Connected,
-    /// Nothing arrives, but the other node may still run.
-    Silent,
-    Down,
-}
-
-/// An event of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct ClusterEvent {
-    /// Milliseconds since 1970.
-    pub at: u64,
-    /// The node that the event is about.
-    pub node: String,
-    /// `joined`, `left`, `autocleaned`, `renamed`, `serves`, `stopped`, `silent`, `split` or `healed`.
-    pub event: String,
-    /// A sentence for people.
-    pub text: String,
 }
 
 async fn links<N: Links>(node: Arc<N>, _: Request) -> Result<Answer> {

@@ -220,7 +220,7 @@ async fn document<N: Node>(_: Arc<N>, request: Request) -> Result<Answer> {
     let is_here = |path| request.port.is_none_or(|kind| http::has_path(kind, path));
     let rows: Vec<_> = all_endpoints::<N>().into_iter().filter(|row| is_here(row.path)).collect();
     let mut document = describe(&rows);
-    if request.port == Some(login::AccountKind::User) {
+    if request.port == Some(auth::AccountKind::User) {
         document["paths"]["/api/v4/auth"] = login_operations();
     }
     Ok(Answer::Json(document.to_string().into_bytes()))
@@ -367,7 +367,7 @@ mod tests {
             let rows: Vec<_> = rows.filter(|row| http::has_path(kind, row.path)).collect();
             describe(&rows)["paths"].take()
         };
-        let (users, applications) = (paths(login::AccountKind::User), paths(login::AccountKind::Application));
+        let (users, applications) = (paths(auth::AccountKind::User), paths(auth::AccountKind::Application));
         assert!(users["/api/v4/apps"].is_object() && users["/status"].is_null());
         assert!(applications["/api/v4/apps"].is_null() && applications["/status"].is_object());
     }

@@ -1,7 +1,7 @@
 //! Commands about rights to publish and subscribe: `acl`.
 
+use auth::{Action, Restriction};
 use hyper::Method;
-use login::{Action, Restriction};
 use serde_json::{Value, json};
 
 use super::api_client::path_part;

@@ -10,7 +10,7 @@ use super::failure::Outcome;
 use super::term::plain;
 use crate::api::Done;
 use crate::api::alarms::{AlarmJson, NodeAlarms};
-use crate::format::local_time;
+use platform::format::local_time;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "alarms list" => list, "List the alarms that go on, on this node";

@@ -11,7 +11,7 @@ use super::failure::{Failure, Outcome};
 use super::term::plain;
 use super::users::change;
 use crate::api::bans::Banned;
-use crate::format::local_time;
+use platform::format::local_time;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "banned list" => list, "List the banned";

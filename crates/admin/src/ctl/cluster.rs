@@ -12,8 +12,8 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
 use super::term::{atom, cluster_status, plain};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan};
-use crate::doctor::{Finding, Verdict};
-use crate::format;
+use node::doctor::{Finding, Verdict};
+use platform::format;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster join <Node>" => join, "Join the cluster";

@@ -10,7 +10,7 @@ use super::failure::{Failure, Outcome};
 use super::term::plain;
 use crate::api::Gathered;
 use crate::api::durable::{Adoption, Founding, NodeDurable, QueueStatus, ReplicaStatus, Role};
-use crate::format::{size, uptime};
+use platform::format::{size, uptime};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";

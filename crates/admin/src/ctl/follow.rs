@@ -11,7 +11,7 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use crate::api::follow::{FollowedMessage, FollowedMessages, FollowedStep};
-use crate::format::local_time;
+use platform::format::local_time;
 
 /// Interval between two looks at the steps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);

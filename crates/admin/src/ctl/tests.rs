@@ -11,7 +11,7 @@ use super::{ControlledNode, commands, ping, run};
 use crate::api::SOCKET_NAME;
 use crate::api::clients::Client;
 use crate::api::fake::{FakeNode, Server, ServerThread, TempDir, check_reference_page, client};
-use crate::format::local_time;
+use platform::format::local_time;
 
 fn node_in(data_dir: &Path) -> ControlledNode {
     ControlledNode { data_dir: data_dir.to_owned(), name: "emqx@s1.emqx.io".into() }

@@ -10,7 +10,7 @@ use super::term::{atom, plain};
 use crate::api::Done;
 use crate::api::cluster_traces::ClusterTraceJson;
 use crate::api::traces::TraceJson;
-use crate::format::rfc3339;
+use platform::format::rfc3339;
 
 /// Duration of a trace on all nodes without an argument for it, in seconds.
 const SECONDS_DEFAULT: u64 = 900;

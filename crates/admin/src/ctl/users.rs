@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
+use auth::Kind;
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use config::text_file;
 use emqx4::Data;
 use hyper::Method;
-use login::Kind;
 use serde_json::{Value, json};
 
 use super::api_client::path_part;

@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
+use auth::{AccountKind, Role, passwords};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Request, State};
@@ -13,7 +14,6 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use base64::Engine;
-use login::{AccountKind, Role, passwords};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;

@@ -13,13 +13,13 @@ pub mod sessions;
 
 use std::sync::Arc;
 
+use auth::AccountKind;
 use axum::Router;
 use axum::extract::DefaultBodyLimit;
 use axum::http::StatusCode;
 use axum::middleware;
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use login::AccountKind;
 
 use crate::api::{self, Node};
 use door::Door;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use config::{ClientTls, Secret};
-use discovery::http::{self, Client};
+use net::http::{self, Client};
 use parking_lot::Mutex;
 use serde_json::Value;
 use tokio::task::JoinSet;

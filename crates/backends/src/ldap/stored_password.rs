@@ -1,9 +1,9 @@
 //! Password hashes of directories: `{SCHEME}` and a text in Base64 (RFC 2307).
 
+use auth::Fault;
+use auth::passwords::is_equal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use login::Fault;
-use login::passwords::is_equal;
 use md5::{Digest, Md5};
 use sha1::Sha1;
 use sha2::{Sha224, Sha256, Sha384, Sha512};

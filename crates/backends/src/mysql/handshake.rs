@@ -184,7 +184,7 @@ mod tests {
             ("caching_sha2_password", "746ebe205d56a0707acb3e796e834e0dd7b1d61743b26bd5202c7a623230c7c9"),
         ] {
             let proof = proof(method, "secret", &nonce, false).expect("a known method");
-            assert_eq!(login::passwords::hex(&proof), expected, "{method}");
+            assert_eq!(auth::passwords::hex(&proof), expected, "{method}");
         }
     }
 }

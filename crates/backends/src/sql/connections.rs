@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use login::Fault;
+use auth::Fault;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;

@@ -1,6 +1,6 @@
 //! Queries with placeholders for the names of a client.
 
-use login::ClientProfile;
+use auth::ClientProfile;
 
 /// A query for a database. The names of the client travel beside it, never in its text.
 #[derive(Debug, PartialEq, Eq)]

@@ -10,8 +10,8 @@ mod srv_record;
 
 use std::time::{Duration, Instant};
 
+use auth::BackEnd;
 use broker::access::Operation;
-use login::BackEnd;
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Document, doc};
 use process::{certificates, connections, openssl};

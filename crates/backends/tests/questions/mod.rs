@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
+use auth::{BackEnd, ClientProfile, Fault, LoginAnswer};
 use broker::access::{Operation, QoS, Verdict};
-use login::{BackEnd, ClientProfile, Fault, LoginAnswer};
 
 /// Returns the examples of a language in a section of `docs/guide/back-ends.md`.
 pub fn documented(section: &str, language: &str) -> String {

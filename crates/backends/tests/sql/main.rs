@@ -8,8 +8,8 @@ mod questions;
 mod mysql;
 mod pgsql;
 
+use auth::{BackEnd, ClientProfile};
 use broker::access::Operation;
-use login::{BackEnd, ClientProfile};
 use questions::{back_end, client, fault_of, is_expected, login, right};
 
 /// Checks the answer to a client with the password `p`. `queries`: `auth_query` and `super_query`.

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use auth::{BackEnd, Denial, Fault, Grant, LoginAnswer};
 use broker::access::{Operation, Verdict};
-use login::{BackEnd, Denial, Fault, Grant, LoginAnswer};
 
 use super::process::nginx;
 use super::process::{Process, certificates, free_port};
@@ -438,7 +438,7 @@ async fn the_status_decides_at_any_length() {
         );
         for _ in 0..2 {
             let answer = login(&*back_end).await;
-            assert!(!matches!(answer, Err(login::Fault::NoAnswer(_))), "{path}: {answer:?}");
+            assert!(!matches!(answer, Err(auth::Fault::NoAnswer(_))), "{path}: {answer:?}");
             assert_eq!(answer.ok(), expected, "{path}");
         }
         assert_eq!(back_end.right(&client(None), Operation::PUBLISH, "a").await, Ok(Some(verdict)), "{path}");

@@ -9,9 +9,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use backends::placeholders::subject;
 use base64::Engine;
 
+use auth::{BackEnd, ClientProfile, Denial, Grant, LoginAnswer};
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE, BASE64_URL_SAFE_NO_PAD};
 use broker::access::{Operation, Verdict};
-use login::{BackEnd, ClientProfile, Denial, Grant, LoginAnswer};
 use serde_json::{Value, json};
 
 use super::process::nginx;

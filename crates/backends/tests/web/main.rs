@@ -10,8 +10,8 @@ mod service;
 use std::path::Path;
 use std::sync::Arc;
 
+use auth::{BackEnd, ClientProfile};
 use config::Environment;
-use login::{BackEnd, ClientProfile};
 
 /// Opens the back end of a plugin with these lines in its file. `dir` is the directory of the installation.
 fn open(dir: &Path, plugin: &str, lines: &str) -> Result<Arc<dyn BackEnd>, String> {
@@ -23,7 +23,7 @@ fn open(dir: &Path, plugin: &str, lines: &str) -> Result<Arc<dyn BackEnd>, Strin
     write("etc/emqx.conf", "node.name = emqx@127.0.0.1\n");
     write("data/loaded_plugins", &format!("{{{plugin}, true}}.\n"));
     write(&format!("etc/plugins/{plugin}.conf"), lines);
-    discovery::tls::install_provider();
+    net::tls::files::install_provider();
     let settings = config::load(dir, &Environment::default()).map_err(|problems| problems.to_string())?;
     Ok(backends::open(&settings)?.remove(0))
 }

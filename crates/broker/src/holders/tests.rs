@@ -1,7 +1,7 @@
 use super::absence::AFTER_MOVE_BYTES;
 use super::*;
 
-const PEER: Place = Place::peer(0);
+const PEER: Destination = Destination::peer(0);
 const PEER_KEY: u64 = 7;
 
 /// The table of a node whose sessions have these lifetimes and filters.
@@ -44,7 +44,7 @@ fn silence(holders: &mut Holders, at: u64) {
 
 fn abandoned(holders: &mut Holders, at: u64) -> Vec<String> {
     let filter = |change| match change {
-        Change::Abandon { place: PEER, key } => key.to_string(),
+        Change::Abandon { destination: PEER, key } => key.to_string(),
         other => panic!("{other:?}"),
     };
     holders.take_abandoned(Now(at)).into_iter().map(filter).collect()

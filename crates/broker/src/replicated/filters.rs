@@ -9,13 +9,13 @@ use std::sync::Arc;
 use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
-use crate::routes::{GroupCount, Place, Table, shared};
+use crate::routes::{Destination, GroupCount, Table, shared};
 use crate::subscription::Target;
 
 /// A change of the routes to the log.
 #[derive(Debug)]
 pub(super) enum Route {
-    Plain { filter: Arc<str>, was: Option<Place>, is: Option<Place> },
+    Plain { filter: Arc<str>, was: Option<Destination>, is: Option<Destination> },
     Shared { key: Arc<str>, count: GroupCount },
 }
 
@@ -60,11 +60,11 @@ struct Demand {
 }
 
 impl Demand {
-    fn place(self) -> Option<Place> {
+    fn destination(self) -> Option<Destination> {
         if self.all > 0 {
-            Some(Place::LOG)
+            Some(Destination::LOG)
         } else {
-            (self.acknowledged > 0).then_some(Place::LOG_ACKNOWLEDGED)
+            (self.acknowledged > 0).then_some(Destination::LOG_ACKNOWLEDGED)
         }
     }
 }
@@ -181,13 +181,17 @@ impl Filters {
         }
         let [less, more] = [was, is].map(|side| side.map(|(by, s)| by.demand(s.options)).unwrap_or_default());
         let demand = &mut self.demands[id.0 as usize];
-        let was = demand.place();
+        let was = demand.destination();
         demand.acknowledged = demand.acknowledged + more.acknowledged - less.acknowledged;
         self.attached -= usize::from(demand.attached > 0);
         demand.attached = demand.attached + more.attached - less.attached;
         self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
-        (demand.place() != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is: demand.place() })
+        (demand.destination() != was).then(|| Route::Plain {
+            filter: Arc::clone(filter),
+            was,
+            is: demand.destination(),
+        })
     }
 
     fn change_member(&mut self, slot: u32, key: &Arc<str>, is: Subscribed<'_>) -> Route {
@@ -212,7 +216,7 @@ impl Filters {
         let mut all: VecDeque<Route> = groups.collect();
         for (id, text, _) in self.plain.iter() {
             let Some(filter) = self.plain.shared_filter(id).cloned() else { continue };
-            let route = Route::Plain { filter, was: None, is: self.demands[id.0 as usize].place() };
+            let route = Route::Plain { filter, was: None, is: self.demands[id.0 as usize].destination() };
             if text.starts_with('$') { all.push_front(route) } else { all.push_back(route) }
         }
         self.changes = Some(all);

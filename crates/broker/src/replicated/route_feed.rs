@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::filters::Route;
 use super::sessions::Sessions;
-use crate::routes::{Change, Place};
+use crate::routes::{Change, Destination};
 
 /// Routes that are handed over at a time. The control thread takes some milliseconds for them.
 const STEP: usize = 8_192;
@@ -34,7 +34,7 @@ pub(super) enum Source {
 
 /// The change by which all acknowledged messages go to the log.
 pub(super) fn take_all() -> Change {
-    Change::Add { place: Place::LOG_UNKNOWN, filter: "#".into() }
+    Change::Add { destination: Destination::LOG_UNKNOWN, filter: "#".into() }
 }
 
 impl RouteFeed {
@@ -46,7 +46,10 @@ impl RouteFeed {
         }
         let is_anew = sessions.filters.changes.is_none();
         if is_anew && source != Source::Busy {
-            changes.extend([Place::LOG, Place::LOG_ACKNOWLEDGED].map(|place| Change::Forget { place }));
+            changes.extend(
+                [Destination::LOG, Destination::LOG_ACKNOWLEDGED]
+                    .map(|destination| Change::Forget { destination }),
+            );
             sessions.filters.announce_all();
         }
         let is_complete = sessions.filters.changes.as_mut().is_some_and(|routes| {
@@ -59,7 +62,7 @@ impl RouteFeed {
         let takes_all =
             source != Source::Current || (!is_complete && (is_anew || self.takes_all == Some(true)));
         if self.takes_all.replace(takes_all) != Some(takes_all) {
-            let only_known = Change::Remove { place: Place::LOG_UNKNOWN, filter: "#".into() };
+            let only_known = Change::Remove { destination: Destination::LOG_UNKNOWN, filter: "#".into() };
             changes.push(if takes_all { take_all() } else { only_known });
         }
         let entry = if is_complete { sessions.counters.subscribed_in } else { self.in_force };
@@ -81,9 +84,11 @@ impl RouteFeed {
 fn translate(route: Route, into: &mut Vec<Change>) {
     match route {
         Route::Plain { filter, was, is } => {
-            into.extend(was.map(|place| Change::Remove { place, filter: Arc::clone(&filter) }));
-            into.extend(is.map(|place| Change::Add { place, filter }));
+            into.extend(was.map(|destination| Change::Remove { destination, filter: Arc::clone(&filter) }));
+            into.extend(is.map(|destination| Change::Add { destination, filter }));
         }
-        Route::Shared { key, count } => into.push(Change::Members { place: Place::LOG, key, count }),
+        Route::Shared { key, count } => {
+            into.push(Change::Members { destination: Destination::LOG, key, count })
+        }
     }
 }

@@ -1,6 +1,6 @@
-//! The places that want a topic; for shared groups also the number of members at each place. One thread writes the table, in two
+//! The destinations that want a topic; for shared groups also the number of members at each destination. One thread writes the table, in two
 //! copies that swap, and all shards of the node read it. It includes all shards of the node and all peers; a reader ignores its
-//! own place.
+//! own destination.
 
 use std::hash::BuildHasher;
 use std::num::NonZeroU32;
@@ -12,39 +12,39 @@ use slab::Slab;
 
 use super::set::Member;
 use super::table::{FilterId, Table};
-use super::{Place, shared};
+use super::{Destination, shared};
 
 /// A change of an [`Interest`]. The same changes in the same order make the same table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The place has subscribers of this plain filter.
-    Add { place: Place, filter: Arc<str> },
-    /// The place has no subscribers of this filter any more.
-    Remove { place: Place, filter: Arc<str> },
-    /// The place has this many members of a group. `key` is `$share/<group>/<filter>` or `$queue/<filter>`. A count without
+    /// The destination has subscribers of this plain filter.
+    Add { destination: Destination, filter: Arc<str> },
+    /// The destination has no subscribers of this filter any more.
+    Remove { destination: Destination, filter: Arc<str> },
+    /// The destination has this many members of a group. `key` is `$share/<group>/<filter>` or `$queue/<filter>`. A count without
     /// members removes the entry.
-    Members { place: Place, key: Arc<str>, count: GroupCount },
-    /// Whether persistent sessions of the place have subscribed this filter, plain or shared, with QoS 1 or 2. Comes after the
+    Members { destination: Destination, key: Arc<str>, count: GroupCount },
+    /// Whether persistent sessions of the destination have subscribed this filter, plain or shared, with QoS 1 or 2. Comes after the
     /// entry itself.
-    Persistent { place: Place, key: Arc<str>, on: bool },
-    /// The place does not serve: its entries are kept but do not match.
-    Mask { place: Place },
-    /// The place is out of reach and may still run. Its entries do not match, except [`Change::Persistent`] ones, which match as
+    Persistent { destination: Destination, key: Arc<str>, on: bool },
+    /// The destination does not serve: its entries are kept but do not match.
+    Mask { destination: Destination },
+    /// The destination is out of reach and may still run. Its entries do not match, except [`Change::Persistent`] ones, which match as
     /// absent.
-    OutOfReach { place: Place },
-    /// None of the persistent sessions with this plain or shared filter needs messages at the place out of reach any more. The entry
-    /// does not match until the place is back.
-    Abandon { place: Place, key: Arc<str> },
-    /// The place can be reached again.
-    Unmask { place: Place },
-    /// The place has left the cluster: its entries are removed. This takes a walk through the whole table.
-    Forget { place: Place },
-    /// The key of the place's node, which is the same on all nodes, so that all order the members of a group alike. Without it
-    /// the number of the place is used.
-    NodeKey { place: Place, key: u64 },
+    OutOfReach { destination: Destination },
+    /// None of the persistent sessions with this plain or shared filter needs messages at the destination out of reach any more. The entry
+    /// does not match until the destination is back.
+    Abandon { destination: Destination, key: Arc<str> },
+    /// The destination can be reached again.
+    Unmask { destination: Destination },
+    /// The destination has left the cluster: its entries are removed. This takes a walk through the whole table.
+    Forget { destination: Destination },
+    /// The key of the destination's node, which is the same on all nodes, so that all order the members of a group alike. Without it
+    /// the number of the destination is used.
+    NodeKey { destination: Destination, key: u64 },
 }
 
-/// Members of a shared group at one place.
+/// Members of a shared group at one destination.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupCount {
     /// All of them.
@@ -70,23 +70,23 @@ impl GroupCount {
     }
 }
 
-/// The subscribers of one filter at one place.
+/// The subscribers of one filter at one destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Share {
-    pub place: Place,
+    pub destination: Destination,
     /// The number of the group, see [`Interest::group`]; `None` for plain subscribers.
     pub group: Option<NonZeroU32>,
     /// The members of the group there.
     pub count: GroupCount,
-    /// The place is out of reach, and has persistent sessions for which acknowledged messages wait.
+    /// The destination is out of reach, and has persistent sessions for which acknowledged messages wait.
     pub is_absent: bool,
 }
 
-/// An entry of a filter: a place with plain subscribers, or a group with members at any places.
+/// An entry of a filter: a destination with plain subscribers, or a group with members at any destinations.
 #[derive(Clone, Copy, Debug)]
 enum Entry {
-    Place {
-        place: Place,
+    Destination {
+        destination: Destination,
         /// See [`Change::Persistent`].
         is_persistent: bool,
         /// The number of the absence in which the entry was abandoned; 0: none.
@@ -98,27 +98,27 @@ enum Entry {
 impl Member for Entry {
     fn key(&self) -> u64 {
         match self {
-            Entry::Place { place, .. } => key_of(*place),
+            Entry::Destination { destination, .. } => key_of(*destination),
             Entry::Group(number) => u64::from(number.get()) << 16,
         }
     }
 }
 
-/// The key of a place with plain subscribers.
-fn key_of(place: Place) -> u64 {
-    u64::from(place.0)
+/// The key of a destination with plain subscribers.
+fn key_of(destination: Destination) -> u64 {
+    u64::from(destination.0)
 }
 
-/// The places that want each filter.
+/// The destinations that want each filter.
 pub struct Interest {
     table: Table<Entry>,
     groups: Groups,
-    masked: Vec<Place>,
-    /// The masked places that may still run, each with the number of its absence.
-    out_of_reach: Vec<(Place, u32)>,
+    masked: Vec<Destination>,
+    /// The masked destinations that may still run, each with the number of its absence.
+    out_of_reach: Vec<(Destination, u32)>,
     /// The number of the latest absence.
     absences: u32,
-    node_keys: Vec<(Place, u64)>,
+    node_keys: Vec<(Destination, u64)>,
     version: u64,
 }
 
@@ -129,7 +129,7 @@ impl Interest {
             hasher: FixedState::with_seed(seed),
             groups: Slab::new(),
             numbers: HashTable::new(),
-            places: 0,
+            destinations: 0,
         };
         Interest {
             table: Table::new(seed),
@@ -146,49 +146,52 @@ impl Interest {
     pub fn apply(&mut self, change: &Change) {
         self.version += 1;
         match change {
-            Change::Add { place, filter } => {
-                let entry = Entry::Place { place: *place, is_persistent: false, abandoned_in: 0 };
+            Change::Add { destination, filter } => {
+                let entry =
+                    Entry::Destination { destination: *destination, is_persistent: false, abandoned_in: 0 };
                 self.table.insert(Arc::clone(filter), entry);
             }
-            Change::Remove { place, filter } => {
+            Change::Remove { destination, filter } => {
                 if let Some(id) = self.table.find(filter) {
-                    self.table.remove(id, key_of(*place));
+                    self.table.remove(id, key_of(*destination));
                 }
             }
-            Change::Persistent { place, key, on } => {
-                self.update(*place, key, |is_persistent, _| *is_persistent = *on)
+            Change::Persistent { destination, key, on } => {
+                self.update(*destination, key, |is_persistent, _| *is_persistent = *on)
             }
-            Change::Abandon { place, key } => {
-                if let Some(absence) = self.absence_of(*place) {
-                    self.update(*place, key, |_, abandoned_in| *abandoned_in = absence);
+            Change::Abandon { destination, key } => {
+                if let Some(absence) = self.absence_of(*destination) {
+                    self.update(*destination, key, |_, abandoned_in| *abandoned_in = absence);
                 }
             }
-            Change::Members { place, key, count } => self.set_members(*place, key, *count),
-            Change::Mask { place } | Change::OutOfReach { place } => {
-                if let Err(at) = self.masked.binary_search(place) {
-                    self.masked.insert(at, *place);
+            Change::Members { destination, key, count } => self.set_members(*destination, key, *count),
+            Change::Mask { destination } | Change::OutOfReach { destination } => {
+                if let Err(at) = self.masked.binary_search(destination) {
+                    self.masked.insert(at, *destination);
                 }
-                self.out_of_reach.retain(|(p, _)| p != place);
+                self.out_of_reach.retain(|(p, _)| p != destination);
                 if matches!(change, Change::OutOfReach { .. }) {
                     self.absences += 1;
-                    self.out_of_reach.push((*place, self.absences));
+                    self.out_of_reach.push((*destination, self.absences));
                 }
             }
-            Change::Unmask { place } => {
-                self.out_of_reach.retain(|(p, _)| p != place);
-                if let Ok(at) = self.masked.binary_search(place) {
+            Change::Unmask { destination } => {
+                self.out_of_reach.retain(|(p, _)| p != destination);
+                if let Ok(at) = self.masked.binary_search(destination) {
                     self.masked.remove(at);
                 }
             }
-            Change::Forget { place } => self.forget(*place),
-            Change::NodeKey { place, key } => match self.node_keys.binary_search_by_key(place, |k| k.0) {
-                Ok(at) => self.node_keys[at].1 = *key,
-                Err(at) => self.node_keys.insert(at, (*place, *key)),
-            },
+            Change::Forget { destination } => self.forget(*destination),
+            Change::NodeKey { destination, key } => {
+                match self.node_keys.binary_search_by_key(destination, |k| k.0) {
+                    Ok(at) => self.node_keys[at].1 = *key,
+                    Err(at) => self.node_keys.insert(at, (*destination, *key)),
+                }
+            }
         }
     }
 
-    /// Calls `sink` for each filter that matches the topic and each place that entries it, absent places included. The places of
+    /// Calls `sink` for each filter that matches the topic and each destination that entries it, absent destinations included. The destinations of
     /// one group come one after the other.
     pub fn matches(&self, topic: &str, mut sink: impl FnMut(&str, &Share)) {
         self.table.matches(topic, |id, entries| {
@@ -197,35 +200,37 @@ impl Interest {
         });
     }
 
-    /// The members of a group at each place.
+    /// The members of a group at each destination.
     pub fn of_group(&self, name: &str, filter: &str) -> impl Iterator<Item = Share> {
         let number = self.table.find(filter).and_then(|id| self.groups.find(name, id));
         number.into_iter().flat_map(|number| self.shares(Entry::Group(number)))
     }
 
     fn shares(&self, entry: Entry) -> impl Iterator<Item = Share> {
-        let share = |place, group, count| Share { place, group, count, is_absent: false };
+        let share = |destination, group, count| Share { destination, group, count, is_absent: false };
         let (plain, number) = match entry {
-            Entry::Place { place, is_persistent, abandoned_in } => {
-                (Some((share(place, None, GroupCount::default()), is_persistent, abandoned_in)), None)
+            Entry::Destination { destination, is_persistent, abandoned_in } => {
+                (Some((share(destination, None, GroupCount::default()), is_persistent, abandoned_in)), None)
             }
             Entry::Group(number) => (None, Some(number)),
         };
-        let places = number.and_then(|number| self.groups.get(number)).map_or(&[][..], |group| &group.places);
-        let of_group = places
+        let destinations =
+            number.and_then(|number| self.groups.get(number)).map_or(&[][..], |group| &group.destinations);
+        let of_group = destinations
             .iter()
-            .map(move |at| (share(at.place, number, at.count), at.is_persistent, at.abandoned_in));
+            .map(move |at| (share(at.destination, number, at.count), at.is_persistent, at.abandoned_in));
         plain.into_iter().chain(of_group).filter_map(move |(share, is_persistent, abandoned_in)| {
-            if !self.is_masked(share.place) {
+            if !self.is_masked(share.destination) {
                 return Some(share);
             }
-            let is_absent = is_persistent && self.absence_of(share.place).is_some_and(|n| n != abandoned_in);
+            let is_absent =
+                is_persistent && self.absence_of(share.destination).is_some_and(|n| n != abandoned_in);
             is_absent.then_some(Share { is_absent, ..share })
         })
     }
 
-    fn absence_of(&self, place: Place) -> Option<u32> {
-        self.out_of_reach.iter().find(|(p, _)| *p == place).map(|(_, absence)| *absence)
+    fn absence_of(&self, destination: Destination) -> Option<u32> {
+        self.out_of_reach.iter().find(|(p, _)| *p == destination).map(|(_, absence)| *absence)
     }
 
     /// The name of a group.
@@ -233,29 +238,29 @@ impl Interest {
         self.groups.get(number).map_or("", |group| &group.name)
     }
 
-    /// The key of the place's node, see [`Change::NodeKey`].
-    pub fn node_key(&self, place: Place) -> u64 {
-        let found = self.node_keys.binary_search_by_key(&place, |k| k.0);
-        found.map_or(u64::from(place.0), |at| self.node_keys[at].1)
+    /// The key of the destination's node, see [`Change::NodeKey`].
+    pub fn node_key(&self, destination: Destination) -> u64 {
+        let found = self.node_keys.binary_search_by_key(&destination, |k| k.0);
+        found.map_or(u64::from(destination.0), |at| self.node_keys[at].1)
     }
 
-    /// The place whose node has this key.
-    pub fn node_with(&self, key: u64) -> Option<Place> {
-        self.node_keys.iter().find(|(_, known)| *known == key).map(|(place, _)| *place)
+    /// The destination whose node has this key.
+    pub fn node_with(&self, key: u64) -> Option<Destination> {
+        self.node_keys.iter().find(|(_, known)| *known == key).map(|(destination, _)| *destination)
     }
 
-    /// True if a place is out of reach that may still run.
+    /// True if a destination is out of reach that may still run.
     #[inline]
     pub fn is_cut(&self) -> bool {
         !self.out_of_reach.is_empty()
     }
 
-    /// True if the place does not serve or cannot be reached.
-    pub fn is_masked(&self, place: Place) -> bool {
-        !self.masked.is_empty() && self.masked.binary_search(&place).is_ok()
+    /// True if the destination does not serve or cannot be reached.
+    pub fn is_masked(&self, destination: Destination) -> bool {
+        !self.masked.is_empty() && self.masked.binary_search(&destination).is_ok()
     }
 
-    /// All entries of reachable places, in an order that depends on the history.
+    /// All entries of reachable destinations, in an order that depends on the history.
     pub fn iter(&self) -> impl Iterator<Item = (&str, Share)> {
         let all = self
             .table
@@ -267,7 +272,7 @@ impl Interest {
 
     /// The number of entries, masked ones included.
     pub fn len(&self) -> usize {
-        self.table.members_len() - self.groups.groups.len() + self.groups.places
+        self.table.members_len() - self.groups.groups.len() + self.groups.destinations
     }
 
     /// True if there are no entries.
@@ -280,58 +285,60 @@ impl Interest {
         self.version
     }
 
-    fn set_members(&mut self, place: Place, key: &str, count: GroupCount) {
+    fn set_members(&mut self, destination: Destination, key: &str, count: GroupCount) {
         let Some((name, filter)) = shared(key) else { return };
         let known = self.table.find(filter).and_then(|id| self.groups.find(name, id));
         match known {
-            Some(number) if count.members == 0 => self.leave(number, place),
-            Some(number) => self.groups.set(number, place, count),
+            Some(number) if count.members == 0 => self.leave(number, destination),
+            Some(number) => self.groups.set(number, destination, count),
             None if count.members == 0 => {}
             None => {
                 let number = self.groups.next();
                 let filter = self.table.insert(filter, Entry::Group(number)).id;
                 self.groups.insert(name, filter);
-                self.groups.set(number, place, count);
+                self.groups.set(number, destination, count);
             }
         }
     }
 
     /// Changes whether the entry of a plain or shared filter is persistent, and the absence in which it was abandoned.
-    fn update(&mut self, place: Place, key: &str, change: impl FnOnce(&mut bool, &mut u32)) {
+    fn update(&mut self, destination: Destination, key: &str, change: impl FnOnce(&mut bool, &mut u32)) {
         let (name, filter) = shared(key).map_or((None, key), |(name, filter)| (Some(name), filter));
         let Some(id) = self.table.find(filter) else { return };
         if let Some(name) = name {
             let group = self.groups.find(name, id).and_then(|number| self.groups.get_mut(number));
-            if let Some(at) = group.and_then(|group| group.places.iter_mut().find(|at| at.place == place)) {
+            if let Some(at) =
+                group.and_then(|group| group.destinations.iter_mut().find(|at| at.destination == destination))
+            {
                 change(&mut at.is_persistent, &mut at.abandoned_in);
             }
-        } else if let Some(&Entry::Place { mut is_persistent, mut abandoned_in, .. }) =
-            self.table.member(id, key_of(place))
+        } else if let Some(&Entry::Destination { mut is_persistent, mut abandoned_in, .. }) =
+            self.table.member(id, key_of(destination))
         {
             change(&mut is_persistent, &mut abandoned_in);
-            self.table.insert(filter, Entry::Place { place, is_persistent, abandoned_in });
+            self.table.insert(filter, Entry::Destination { destination, is_persistent, abandoned_in });
         }
     }
 
-    /// Removes the members of a group at one place.
-    fn leave(&mut self, number: NonZeroU32, place: Place) {
-        if let Some(filter) = self.groups.leave(number, place) {
+    /// Removes the members of a group at one destination.
+    fn leave(&mut self, number: NonZeroU32, destination: Destination) {
+        if let Some(filter) = self.groups.leave(number, destination) {
             self.table.remove(filter, Entry::Group(number).key());
         }
     }
 
-    fn forget(&mut self, place: Place) {
-        let gone = key_of(place);
+    fn forget(&mut self, destination: Destination) {
+        let gone = key_of(destination);
         let all = self.table.iter().filter(|(_, _, entries)| entries.iter().any(|entry| entry.key() == gone));
         for id in all.map(|(id, ..)| id).collect::<Vec<_>>() {
             self.table.remove(id, gone);
         }
         for number in self.groups.numbers() {
-            self.leave(number, place);
+            self.leave(number, destination);
         }
-        self.masked.retain(|p| *p != place);
-        self.out_of_reach.retain(|(p, _)| *p != place);
-        self.node_keys.retain(|(p, _)| *p != place);
+        self.masked.retain(|p| *p != destination);
+        self.out_of_reach.retain(|(p, _)| *p != destination);
+        self.node_keys.retain(|(p, _)| *p != destination);
     }
 }
 
@@ -341,8 +348,8 @@ struct Groups {
     hasher: FixedState,
     groups: Slab<Group>,
     numbers: HashTable<NonZeroU32>,
-    /// The number of places with members, added up over all groups.
-    places: usize,
+    /// The number of destinations with members, added up over all groups.
+    destinations: usize,
 }
 
 fn numbered(at: usize) -> NonZeroU32 {
@@ -352,12 +359,12 @@ fn numbered(at: usize) -> NonZeroU32 {
 struct Group {
     name: Box<str>,
     filter: FilterId,
-    places: Vec<MembersAt>,
+    destinations: Vec<MembersAt>,
 }
 
-/// The members of a group at one place.
+/// The members of a group at one destination.
 struct MembersAt {
-    place: Place,
+    destination: Destination,
     count: GroupCount,
     /// See [`Change::Persistent`].
     is_persistent: bool,
@@ -392,7 +399,7 @@ impl Groups {
 
     fn insert(&mut self, name: &str, filter: FilterId) {
         let number = self.next();
-        self.groups.insert(Group { name: name.into(), filter, places: Vec::new() });
+        self.groups.insert(Group { name: name.into(), filter, destinations: Vec::new() });
         let (groups, hasher) = (&self.groups, &self.hasher);
         let rehash = |number: &NonZeroU32| {
             let group = &groups[number.get() as usize - 1];
@@ -401,24 +408,24 @@ impl Groups {
         self.numbers.insert_unique(hasher.hash_one((name, filter)), number, rehash);
     }
 
-    fn set(&mut self, number: NonZeroU32, place: Place, count: GroupCount) {
-        let places = &mut self.groups[number.get() as usize - 1].places;
-        match places.iter_mut().find(|at| at.place == place) {
+    fn set(&mut self, number: NonZeroU32, destination: Destination, count: GroupCount) {
+        let destinations = &mut self.groups[number.get() as usize - 1].destinations;
+        match destinations.iter_mut().find(|at| at.destination == destination) {
             Some(known) => known.count = count,
             None => {
-                places.push(MembersAt { place, count, is_persistent: false, abandoned_in: 0 });
-                self.places += 1;
+                destinations.push(MembersAt { destination, count, is_persistent: false, abandoned_in: 0 });
+                self.destinations += 1;
             }
         }
     }
 
-    /// Removes the members at one place. Returns the filter of the group if the group has no members left and is removed.
-    fn leave(&mut self, number: NonZeroU32, place: Place) -> Option<FilterId> {
+    /// Removes the members at one destination. Returns the filter of the group if the group has no members left and is removed.
+    fn leave(&mut self, number: NonZeroU32, destination: Destination) -> Option<FilterId> {
         let group = &mut self.groups[number.get() as usize - 1];
-        let at = group.places.iter().position(|at| at.place == place)?;
-        group.places.swap_remove(at);
-        self.places -= 1;
-        if !group.places.is_empty() {
+        let at = group.destinations.iter().position(|at| at.destination == destination)?;
+        group.destinations.swap_remove(at);
+        self.destinations -= 1;
+        if !group.destinations.is_empty() {
             return None;
         }
         let Group { name, filter, .. } = self.groups.remove(number.get() as usize - 1);
@@ -434,19 +441,19 @@ impl Groups {
 mod tests {
     use super::*;
 
-    fn add(place: Place, filter: &str) -> Change {
-        Change::Add { place, filter: filter.into() }
+    fn add(destination: Destination, filter: &str) -> Change {
+        Change::Add { destination, filter: filter.into() }
     }
 
-    fn members(place: Place, key: &str, members: u32) -> Change {
-        Change::Members { place, key: key.into(), count: GroupCount { members, online: members } }
+    fn members(destination: Destination, key: &str, members: u32) -> Change {
+        Change::Members { destination, key: key.into(), count: GroupCount { members, online: members } }
     }
 
-    fn places(interest: &Interest, topic: &str) -> Vec<(u16, String, u32)> {
+    fn destinations(interest: &Interest, topic: &str) -> Vec<(u16, String, u32)> {
         let mut found = Vec::new();
         interest.matches(topic, |_, s| {
             let group = s.group.map(|g| interest.group(g).to_owned()).unwrap_or_default();
-            found.push((s.place.0, group, s.count.members));
+            found.push((s.destination.0, group, s.count.members));
         });
         found.sort();
         found
@@ -455,69 +462,72 @@ mod tests {
     #[test]
     fn masking_a_place_hides_its_entries_and_unmasking_restores_them() {
         let mut interest = Interest::new(1);
-        let (a, b) = (Place(1), Place::peer(0));
+        let (a, b) = (Destination(1), Destination::peer(0));
         for change in [add(a, "t/+"), add(b, "t/#"), members(b, "$share/g/t/1", 3)] {
             interest.apply(&change);
         }
         let all = vec![(1, String::new(), 0), (256, String::new(), 0), (256, "g".to_owned(), 3)];
-        assert_eq!(places(&interest, "t/1"), all);
+        assert_eq!(destinations(&interest, "t/1"), all);
         let before = interest.version();
-        interest.apply(&Change::Mask { place: b });
-        assert_eq!(places(&interest, "t/1"), vec![(1, String::new(), 0)]);
-        interest.apply(&Change::Unmask { place: b });
-        assert_eq!(places(&interest, "t/1"), all);
+        interest.apply(&Change::Mask { destination: b });
+        assert_eq!(destinations(&interest, "t/1"), vec![(1, String::new(), 0)]);
+        interest.apply(&Change::Unmask { destination: b });
+        assert_eq!(destinations(&interest, "t/1"), all);
         assert!(interest.version() > before);
-        interest.apply(&Change::Forget { place: b });
-        assert_eq!((places(&interest, "t/1"), interest.len()), (vec![(1, String::new(), 0)], 1));
+        interest.apply(&Change::Forget { destination: b });
+        assert_eq!((destinations(&interest, "t/1"), interest.len()), (vec![(1, String::new(), 0)], 1));
         assert_eq!(interest.groups.groups.len(), 0);
     }
 
     #[test]
     fn filters_of_persistent_sessions_match_while_their_place_is_out_of_reach() {
         let mut interest = Interest::new(1);
-        let place = Place::peer(0);
+        let destination = Destination::peer(0);
         for change in [
-            add(place, "t/1"),
-            add(place, "t/+"),
-            members(place, "$share/g/t/1", 3),
-            members(place, "$queue/t/1", 1),
+            add(destination, "t/1"),
+            add(destination, "t/+"),
+            members(destination, "$share/g/t/1", 3),
+            members(destination, "$queue/t/1", 1),
         ] {
             interest.apply(&change);
         }
-        let persistent = |key: &str, on| Change::Persistent { place, key: key.into(), on };
+        let persistent = |key: &str, on| Change::Persistent { destination, key: key.into(), on };
         for key in ["t/+", "$share/g/t/1", "nobody/has/this", "$share/g/nor/this"] {
             interest.apply(&persistent(key, true));
         }
-        assert!(places(&interest, "t/1").len() == 4 && !interest.is_cut());
-        interest.apply(&Change::OutOfReach { place });
+        assert!(destinations(&interest, "t/1").len() == 4 && !interest.is_cut());
+        interest.apply(&Change::OutOfReach { destination });
         let absent = vec![(256, String::new(), 0), (256, "g".to_owned(), 3)];
-        assert_eq!((places(&interest, "t/1"), interest.is_cut(), interest.iter().count()), (absent, true, 0));
+        assert_eq!(
+            (destinations(&interest, "t/1"), interest.is_cut(), interest.iter().count()),
+            (absent, true, 0)
+        );
         interest.matches("t/1", |_, share| assert!(share.is_absent));
         for key in ["t/+", "$share/g/t/1", "t/1"] {
-            interest.apply(&Change::Abandon { place, key: key.into() });
+            interest.apply(&Change::Abandon { destination, key: key.into() });
         }
-        assert!(places(&interest, "t/1").is_empty());
-        interest.apply(&Change::Unmask { place });
-        interest.apply(&Change::OutOfReach { place });
-        assert_eq!(places(&interest, "t/1").len(), 2, "a route is abandoned for one absence");
+        assert!(destinations(&interest, "t/1").is_empty());
+        interest.apply(&Change::Unmask { destination });
+        interest.apply(&Change::OutOfReach { destination });
+        assert_eq!(destinations(&interest, "t/1").len(), 2, "a route is abandoned for one absence");
         assert_eq!(size_of::<Entry>(), 8);
         interest.apply(&persistent("t/+", false));
-        assert_eq!(places(&interest, "t/1").len(), 1);
-        interest.apply(&Change::Mask { place });
-        assert!(places(&interest, "t/1").is_empty() && !interest.is_cut());
-        interest.apply(&Change::Unmask { place });
-        assert_eq!(places(&interest, "t/1").len(), 4);
+        assert_eq!(destinations(&interest, "t/1").len(), 1);
+        interest.apply(&Change::Mask { destination });
+        assert!(destinations(&interest, "t/1").is_empty() && !interest.is_cut());
+        interest.apply(&Change::Unmask { destination });
+        assert_eq!(destinations(&interest, "t/1").len(), 4);
     }
 
     #[test]
     fn a_member_count_replaces_the_last_one_and_zero_removes_the_entry() {
         let mut interest = Interest::new(1);
-        interest.apply(&members(Place(0), "$queue/t", 2));
-        interest.apply(&members(Place(0), "$queue/t", 5));
-        assert_eq!(places(&interest, "t"), vec![(0, "$queue".to_owned(), 5)]);
-        interest.apply(&members(Place(0), "$queue/t", 0));
+        interest.apply(&members(Destination(0), "$queue/t", 2));
+        interest.apply(&members(Destination(0), "$queue/t", 5));
+        assert_eq!(destinations(&interest, "t"), vec![(0, "$queue".to_owned(), 5)]);
+        interest.apply(&members(Destination(0), "$queue/t", 0));
         assert!(interest.is_empty() && interest.groups.groups.is_empty());
-        interest.apply(&members(Place(0), "$queue/t", 0));
+        interest.apply(&members(Destination(0), "$queue/t", 0));
     }
 
     #[test]

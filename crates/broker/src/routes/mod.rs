@@ -1,5 +1,5 @@
 //! The index of topic filters. [`Table`] maps filters to sets; a shard keeps its own subscribers in one. [`Interest`] has the
-//! places that want a topic. This module knows neither sessions nor messages.
+//! destinations that want a topic. This module knows neither sessions nor messages.
 
 mod interest;
 mod set;
@@ -12,33 +12,33 @@ pub use table::{FilterId, Table};
 
 /// A shard of this node, or a peer node. The numbers are only valid on the node that assigns them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Place(pub u16);
+pub struct Destination(pub u16);
 
-impl Place {
+impl Destination {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
     /// The log of the replicated sessions. It counts as a peer: messages that were forwarded do not go there.
-    pub const LOG: Place = Place(u16::MAX);
+    pub const LOG: Destination = Destination(u16::MAX);
     /// The same for messages of QoS 1 and 2 only.
-    pub const LOG_ACKNOWLEDGED: Place = Place(u16::MAX - 1);
+    pub const LOG_ACKNOWLEDGED: Destination = Destination(u16::MAX - 1);
     /// The same for filters that stand in for unknown ones.
-    pub const LOG_UNKNOWN: Place = Place(u16::MAX - 2);
+    pub const LOG_UNKNOWN: Destination = Destination(u16::MAX - 2);
 
-    /// True for the three places of the log.
+    /// True for the three destinations of the log.
     pub fn is_log(self) -> bool {
-        self >= Place::LOG_UNKNOWN
+        self >= Destination::LOG_UNKNOWN
     }
 
     /// Shard `n` of this node. `n` is below 256.
-    pub const fn shard(n: u16) -> Place {
+    pub const fn shard(n: u16) -> Destination {
         debug_assert!(n < Self::PEERS, "a node has at most 256 shards");
-        Place(n)
+        Destination(n)
     }
 
     /// The peer in slot `n` of this node's list of peers.
-    pub const fn peer(n: u16) -> Place {
-        Place(Self::PEERS + n)
+    pub const fn peer(n: u16) -> Destination {
+        Destination(Self::PEERS + n)
     }
 
     /// True for a peer, false for a shard of this node.
@@ -76,8 +76,8 @@ mod tests {
     }
 
     #[test]
-    fn places_of_shards_and_peers_differ() {
-        assert!(!Place::shard(255).is_peer() && Place::peer(0).is_peer());
-        assert_eq!((Place::shard(3).number(), Place::peer(3).number()), (3, 3));
+    fn destinations_of_shards_and_peers_differ() {
+        assert!(!Destination::shard(255).is_peer() && Destination::peer(0).is_peer());
+        assert_eq!((Destination::shard(3).number(), Destination::peer(3).number()), (3, 3));
     }
 }

@@ -6,7 +6,7 @@ use super::Shard;
 use crate::client::Client;
 use crate::effects::Effects;
 use crate::holders::{Holder, HolderChange, Key, Move};
-use crate::routes::Place;
+use crate::routes::Destination;
 
 /// Bytes that wait for a silent peer before they are reported.
 const REPORTED_BYTES: usize = 64 << 10;
@@ -50,20 +50,25 @@ impl Shard {
     }
 
     fn report_key(&self, client: &Client, key: Key, ends_older: bool, fx: &mut impl Effects) {
-        for place in self.registry.left_behind(&client.id, client.stamp) {
-            let node_key = fx.interest().node_key(place);
+        for destination in self.registry.left_behind(&client.id, client.stamp) {
+            let node_key = fx.interest().node_key(destination);
             fx.holders_changed(HolderChange::Moved(Move { node_key, key, ends_older }));
         }
     }
 
     /// Counts a message that waits for a silent peer.
     #[cold]
-    pub(super) fn count_queued(&mut self, place: Place, message: &MessageRef<'_>, fx: &mut impl Effects) {
-        let bytes = self.unreported_bytes.entry(place).or_default();
+    pub(super) fn count_queued(
+        &mut self,
+        destination: Destination,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) {
+        let bytes = self.unreported_bytes.entry(destination).or_default();
         *bytes += message.topic.len() + message.properties.raw().len() + message.payload.len();
         *bytes += message.publisher.len() + crate::frame::HEAD_BYTES;
         if *bytes >= REPORTED_BYTES {
-            fx.holders_changed(HolderChange::Queued(place, std::mem::take(bytes)));
+            fx.holders_changed(HolderChange::Queued(destination, std::mem::take(bytes)));
         }
     }
 }

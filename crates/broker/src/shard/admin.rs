@@ -113,7 +113,7 @@ impl Shard {
         is_connected
     }
 
-    /// Everything that this shard has told other places by [`Effects::interest_changed`]: plain filters, and groups with their
+    /// Everything that this shard has told other destinations by [`Effects::interest_changed`]: plain filters, and groups with their
     /// members. For a driver that has to restore its tables.
     pub fn announced(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
         self.subscriptions.announced()

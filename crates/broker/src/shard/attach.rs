@@ -106,7 +106,7 @@ impl Shard {
         if let State::Attaching(attaching) = &mut self.clients[slot].state {
             attaching.serial = serial;
         }
-        Address { shard: self.subscriptions.place.number(), slot, serial }
+        Address { shard: self.subscriptions.destination.number(), slot, serial }
     }
 
     fn attach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {

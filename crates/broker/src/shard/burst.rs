@@ -12,7 +12,7 @@ use crate::access::Operation;
 use crate::client::State;
 use crate::effects::{Effects, Pressure};
 use crate::frame::{self, Frame, Head, Publication, Reach};
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::subscription::Target;
 use crate::targets::{RouteCache, Targets};
 
@@ -55,7 +55,7 @@ impl Shard {
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if is_answered && targets.has_log {
             count_max = count_max.min(self.room_in_log(slot, topic, targets));
-        } else if is_behind_others || (targets.has_log && targets.places.contains(&Place::LOG)) {
+        } else if is_behind_others || (targets.has_log && targets.destinations.contains(&Destination::LOG)) {
             return None;
         }
         if is_answered && targets.out_of_reach().next().is_some() {
@@ -120,17 +120,17 @@ impl Shard {
             }
             return recipients;
         }
-        recipients.count = targets.own.len() + targets.places.len();
+        recipients.count = targets.own.len() + targets.destinations.len();
         let publication = self.publications.next_run(count);
         self.deliver_burst(burst, (publication, first), Some(from), cache, targets, fx);
-        self.forward_burst(burst, (publication, first), &targets.places, fx);
+        self.forward_burst(burst, (publication, first), &targets.destinations, fx);
         recipients
     }
 
-    /// Takes a burst from another place. See [`Shard::forwarded`].
+    /// Takes a burst from another destination. See [`Shard::forwarded`].
     pub(super) fn burst_forwarded(
         &mut self,
-        from: Place,
+        from: Destination,
         frame: &Frame<'_>,
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
@@ -150,8 +150,13 @@ impl Shard {
         self.look_up(&mut routes.targets, message.topic, fx);
         self.deliver_burst(&burst, (first, message), None, &mut cache, &mut routes.targets, fx);
         if from.is_peer() {
-            let siblings: SmallVec<[Place; 8]> =
-                routes.targets.places.iter().copied().filter(|place| !place.is_peer()).collect();
+            let siblings: SmallVec<[Destination; 8]> = routes
+                .targets
+                .destinations
+                .iter()
+                .copied()
+                .filter(|destination| !destination.is_peer())
+                .collect();
             self.forward_burst(&burst, (first, message), &siblings, fx);
         }
         self.targets.relayed = Some(routes);
@@ -193,16 +198,16 @@ impl Shard {
         self.buffers.single = single;
     }
 
-    /// Sends a burst to other places, in one frame each.
+    /// Sends a burst to other destinations, in one frame each.
     fn forward_burst(
         &mut self,
         burst: &Burst<'_>,
         (publication, message): (Publication, &MessageRef<'_>),
-        places: &[Place],
+        destinations: &[Destination],
         fx: &mut impl Effects,
     ) {
-        let places = places.iter().filter(|place| !place.is_log());
-        if places.clone().next().is_none() {
+        let destinations = destinations.iter().filter(|destination| !destination.is_log());
+        if destinations.clone().next().is_none() {
             return;
         }
         let head = Head { publication, reach: Reach::Everyone, retained: None, is_burst: true };
@@ -211,11 +216,11 @@ impl Shard {
         // The payload is at the end of an encoded message, so the burst can follow the head.
         message.encode_head(&mut bytes);
         let packets = burst.write(message.topic, &mut bytes);
-        for place in places.clone() {
-            self.send_frame(*place, [&bytes, packets], fx);
+        for destination in destinations.clone() {
+            self.send_frame(*destination, [&bytes, packets], fx);
         }
         self.buffers.frame = bytes;
-        let peers = places.filter(|place| place.is_peer()).count();
+        let peers = destinations.filter(|destination| destination.is_peer()).count();
         self.stats.messages_forward += (peers * (burst.count() - 1)) as u64;
     }
 

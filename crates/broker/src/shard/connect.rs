@@ -80,8 +80,9 @@ impl Shard {
         let client = &mut self.clients[slot];
         let newer = self.registry.owner(&client.id).filter(|(_, claimed)| *claimed > client.stamp);
         // The other node may still wait for the session that is here.
-        let request =
-            newer.and_then(|(place, _)| client.arriving.as_mut()?.next.take_if(|next| next.from == place));
+        let request = newer.and_then(|(destination, _)| {
+            client.arriving.as_mut()?.next.take_if(|next| next.from == destination)
+        });
         if newer.is_some() && request.is_none() {
             return self.replace_outdated(slot, newcomer, now, fx);
         }

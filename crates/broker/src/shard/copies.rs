@@ -58,7 +58,8 @@ impl Shard {
                 unjudged.push(slot);
             } else if let Some(will) = self.will_for_log(slot, now) {
                 let (client, stamps) = (&self.clients[slot], &mut self.outbox.wills.stamps);
-                let renewed_by = stamps.contains_key(&slot).then_some(self.subscriptions.place.number());
+                let renewed_by =
+                    stamps.contains_key(&slot).then_some(self.subscriptions.destination.number());
                 let (id, stamp) = (&*client.id, *stamps.entry(slot).or_insert(client.stamp.time));
                 self.outbox.extension(&Extension::Will(WillRequest::Keep {
                     id,

@@ -1,4 +1,4 @@
-//! Dispatch: a message goes to sessions of this shard at once, to picked members of shared groups, and to other places in one
+//! Dispatch: a message goes to sessions of this shard at once, to picked members of shared groups, and to other destinations in one
 //! frame each.
 
 use cluster::Stamp;
@@ -12,16 +12,16 @@ use crate::client::{ConnId, State};
 use crate::effects::{Effects, Step};
 use crate::frame::{self, Head, Reach};
 use crate::groups::{GroupTargets, Pick, Publisher, choose};
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::targets::{RouteCache, Targets};
 
-/// Picks of group members at other places: the place, the position of the group, and the member.
-pub(super) type RemotePicks = SmallVec<[(Place, usize, Pick); 4]>;
+/// Picks of group members at other destinations: the destination, the position of the group, and the member.
+pub(super) type RemotePicks = SmallVec<[(Destination, usize, Pick); 4]>;
 
 /// The recipients of a message.
 #[derive(Default, PartialEq, Eq)]
 pub(super) struct Recipients {
-    /// Sessions of this shard, other places, and members of groups.
+    /// Sessions of this shard, other destinations, and members of groups.
     pub(super) count: usize,
     /// The client that has published the message subscribes it too. It gets it after the answer.
     pub(super) include_publisher: bool,
@@ -72,9 +72,9 @@ impl Shard {
         let targets = &routes.targets;
         let publication = self.publications.next();
         cache.expect_receivers(targets.own.len());
-        // Only acknowledged messages wait for places out of reach.
+        // Only acknowledged messages wait for destinations out of reach.
         let absent = if message.qos > QoS::AtMostOnce { targets.absent.len() } else { 0 };
-        let count = targets.own.len() + targets.places.len() + absent;
+        let count = targets.own.len() + targets.destinations.len() + absent;
         let mut recipients = Recipients { count, include_publisher: false };
         for target in &targets.own {
             if from.is_some_and(|slot| target.is_session(slot)) {
@@ -83,14 +83,14 @@ impl Shard {
                 self.deliver::<FOLLOWED>(*target, message, cache, publication, from, fx);
             }
         }
-        if !targets.places.is_empty() || !targets.groups.is_empty() || absent > 0 {
+        if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 {
             let head = Head { publication, reach: Reach::Everyone, retained, is_burst: false };
             recipients.count += self.dispatch_further::<FOLLOWED>(message, head, cache, routes, fx);
         }
         recipients
     }
 
-    /// Gives a message to one member of each shared group, and to other places. Returns how many members get it.
+    /// Gives a message to one member of each shared group, and to other destinations. Returns how many members get it.
     fn dispatch_further<const FOLLOWED: bool>(
         &mut self,
         message: &MessageRef<'_>,
@@ -99,7 +99,8 @@ impl Shard {
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> usize {
-        let RouteCache { targets: Targets { places, absent, groups, .. }, picks: last_picks, token } = routes;
+        let RouteCache { targets: Targets { destinations, absent, groups, .. }, picks: last_picks, token } =
+            routes;
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
             let publisher =
@@ -115,7 +116,7 @@ impl Shard {
                 && self.waits_for_group(group, &candidate, message, fx)
             {
                 if FOLLOWED {
-                    fx.step(Step::Forwarded { to: candidate.place, is_absent: candidate.is_absent });
+                    fx.step(Step::Forwarded { to: candidate.destination, is_absent: candidate.is_absent });
                 }
                 continue;
             }
@@ -123,26 +124,28 @@ impl Shard {
                 Some(own) => {
                     self.deliver_to_member::<FOLLOWED>(own, pick, Reach::Everyone, message, cache, fx)
                 }
-                None => picks.push((candidate.place, n, pick)),
+                None => picks.push((candidate.destination, n, pick)),
             }
         }
         if FOLLOWED {
             let absent = if message.qos == QoS::AtMostOnce { &[] } else { &**absent };
-            let all =
-                places.iter().map(|place| (*place, false)).chain(absent.iter().map(|place| (*place, true)));
-            for (to, is_absent) in all.chain(picks.iter().map(|(place, ..)| (*place, false))) {
+            let all = destinations
+                .iter()
+                .map(|destination| (*destination, false))
+                .chain(absent.iter().map(|destination| (*destination, true)));
+            for (to, is_absent) in all.chain(picks.iter().map(|(destination, ..)| (*destination, false))) {
                 if to.is_peer() {
                     fx.step(Step::Forwarded { to, is_absent });
                 }
             }
         }
         if absent.is_empty() || message.qos == QoS::AtMostOnce {
-            self.send_frames(message, head, places, groups, &picks, fx);
+            self.send_frames(message, head, destinations, groups, &picks, fx);
         } else {
-            let all: SmallVec<[Place; 8]> = places.iter().chain(&*absent).copied().collect();
+            let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
             self.send_frames(message, head, &all, groups, &picks, fx);
-            for place in absent.iter().filter(|place| !place.is_log()) {
-                self.count_queued(*place, message, fx);
+            for destination in absent.iter().filter(|destination| !destination.is_log()) {
+                self.count_queued(*destination, message, fx);
             }
         }
         members
@@ -155,66 +158,66 @@ impl Shard {
         Some([client.mount(), session.topic_of(publish)?].concat())
     }
 
-    /// The other places to which a message of this topic may be sent.
-    pub fn places_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Place; 8]> {
+    /// The other destinations to which a message of this topic may be sent.
+    pub fn destinations_of(&mut self, topic: &str, fx: &impl Effects) -> SmallVec<[Destination; 8]> {
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         self.look_up(&mut routes.targets, topic, fx);
-        let Targets { places, groups, .. } = &routes.targets;
-        let of_groups = groups.iter().flat_map(|group| &group.candidates).map(|member| member.place);
-        let all = places.iter().copied().chain(of_groups).collect();
+        let Targets { destinations, groups, .. } = &routes.targets;
+        let of_groups = groups.iter().flat_map(|group| &group.candidates).map(|member| member.destination);
+        let all = destinations.iter().copied().chain(of_groups).collect();
         self.targets.relayed = Some(routes);
         all
     }
 
-    /// Sends one frame to each place that has plain subscribers or picked members. Without picks all places get the same frame.
+    /// Sends one frame to each destination that has plain subscribers or picked members. Without picks all destinations get the same frame.
     pub(super) fn send_frames(
         &mut self,
         message: &MessageRef<'_>,
         head: Head,
-        places: &[Place],
+        destinations: &[Destination],
         groups: &[GroupTargets],
         picks: &RemotePicks,
         fx: &mut impl Effects,
     ) {
-        if places.is_empty() && picks.is_empty() {
+        if destinations.is_empty() && picks.is_empty() {
             return;
         }
         let mut bytes = std::mem::take(&mut self.buffers.frame);
         if picks.is_empty() {
             frame::begin(&mut bytes, head);
             message.encode_head(&mut bytes);
-            for place in places {
-                self.send_frame(*place, [&bytes, message.payload], fx);
+            for destination in destinations {
+                self.send_frame(*destination, [&bytes, message.payload], fx);
             }
             self.buffers.frame = bytes;
             return;
         }
-        // A place with a picked member may just have got a plain subscriber that is not known here yet. That one may have the
+        // A destination with a picked member may just have got a plain subscriber that is not known here yet. That one may have the
         // message too.
-        let mut all: SmallVec<[Place; 8]> = places.into();
-        for (place, ..) in picks {
-            if !all.contains(place) {
-                all.push(*place);
+        let mut all: SmallVec<[Destination; 8]> = destinations.into();
+        for (destination, ..) in picks {
+            if !all.contains(destination) {
+                all.push(*destination);
             }
         }
-        for place in all {
+        for destination in all {
             frame::begin(&mut bytes, head);
-            for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == place) {
+            for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == destination) {
                 frame::pick(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
             }
             message.encode_head(&mut bytes);
-            self.send_frame(place, [&bytes, message.payload], fx);
+            self.send_frame(destination, [&bytes, message.payload], fx);
         }
         self.buffers.frame = bytes;
     }
 
     #[inline(always)]
-    pub(super) fn send_frame(&mut self, place: Place, frame: [&[u8]; 2], fx: &mut impl Effects) {
-        if place == Place::LOG {
+    pub(super) fn send_frame(&mut self, destination: Destination, frame: [&[u8]; 2], fx: &mut impl Effects) {
+        if destination == Destination::LOG {
             return self.outbox.stage(frame);
         }
-        fx.forward(place, frame);
-        self.stats.messages_forward += u64::from(place.is_peer());
+        fx.forward(destination, frame);
+        self.stats.messages_forward += u64::from(destination.is_peer());
     }
 
     /// Makes `targets` those of `topic`, unless they still are.

@@ -245,7 +245,7 @@ impl Shard {
         }
     }
 
-    /// Removes a client and its subscriptions. Other places are told only of the subscriptions.
+    /// Removes a client and its subscriptions. Other destinations are told only of the subscriptions.
     pub(super) fn remove_client(&mut self, slot: u32, fx: &mut impl Effects) -> Client {
         let client = &mut self.clients[slot];
         if let Some(subscriptions) = client.subscriptions.take() {

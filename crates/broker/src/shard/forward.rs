@@ -1,4 +1,4 @@
-//! Messages from other places: a sibling shard or a peer node. They go to own sessions and, from a peer, to sibling shards, but
+//! Messages from other destinations: a sibling shard or a peer node. They go to own sessions and, from a peer, to sibling shards, but
 //! never to another node.
 
 use mqtt::message::EncodedMessage;
@@ -11,11 +11,11 @@ use super::dispatch::RemotePicks;
 use crate::effects::{Effects, Step};
 use crate::frame::{self, Frame, HOPS_MAX, Reach};
 use crate::groups::{Candidate, GroupTargets, Pick, nth_member, shared_key};
-use crate::routes::Place;
+use crate::routes::Destination;
 
 impl Shard {
-    /// Takes a frame that the place `from` has sent.
-    pub fn forwarded(&mut self, from: Place, bytes: &[u8], fx: &mut impl Effects) {
+    /// Takes a frame that the destination `from` has sent.
+    pub fn forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
         if fx.follows() {
             self.forwarded_as::<true>(from, bytes, fx);
         } else {
@@ -23,7 +23,7 @@ impl Shard {
         }
     }
 
-    fn forwarded_as<const FOLLOWED: bool>(&mut self, from: Place, bytes: &[u8], fx: &mut impl Effects) {
+    fn forwarded_as<const FOLLOWED: bool>(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
         let parsed = frame::parse(bytes)
             .and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
         let Some((frame, canonical)) = parsed else {
@@ -44,7 +44,7 @@ impl Shard {
         let mut cache = self.take_cache();
         let publication = frame.head.publication;
         self.publications.note(publication, fx.epoch().0 / 1000);
-        let mut siblings: SmallVec<[Place; 8]> = SmallVec::new();
+        let mut siblings: SmallVec<[Destination; 8]> = SmallVec::new();
         if frame.head.reach == Reach::Everyone {
             let mut routes = self.targets.relayed.take().unwrap_or_default();
             self.look_up(&mut routes.targets, message.topic, fx);
@@ -54,7 +54,7 @@ impl Shard {
                 cache.shared_message_from(&canonical);
             }
             if from.is_peer() {
-                siblings.extend(routes.targets.places.iter().copied().filter(|p| !p.is_peer()));
+                siblings.extend(routes.targets.destinations.iter().copied().filter(|p| !p.is_peer()));
                 // A client that gets this message must not get an older one for a new subscription [MQTT-4.6.0-6]. A message
                 // without subscribers here may come from a cluster that this node has just left.
                 if let Some(stamp) = frame.head.retained
@@ -77,11 +77,11 @@ impl Shard {
     /// Gives the message of a frame to the members of groups that were picked on this node, and to sibling shards.
     fn hand_on<const FOLLOWED: bool>(
         &mut self,
-        from: Place,
+        from: Destination,
         frame: &Frame<'_>,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
-        siblings: &[Place],
+        siblings: &[Destination],
         fx: &mut impl Effects,
     ) {
         let mut groups: Vec<GroupTargets> = Vec::new();
@@ -95,8 +95,8 @@ impl Shard {
                 let (key, message) = (shared_key(name, filter), message.to_message());
                 match hops.checked_sub(1) {
                     Some(hops_left) => self.give_to_another(&key, &message, hops_left, fx),
-                    // The places count on members that have just gone. In a moment they know better.
-                    None => self.keep_for_group(&key, self.subscriptions.place, message, fx),
+                    // The destinations count on members that have just gone. In a moment they know better.
+                    None => self.keep_for_group(&key, self.subscriptions.destination, message, fx),
                 }
                 continue;
             };
@@ -105,7 +105,7 @@ impl Shard {
                     self.deliver_to_member::<FOLLOWED>(group, pick, frame.head.reach, message, cache, fx)
                 }
                 None => {
-                    picks.push((candidate.place, groups.len(), pick));
+                    picks.push((candidate.destination, groups.len(), pick));
                     groups.push(here);
                 }
             }
@@ -113,9 +113,9 @@ impl Shard {
         self.send_frames(message, frame.head, siblings, &groups, &picks, fx);
     }
 
-    /// The shard that has the member which another place has picked, and the pick there. A sibling has picked within this shard
+    /// The shard that has the member which another destination has picked, and the pick there. A sibling has picked within this shard
     /// already. A peer counts through the shards of this node in their order.
-    fn resolve(&mut self, here: &GroupTargets, pick: Pick, from: Place) -> Option<(Candidate, Pick)> {
+    fn resolve(&mut self, here: &GroupTargets, pick: Pick, from: Destination) -> Option<(Candidate, Pick)> {
         if !from.is_peer() {
             return here.candidates.iter().find(|c| c.own.is_some()).map(|own| (*own, pick));
         }
@@ -126,11 +126,11 @@ impl Shard {
             }
             Pick::Sticky(token) => token,
         };
-        if let Some(candidate) = self.targets.sticky_place(here, token) {
+        if let Some(candidate) = self.targets.sticky_destination(here, token) {
             return Some((candidate, pick));
         }
         let (candidate, _) = nth_member(here.eligible(), |count| token % count)?;
-        self.targets.remember_sticky(here, token, candidate.place);
+        self.targets.remember_sticky(here, token, candidate.destination);
         Some((candidate, pick))
     }
 }

@@ -36,7 +36,7 @@ use crate::migration::{HandoffMessage, MovingSession};
 use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::pending::Pending;
 use crate::registry::Absence;
-use crate::routes::Place;
+use crate::routes::Destination;
 
 /// Milliseconds that a connection waits for its session from a peer.
 const FETCH_LIMIT_MS: u64 = 15_000;
@@ -72,7 +72,7 @@ impl Shard {
     /// Step 2, ask. A client with a clean start waits too: the old session has to end first.
     fn ask_for_session(
         &mut self,
-        from: Place,
+        from: Destination,
         newcomer: Newcomer,
         stamp: Stamp,
         now: Now,
@@ -145,7 +145,7 @@ impl Shard {
     }
 
     /// Takes bytes of [`Effects::send_handoff`] from a peer, for a client id whose home is this shard.
-    pub fn receive_handoff(&mut self, from: Place, bytes: &[u8], now: Now, fx: &mut impl Effects) {
+    pub fn receive_handoff(&mut self, from: Destination, bytes: &[u8], now: Now, fx: &mut impl Effects) {
         let Some((client, request, message)) = HandoffMessage::decode(bytes) else {
             self.stats.frames_bad += 1;
             return;
@@ -354,7 +354,7 @@ impl Shard {
     pub(super) fn session_given(
         &mut self,
         slot: u32,
-        from: Place,
+        from: Destination,
         request: u64,
         session: Option<&[u8]>,
         now: Now,
@@ -423,7 +423,7 @@ impl Shard {
     fn take_in(
         &mut self,
         slot: u32,
-        from: Place,
+        from: Destination,
         request: u64,
         session: MovingSession,
         waiting: Option<WaitingNewcomer>,
@@ -496,7 +496,14 @@ impl Shard {
 /// Step 6: the old node sends late messages and forgets the session.
 impl Shard {
     /// The new node has settled. Frames that were sent by the old routes are still accepted for a moment.
-    fn session_settled(&mut self, slot: u32, from: Place, request: u64, now: Now, fx: &mut impl Effects) {
+    fn session_settled(
+        &mut self,
+        slot: u32,
+        from: Destination,
+        request: u64,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let client = &mut self.clients[slot];
         let State::Leaving(leaving) = &mut client.state else { return };
         if (leaving.to, leaving.request) != (from, request) {
@@ -527,7 +534,7 @@ impl Shard {
         let client = &self.clients[slot];
         let State::Leaving(leaving) = &client.state else { return };
         let owner = self.registry.owner(&client.id);
-        if owner.is_some_and(|(place, stamp)| place == leaving.to && stamp > client.stamp) {
+        if owner.is_some_and(|(destination, stamp)| destination == leaving.to && stamp > client.stamp) {
             self.finish_leaving(slot, now, fx);
         } else {
             self.take_back(slot, None, now, fx);
@@ -559,7 +566,7 @@ impl Shard {
         }
     }
 
-    fn is_leaving_for(&self, slot: u32, to: Place, request: u64) -> bool {
+    fn is_leaving_for(&self, slot: u32, to: Destination, request: u64) -> bool {
         matches!(&self.clients[slot].state, State::Leaving(leaving) if (leaving.to, leaving.request) == (to, request))
     }
 

@@ -21,12 +21,18 @@ use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
 use crate::pending::Pending;
 use crate::registry::Absence;
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::subscription::Subscription;
 
 impl Shard {
     /// Asks another node for an older session of the client, if there is any. `done`: a node that has just given its session.
-    pub(super) fn merge_next(&mut self, slot: u32, done: Option<Place>, now: Now, fx: &mut impl Effects) {
+    pub(super) fn merge_next(
+        &mut self,
+        slot: u32,
+        done: Option<Destination>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let Some(client) = self.clients.get_mut(slot) else { return };
         let stamp = client.stamp;
         // The newest session asks the others.
@@ -35,11 +41,11 @@ impl Shard {
             return;
         }
         let older = self.registry.older(&client.id, stamp);
-        let mut older = older.into_iter().filter(|place| Some(*place) != done);
+        let mut older = older.into_iter().filter(|destination| Some(*destination) != done);
         if client.info.discards_older {
-            for place in older {
+            for destination in older {
                 let message = HandoffMessage::Ask { discard: true, stamp };
-                fx.send_handoff(place, &client.id, &message.encode(&client.id, self.rng.next()));
+                fx.send_handoff(destination, &client.id, &message.encode(&client.id, self.rng.next()));
             }
             return;
         }
@@ -63,7 +69,7 @@ impl Shard {
     pub(super) fn merge(
         &mut self,
         slot: u32,
-        from: Place,
+        from: Destination,
         request: u64,
         older: Option<&[u8]>,
         now: Now,

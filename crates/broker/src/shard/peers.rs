@@ -10,7 +10,7 @@ use crate::client::{ArrivingStep, LeavingStep, State};
 use crate::effects::{Cause, Effects};
 use crate::migration::HandoffMessage;
 use crate::registry::Absence;
-use crate::routes::Place;
+use crate::routes::Destination;
 
 /// Milliseconds that a released session is kept: the message that it has ended on the other node may be under way.
 const RELEASED_MS: u64 = 1_000;
@@ -21,7 +21,7 @@ impl Shard {
     /// A peer has claimed a client id whose home is this shard.
     pub fn peer_claim(
         &mut self,
-        peer: Place,
+        peer: Destination,
         client: &Arc<str>,
         stamp: Stamp,
         now: Now,
@@ -32,7 +32,7 @@ impl Shard {
     }
 
     /// A peer has released a client id.
-    pub fn peer_release(&mut self, peer: Place, client: &str, now: Now) {
+    pub fn peer_release(&mut self, peer: Destination, client: &str, now: Now) {
         let released = self.registry.release(peer, client);
         // The peer was given the session. It does without, or the session has ended there; in that case another message follows.
         if let Some(slot) = self.clients.find(client)
@@ -47,7 +47,7 @@ impl Shard {
 
     /// A peer had counted this node as down, though it was running: messages to it are lost. Requests without an answer are
     /// repeated; it does no harm if the peer has got them.
-    pub fn peer_interrupted(&mut self, peer: Place, fx: &mut impl Effects) {
+    pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
         for (_, client) in self.clients.iter() {
             if let State::Fetching(fetching) = &client.state
                 && fetching.from == peer
@@ -65,7 +65,7 @@ impl Shard {
     }
 
     /// A peer does not serve any more: its claims do not count, and handoffs with it end.
-    pub fn peer_masked(&mut self, peer: Place, absence: Absence, now: Now, fx: &mut impl Effects) {
+    pub fn peer_masked(&mut self, peer: Destination, absence: Absence, now: Now, fx: &mut impl Effects) {
         self.registry.mask(peer, absence);
         self.note_cut(now);
         for slot in self.clients.slots() {
@@ -96,7 +96,7 @@ impl Shard {
     }
 
     /// A peer can be reached again: its claims count. Sessions here give way to newer ones there.
-    pub fn peer_unmasked(&mut self, peer: Place, now: Now, fx: &mut impl Effects) {
+    pub fn peer_unmasked(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
         for (client, stamp) in self.registry.unmask(peer) {
             if let Some(ended) = self.registry.take_ended_since(&client, stamp) {
                 // The client's last session has ended here: the older one has to end too.
@@ -110,7 +110,7 @@ impl Shard {
     }
 
     /// A peer has left the cluster.
-    pub fn peer_forgotten(&mut self, peer: Place, now: Now, fx: &mut impl Effects) {
+    pub fn peer_forgotten(&mut self, peer: Destination, now: Now, fx: &mut impl Effects) {
         self.peer_masked(peer, Absence::Ended, now, fx);
         self.registry.forget(peer);
         self.unreported_bytes.remove(&peer);

@@ -12,7 +12,7 @@ use crate::effects::Effects;
 use crate::frame::{self, HOPS_MAX, Head, Reach};
 use crate::groups::{Candidate, GroupTargets, Publisher, choose, shared_key, tag_of};
 use crate::mailbox::QueuedMessage;
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::targets::Targets;
 
 impl Shard {
@@ -26,8 +26,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(mut group) = self.subscriptions.group(key, fx.interest()) else { return };
-        if self.is_stopping && group.candidates.iter().any(|c| c.place.is_peer()) {
-            group.candidates.retain(|c| c.place.is_peer());
+        if self.is_stopping && group.candidates.iter().any(|c| c.destination.is_peer()) {
+            group.candidates.retain(|c| c.destination.is_peer());
         }
         let view = message.view();
         let publisher =
@@ -37,7 +37,7 @@ impl Shard {
             return;
         };
         if candidate.is_absent {
-            return self.keep_for_group(key, candidate.place, message.clone(), fx);
+            return self.keep_for_group(key, candidate.destination, message.clone(), fx);
         }
         let publication = self.publications.next();
         match candidate.own {
@@ -47,7 +47,7 @@ impl Shard {
                 self.deliver_to_member::<true>(own, pick, Reach::Picks(hops_left), &view, &mut cache, fx);
             }
             None => {
-                let picks = RemotePicks::from_elem((candidate.place, 0, pick), 1);
+                let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
                 let head =
                     Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
                 self.send_frames(&view, head, &[], &[group], &picks, fx);
@@ -91,7 +91,7 @@ impl Shard {
 
     /// Gives the group messages of a session that stays on the disk of a stopping node to members on other nodes.
     pub(super) fn give_back_to_peers(&mut self, slot: u32, fx: &mut impl Effects) {
-        self.give_back_where(slot, |_| true, |member| member.place.is_peer() && !member.is_absent, fx);
+        self.give_back_where(slot, |_| true, |member| member.destination.is_peer() && !member.is_absent, fx);
     }
 
     /// Takes the messages with a tag that `is_given` selects out of a session, if their group has a member that `is_heir` selects.
@@ -126,7 +126,7 @@ impl Shard {
 
     /// Takes a frame that a lost peer has not acknowledged. Its QoS 1 message goes to other members of the groups that were picked
     /// there. The peer may have delivered it, so a message of another QoS must not.
-    pub fn frame_unacknowledged(&mut self, peer: Place, bytes: &[u8], fx: &mut impl Effects) {
+    pub fn frame_unacknowledged(&mut self, peer: Destination, bytes: &[u8], fx: &mut impl Effects) {
         let Some(frame) = frame::parse(bytes) else { return };
         let Ok(encoded) = EncodedMessage::check(frame.message) else { return };
         if encoded.message().qos == QoS::AtLeastOnce {
@@ -146,14 +146,14 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &mut impl Effects,
     ) -> bool {
-        let (key, place) = (shared_key(&group.name, &group.filter), member.place);
-        let is_behind = self.group_backlog.contains(&key) && !place.is_log();
+        let (key, destination) = (shared_key(&group.name, &group.filter), member.destination);
+        let is_behind = self.group_backlog.contains(&key) && !destination.is_log();
         let waits = message.qos > QoS::AtMostOnce && (member.is_absent || is_behind);
         if waits {
-            self.keep_for_group(&key, place, message.to_message(), fx);
+            self.keep_for_group(&key, destination, message.to_message(), fx);
         }
         if member.is_absent {
-            self.count_queued(place, message, fx);
+            self.count_queued(destination, message, fx);
         }
         waits
     }
@@ -162,16 +162,16 @@ impl Shard {
     pub(super) fn keep_for_group(
         &mut self,
         key: &str,
-        place: Place,
+        destination: Destination,
         message: Message,
         fx: &mut impl Effects,
     ) {
         if message.view().qos == QoS::AtMostOnce {
             return;
         }
-        self.group_backlog.push(key, place, message);
-        while let Some(place) = self.group_backlog.drop_excess(key) {
-            fx.dropped_for(place, DropReason::NodeQueueFull, 1);
+        self.group_backlog.push(key, destination, message);
+        while let Some(destination) = self.group_backlog.drop_excess(key) {
+            fx.dropped_for(destination, DropReason::NodeQueueFull, 1);
         }
     }
 
@@ -183,14 +183,15 @@ impl Shard {
             if !has_member && fx.interest().is_cut() {
                 continue;
             }
-            let Some((place, messages)) = self.group_backlog.take(&key, self.is_stopping || !has_member)
+            let Some((destination, messages)) =
+                self.group_backlog.take(&key, self.is_stopping || !has_member)
             else {
                 continue;
             };
             if has_member {
                 messages.iter().for_each(|message| self.give_to_another(&key, message, HOPS_MAX, fx));
-            } else if place.is_peer() {
-                fx.dropped_for(place, DropReason::NodeGone, messages.len() as u64);
+            } else if destination.is_peer() {
+                fx.dropped_for(destination, DropReason::NodeGone, messages.len() as u64);
             }
         }
     }

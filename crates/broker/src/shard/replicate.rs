@@ -18,7 +18,7 @@ use crate::replicated::notice::{Answer, Counted, Held, Notice};
 use crate::replicated::outbox::{Attachment, Then, Unopened, Wait};
 use crate::replicated::request::{self, Address, Change, Publisher};
 use crate::replicated::{Batch, Notices};
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::subscription::Subscription;
 use crate::targets::Targets;
 
@@ -26,7 +26,7 @@ use crate::targets::Targets;
 impl Shard {
     /// The requests of this turn, for [`crate::replicated::Replica::submit`].
     pub fn take_batch(&mut self, now: Now) -> Option<Batch> {
-        let batch = self.outbox.take_batch(self.subscriptions.place.number(), now);
+        let batch = self.outbox.take_batch(self.subscriptions.destination.number(), now);
         self.stats.messages_dropped += std::mem::take(&mut self.outbox.dropped);
         batch
     }
@@ -514,7 +514,7 @@ impl Shard {
         }
         self.buffers.encode_cache = Some(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {
-            if group.candidates.iter().all(|candidate| candidate.place != Place::LOG) {
+            if group.candidates.iter().all(|candidate| candidate.destination != Destination::LOG) {
                 self.give_to_another(&shared_key(&group.name, &group.filter), will, HOPS_MAX, fx);
             }
         }

@@ -59,7 +59,7 @@ impl Shard {
         let is_idle =
             self.outbox.fetches.errands.is_empty() && (last == next || self.outbox.is_confirmed(last));
         if is_idle && fx.pressure() == Pressure::None && matches!(self.idlest_member(key), Some((.., 0))) {
-            self.outbox.extension(&Extension::Yield(key, self.subscriptions.place.number()));
+            self.outbox.extension(&Extension::Yield(key, self.subscriptions.destination.number()));
             self.outbox.last_yield = next;
         }
     }

@@ -2,7 +2,7 @@
 //! input may cause a panic or unlimited memory. Malformed input ends the link with a reason, and clients still get whole packets.
 
 use broker::handoff_client_id;
-use broker::routes::{Change, GroupCount, Place};
+use broker::routes::{Change, Destination, GroupCount};
 use cluster::Now;
 use cluster::bus::lane::{KIND_MIN, Lane, LaneError, Limits, Sink};
 
@@ -12,8 +12,8 @@ use crate::real::Real;
 
 /// Small limits, so that frames can be too long.
 const LIMITS: Limits = Limits { buffer_bytes_max: 4096, frame_bytes_max: 2048 };
-const PEER: Place = Place::peer(0);
-const OTHER: Place = Place::peer(1);
+const PEER: Destination = Destination::peer(0);
+const OTHER: Destination = Destination::peer(1);
 const PERSISTENT: ConnectOptions = ConnectOptions {
     v5: true,
     clean: false,
@@ -79,12 +79,16 @@ fn stream_of(epoch: u64, frames: &[Vec<u8>]) -> Vec<u8> {
 fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
     let (mut here, mut there) = (Real::new(&Rules::default(), 1), Real::new(&Rules::default(), 2));
     for filter in ["t", "t/under"] {
-        here.machines[0].driver.interest.apply(&Change::Add { place: PEER, filter: filter.into() });
+        here.machines[0].driver.interest.apply(&Change::Add { destination: PEER, filter: filter.into() });
     }
     let count = GroupCount { members: 2, online: 2 };
-    here.machines[0].driver.interest.apply(&Change::Members { place: PEER, key: "$share/g/t".into(), count });
+    here.machines[0].driver.interest.apply(&Change::Members {
+        destination: PEER,
+        key: "$share/g/t".into(),
+        count,
+    });
     for node in [&mut here, &mut there] {
-        node.machines[0].driver.interest.apply(&Change::NodeKey { place: PEER, key: 7 });
+        node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
     }
     here.step(&Op::Connect { at: 0, id: "a", options: PERSISTENT }, "");
     here.step(
@@ -146,7 +150,7 @@ fn recorded() -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
 /// A node with a client of 5.0 and one of 3.1.1, which have subscribed all topics.
 fn node() -> Real {
     let mut node = Real::new(&Rules { queue_max: 5, ..Rules::default() }, 3);
-    node.machines[0].driver.interest.apply(&Change::NodeKey { place: PEER, key: 7 });
+    node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
     for (at, id, options) in
         [(0, "a", PERSISTENT), (1, "b", ConnectOptions { v5: false, expiry: 0, ..PERSISTENT })]
     {
@@ -169,7 +173,7 @@ fn node() -> Real {
 /// packets. With `ask`, another node asks for the session meanwhile, and the client connects again.
 fn must_fetch(whole: &[u8], kept: &[u8], options: ConnectOptions, ask: Option<&[u8]>) {
     let mut node = Real::new(&Rules { queue_max: 5, ..Rules::default() }, 4);
-    node.machines[0].driver.interest.apply(&Change::NodeKey { place: PEER, key: 7 });
+    node.machines[0].driver.interest.apply(&Change::NodeKey { destination: PEER, key: 7 });
     node.peer_claim(PEER, "a");
     let first = if ask.is_some() { PERSISTENT } else { options };
     node.step(&Op::Connect { at: 0, id: "a", options: first }, "");

@@ -72,7 +72,7 @@ fn run(rules: &Rules, ops: &[Op]) -> Result<(), String> {
         }
     }
     let is_alone = |m: &Machine| {
-        m.driver.handoffs.is_empty() && m.driver.frames.iter().all(|(place, _)| !place.is_peer())
+        m.driver.handoffs.is_empty() && m.driver.frames.iter().all(|(destination, _)| !destination.is_peer())
     };
     assert!(real.machines.iter().all(is_alone), "a single node sends nothing to peers");
     Ok(())

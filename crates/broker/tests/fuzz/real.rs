@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use broker::access::AllowAll;
 use broker::retained::Retained;
-use broker::routes::Place;
+use broker::routes::Destination;
 use broker::{ConnId, ConnInfo, Input, Settings, Shard, ShardConfig, Stamp, Zone};
 use config::DefaultPriority;
 use mqtt::codec::{PACKET_BYTES_MAX, frame};
@@ -75,7 +75,7 @@ impl Real {
         let node = Rc::new(RefCell::new(node));
         let machine = |n| Machine {
             shard: Shard::new(ShardConfig {
-                place: Place::shard(n as u16),
+                destination: Destination::shard(n as u16),
                 node_key: 1,
                 seed: seed + n as u64,
                 settings: Settings { shared_ack: rules.shared_ack, ..Settings::default() },
@@ -191,30 +191,30 @@ impl Real {
     /// Delivers the frames of one shard to the other. Returns false if there are none.
     fn hand(&mut self, from: usize) -> bool {
         let Some(machine) = self.machines.get_mut(from) else { return false };
-        let is_here = |(place, _): &mut (Place, Vec<u8>)| !place.is_peer();
+        let is_here = |(destination, _): &mut (Destination, Vec<u8>)| !destination.is_peer();
         let frames: Vec<_> = machine.driver.frames.extract_if(.., is_here).collect();
-        for (place, frame) in &frames {
-            let Machine { shard, driver } = &mut self.machines[usize::from(place.number())];
-            shard.forwarded(Place::shard(from as u16), frame, driver);
+        for (destination, frame) in &frames {
+            let Machine { shard, driver } = &mut self.machines[usize::from(destination.number())];
+            shard.forwarded(Destination::shard(from as u16), frame, driver);
         }
         !frames.is_empty()
     }
 
     /// Delivers a frame from a peer.
-    pub fn forwarded(&mut self, peer: Place, frame: &[u8]) {
+    pub fn forwarded(&mut self, peer: Destination, frame: &[u8]) {
         let Machine { shard, driver } = &mut self.machines[0];
         shard.forwarded(peer, frame, driver);
     }
 
     /// Delivers a handoff message from a peer.
-    pub fn receive_handoff(&mut self, peer: Place, bytes: &[u8]) {
+    pub fn receive_handoff(&mut self, peer: Destination, bytes: &[u8]) {
         let now = self.now();
         let Machine { shard, driver } = &mut self.machines[0];
         shard.receive_handoff(peer, bytes, now, driver);
     }
 
     /// A peer claims a client id.
-    pub fn peer_claim(&mut self, peer: Place, client: &str) {
+    pub fn peer_claim(&mut self, peer: Destination, client: &str) {
         let now = self.now();
         let Machine { shard, driver } = &mut self.machines[0];
         shard.peer_claim(peer, &client.into(), Stamp { time: 1, node: 1 }, now, driver);

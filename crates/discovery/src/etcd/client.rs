@@ -7,10 +7,10 @@ use prost::Message;
 use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
-use super::super::http;
 use super::grpc::{self, Failure};
 use super::messages::{Empty, Login, Range, Token};
 use config::{ClientTls, Secret};
+use net::http;
 
 /// Time limit for a request to one server, with the connection. The next server is asked after it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);

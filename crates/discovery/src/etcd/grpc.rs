@@ -13,8 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use super::super::http;
 use config::ClientTls;
+use net::http;
 
 /// Default port of etcd.
 const PORT: u16 = 2379;

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use admin::format;
+use platform::format;
 
 /// Room for the directories and first files of a node, with a margin, in bytes.
 const START_BYTES: u64 = 4 << 20;

@@ -89,7 +89,7 @@ fn launch(install: &Install, settings: &Settings) -> Result<String, String> {
         std::env::current_exe().map_err(|error| format!("This program cannot be found: {error}"))?;
     let stderr = match open_stderr(&settings.log.dir) {
         Ok(file) => Stdio::from(file),
-        Err(error) if crate::log::is_disk_full(&error) => {
+        Err(error) if platform::log::is_disk_full(&error) => {
             super::warn(&format!("WARNING: the log is lost until its disk has room: {error}"));
             Stdio::null()
         }
@@ -137,7 +137,7 @@ fn stderr_path(log_dir: &Path) -> PathBuf {
 }
 
 fn open_stderr(log_dir: &Path) -> io::Result<File> {
-    crate::log::make_dir(log_dir)?;
+    platform::log::make_dir(log_dir)?;
     let path = stderr_path(log_dir);
     let open = OpenOptions::new().create(true).append(true).open(&path);
     open.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
@@ -230,7 +230,7 @@ fn prepare_and_run(
 ) -> Result<(), StartError> {
     std::env::set_current_dir(&install.root)
         .map_err(|error| StartError(format!("{}: {error}", install.root.display())))?;
-    crate::host::reserve_descriptors(raise_open_files());
+    platform::host::reserve_descriptors(raise_open_files());
     let data_dir = &settings.node.data_dir;
     let unusable = |error: io::Error| {
         StartError(format!("The data directory {} cannot be used: {error}", data_dir.display()))
@@ -246,9 +246,9 @@ fn prepare_and_run(
         Err(LockError::Io(error)) => return Err(unusable(error)),
     };
     std::mem::forget(lock);
-    let log = crate::log::start(&settings.log)
+    let log = platform::log::start(&settings.log)
         .map_err(|error| StartError(format!("The log cannot be written: {error}")))?;
-    crate::log::log_panics();
+    platform::log::log_panics();
     ready.print(&format!("Starting emqx on node {}", settings.node.name));
     tracing::info!(node = %settings.node.name, version = VERSION, "the node starts");
     for line in &settings.warnings {
@@ -277,11 +277,11 @@ fn make_certificates(settings: &mut Settings) {
     let made = if shipped::is_used_in(&settings.root) {
         Err(io::ErrorKind::NotFound.into())
     } else {
-        crate::certs::ensure(&usual, &names)
+        net::tls::installation::ensure(&usual, &names)
     };
     let made = made.or_else(|error| {
         // In a container, or for a user without rights, etc/ may be read-only.
-        let made = crate::certs::ensure(&fallback, &names).map_err(|_| error)?;
+        let made = net::tls::installation::ensure(&fallback, &names).map_err(|_| error)?;
         settings.take_certificates_from(&fallback);
         dir = &fallback;
         Ok::<_, io::Error>(made)

@@ -2,10 +2,10 @@
 
 use config::Settings;
 
-use crate::listeners::Listeners;
-use crate::log::NOTICE;
-use crate::product::{PRODUCT, VERSION};
 use admin::api::cluster::ClusterStatus;
+use node::listeners::Listeners;
+use platform::log::NOTICE;
+use platform::product::{PRODUCT, VERSION};
 
 /// Logs version, name, listeners and cluster of this node.
 pub(super) fn announce(settings: &Settings, listeners: &Listeners, status: &ClusterStatus) {

@@ -3,8 +3,8 @@
 use config::{BackEnds, Settings};
 
 use super::settings::bus_settings;
-use crate::listeners::UnusableListeners;
-use crate::tls;
+use net::tls;
+use node::listeners::UnusableListeners;
 
 /// Findings in the files that a start reads, if the node would start.
 pub struct Findings {
@@ -26,10 +26,10 @@ pub fn examine(settings: &Settings) -> Result<Findings, String> {
     if let Err(why) = bus_settings(settings).check() {
         wrong.push(format!("TLS between nodes cannot be used: {why}"));
     }
-    wrong.extend(login::check_plugins(settings).err());
+    wrong.extend(auth::check_plugins(settings).err());
     wrong.extend(backends::open(settings).err());
     let mut warnings = Vec::new();
-    match login::acl_file(settings).map(|file| login::read_rules(&file)) {
+    match auth::acl_file(settings).map(|file| auth::read_rules(&file)) {
         None => {}
         Some(Ok(file)) => warnings = file.warnings,
         Some(Err(why)) => wrong.push(why),

@@ -8,21 +8,21 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use std::{fs, io};
 
+use auth::AccessStore;
+use auth::passwords::LegacyHash;
 use broker::Stamp;
 use cluster::replica::Origin;
 use cluster::{NodeId, Records};
 use config::Settings;
 use emqx4::{Data, Database};
-use login::AccessStore;
-use login::passwords::LegacyHash;
 use mqtt::Epoch;
 use platform::Clock;
 use platform::disk::{self, Disk};
 use serde::Serialize;
 use store::Store;
 
-use crate::delayed::Delayed;
-use crate::retained::RetainedStore;
+use node::delayed::Delayed;
+use node::retained::RetainedStore;
 
 /// File in the data directory while an import is under way. A node does not start with half of the users.
 const UNFINISHED: &str = "import-unfinished";

@@ -19,15 +19,15 @@ use tokio::sync::Notify;
 use super::settings::{cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
-use crate::control::message::{ControlHandle, ControlMessage};
-use crate::control::{self, Control, Parts, SavedState};
-use crate::listeners::Listeners;
-use crate::pressure::Gauge;
-use crate::ready::StartError;
-use crate::replica::{Host, Journal};
-use crate::session_logs::SessionLogs;
-use crate::shard::message::ShardHandle;
-use crate::shard::{self, Shared, Unstarted};
+use node::control::message::{ControlHandle, ControlMessage};
+use node::control::{self, Control, Parts, SavedState};
+use node::listeners::Listeners;
+use node::pressure::Gauge;
+use node::ready::StartError;
+use node::replica::{Host, Journal};
+use node::session_logs::SessionLogs;
+use node::shard::message::ShardHandle;
+use node::shard::{self, Shared, Unstarted};
 
 /// A node whose sockets are bound and whose data is open. Of its threads only that of the disk runs.
 pub(super) struct PreparedNode {

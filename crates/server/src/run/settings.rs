@@ -3,7 +3,7 @@
 use cluster::NodeName;
 use config::Settings;
 
-use crate::control::{BusSettings, SavedState, wire_ids};
+use node::control::{BusSettings, SavedState, wire_ids};
 
 /// Most shards of a node: a set of shards is one 64-bit word.
 const SHARDS_MAX: usize = 64;
@@ -37,20 +37,5 @@ pub(super) fn cluster_setup(settings: &Settings, name: NodeName, saved: &SavedSt
         autoclean: settings.cluster.autoclean,
         autoheal: settings.cluster.autoheal,
         discovers: settings.cluster.discovery.is_automatic(),
-    }
-}
-
-pub(crate) fn broker_settings(settings: &Settings) -> broker::Settings {
-    let Settings { broker, modules, retainer, access, .. } = settings;
-    broker::Settings {
-        shared_strategy: broker.shared_strategy,
-        group_strategies: broker.shared_strategy_of.clone().into_iter().collect(),
-        shared_ack: broker.shared_dispatch_ack,
-        registry: broker.enable_session_registry,
-        delayed: modules.delayed,
-        replicates: crate::replica::is_wanted(settings),
-        retains: retainer.enabled,
-        clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
-        acl_cache: access.acl_cache,
     }
 }

@@ -9,9 +9,9 @@ use config::Settings;
 use discovery::epmd::{self, Registration};
 
 use super::settings::bus_settings;
-use crate::control::{self, BusSettings};
-use crate::listeners::Listeners;
-use crate::ready::StartError;
+use node::control::{self, BusSettings};
+use node::listeners::Listeners;
+use node::ready::StartError;
 
 pub(super) struct Sockets {
     pub name: NodeName,

@@ -2,19 +2,19 @@
 
 use std::sync::Arc;
 
+use auth::{AccessControl, AccessStore};
 use cluster::{NodeId, Stamp};
 use config::Settings;
-use login::{AccessControl, AccessStore};
 use parking_lot::RwLock;
 use platform::Clock;
 use platform::disk::{self, DiskThread};
 use store::Store;
 
 use super::import;
-use crate::alarms::Alarms;
-use crate::delayed::Delayed;
-use crate::ready::StartError;
-use crate::retained::RetainedStore;
+use node::alarms::Alarms;
+use node::delayed::Delayed;
+use node::ready::StartError;
+use node::retained::RetainedStore;
 
 pub(super) struct Storage {
     pub clock: Arc<Clock>,
@@ -43,7 +43,7 @@ impl Storage {
         let retained = Arc::new(RwLock::new(retained.map_err(unreadable)?));
         let delayed = Delayed::open(&store, disk.disk(), settings.modules.max_delayed_messages);
         let mut delayed = delayed.map_err(unreadable)?;
-        delayed.has_copies = crate::replica::is_wanted(settings);
+        delayed.has_copies = node::replica::is_wanted(settings);
         let delayed = Arc::new(delayed);
         let access = AccessStore::open(&store, disk.disk(), clock.clone(), |stamp| stamps.push(stamp));
         let access = access.map_err(unreadable)?;

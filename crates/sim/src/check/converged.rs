@@ -3,15 +3,15 @@
 
 use std::collections::BTreeSet;
 
-use broker::routes::{GroupCount, Place};
+use broker::routes::{Destination, GroupCount};
 use cluster::Records;
 
 use crate::control::{GROUPS, ROUTES};
 use crate::process::Process;
 use crate::world::World;
 
-/// Filter, place, shared group (empty for plain subscriptions) and members of an entry of an `Interest`.
-type Share = (String, Place, String, [u8; 8]);
+/// Filter, destination, shared group (empty for plain subscriptions) and members of an entry of an `Interest`.
+type Share = (String, Destination, String, [u8; 8]);
 
 pub fn at_rest(world: &mut World) {
     if let Some(what) = first_difference(world) {
@@ -70,23 +70,23 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
         let Some(slot) = process.control.slots.get(&peer.identity().id) else {
             return Some(format!("n{n} has no slot for n{m}"));
         };
-        let place = Place::peer(*slot);
+        let destination = Destination::peer(*slot);
         for filter in peer.control.own_tables[&ROUTES].keys() {
-            wanted.insert(plain_share(&text(filter), place));
+            wanted.insert(plain_share(&text(filter), destination));
         }
         for (key, count) in &peer.control.own_tables[&GROUPS] {
-            wanted.insert(group_share(&text(key), place, GroupCount::from_bytes(count)));
+            wanted.insert(group_share(&text(key), destination, GroupCount::from_bytes(count)));
         }
     }
     for worker in &process.workers {
         let (plain, groups) = worker.shard.announced();
-        wanted.extend(plain.into_iter().map(|filter| plain_share(filter, worker.io.place)));
-        wanted.extend(groups.into_iter().map(|(key, count)| group_share(&key, worker.io.place, count)));
+        wanted.extend(plain.into_iter().map(|filter| plain_share(filter, worker.io.destination)));
+        wanted.extend(groups.into_iter().map(|(key, count)| group_share(&key, worker.io.destination, count)));
     }
     let interest = &process.control.interest;
     let known = interest.iter().map(|(filter, share)| {
         let group = share.group.map_or(String::new(), |group| interest.group(group).to_owned());
-        (filter.to_owned(), share.place, group, share.count.to_bytes())
+        (filter.to_owned(), share.destination, group, share.count.to_bytes())
     });
     let known: BTreeSet<Share> = known.collect();
     let surplus: Vec<_> = known.difference(&wanted).collect();
@@ -94,13 +94,13 @@ fn different_interest(n: usize, process: &Process, members: &[(usize, &Process)]
     (known != wanted).then(|| format!("the interest of n{n} has {surplus:?} too much, and lacks {missing:?}"))
 }
 
-fn plain_share(filter: &str, place: Place) -> Share {
-    (filter.to_owned(), place, String::new(), GroupCount::default().to_bytes())
+fn plain_share(filter: &str, destination: Destination) -> Share {
+    (filter.to_owned(), destination, String::new(), GroupCount::default().to_bytes())
 }
 
-fn group_share(key: &str, place: Place, count: GroupCount) -> Share {
+fn group_share(key: &str, destination: Destination, count: GroupCount) -> Share {
     let (group, filter) = broker::routes::shared(key).expect("the table has only shared filters");
-    (filter.to_owned(), place, group.to_owned(), count.to_bytes())
+    (filter.to_owned(), destination, group.to_owned(), count.to_bytes())
 }
 
 fn text(bytes: &[u8]) -> String {

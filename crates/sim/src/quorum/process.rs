@@ -5,7 +5,7 @@ use std::sync::Arc;
 use broker::access::AllowAll;
 use broker::replicated::Replica;
 use broker::retained::Search;
-use broker::routes::{Interest, Place};
+use broker::routes::{Destination, Interest};
 use broker::{
     Cause, ConnId, ConnInfo, Effects, Event, Extent, Input, InterestChange, SessionDurability, Settings,
     Shard, ShardConfig, Stamp, Ticket, Wait, Zone,
@@ -37,8 +37,13 @@ pub(super) struct Io {
 impl Process {
     pub fn new(replica: Replica, session_durability: SessionDurability, seed: u64) -> Process {
         let settings = Settings { registry: false, retains: false, ..Settings::default() };
-        let config =
-            ShardConfig { place: Place::shard(0), node_key: 1, seed, settings, access: Box::new(AllowAll) };
+        let config = ShardConfig {
+            destination: Destination::shard(0),
+            node_key: 1,
+            seed,
+            settings,
+            access: Box::new(AllowAll),
+        };
         let zone = Zone {
             session_durability,
             session_quorum_wait: std::time::Duration::from_millis(1_000 + seed % 2_000),
@@ -111,7 +116,7 @@ impl Io {
     }
 }
 
-/// The shard has no other places, and no retained messages.
+/// The shard has no other destinations, and no retained messages.
 impl Effects for Io {
     fn epoch(&self) -> Epoch {
         self.epoch
@@ -154,12 +159,12 @@ impl Effects for Io {
         false
     }
 
-    fn forward(&mut self, _: Place, _: [&[u8]; 2]) {}
+    fn forward(&mut self, _: Destination, _: [&[u8]; 2]) {}
     fn interest_changed(&mut self, _: InterestChange<'_>) {}
     fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
     fn ask_exclusive(&mut self, _: &Arc<str>, _: &[Arc<str>], _: Ticket) {}
     fn give_back(&mut self, _: &str, _: Ticket) {}
-    fn send_handoff(&mut self, _: Place, _: &str, _: &[u8]) {}
+    fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
     fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}
     fn event(&mut self, _: Event<'_>) {}
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::exclusive::Asker;
 use broker::holders::{Announcement, HolderChange};
-use broker::routes::{Change, GroupCount, Place};
+use broker::routes::{Change, Destination, GroupCount};
 use broker::{Extent, Stamp, Ticket};
 use cluster::{NodeId, Now, RequestId};
 
@@ -112,15 +112,15 @@ impl World {
 /// Adds or removes a shard's plain subscription to a filter.
 fn set_route(process: &mut Process, shard: usize, filter: &str, on: bool) {
     let control = &mut process.control;
-    let place = Place::shard(shard as u16);
+    let destination = Destination::shard(shard as u16);
     let shards = control.filter_shards.entry(filter.to_owned()).or_default();
     let has_changed = if on { shards.insert(shard as u16) } else { shards.remove(&(shard as u16)) };
     assert!(has_changed, "a shard reports only changes: {filter} {on} of shard {shard}");
     let has_subscribers = !shards.is_empty();
     let shared_filter = filter.into();
     control.interest.apply(&match on {
-        true => Change::Add { place, filter: shared_filter },
-        false => Change::Remove { place, filter: shared_filter },
+        true => Change::Add { destination, filter: shared_filter },
+        false => Change::Remove { destination, filter: shared_filter },
     });
     let value = has_subscribers.then_some(control.route_value(filter));
     process.set_own(ROUTES, filter.as_bytes(), value);
@@ -129,8 +129,8 @@ fn set_route(process: &mut Process, shard: usize, filter: &str, on: bool) {
 /// Sets the number of members of a shared group in a shard.
 fn set_members(process: &mut Process, shard: usize, key: &str, count: GroupCount) {
     let control = &mut process.control;
-    let place = Place::shard(shard as u16);
-    control.interest.apply(&Change::Members { place, key: key.into(), count });
+    let destination = Destination::shard(shard as u16);
+    control.interest.apply(&Change::Members { destination, key: key.into(), count });
     let shards = control.members.entry(key.to_owned()).or_default();
     shards.insert(shard as u16, count);
     let sum = shards.values().fold(GroupCount::default(), |sum, count| GroupCount {
@@ -174,7 +174,7 @@ fn change_holders(process: &mut Process, change: HolderChange, now: Now) {
     }
 }
 
-/// Tells a shard when its routes are known to all places of the extent.
+/// Tells a shard when its routes are known to all destinations of the extent.
 fn sync_routes(process: &mut Process, shard: usize, extent: Extent, ticket: Ticket, now: Now) {
     let waiter = Waiter::Shard(shard, ticket);
     if extent != Extent::Node {

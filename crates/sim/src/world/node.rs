@@ -114,7 +114,7 @@ impl World {
             let io = &mut process.workers[shard].io;
             let messages = std::mem::take(&mut io.to_control);
             let siblings = std::mem::take(&mut io.to_siblings);
-            let from = io.place;
+            let from = io.destination;
             let (mut outputs, mut readable) = (Vec::new(), Vec::new());
             for (conn, slot) in io.sockets.iter_mut().enumerate() {
                 let Some(socket) = slot else { continue };

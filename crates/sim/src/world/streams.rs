@@ -1,6 +1,6 @@
 //! Streams between nodes: dials, handshakes, arriving segments, and the end of a stream.
 
-use broker::routes::Place;
+use broker::routes::Destination;
 use cluster::bus::handshake::{Handshake, Local, Peer, Progress, Purpose};
 use cluster::bus::lane::Lane;
 use cluster::{Cause, DialId, Identity, LinkId, NodeName, Now};
@@ -311,7 +311,7 @@ fn receive_on_lane(
     role: Role,
     bytes: &[u8],
     now: Now,
-) -> Option<(Place, Frames)> {
+) -> Option<(Destination, Frames)> {
     let slot = match role {
         Role::LaneIn { peer, .. } => process.control.slot(peer),
         Role::LaneOut { slot, .. } => slot,
@@ -329,5 +329,5 @@ fn receive_on_lane(
     }
     let mut frames = Frames::default();
     lane.receive(bytes, now, &mut frames).expect("lanes understand one another");
-    Some((Place::peer(slot), frames))
+    Some((Destination::peer(slot), frames))
 }

@@ -171,10 +171,13 @@ fn a_full_backlog_drops_the_oldest_messages_of_its_busiest_group_and_reports_the
     let heir = subscriber(&mut harness, 2, "heir", &["$share/g/quiet"]);
     harness.wait(100);
     assert_eq!(harness.read_all(heir), ["q"]);
-    let (place, m) = (harness.place(2, 0), &mut harness.machines[2]);
-    assert_eq!(std::mem::take(&mut m.driver.dropped), [(place, DropReason::NodeQueueFull, 1); 2]);
-    m.driver.interest.apply(&Change::Forget { place });
-    m.shard.peer_forgotten(place, Now(harness.now), &mut m.driver);
+    let (destination, m) = (harness.destination(2, 0), &mut harness.machines[2]);
+    assert_eq!(std::mem::take(&mut m.driver.dropped), [(destination, DropReason::NodeQueueFull, 1); 2]);
+    m.driver.interest.apply(&Change::Forget { destination });
+    m.shard.peer_forgotten(destination, Now(harness.now), &mut m.driver);
     harness.wait(100);
-    assert_eq!(harness.machines[2].driver.dropped, [4, 1].map(|count| (place, DropReason::NodeGone, count)));
+    assert_eq!(
+        harness.machines[2].driver.dropped,
+        [4, 1].map(|count| (destination, DropReason::NodeGone, count))
+    );
 }

@@ -3,7 +3,7 @@ use mqtt::{Properties, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::access::{Access, Operation, Subject, Verdict};
-use crate::routes::Place;
+use crate::routes::Destination;
 
 fn harness(nodes: usize, shards: u16) -> Harness {
     let mut harness = Harness::new(nodes, shards);
@@ -232,7 +232,7 @@ fn after_a_network_split_the_later_exclusive_subscription_ends() {
     let mut harness = harness(2, 1);
     let (a, b) = (open(&mut harness, 0, "a", V5), open(&mut harness, 1, "b", PERSISTENT));
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, _| exclusive.mask(Place::peer(peer)));
+        harness.decide(node, |exclusive, _| exclusive.mask(Destination::peer(peer)));
     }
     harness.cut = true;
     assert_eq!(subscribe(&mut harness, a, &["$exclusive/t"]), ["SUBACK 1"]);
@@ -241,7 +241,7 @@ fn after_a_network_split_the_later_exclusive_subscription_ends() {
     harness.lose(b);
     harness.cut = false;
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, out| exclusive.unmask(Place::peer(peer), out));
+        harness.decide(node, |exclusive, out| exclusive.unmask(Destination::peer(peer), out));
     }
     harness.settle();
     assert_eq!(harness.exclusive_filters(), [(0, "t".into(), "a".into())]);
@@ -256,7 +256,7 @@ fn a_session_that_arrives_with_the_exclusive_filter_of_another_loses_it() {
     let mut harness = harness(2, 1);
     let (a, b) = (open(&mut harness, 0, "a", V5), open(&mut harness, 1, "b", PERSISTENT));
     for (node, peer) in [(0, 1), (1, 0)] {
-        harness.decide(node, |exclusive, _| exclusive.mask(Place::peer(peer)));
+        harness.decide(node, |exclusive, _| exclusive.mask(Destination::peer(peer)));
     }
     harness.cut = true;
     assert_eq!(subscribe(&mut harness, a, &["$exclusive/t"]), ["SUBACK 1"]);

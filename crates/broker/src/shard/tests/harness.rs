@@ -23,7 +23,7 @@ use crate::exclusive::{Asker, Effect, Exclusive, RoundId};
 use crate::holders::{Announcement, HolderChange, Holders};
 use crate::registry::Absence;
 use crate::retained::{Retained, Search};
-use crate::routes::{Change, GroupCount, Interest, Place};
+use crate::routes::{Change, Destination, GroupCount, Interest};
 use crate::session_log::LogEntry;
 use crate::settings::Settings;
 use crate::shard::{Shard, ShardConfig};
@@ -35,8 +35,8 @@ pub struct Driver {
     pub paused: Vec<ConnId>,
     /// Connections from which the driver does not read.
     pub unread: Vec<ConnId>,
-    pub forwards: VecDeque<(Place, Vec<u8>)>,
-    pub handoffs: VecDeque<(Place, Vec<u8>)>,
+    pub forwards: VecDeque<(Destination, Vec<u8>)>,
+    pub handoffs: VecDeque<(Destination, Vec<u8>)>,
     pub claims: VecDeque<(String, Option<Stamp>)>,
     /// Questions for exclusive filters, and released ones.
     exclusive: VecDeque<ExclusiveEffect>,
@@ -50,7 +50,7 @@ pub struct Driver {
     pub routes: Wait,
     pub interest_changes: Vec<String>,
     holder_changes: Vec<HolderChange>,
-    pub dropped: Vec<(Place, DropReason, u64)>,
+    pub dropped: Vec<(Destination, DropReason, u64)>,
     pub events: Vec<String>,
     pub epoch: u64,
     pub stamps: u64,
@@ -118,11 +118,11 @@ impl Effects for Driver {
         !self.unread.contains(&conn)
     }
 
-    fn forward(&mut self, place: Place, frame: [&[u8]; 2]) {
-        self.forwards.push_back((place, frame.concat()));
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        self.forwards.push_back((destination, frame.concat()));
     }
 
-    fn dropped_for(&mut self, peer: Place, reason: DropReason, count: u64) {
+    fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {
         self.dropped.push((peer, reason, count));
     }
 
@@ -159,7 +159,7 @@ impl Effects for Driver {
         Stamp { time: (self.epoch << 16) + self.stamps, node: self.node }
     }
 
-    fn send_handoff(&mut self, peer: Place, client: &str, bytes: &[u8]) {
+    fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
         assert_eq!(crate::handoff_client_id(bytes), Some(client));
         self.handoffs.push_back((peer, bytes.to_vec()));
     }
@@ -205,7 +205,7 @@ pub struct Machine {
     pub number: u16,
     pub shard: Shard,
     pub driver: Driver,
-    known: BTreeMap<(Place, String), GroupCount>,
+    known: BTreeMap<(Destination, String), GroupCount>,
     /// Filters of persistent sessions, by machine.
     lasting: BTreeMap<usize, Vec<String>>,
     /// The log of stored sessions.
@@ -277,7 +277,7 @@ impl Harness {
         for node in 0..nodes {
             for number in 0..shards {
                 let shard = Shard::new(ShardConfig {
-                    place: Place::shard(number),
+                    destination: Destination::shard(number),
                     node_key: node as u64 + 1,
                     seed: machines.len() as u64 + 77,
                     settings: settings.clone(),
@@ -285,8 +285,10 @@ impl Harness {
                 });
                 let mut interest = Interest::new(5);
                 for other in (0..nodes).filter(|n| *n != node) {
-                    interest
-                        .apply(&Change::NodeKey { place: Place::peer(other as u16), key: other as u64 + 1 });
+                    interest.apply(&Change::NodeKey {
+                        destination: Destination::peer(other as u16),
+                        key: other as u64 + 1,
+                    });
                 }
                 let driver = Driver::new(node, interest);
                 machines.push(Machine {
@@ -304,14 +306,14 @@ impl Harness {
         let mut exclusive: Vec<Exclusive> = (0..nodes).map(|_| Exclusive::default()).collect();
         for (node, exclusive) in exclusive.iter_mut().enumerate() {
             for other in (0..nodes).filter(|other| *other != node) {
-                exclusive.unmask(Place::peer(other as u16), &mut Vec::new());
+                exclusive.unmask(Destination::peer(other as u16), &mut Vec::new());
             }
         }
         let mut holders: Vec<Holders> = (0..nodes).map(|_| Holders::default()).collect();
         for holders in &mut holders {
             for other in 0..nodes {
-                holders.set_node_key(Place::peer(other as u16), other as u64 + 1);
-                holders.peer_complete(Place::peer(other as u16));
+                holders.set_node_key(Destination::peer(other as u16), other as u64 + 1);
+                holders.peer_complete(Destination::peer(other as u16));
             }
         }
         Harness {
@@ -347,8 +349,8 @@ impl Harness {
     pub fn separate_as(&mut self, sides: &[usize], absence: Absence) {
         self.sides = sides.to_vec();
         for (from, to) in self.separated() {
-            let (peer, m) = (self.place(to, from), &mut self.machines[to]);
-            m.driver.interest.apply(&Change::OutOfReach { place: peer });
+            let (peer, m) = (self.destination(to, from), &mut self.machines[to]);
+            m.driver.interest.apply(&Change::OutOfReach { destination: peer });
             let filters = m.lasting.values().flatten().map(|filter| Arc::from(filter.as_str()));
             self.holders[m.node].peer_silent(peer, filters.collect::<Vec<_>>().iter(), Now(self.now));
             m.shard.peer_masked(peer, absence, Now(self.now), &mut m.driver);
@@ -360,8 +362,8 @@ impl Harness {
         let separated = self.separated();
         self.sides.fill(0);
         for (from, to) in separated {
-            let (peer, m) = (self.place(to, from), &mut self.machines[to]);
-            m.driver.interest.apply(&Change::Unmask { place: peer });
+            let (peer, m) = (self.destination(to, from), &mut self.machines[to]);
+            m.driver.interest.apply(&Change::Unmask { destination: peer });
             self.holders[m.node].end_absence(peer);
             m.shard.peer_unmasked(peer, Now(self.now), &mut m.driver);
         }
@@ -388,13 +390,13 @@ impl Harness {
 
     fn deliver_late(&mut self) {
         for (from, to, bytes) in std::mem::take(&mut self.late_forwards) {
-            let (back, m) = (self.place(to, from), &mut self.machines[to]);
+            let (back, m) = (self.destination(to, from), &mut self.machines[to]);
             m.shard.forwarded(back, &bytes, &mut m.driver);
         }
     }
 
     fn send_claim(&mut self, from: usize, to: usize, client: &str, stamp: Option<Stamp>) {
-        let (peer, now) = (self.place(to, from), Now(self.now));
+        let (peer, now) = (self.destination(to, from), Now(self.now));
         let m = &mut self.machines[to];
         match stamp {
             Some(stamp) => m.shard.peer_claim(peer, &client.into(), stamp, now, &mut m.driver),
@@ -452,7 +454,7 @@ impl Harness {
             match (announcement, self.sides[from] == self.sides[to]) {
                 (Announcement::Entry { key, is, .. }, true) => {
                     self.holders[to].peer_entry(
-                        Place::peer(from as u16),
+                        Destination::peer(from as u16),
                         &key,
                         is.as_ref().map(|b| &b[..]),
                         now,
@@ -494,7 +496,7 @@ impl Harness {
         while let Some((from, filter, is)) = self.entries.pop_front() {
             moved = true;
             for to in (0..self.exclusive.len()).filter(|to| *to != from) {
-                let peer = Place::peer(from as u16);
+                let peer = Destination::peer(from as u16);
                 self.decide(to, |exclusive, out| exclusive.peer_entry(peer, &filter, is.as_deref(), out));
             }
         }
@@ -505,58 +507,65 @@ impl Harness {
         moved
     }
 
-    pub fn place(&self, from: usize, to: usize) -> Place {
+    pub fn destination(&self, from: usize, to: usize) -> Destination {
         let (from, to) = (&self.machines[from], &self.machines[to]);
-        if from.node == to.node { Place::shard(to.number) } else { Place::peer(to.node as u16) }
+        if from.node == to.node { Destination::shard(to.number) } else { Destination::peer(to.node as u16) }
     }
 
-    /// The machine of a place; for a peer that of its first shard.
-    fn machine(&self, from: usize, place: Place) -> usize {
-        let node = if place.is_peer() { usize::from(place.number()) } else { self.machines[from].node };
-        let number = if place.is_peer() { 0 } else { place.number() };
+    /// The machine of a destination; for a peer that of its first shard.
+    fn machine(&self, from: usize, destination: Destination) -> usize {
+        let node =
+            if destination.is_peer() { usize::from(destination.number()) } else { self.machines[from].node };
+        let number = if destination.is_peer() { 0 } else { destination.number() };
         self.machines.iter().position(|m| m.node == node && m.number == number).unwrap()
     }
 
     /// Updates the interest of every machine to the current subscriptions of all others.
     pub fn spread_routes(&mut self) {
         let lasting: Vec<Vec<String>> = self.machines.iter().map(|m| m.shard.persistent_filters()).collect();
-        let mut wanted: Vec<BTreeMap<(Place, String), GroupCount>> =
+        let mut wanted: Vec<BTreeMap<(Destination, String), GroupCount>> =
             vec![BTreeMap::new(); self.machines.len()];
         for from in 0..self.machines.len() {
             let (plain, groups) = self.machines[from].shard.announced();
             for (to, wanted) in wanted.iter_mut().enumerate() {
-                let place = self.place(to, from);
+                let destination = self.destination(to, from);
                 if self.are_separated(from, to) {
                     let known = &self.machines[to].known;
-                    wanted
-                        .extend(known.iter().filter(|((p, _), _)| *p == place).map(|(k, c)| (k.clone(), *c)));
+                    wanted.extend(
+                        known.iter().filter(|((p, _), _)| *p == destination).map(|(k, c)| (k.clone(), *c)),
+                    );
                     continue;
                 }
                 for filter in &plain {
-                    wanted.insert((place, (*filter).to_owned()), GroupCount::default());
+                    wanted.insert((destination, (*filter).to_owned()), GroupCount::default());
                 }
                 for (key, count) in &groups {
-                    let entry = wanted.entry((place, key.clone())).or_default();
+                    let entry = wanted.entry((destination, key.clone())).or_default();
                     entry.members += count.members;
                     entry.online += count.online;
                 }
             }
         }
         for (machine, wanted) in self.machines.iter_mut().zip(wanted) {
-            let change = |place: Place, key: &str, count: Option<GroupCount>| {
+            let change = |destination: Destination, key: &str, count: Option<GroupCount>| {
                 if crate::routes::shared(key).is_some() {
-                    return Change::Members { place, key: key.into(), count: count.unwrap_or_default() };
+                    return Change::Members {
+                        destination,
+                        key: key.into(),
+                        count: count.unwrap_or_default(),
+                    };
                 }
                 match count {
-                    Some(_) => Change::Add { place, filter: key.into() },
-                    None => Change::Remove { place, filter: key.into() },
+                    Some(_) => Change::Add { destination, filter: key.into() },
+                    None => Change::Remove { destination, filter: key.into() },
                 }
             };
-            for ((place, key), _) in machine.known.iter().filter(|(k, _)| !wanted.contains_key(*k)) {
-                machine.driver.interest.apply(&change(*place, key, None));
+            for ((destination, key), _) in machine.known.iter().filter(|(k, _)| !wanted.contains_key(*k)) {
+                machine.driver.interest.apply(&change(*destination, key, None));
             }
-            for ((place, key), count) in wanted.iter().filter(|(k, c)| machine.known.get(*k) != Some(c)) {
-                machine.driver.interest.apply(&change(*place, key, Some(*count)));
+            for ((destination, key), count) in wanted.iter().filter(|(k, c)| machine.known.get(*k) != Some(c))
+            {
+                machine.driver.interest.apply(&change(*destination, key, Some(*count)));
             }
             machine.known = wanted;
         }
@@ -564,7 +573,7 @@ impl Harness {
             let heard_by: Vec<usize> =
                 (0..self.machines.len()).filter(|to| !self.are_separated(from, *to)).collect();
             for to in heard_by {
-                let place = self.place(to, from);
+                let destination = self.destination(to, from);
                 let m = &mut self.machines[to];
                 let was = m.lasting.insert(from, lasting.clone()).unwrap_or_default();
                 for (keys, on) in [(&was, false), (&lasting, true)] {
@@ -572,7 +581,11 @@ impl Harness {
                         if on && was.contains(key) {
                             continue;
                         }
-                        m.driver.interest.apply(&Change::Persistent { place, key: key.as_str().into(), on });
+                        m.driver.interest.apply(&Change::Persistent {
+                            destination,
+                            key: key.as_str().into(),
+                            on,
+                        });
                     }
                 }
             }
@@ -620,7 +633,7 @@ impl Harness {
             while let Some((client, stamp)) = self.machines[from].driver.claims.pop_front() {
                 moved = true;
                 for to in 0..self.machines.len() {
-                    let peer = self.place(to, from);
+                    let peer = self.destination(to, from);
                     // The last digit of a client id decides its home shard.
                     if !peer.is_peer() || self.home(to, &client) != to {
                         continue;
@@ -632,23 +645,24 @@ impl Harness {
                     self.send_claim(from, to, &client, stamp);
                 }
             }
-            while let Some((place, bytes)) = self.machines[from].driver.handoffs.pop_front() {
+            while let Some((destination, bytes)) = self.machines[from].driver.handoffs.pop_front() {
                 moved = true;
-                let to = self.home(self.machine(from, place), crate::handoff_client_id(&bytes).unwrap());
+                let to =
+                    self.home(self.machine(from, destination), crate::handoff_client_id(&bytes).unwrap());
                 if self.machines[to].up && !self.are_separated(from, to) {
-                    let back = self.place(to, from);
+                    let back = self.destination(to, from);
                     let m = &mut self.machines[to];
                     m.shard.receive_handoff(back, &bytes, now, &mut m.driver);
                 }
             }
-            while let Some((place, bytes)) = self.machines[from].driver.forwards.pop_front() {
+            while let Some((destination, bytes)) = self.machines[from].driver.forwards.pop_front() {
                 moved = true;
-                let to = self.machine(from, place);
+                let to = self.machine(from, destination);
                 if self.are_separated(from, to) {
                     self.late_forwards.push((from, to, bytes));
                     continue;
                 }
-                let back = self.place(to, from);
+                let back = self.destination(to, from);
                 let m = &mut self.machines[to];
                 m.shard.forwarded(back, &bytes, &mut m.driver);
             }

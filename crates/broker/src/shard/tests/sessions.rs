@@ -10,7 +10,7 @@ use crate::access::Verdict;
 use crate::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use crate::migration::HandoffMessage;
 use crate::registry::Absence;
-use crate::routes::Place;
+use crate::routes::Destination;
 use crate::{Cause, Extent, Wait};
 
 const OLD: ConnectOptions<'static> = ConnectOptions { version: Version::V311, ..V5 };
@@ -103,7 +103,7 @@ fn a_node_that_waits_for_a_session_is_answered_if_the_session_ends_with_its_conn
     harness.connect_only(0, "x", PERSISTENT);
     let ask = HandoffMessage::Ask { discard: false, stamp: Stamp { time: u64::MAX, node: 1 } };
     let m = &mut harness.machines[0];
-    m.shard.receive_handoff(Place::peer(1), &ask.encode("x", 77), Now(harness.now), &mut m.driver);
+    m.shard.receive_handoff(Destination::peer(1), &ask.encode("x", 77), Now(harness.now), &mut m.driver);
     // The CONNACK is too large for this client, and its session ends with the connection.
     let deaf = harness.connect_only(0, "x", ConnectOptions { clean: false, packet_max: 4, ..V5 });
     harness.settle();
@@ -273,9 +273,12 @@ fn a_message_from_the_old_node_does_not_come_again_over_a_slower_link() {
     let new = harness.connect(1, "x", PERSISTENT);
     harness.got(new);
     harness.publish_only(p, "t", "both", 1, false);
-    let slow = harness.place(2, 1);
+    let slow = harness.destination(2, 1);
     let forwards = &mut harness.machines[2].driver.forwards;
-    let at = forwards.iter().position(|(place, _)| *place == slow).expect("both nodes get the message");
+    let at = forwards
+        .iter()
+        .position(|(destination, _)| *destination == slow)
+        .expect("both nodes get the message");
     let late = forwards.remove(at).expect("it is there");
     harness.step_without_routes();
     harness.wait(1_000);
@@ -467,7 +470,7 @@ fn a_new_session_begins_at_once_if_the_old_node_is_lost() {
     assert!(harness.got(new).is_empty());
     assert_eq!(harness.machines[1].driver.paused, [new.conn]);
     let m = &mut harness.machines[1];
-    m.shard.peer_masked(Place::peer(0), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.peer_masked(Destination::peer(0), Absence::OutOfReach, Now(0), &mut m.driver);
     assert_eq!(harness.got(new), ["CONNACK success"]);
 }
 
@@ -496,7 +499,7 @@ fn a_session_stays_if_its_new_node_is_lost_before_it_has_settled() {
     harness.step_without_routes();
     harness.machines[1].up = false;
     let m = &mut harness.machines[0];
-    m.shard.peer_masked(Place::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.peer_masked(Destination::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
     let back = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(back), ["CONNACK success present"]);
     harness.publish(back, "t", "still", 1);
@@ -528,12 +531,12 @@ fn the_claims_of_a_peer_count_again_when_it_is_back() {
     harness.machines[1].driver.stamps = 100;
     let newer = harness.connect(1, "x", PERSISTENT);
     let m = &mut harness.machines[0];
-    m.shard.peer_masked(Place::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
+    m.shard.peer_masked(Destination::peer(1), Absence::OutOfReach, Now(0), &mut m.driver);
     harness.cut = true;
     let older = harness.connect(0, "x", PERSISTENT);
     assert_eq!(harness.got(older), ["CONNACK success"]);
     let m = &mut harness.machines[0];
-    m.shard.peer_unmasked(Place::peer(1), Now(0), &mut m.driver);
+    m.shard.peer_unmasked(Destination::peer(1), Now(0), &mut m.driver);
     assert_eq!((harness.closed(older), harness.closed(newer)), (Some(Cause::TakenOver), None));
 }
 

@@ -5,8 +5,9 @@ use config::SharedStrategy;
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
 use crate::settings::Settings;
 
-fn group(harness: &mut Harness, places: &[(usize, &str)]) -> Vec<Conn> {
-    let members: Vec<Conn> = places.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();
+fn group(harness: &mut Harness, destinations: &[(usize, &str)]) -> Vec<Conn> {
+    let members: Vec<Conn> =
+        destinations.iter().map(|(at, id)| harness.connect(*at, id, PERSISTENT)).collect();
     for c in &members {
         harness.got(*c);
         harness.subscribe(*c, "$share/g/t/#", 1);

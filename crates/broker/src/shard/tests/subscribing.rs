@@ -435,8 +435,8 @@ fn hostile_frames_are_counted_and_dropped() {
     let mut harness = Harness::new(2, 1);
     let m = &mut harness.machines[0];
     for bytes in [&[][..], &[1, 0], &[1; 40], b"\x01\0\0\0\0\0\0\0\0\0\0\0nonsense"] {
-        m.shard.forwarded(crate::routes::Place::peer(1), bytes, &mut m.driver);
-        m.shard.receive_handoff(crate::routes::Place::peer(1), bytes, Now(0), &mut m.driver);
+        m.shard.forwarded(crate::routes::Destination::peer(1), bytes, &mut m.driver);
+        m.shard.receive_handoff(crate::routes::Destination::peer(1), bytes, Now(0), &mut m.driver);
     }
     assert_eq!(m.shard.stats().frames_bad, 8);
 }

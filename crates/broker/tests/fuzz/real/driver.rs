@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use broker::retained::{Retained, Search};
-use broker::routes::{Change, Interest, Place};
+use broker::routes::{Change, Destination, Interest};
 use broker::{Cause, ConnId, Effects, Event, Extent, InterestChange, Stamp, Ticket, Wait};
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message};
@@ -15,10 +15,10 @@ pub struct Driver {
     pub interest: Interest,
     pub(super) outs: BTreeMap<ConnId, OutputBuffer>,
     pub(super) closed: Vec<(ConnId, Cause)>,
-    /// Frames and handoff messages for other places.
-    pub frames: Vec<(Place, Vec<u8>)>,
-    pub handoffs: Vec<(Place, Vec<u8>)>,
-    place: Place,
+    /// Frames and handoff messages for other destinations.
+    pub frames: Vec<(Destination, Vec<u8>)>,
+    pub handoffs: Vec<(Destination, Vec<u8>)>,
+    destination: Destination,
     has_sibling: bool,
     /// Changes for the other shards of the node, and questions that wait until they know them.
     pub(super) interest_changes: Vec<Change>,
@@ -43,7 +43,7 @@ impl Driver {
             closed: Vec::new(),
             frames: Vec::new(),
             handoffs: Vec::new(),
-            place: Place::shard(shard as u16),
+            destination: Destination::shard(shard as u16),
             has_sibling: shards > 1,
             interest_changes: Vec::new(),
             tickets: Vec::new(),
@@ -69,16 +69,16 @@ impl Effects for Driver {
     }
     fn pause(&mut self, _: ConnId) {}
     fn resume(&mut self, _: ConnId) {}
-    fn forward(&mut self, place: Place, frame: [&[u8]; 2]) {
-        self.frames.push((place, frame.concat()));
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        self.frames.push((destination, frame.concat()));
     }
     fn interest_changed(&mut self, change: InterestChange<'_>) {
-        let place = self.place;
+        let destination = self.destination;
         self.interest_changes.push(match change {
-            InterestChange::Add(filter) => Change::Add { place, filter: filter.clone() },
-            InterestChange::Remove(filter) => Change::Remove { place, filter: filter.clone() },
-            InterestChange::Members(key, count) => Change::Members { place, key: key.into(), count },
-            InterestChange::Persistent(key, on) => Change::Persistent { place, key: key.into(), on },
+            InterestChange::Add(filter) => Change::Add { destination, filter: filter.clone() },
+            InterestChange::Remove(filter) => Change::Remove { destination, filter: filter.clone() },
+            InterestChange::Members(key, count) => Change::Members { destination, key: key.into(), count },
+            InterestChange::Persistent(key, on) => Change::Persistent { destination, key: key.into(), on },
         });
     }
     fn routes(&mut self, _: Extent, ticket: Ticket) -> Wait {
@@ -98,7 +98,7 @@ impl Effects for Driver {
         node.stamps += 1;
         Stamp { time: (node.now << 16) + node.stamps, node: 1 }
     }
-    fn send_handoff(&mut self, peer: Place, _: &str, bytes: &[u8]) {
+    fn send_handoff(&mut self, peer: Destination, _: &str, bytes: &[u8]) {
         self.handoffs.push((peer, bytes.to_vec()));
     }
     fn retain(&mut self, message: &Message, _: Ticket) -> (Wait, Option<Stamp>) {

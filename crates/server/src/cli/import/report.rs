@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
+use auth::AccountKind;
 use config::{Secret, Settings};
 use emqx4::Data;
-use login::AccountKind;
 use platform::Clock;
 use serde::Serialize;
 use sha1::{Digest, Sha1};

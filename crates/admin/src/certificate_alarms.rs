@@ -1,0 +1,73 @@
+//! Alarms about certificates that end soon: those of listeners and HTTP ports, and the one for connections between nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use platform::Clock;
+use serde_json::json;
+
+use crate::operator::Operator;
+
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+/// Days before the end of a certificate at which its alarm is activated, and activated again.
+const WARN_DAYS: [u64; 3] = [30, 7, 0];
+const DAY_MS: u64 = 86_400_000;
+
+/// Activates and deactivates the alarms for as long as it is polled.
+pub async fn watch(operator: Arc<Operator>) {
+    let control = &operator.control;
+    // The number of warnings that are due for each certificate.
+    let mut known: BTreeMap<String, usize> = BTreeMap::new();
+    loop {
+        let mut ends: BTreeMap<String, u64> = BTreeMap::new();
+        for certificate in operator.local_certificates() {
+            let end = ends.entry(certificate.listener).or_insert(u64::MAX);
+            *end = certificate.not_after.min(*end);
+        }
+        for (user, end) in ends {
+            let due = warnings_due(end, Clock::epoch().0);
+            if known.insert(user.clone(), due).unwrap_or(0) == due {
+                continue;
+            }
+            let name = format!("certificate_expires/{user}");
+            control.deactivate(&name);
+            if due > 0 {
+                control.activate(&name, json!({ "expires_at": end / 1000 }), message(&user, end, due));
+            }
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+fn warnings_due(end: u64, now: u64) -> usize {
+    WARN_DAYS.iter().filter(|days| end <= now + *days * DAY_MS).count()
+}
+
+fn message(user: &str, end: u64, due: usize) -> String {
+    let verb = if due == WARN_DAYS.len() { "has expired" } else { "expires" };
+    let end = platform::format::local_time(end);
+    if user == "cluster" {
+        return format!(
+            "The certificate for connections between nodes {verb}: {end}. Replace the files that node.ssl_dist_optfile names"
+        );
+    }
+    format!("The certificate of {user} {verb}: {end}. Replace its files")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_certificate_is_reported_30_and_7_days_before_its_end_and_after_it() {
+        let now = 100 * DAY_MS;
+        for (days_left, due) in [(31, 0), (30, 1), (8, 1), (7, 2), (1, 2), (0, 3), (-1, 3)] {
+            assert_eq!(
+                warnings_due(now.saturating_add_signed(days_left * DAY_MS as i64), now),
+                due,
+                "{days_left}"
+            );
+        }
+    }
+}

@@ -1,0 +1,259 @@
+//! Sends the metrics and the messages that an operator follows to a receiver of OpenTelemetry: JSON over HTTP, one request at a
+//! time. While the receiver does not answer, nothing piles up: steps stay where they are collected, which has its own limits.
+
+mod receiver;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::follow::{FollowedMessage, FollowedStep};
+use crate::api::metrics::{Kind, Metric, Metrics, Values};
+use config::{ClientTls, OpenTelemetry};
+use net::http;
+use serde_json::{Value, json};
+
+use crate::operator::Operator;
+use node::follow::{CAME_FROM, now_us};
+use platform::product::VERSION;
+use receiver::{Outcome, Receiver};
+
+/// Shortest pause between two requests, also if the settings have a shorter one.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// A message is sent when it had no step for so many milliseconds. Later steps follow in another span.
+const QUIET_MS: f64 = 1_000.0;
+/// Most messages of one request.
+const MESSAGES_MAX: usize = 200;
+
+/// Enums of the protocol. Its JSON has their numbers.
+const KIND_INTERNAL: u8 = 1;
+const KIND_SERVER: u8 = 2;
+const KIND_PRODUCER: u8 = 4;
+const STATUS_ERROR: u8 = 2;
+const CUMULATIVE: u8 = 2;
+
+/// Sends for as long as it is polled. The first failure after a success is logged.
+pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
+    let started = nanos(now_us());
+    let client = match http::client(settings.endpoint.starts_with("https:"), &ClientTls::default()) {
+        Ok(client) => client,
+        Err(why) => return tracing::error!(why, "nothing can be sent to the receiver of OpenTelemetry"),
+    };
+    let [mut for_metrics, mut for_traces] =
+        ["/v1/metrics", "/v1/traces"].map(|path| Receiver::new(&client, &settings, path));
+    let mut sent = HashMap::new();
+    let mut timer = tokio::time::interval(settings.interval.max(INTERVAL_MIN));
+    timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        timer.tick().await;
+        let resource = json!({"attributes": [
+            attribute("service.name", "flockmq"),
+            attribute("service.version", VERSION),
+            attribute("service.instance.id", operator.name.as_str()),
+        ]});
+        let scope = json!({"name": "flockmq", "version": VERSION});
+        if settings.metrics && !for_metrics.is_paused() {
+            let metrics = metrics(&operator.all_metrics().await, &started, &nanos(now_us()));
+            let scoped = json!([{"scope": scope, "metrics": metrics}]);
+            let body = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": scoped}]});
+            for_metrics.send(&body).await;
+        }
+        if settings.traces && !for_traces.is_paused() {
+            let messages = operator.followed_here().await.messages;
+            let (spans, steps) = new_spans(&messages, &sent, now_us() as f64 / 1_000.0);
+            if spans.is_empty() {
+                continue;
+            }
+            let scoped = json!([{"scope": scope, "spans": spans}]);
+            let body = json!({"resourceSpans": [{"resource": resource, "scopeSpans": scoped}]});
+            if for_traces.send(&body).await != Outcome::Retry {
+                sent.retain(|id, _| messages.iter().any(|message| message.id == *id));
+                sent.extend(steps);
+            }
+        }
+    }
+}
+
+fn attribute(key: &str, value: impl Into<Value>) -> Value {
+    let value = match value.into() {
+        // 64-bit integers are texts in the JSON of the protocol.
+        Value::Number(number) => json!({"intValue": number.to_string()}),
+        text => json!({"stringValue": text}),
+    };
+    json!({"key": key, "value": value})
+}
+
+/// Formats microseconds as nanoseconds.
+fn nanos(us: u64) -> String {
+    (us * 1_000).to_string()
+}
+
+/// Returns the metrics, with the counts since `start`.
+fn metrics(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
+    let point = |value: f64, attributes: Vec<Value>| json!({"startTimeUnixNano": start, "timeUnixNano": now, "asDouble": value, "attributes": attributes});
+    let one = |metric: &Metric| {
+        let (name, points) = match &metric.values {
+            Values::One(value) => ("one", vec![point(*value, vec![])]),
+            Values::Labelled(label, values) => (
+                "one",
+                values.iter().map(|(word, value)| point(*value, vec![attribute(label, *word)])).collect(),
+            ),
+            Values::Histogram { bounds, counts, sum } => {
+                let counts_text: Vec<String> = counts.iter().map(u64::to_string).collect();
+                let total = counts.iter().sum::<u64>().to_string();
+                let point = json!({
+                    "startTimeUnixNano": start, "timeUnixNano": now, "count": total, "sum": sum,
+                    "bucketCounts": counts_text, "explicitBounds": bounds,
+                });
+                ("histogram", vec![point])
+            }
+        };
+        let data = match (name, metric.kind) {
+            ("histogram", _) => {
+                json!({"histogram": {"dataPoints": points, "aggregationTemporality": CUMULATIVE}})
+            }
+            (_, Kind::Counter) => {
+                json!({"sum": {"dataPoints": points, "aggregationTemporality": CUMULATIVE, "isMonotonic": true}})
+            }
+            _ => json!({"gauge": {"dataPoints": points}}),
+        };
+        let mut document = json!({"name": format!("emqx.{}", metric.name), "description": metric.help});
+        if let (Value::Object(document), Value::Object(data)) = (&mut document, data) {
+            document.extend(data);
+        }
+        document
+    };
+    metrics.iter().map(one).collect()
+}
+
+/// Returns spans for the steps that were not sent yet, and the number of steps of each message that are sent with them.
+fn new_spans(
+    messages: &[FollowedMessage],
+    sent: &HashMap<String, usize>,
+    now: f64,
+) -> (Vec<Value>, Vec<(String, usize)>) {
+    let (mut spans, mut steps) = (Vec::new(), Vec::new());
+    for message in messages.iter().rev() {
+        let done = sent.get(&message.id).copied().unwrap_or_default();
+        let is_quiet = message.steps.last().is_some_and(|step| now - step.at >= QUIET_MS);
+        if message.steps.len() > done && is_quiet && steps.len() < MESSAGES_MAX {
+            spans.extend(spans_of(message, &message.steps[done..], done == 0));
+            steps.push((message.id.clone(), message.steps.len()));
+        }
+    }
+    (spans, steps)
+}
+
+/// Returns a span for the way of a message through this node, and one for each client that gets it. The span of the node where
+/// it was published is the parent of the others; its id is part of the message's, so that all nodes know it.
+fn spans_of(message: &FollowedMessage, steps: &[FollowedStep], is_first: bool) -> Vec<Value> {
+    let FollowedMessage { id, topic, publisher, qos, size, .. } = message;
+    let root = &id[..16];
+    let came = |step: &FollowedStep| step.step == "received" && step.text.starts_with(CAME_FROM);
+    let is_root = is_first && steps.first().is_some_and(|step| step.step == "received" && !came(step));
+    let span_id = if is_root { root.to_owned() } else { random_id() };
+    let span = |id: &str, parent: &str, name: String, kind: u8, steps: &[&FollowedStep]| {
+        let event = |step: &&FollowedStep| json!({"timeUnixNano": time(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
+        let fault = steps.iter().find(|step| ["denied", "dropped", "expired"].contains(&&*step.step));
+        json!({
+            "traceId": message.id, "spanId": id, "parentSpanId": parent, "name": name, "kind": kind,
+            "startTimeUnixNano": steps.first().map(|step| time(step)),
+            "endTimeUnixNano": steps.last().map(|step| time(step)),
+            "attributes": [
+                attribute("messaging.system", "mqtt"),
+                attribute("messaging.destination.name", topic.as_str()),
+                attribute("messaging.client.id", publisher.as_str()),
+                attribute("messaging.message.body.size", *size),
+                attribute("mqtt.qos", *qos),
+            ],
+            "events": steps.iter().map(event).collect::<Vec<_>>(),
+            "status": fault.map_or(json!({}), |step| json!({"code": STATUS_ERROR, "message": step.text})),
+        })
+    };
+    let is_delivery = |step: &&FollowedStep| {
+        step.client.is_some() && !["received", "allowed", "denied"].contains(&&*step.step)
+    };
+    let (deliveries, own): (Vec<_>, Vec<_>) = steps.iter().partition(is_delivery);
+    let mut spans = Vec::new();
+    let mut parent = root.to_owned();
+    if !own.is_empty() {
+        let (kind, verb, above) =
+            if is_root { (KIND_SERVER, "publish", "") } else { (KIND_INTERNAL, "forward", root) };
+        spans.push(span(&span_id, above, format!("{verb} {topic}"), kind, &own));
+        parent = span_id;
+    }
+    let mut clients: Vec<(&str, Vec<&FollowedStep>)> = Vec::new();
+    for step in deliveries {
+        let client = step.client.as_deref().unwrap_or_default();
+        match clients.iter_mut().find(|(known, _)| *known == client) {
+            Some((_, steps)) => steps.push(step),
+            None => clients.push((client, vec![step])),
+        }
+    }
+    spans.extend(clients.into_iter().map(|(client, steps)| {
+        span(&random_id(), &parent, format!("deliver to {client}"), KIND_PRODUCER, &steps)
+    }));
+    spans
+}
+
+fn time(step: &FollowedStep) -> String {
+    nanos((step.at * 1_000.0).round() as u64)
+}
+
+fn random_id() -> String {
+    let id = u64::from_be_bytes(platform::random::bytes());
+    format!("{:016x}", id.max(1))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn step(at: f64, word: &str, client: Option<&str>, text: &str) -> FollowedStep {
+        FollowedStep {
+            at,
+            node: "a".into(),
+            step: word.into(),
+            client: client.map(str::to_owned),
+            text: text.into(),
+        }
+    }
+
+    fn message(steps: Vec<FollowedStep>) -> FollowedMessage {
+        let id = "0123456789abcdeffedcba9876543210".to_owned();
+        let (topic, publisher) = ("a/b".to_owned(), "p".to_owned());
+        FollowedMessage { id, topic, publisher, qos: 1, size: 2, at: 5, steps }
+    }
+
+    #[test]
+    fn the_spans_of_all_nodes_belong_to_the_one_where_the_message_was_published() {
+        let here = message(vec![
+            step(5.001, "received", Some("p"), "p has published it"),
+            step(5.002, "delivered", Some("c"), "it was sent to c with QoS 1"),
+            step(7.5, "acknowledged", Some("c"), "c has received it (PUBACK)"),
+        ]);
+        let (spans, sent) = new_spans(std::slice::from_ref(&here), &HashMap::new(), 2_000.0);
+        assert_eq!((spans.len(), sent[0].1), (2, 3));
+        assert_eq!(
+            (&spans[0]["spanId"], &spans[0]["parentSpanId"]),
+            (&json!("0123456789abcdef"), &json!(""))
+        );
+        assert_eq!(spans[1]["parentSpanId"], "0123456789abcdef");
+        assert_eq!(
+            (&spans[1]["startTimeUnixNano"], &spans[1]["endTimeUnixNano"]),
+            (&json!("5002000"), &json!("7500000"))
+        );
+        assert!(new_spans(&[here], &sent.into_iter().collect(), 2_000.0).0.is_empty(), "they are sent once");
+        let there = message(vec![
+            step(6.0, "received", None, "it came from a"),
+            step(6.1, "dropped", Some("d"), "d does not get it: why"),
+        ]);
+        let (spans, _) = new_spans(std::slice::from_ref(&there), &HashMap::new(), 2_000.0);
+        assert_eq!(spans[0]["parentSpanId"], "0123456789abcdef");
+        assert_eq!(
+            (&spans[1]["parentSpanId"], &spans[1]["status"]["code"]),
+            (&spans[0]["spanId"], &json!(2))
+        );
+        assert!(new_spans(&[there], &HashMap::new(), 500.0).0.is_empty(), "more steps may come");
+    }
+}

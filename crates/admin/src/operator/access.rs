@@ -1,0 +1,38 @@
+//! Writing the records of bans, users and rights, which all nodes replicate.
+
+use std::time::Duration;
+
+use crate::api::{Code, Refusal, Result};
+use serde_json::Value;
+
+use super::Operator;
+use node::control::message::RecordCommand;
+
+/// Time limit for the disk.
+const DISK_TIMEOUT: Duration = Duration::from_secs(2);
+
+impl Operator {
+    /// Writes records in the whole cluster, and removes those without a value. Returns once they are on this node's disk.
+    pub(super) async fn write_access(&self, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<()> {
+        let bytes = |value: Value| value.to_string().into_bytes();
+        let records = records.into_iter().map(|(key, value)| (key, value.map(bytes))).collect();
+        let written = self.control.ask(|reply| RecordCommand::WriteAccess { records, reply });
+        match tokio::time::timeout(DISK_TIMEOUT, written).await {
+            Ok(Ok(true)) => Ok(()),
+            Ok(Err(_)) => Err(Refusal::new(Code::Unknown, "failed", "the node stops")),
+            _ => Err(Refusal::new(
+                Code::Unknown,
+                "not_on_disk",
+                "it counts from now on, but the disk does not take it: it is lost where the node ends before that",
+            )),
+        }
+    }
+
+    /// Removes a record if it exists, and returns whether it did.
+    pub(super) async fn remove_access(&self, exists: bool, key: Vec<u8>) -> Result<bool> {
+        if exists {
+            self.write_access(vec![(key, None)]).await?;
+        }
+        Ok(exists)
+    }
+}

@@ -1,0 +1,474 @@
+//! All metrics of this node. The counters of the shards are declared in `broker/src/stats.rs` and `shard/traffic.rs`, all other
+//! metrics here. `$SYS`, the REST API, Prometheus and `docs/reference/metrics.md` show them.
+
+use std::collections::BTreeMap;
+
+use crate::api::durable::{ReplicaStatus, Role};
+use crate::api::metrics::{Kind, Metric, Metrics, Values};
+use auth::BackEndFigures;
+use broker::DropReason;
+use broker::stats::{Gauges, Stats};
+use cluster::Digest;
+use platform::histogram::{self, Histogram};
+
+use super::Operator;
+use node::alarms::problems::{ROWS, Row};
+use node::control::message::{ClusterFigures, ControlCommand};
+use node::shard::lanes::LaneFigures;
+use node::shard::message::ShardCommand;
+use node::shard::traffic::Traffic;
+use platform::host;
+
+/// Figures of the node at one moment, from which the metrics are made.
+#[derive(Default)]
+pub(super) struct Figures {
+    pub(super) stats: Stats,
+    pub(super) traffic: Traffic,
+    pub(super) gauges: Gauges,
+    back_ends: Vec<BackEndFigures>,
+    cluster: ClusterFigures,
+    lanes: LaneFigures,
+    replica: Option<ReplicaStatus>,
+    problems: Vec<&'static Row>,
+    drops: BTreeMap<DropReason, u64>,
+    pub(super) latency: Histogram,
+    disk_syncs: Histogram,
+    /// Bytes of records that wait for the disk.
+    disk_bytes_waiting: u64,
+    is_disk_failing: bool,
+    retained: u64,
+    delayed: u64,
+    /// Bytes used by the node, and their limit; 0 without a limit.
+    pub(super) memory: (u64, u64),
+    /// Share of the processors of the host that was in use since the last look, in percent.
+    processor_percent: f64,
+    /// Threads of the host that run or wait for a processor.
+    runnable: u64,
+    /// Bytes of messages that wait for a thread of the node.
+    inbox_bytes: u64,
+    /// Memory of the host in bytes: all, and the part in use.
+    host_memory: (u64, u64),
+}
+
+impl Metrics for Operator {
+    async fn all_metrics(&self) -> Vec<Metric> {
+        let figures = self.figures().await;
+        figures.metrics(&mut self.peaks.lock())
+    }
+}
+
+impl Operator {
+    /// Gauges of this node with their highest values.
+    pub async fn local_stats(&self) -> BTreeMap<String, u64> {
+        self.numbers(Kind::Stat).await
+    }
+
+    /// Counters of this node.
+    pub async fn local_metrics(&self) -> BTreeMap<String, u64> {
+        self.numbers(Kind::Counter).await
+    }
+
+    async fn numbers(&self, kind: Kind) -> BTreeMap<String, u64> {
+        let of_kind = self.all_metrics().await.into_iter().filter(|metric| metric.kind == kind);
+        let numbers = of_kind.filter_map(|metric| match metric.values {
+            Values::One(value) => Some((metric.name.into_owned(), value as u64)),
+            _ => None,
+        });
+        numbers.collect()
+    }
+
+    /// Collects the figures. It waits for the threads of the node, and takes no lock that they need for messages.
+    pub(super) async fn figures(&self) -> Figures {
+        let mut figures = Figures {
+            retained: self.retained_count.load(std::sync::atomic::Ordering::Relaxed),
+            delayed: self.delayed.count(),
+            memory: (self.memory.used(), self.memory.limit().unwrap_or(0)),
+            processor_percent: host::processor_percent(&mut self.processor_time.lock()),
+            runnable: host::runnable(),
+            inbox_bytes: self.shards.iter().map(|shard| shard.sender.bytes_waiting() as u64).sum(),
+            host_memory: host::memory_in_use(),
+            disk_syncs: self.disk.sync_times(),
+            disk_bytes_waiting: self.disk.bytes_waiting() as u64,
+            is_disk_failing: self.disk.is_stuck(),
+            back_ends: self.access_control.back_ends(),
+            problems: self.problems.rows(),
+            drops: self.drops.totals(),
+            ..Figures::default()
+        };
+        let cluster = self.control.ask(ControlCommand::Figures);
+        for shard in self.ask_all(ShardCommand::Figures).await {
+            figures.stats.add(&shard.stats);
+            figures.traffic.add(&shard.traffic);
+            figures.gauges.add(&shard.gauges);
+            figures.lanes.add(&shard.lanes);
+            figures.latency.add(&shard.latency);
+            figures.replica = figures.replica.or(shard.replica);
+        }
+        figures.cluster = cluster.await.unwrap_or_default();
+        figures
+    }
+}
+
+impl Figures {
+    /// Messages that the replicated sessions have refused, or dropped while this node led.
+    pub(super) fn dropped_by_log(&self) -> u64 {
+        self.stats.durable_refused + self.replica.as_ref().map_or(0, |replica| replica.dropped)
+    }
+
+    /// All metrics in the order of the reference page. `peaks` has the highest values so far.
+    pub(super) fn metrics(&self, peaks: &mut BTreeMap<&'static str, u64>) -> Vec<Metric> {
+        let mut all = Vec::with_capacity(256);
+        self.add_stats(peaks, &mut all);
+        self.add_counters(&mut all);
+        self.add_gauges(&mut all);
+        self.add_replica(&mut all);
+        self.add_replica_sizes(&mut all);
+        self.add_problems(&mut all);
+        all
+    }
+
+    fn add_problems(&self, all: &mut Vec<Metric>) {
+        let active = ROWS.iter().map(|row| (row.alarm, f64::from(u8::from(self.problems.contains(&row)))));
+        let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
+        all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
+        let count =
+            |reason: &DropReason| (reason.word(), self.drops.get(reason).copied().unwrap_or(0) as f64);
+        let help = "Messages that were dropped or refused although a subscriber may want them.";
+        let values = Values::Labelled("reason", DropReason::ALL.iter().map(count).collect());
+        all.push(Metric::new("messages.undelivered", Kind::Counter, help, values));
+    }
+
+    fn add_stats(&self, peaks: &mut BTreeMap<&'static str, u64>, all: &mut Vec<Metric>) {
+        let (gauges, routes) = (&self.gauges, self.cluster.routes + self.gauges.replicated_routes);
+        for (name, value, help) in [
+            ("connections", gauges.sessions, "Clients with a session, connected or not."),
+            ("live_connections", gauges.connections, "Connected clients."),
+            ("channels", gauges.sessions, "The same as sessions."),
+            ("sessions", gauges.sessions, "Sessions, connected or not."),
+            ("topics", routes, "Routes of all running nodes."),
+            ("routes", routes, "The same as topics."),
+            ("suboptions", gauges.subscriptions, "The same as subscriptions."),
+            ("subscribers", gauges.subscriptions, "The same as subscriptions."),
+            ("subscriptions", gauges.subscriptions, "Subscriptions, shared ones included."),
+            ("subscriptions.shared", gauges.subscriptions_shared, "Shared subscriptions."),
+            ("retained", self.retained, "Retained messages."),
+            ("delayed", self.delayed, "Delayed messages that wait."),
+        ] {
+            let peak = peaks.entry(name).or_default();
+            *peak = value.max(*peak);
+            all.push(Metric::new(format!("{name}.count"), Kind::Stat, help, Values::One(value as f64)));
+            let help = format!("Highest value of {name}.count since the start.");
+            all.push(Metric::new(format!("{name}.max"), Kind::Stat, help, Values::One(*peak as f64)));
+        }
+        for (name, value, help) in [
+            ("memory.used", self.memory.0, "Bytes that count towards memory.limit."),
+            ("memory.limit", self.memory.1, "Limit by node.max_memory or the container; 0 without one."),
+        ] {
+            all.push(Metric::new(name, Kind::Stat, help, Values::One(value as f64)));
+        }
+    }
+
+    fn add_replica(&self, all: &mut Vec<Metric>) {
+        let replica =
+            self.replica.clone().unwrap_or(ReplicaStatus { has_quorum: true, ..ReplicaStatus::default() });
+        for (name, kind, value, help) in [
+            ("count", Kind::Gauge, replica.sessions, "Sessions on a quorum of disks, in the whole cluster."),
+            ("queued", Kind::Gauge, replica.queued, "Messages that wait in them or are not acknowledged."),
+            (
+                "dropped",
+                Kind::Counter,
+                replica.dropped,
+                "Messages dropped from the full queues of absent clients while this node led.",
+            ),
+            (
+                "no_quorum",
+                Kind::Gauge,
+                u64::from(!replica.has_quorum),
+                "1 while this node cannot write to them.",
+            ),
+            ("leader", Kind::Gauge, u64::from(replica.role == Role::Leader), "1 on the leader of their log."),
+            ("term", Kind::Gauge, replica.term, "Grows with each election of a leader."),
+            ("voters", Kind::Gauge, replica.voters.len() as u64, "Nodes whose disks count for the quorum."),
+            (
+                "copies_missing",
+                Kind::Gauge,
+                replica.copies_wanted.saturating_sub(replica.copies.len() as u64),
+                "Copies that are lacking, as voters are down, behind or stuck.",
+            ),
+            ("lag", Kind::Gauge, replica.lag, "Entries of the log that this node has yet to apply."),
+            (
+                "journal_bytes",
+                Kind::Gauge,
+                replica.journal_bytes,
+                "Size of the files of the replica: queued messages, log and checkpoints.",
+            ),
+        ] {
+            all.push(Metric::new(
+                format!("sessions.replicated.{name}"),
+                kind,
+                help,
+                Values::One(value as f64),
+            ));
+        }
+    }
+
+    fn add_replica_sizes(&self, all: &mut Vec<Metric>) {
+        let replica = self.replica.clone().unwrap_or_default();
+        for (name, value, help) in [
+            (
+                "disk_free_bytes",
+                replica.disk_free_bytes.unwrap_or(0),
+                "Free space on the disk of these files.",
+            ),
+            (
+                "queued_bytes",
+                replica.queued_bytes,
+                "Size of the queued messages. A message counts for each queue that has it.",
+            ),
+            (
+                "largest_queue_bytes",
+                replica.largest_queues.first().map_or(0, |queue| queue.bytes),
+                "Size of the largest queue.",
+            ),
+            (
+                "queues_high",
+                replica.queues_high,
+                "Queues that have reached 75 % of their limit in bytes, or refuse publishers.",
+            ),
+            (
+                "oldest_message_seconds",
+                replica.oldest_queue.as_ref().map_or(0, |queue| queue.age_ms / 1000),
+                "Age of the oldest queued message.",
+            ),
+            (
+                "snapshot_bytes",
+                replica.snapshot_bytes.unwrap_or(0),
+                "Bytes that this node has got of a new copy, while one is under way.",
+            ),
+            ("snapshot_total_bytes", replica.snapshot_total_bytes.unwrap_or(0), "Size of that copy."),
+            (
+                "import_left",
+                replica.import.map_or(0, |import| import.total.saturating_sub(import.done)),
+                "Messages that this node has yet to import after a join or a split.",
+            ),
+        ] {
+            let name = format!("sessions.replicated.{name}");
+            all.push(Metric::new(name, Kind::Gauge, help, Values::One(value as f64)));
+        }
+    }
+
+    fn add_counters(&self, all: &mut Vec<Metric>) {
+        let stats = &self.stats;
+        let derived = [
+            (
+                "client.auth.success.anonymous",
+                "The same as client.auth.anonymous.",
+                stats.client_auth_anonymous,
+            ),
+            (
+                "client.authenticate",
+                "Logins that were checked.",
+                stats.client_auth_success + stats.client_auth_failure,
+            ),
+            (
+                "client.check_acl",
+                "Rights that were checked, without answers from the cache.",
+                (stats.client_acl_allow + stats.client_acl_deny).saturating_sub(stats.client_acl_cache_hit),
+            ),
+            ("lanes.bytes_received", "Bytes of messages from other nodes.", self.lanes.bytes_received),
+            ("lanes.bytes_sent", "Bytes of messages to other nodes.", self.lanes.bytes_sent),
+            (
+                "messages.dropped.expired",
+                "The same as delivery.dropped.expired.",
+                stats.delivery_dropped_expired,
+            ),
+        ];
+        let mut counters: Vec<_> = stats.named().chain(self.traffic.named()).chain(derived).collect();
+        counters.sort_unstable_by_key(|(name, ..)| *name);
+        let metric = |(name, help, value): (&'static str, &'static str, u64)| {
+            Metric::new(name, Kind::Counter, help, Values::One(value as f64))
+        };
+        all.extend(counters.into_iter().map(metric));
+    }
+
+    fn add_gauges(&self, all: &mut Vec<Metric>) {
+        let busy = self.processor_percent;
+        for (name, value, help) in [
+            ("vm.cpu_use", busy, "Use of the host's processors since the last look, in percent."),
+            ("vm.cpu_idle", 100.0 - busy, "The rest of vm.cpu_use to 100 percent."),
+            ("vm.run_queue", self.runnable as f64, "Threads of the host that run or wait for a processor."),
+            (
+                "vm.process_messages_in_queues",
+                self.inbox_bytes as f64,
+                "Bytes of messages on their way from one thread of the node to another.",
+            ),
+            ("vm.total_memory", self.host_memory.0 as f64, "Memory of the host in bytes."),
+            ("vm.used_memory", self.host_memory.1 as f64, "Memory of the host that is in use, in bytes."),
+            ("cluster.nodes_running", self.cluster.nodes_running as f64, "Running members of the cluster."),
+            ("cluster.nodes_stopped", self.cluster.nodes_stopped as f64, "Members that do not run."),
+            (
+                "lanes.lag_seconds",
+                self.lanes.lag_ms as f64 / 1_000.0,
+                "Longest time for which a message to another node waits for its acknowledgement. Up to 0.02 is normal.",
+            ),
+            (
+                "lanes.bytes_waiting",
+                self.lanes.bytes_waiting as f64,
+                "Bytes of messages that other nodes have not acknowledged.",
+            ),
+            (
+                "disk.bytes_waiting",
+                self.disk_bytes_waiting as f64,
+                "Bytes of records that wait for the disk.",
+            ),
+            (
+                "disk.failing",
+                f64::from(u8::from(self.is_disk_failing)),
+                "1 while the disk takes no records, otherwise 0.",
+            ),
+            ("sessions.stored", self.gauges.sessions_stored as f64, "Sessions on the disk of the node."),
+            (
+                "sessions.log_bytes",
+                self.gauges.session_log_bytes as f64,
+                "Size of the log of these sessions.",
+            ),
+            ("alarms.active", self.cluster.alarms as f64, "Active alarms."),
+            ("uptime_seconds", self.cluster.uptime.as_secs_f64(), "Time since the start of the process."),
+        ] {
+            all.push(Metric::new(name, Kind::Gauge, help, Values::One(value)));
+        }
+        self.add_tables(all);
+        self.add_back_ends(all);
+        for (name, histogram, help) in [
+            (
+                "publish.latency_seconds",
+                &self.latency,
+                "Time from reading a message, from a client or another node, to writing it to a client. Messages that wait for a slow client are not measured longer.",
+            ),
+            ("disk.sync_seconds", &self.disk_syncs, "Time of a sync of the disk."),
+        ] {
+            let (counts, sum) = (histogram.counts.to_vec(), histogram.sum);
+            let values = Values::Histogram { bounds: &histogram::BOUNDS, counts, sum };
+            all.push(Metric::new(name, Kind::Histogram, help, values));
+        }
+    }
+
+    /// Figures of the systems that are asked who may connect and what clients may do.
+    fn add_back_ends(&self, all: &mut Vec<Metric>) {
+        type Number = fn(&BackEndFigures) -> f64;
+        let rows: [(&str, Kind, &str, Number); 5] = [
+            ("back_end.questions", Kind::Counter, "Questions about logins and rights.", |of| {
+                of.questions as f64
+            }),
+            ("back_end.errors", Kind::Counter, "Questions without an answer.", |of| of.errors as f64),
+            ("back_end.answer_seconds", Kind::Counter, "Time that the answers have taken together.", |of| {
+                of.microseconds as f64 / 1e6
+            }),
+            ("back_end.under_way", Kind::Gauge, "Questions that wait for an answer.", |of| {
+                of.under_way as f64
+            }),
+            ("back_end.down", Kind::Gauge, "1 while it does not answer, otherwise 0.", |of| {
+                f64::from(u8::from(of.down.is_some()))
+            }),
+        ];
+        for (name, kind, help, number) in rows {
+            let values = self.back_ends.iter().map(|of| (of.name, number(of))).collect();
+            all.push(Metric::new(name, kind, help, Values::Labelled("back_end", values)));
+        }
+    }
+
+    fn add_tables(&self, all: &mut Vec<Metric>) {
+        let by_table = |number: fn(&Digest) -> u64| {
+            let ClusterFigures { retained, access, members, .. } = &self.cluster;
+            let tables = [("retained", retained), ("access", access), ("members", members)];
+            Values::Labelled("table", tables.map(|(table, digest)| (table, number(digest) as f64)).into())
+        };
+        let help = "Entries of the tables that all nodes replicate, deleted ones included for a while.";
+        all.push(Metric::new("table.entries", Kind::Gauge, help, by_table(|digest| digest.count)));
+        let help = "A number that is the same on all nodes if their tables are the same.";
+        // A number for Prometheus has 53 bits.
+        all.push(Metric::new("table.digest", Kind::Gauge, help, by_table(|digest| digest.sum >> 11)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTRODUCTION: &str = "\
+# Metrics
+
+Generated from `crates/broker/src/stats.rs`, `crates/server/src/shard/traffic.rs` and `crates/server/src/operator/metrics.rs`.
+`make docs` updates this page.
+
+All figures are those of one node, since its start. A metric has the same value everywhere:
+
+| type | Prometheus | REST API | `$SYS/brokers/NODE/…` |
+|---|---|---|---|
+| counter | `emqx_messages_received` | `messages.received` in `/api/v4/metrics` | `metrics/messages/received` |
+| stat (a gauge) | `emqx_sessions_count` | `sessions.count` in `/api/v4/stats` | `stats/sessions.count` |
+| gauge, histogram | `emqx_vm_cpu_use` | – | – |
+
+[Monitoring](../guide/monitoring.md) says how Prometheus reads them.
+
+| name | Prometheus | type | meaning |
+|---|---|---|---|
+";
+
+    #[test]
+    fn the_reference_page_lists_all_metrics() {
+        let mut page = INTRODUCTION.to_owned();
+        for metric in Figures::default().metrics(&mut BTreeMap::new()) {
+            let kind = if metric.kind == Kind::Stat { "stat" } else { metric.prometheus_type() };
+            let label = match &metric.values {
+                Values::Labelled(label, values) => {
+                    let words: Vec<_> = values.iter().map(|(word, _)| format!("`{word}`")).collect();
+                    let words =
+                        if words.is_empty() { String::new() } else { format!(": {}", words.join(", ")) };
+                    format!(" By `{label}`{words}.")
+                }
+                _ => String::new(),
+            };
+            let (name, full) = (&metric.name, metric.prometheus_name());
+            page.push_str(&format!("| `{name}` | `{full}` | {kind} | {}{label} |\n", metric.help));
+        }
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md");
+        if std::env::var_os("UPDATE").is_some() {
+            std::fs::write(path, &page).expect("the page can be written");
+        }
+        let written = std::fs::read_to_string(path).unwrap_or_default();
+        assert!(written == page, "{path} is stale: run the test with UPDATE=1");
+    }
+
+    /// Names and types of 4.4.19, without those of the Erlang library.
+    const OF_4_4: &str = include_str!("metrics-of-4.4.txt");
+
+    #[test]
+    fn prometheus_finds_every_metric_of_4_4_under_its_name_and_type_and_each_only_once() {
+        let all = Figures::default().metrics(&mut BTreeMap::new());
+        let mut names: Vec<_> = all
+            .iter()
+            .map(|metric| format!("{} {}", metric.prometheus_name(), metric.prometheus_type()))
+            .collect();
+        for line in OF_4_4.lines() {
+            assert!(names.iter().any(|name| name == line), "{line} is missing");
+        }
+        let count = names.len();
+        names.sort_unstable();
+        names.dedup();
+        assert_eq!(names.len(), count);
+    }
+
+    #[test]
+    fn the_highest_value_stays_when_a_gauge_falls() {
+        let mut peaks = BTreeMap::new();
+        let mut figures = Figures { retained: 5, ..Figures::default() };
+        figures.metrics(&mut peaks);
+        figures.retained = 2;
+        let all = figures.metrics(&mut peaks);
+        let value =
+            |name: &str| all.iter().find(|metric| metric.name == name).map(|metric| metric.values.clone());
+        assert_eq!(value("retained.count"), Some(Values::One(2.0)));
+        assert_eq!(value("retained.max"), Some(Values::One(5.0)));
+    }
+}

@@ -1,0 +1,81 @@
+//! Sends the metrics to a push gateway of Prometheus, for networks in which Prometheus cannot reach the nodes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::api::metrics::{Metrics, exposition};
+use config::value::without_login;
+use config::{ClientTls, PushGateway};
+use net::http;
+
+use crate::operator::Operator;
+
+/// Shortest pause between two pushes, also if the settings have a shorter one.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+
+/// Pushes to the gateway of the settings in force, for as long as it is polled.
+pub async fn run(operator: Arc<Operator>) {
+    let mut settings = operator.live_settings();
+    loop {
+        let gateway = settings.borrow().modules.push_gateway.clone();
+        let pushing = async {
+            if let Some(gateway) = &gateway {
+                push(operator.clone(), gateway.clone()).await;
+            }
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            () = pushing => {}
+            _ = settings.wait_for(|settings| settings.modules.push_gateway != gateway) => {}
+        }
+    }
+}
+
+/// Pushes for as long as it is polled. The first failure after a success is logged.
+async fn push(operator: Arc<Operator>, gateway: PushGateway) {
+    let url = url(&gateway.server, &operator.name);
+    let shown = without_login(&url).0;
+    let client = match http::client(url.starts_with("https:"), &ClientTls::default()) {
+        Ok(client) => client,
+        Err(why) => return tracing::error!(url = shown, why, "metrics cannot be pushed"),
+    };
+    let mut has_failed = false;
+    let mut timer = tokio::time::interval(gateway.interval.max(INTERVAL_MIN));
+    timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        timer.tick().await;
+        let text = exposition(&operator.all_metrics().await);
+        let sent = client.post(&url).header("content-type", "text/plain").body(text).send().await;
+        let fault = match sent {
+            Ok(answer) if answer.status().is_success() => None,
+            Ok(answer) => Some(format!("the answer is {}", answer.status())),
+            Err(error) => Some(http::explain(&error)),
+        };
+        let is_new = fault.is_some() != std::mem::replace(&mut has_failed, fault.is_some());
+        match fault {
+            Some(why) if is_new => {
+                tracing::warn!(url = shown, why, "the push gateway does not take the metrics")
+            }
+            None if is_new => tracing::info!(url = shown, "the push gateway takes the metrics again"),
+            _ => {}
+        }
+    }
+}
+
+/// The address of this node's group of metrics: `…/metrics/job/emqx/instance/emqx~10.0.0.1`.
+fn url(server: &str, node: &str) -> String {
+    let (name, host) = node.split_once('@').unwrap_or((node, ""));
+    format!("{}/metrics/job/{name}/instance/{name}~{host}", server.trim_end_matches('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_address_has_the_name_of_the_node_as_in_4_4() {
+        let expected = "http://127.0.0.1:9091/metrics/job/emqx/instance/emqx~10.0.0.1";
+        assert_eq!(url("http://127.0.0.1:9091", "emqx@10.0.0.1"), expected);
+        assert_eq!(url("http://127.0.0.1:9091/", "emqx@10.0.0.1"), expected);
+    }
+}

@@ -1,0 +1,74 @@
+//! The `disconnected` events of the clients of a failed node (ADR 0036). Every peer has their ids from the session registry. The
+//! leader of the replicated log publishes them: there is one, and none on the smaller side of a split.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use mqtt::QoS;
+use platform::Clock;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use crate::operator::Operator;
+use node::control::Control;
+use node::replica::{self, ReplicaMessage};
+use node::shard::message::{ShardCommand, home};
+
+/// Time for which clients and subscribers can connect again, and the node can return.
+const GRACE: Duration = Duration::from_secs(7);
+/// Longest wait for a leader and for room, and the pause between two attempts.
+const LIMIT: Duration = Duration::from_secs(120);
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Events that a shard publishes at a time.
+const BATCH_MAX: usize = 256;
+
+/// Publishes them from now on, while the module `emqx_mod_presence` is on.
+pub fn publish_lost_clients(operator: &Arc<Operator>, control: &mut Control) {
+    let operator = operator.clone();
+    control.on_lost_clients(Box::new(move |node, ids| {
+        tokio::task::spawn_local(publish(operator.clone(), node, ids));
+    }));
+}
+
+async fn publish(operator: Arc<Operator>, node: String, ids: Vec<Arc<str>>) -> Option<()> {
+    let qos = operator.settings_in_force().modules.presence_qos.and_then(QoS::from_bits)?;
+    let (shards, lost_at, until) = (&operator.shards, Clock::epoch().0, Instant::now() + LIMIT);
+    let pause = || (Instant::now() < until).then(|| sleep(RETRY_AFTER));
+    sleep(GRACE).await;
+    loop {
+        match replica::ask(shards, ReplicaMessage::IsLeader).await? {
+            Some(true) => break,
+            Some(false) => return None,
+            None => pause()?.await,
+        }
+    }
+    let event = |id: &Arc<str>| {
+        let topic = format!("$SYS/brokers/{node}/clients/{id}/disconnected");
+        let payload = json!({
+            "clientid": &**id,
+            "username": "undefined",
+            "reason": "node_down",
+            "disconnected_at": lost_at,
+            "ts": Clock::epoch().0,
+        });
+        let is_valid = !mqtt::topic::has_wildcard(id) && topic.len() <= usize::from(u16::MAX);
+        is_valid.then(|| super::own_message(&topic, &payload.to_string(), qos, false))
+    };
+    let mut by_home = vec![Vec::new(); shards.len()];
+    ids.into_iter().for_each(|id| by_home[home(&id, shards.len())].push(id));
+    for (shard, ids) in shards.iter().zip(&by_home) {
+        for ids in ids.chunks(BATCH_MAX) {
+            loop {
+                // The event must not follow the `connected` of a newer connection.
+                let gone =
+                    shard.ask(|reply| ShardCommand::Unclaimed { ids: ids.to_vec(), reply }).await.ok()?;
+                let messages = gone.iter().filter_map(event).collect();
+                match shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok()? {
+                    Some(_) => break,
+                    None => pause()?.await,
+                }
+            }
+        }
+    }
+    Some(())
+}

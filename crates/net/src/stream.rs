@@ -1,0 +1,188 @@
+//! The byte stream of a client over TCP or a Unix socket, with or without TLS and WebSocket. It is driven by hand on a
+//! non-blocking socket, so that it can move between threads and an idle one has no buffer. MQTT packets are unknown here.
+
+use std::io::{self, IoSlice, Write};
+use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::Arc;
+
+use crate::proxy::{self, ProxyInfo};
+use crate::socket::Socket;
+use crate::tls::listener::StreamTls;
+use crate::tls::weak::Weaknesses;
+use crate::websocket::{Forwarded, WebRules, WebStream};
+use crate::wire::Wire;
+
+/// Maximum TLS records without data that one [`Stream::read`] handles.
+pub const EMPTY_RECORDS_MAX: usize = 16;
+
+/// A non-blocking byte stream of a client. Its methods return `WouldBlock` instead of waiting.
+pub enum Stream {
+    /// The PROXY header of a load balancer is not complete. Nothing else is read or written before [`Stream::read_proxy_header`]
+    /// has succeeded.
+    AwaitingProxy(Box<AwaitingProxy>),
+    /// MQTT directly on TCP or TLS.
+    Wire(Wire),
+    /// MQTT in binary WebSocket messages.
+    Web(Box<WebStream>),
+}
+
+/// Protocols between the socket and MQTT.
+#[derive(Clone, Default)]
+pub struct Layers {
+    pub tls: Option<Arc<StreamTls>>,
+    pub web: Option<Arc<WebRules>>,
+}
+
+/// A stream that waits for its PROXY header.
+pub struct AwaitingProxy {
+    socket: Option<Socket>,
+    header: proxy::Header,
+    layers: Layers,
+}
+
+impl Stream {
+    /// Creates the stream of an accepted connection.
+    pub fn new(socket: Socket, layers: Layers) -> Stream {
+        let wire = match layers.tls {
+            None => Wire::plain(socket),
+            Some(config) => Wire::client(socket, config),
+        };
+        match layers.web {
+            None => Stream::Wire(wire),
+            Some(rules) => Stream::Web(Box::new(WebStream::new(wire, rules))),
+        }
+    }
+
+    /// Creates a stream that begins with a PROXY header.
+    pub fn behind_proxy(socket: Socket, layers: Layers) -> Stream {
+        let header = proxy::Header::default();
+        Stream::AwaitingProxy(Box::new(AwaitingProxy { socket: Some(socket), header, layers }))
+    }
+
+    /// Reads the PROXY header. Fails with `WouldBlock` until it is complete, and then begins the stream behind it. Returns `None`
+    /// if no header is expected.
+    pub fn read_proxy_header(&mut self) -> io::Result<Option<ProxyInfo>> {
+        let Stream::AwaitingProxy(waiting) = self else { return Ok(None) };
+        let Some(socket) = &mut waiting.socket else { return Err(io::ErrorKind::NotConnected.into()) };
+        let info = waiting.header.read(socket)?;
+        if let Some(socket) = waiting.socket.take() {
+            *self = Stream::new(socket, std::mem::take(&mut waiting.layers));
+        }
+        Ok(Some(info))
+    }
+
+    /// Returns the client's certificate as DER, once the TLS handshake is done; `None` if there is none.
+    pub fn peer_certificate(&mut self) -> Option<Vec<u8>> {
+        let Wire::Client(tls) = self.wire()? else { return None };
+        tls.peer_certificate()
+    }
+
+    /// Returns the outdated parts of the client's TLS.
+    pub fn weaknesses(&mut self) -> Weaknesses {
+        match self.wire() {
+            Some(Wire::Client(tls)) => tls.weaknesses(),
+            _ => Weaknesses::default(),
+        }
+    }
+
+    /// Returns the client's address that a proxy has named in the upgrade request. Later calls return `None`.
+    pub fn forwarded(&mut self) -> Option<Forwarded> {
+        let Stream::Web(web) = self else { return None };
+        web.forwarded()
+    }
+
+    /// Returns whether the TLS handshake is not done yet.
+    pub fn is_handshaking(&mut self) -> bool {
+        matches!(self.wire(), Some(Wire::Client(tls)) if tls.is_handshaking())
+    }
+
+    /// Goes on with the TLS handshake. Returns true when it is done, and false if the client has ended the stream.
+    pub fn shake_hands(&mut self) -> io::Result<bool> {
+        match self.wire() {
+            Some(Wire::Client(tls)) => tls.shake_hands(),
+            _ => Ok(true),
+        }
+    }
+
+    /// Returns the socket if MQTT runs directly on it.
+    pub fn plain(&self) -> Option<BorrowedFd<'_>> {
+        let Stream::Wire(Wire::Plain(socket)) = self else { return None };
+        Some(socket.as_fd())
+    }
+
+    /// Returns the socket, for registration with a poll; `None` after a failed WebSocket upgrade.
+    pub fn socket(&mut self) -> Option<&mut Socket> {
+        match self {
+            Stream::AwaitingProxy(waiting) => waiting.socket.as_mut(),
+            _ => self.wire().map(Wire::socket),
+        }
+    }
+
+    fn wire(&mut self) -> Option<&mut Wire> {
+        match self {
+            Stream::AwaitingProxy(_) => None,
+            Stream::Wire(wire) => Some(wire),
+            Stream::Web(web) => web.wire(),
+        }
+    }
+
+    /// Replaces the limits for strangers by those of the listener, as the client has logged in.
+    pub fn logged_in(&mut self) {
+        if let Stream::Web(web) = self {
+            web.logged_in();
+        }
+    }
+
+    /// Reads up to the size of `buffer`. Returns 0 if the client has ended the stream. Fails with `Interrupted` if there was no
+    /// data so far, but there may be more input.
+    pub fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self {
+            Stream::AwaitingProxy(_) => Err(io::ErrorKind::WouldBlock.into()),
+            Stream::Wire(wire) => wire.read_within(buffer, EMPTY_RECORDS_MAX),
+            Stream::Web(web) => web.read(buffer),
+        }
+    }
+
+    /// Returns whether a read that has not filled its buffer may have left input, which a poll of the socket does not announce.
+    pub fn may_hold_more(&self) -> bool {
+        match self {
+            Stream::AwaitingProxy(_) => false,
+            Stream::Wire(wire) => wire.may_hold_more(),
+            Stream::Web(web) => web.may_hold_more(),
+        }
+    }
+
+    /// Returns whether TLS holds output that the socket did not take. A read can cause this. Only [`Stream::flush`] sends it.
+    pub fn has_unsent(&mut self) -> bool {
+        self.wire().is_some_and(|wire| wire.has_unsent())
+    }
+
+    /// Writes as much of the pieces as possible and returns the number of bytes.
+    pub fn write(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        match self {
+            Stream::AwaitingProxy(_) => Err(io::ErrorKind::WouldBlock.into()),
+            Stream::Wire(wire) => wire.write_vectored(pieces),
+            Stream::Web(web) => web.write(pieces),
+        }
+    }
+
+    /// Sends output that the layers hold. Returns true if nothing is left.
+    pub fn flush(&mut self) -> io::Result<bool> {
+        match self {
+            Stream::AwaitingProxy(_) => Ok(true),
+            Stream::Wire(wire) => wire.push(),
+            Stream::Web(web) => web.push(),
+        }
+    }
+
+    /// Ends the stream in the protocols of the layers: TLS close_notify, WebSocket close. The socket is closed when the stream is
+    /// dropped.
+    pub fn finish(&mut self) {
+        if let Stream::Web(web) = self {
+            web.finish();
+        }
+        if let Some(wire) = self.wire() {
+            wire.finish();
+        }
+    }
+}

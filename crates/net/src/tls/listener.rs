@@ -1,0 +1,214 @@
+//! TLS of a listener: its settings, and the configuration made from them and the files that they name.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use openssl::ssl::SslContext;
+use openssl::x509::{X509, X509Ref};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::certificates::{ServerCertificate, chain};
+use super::client_auth::{ClientAuth, Verifier};
+use super::psk::Keys;
+use super::suites::Suites;
+use super::{TlsError, openssl_config, rustls_config};
+use config::{Psk, Secret};
+
+/// The application protocol (ALPN) that a QUIC client must name.
+const QUIC_ALPN: &str = "mqtt";
+
+/// Maximum cached sessions in each library, for clients without session tickets.
+pub(super) const SESSIONS_MAX: u16 = 1024;
+
+/// TLS settings of a listener. The files are read each time a configuration is made.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerTls {
+    /// Certificate chains with their keys, PEM. A client that names the server (SNI) gets the first one that is valid for the
+    /// name. All others get the first.
+    pub certificates: Vec<(PathBuf, PathBuf)>,
+    /// Password for encrypted keys.
+    pub password: Option<Secret>,
+    /// Certificates of authorities, PEM, for completing the chains.
+    pub cacertfile: Option<PathBuf>,
+    /// Protocol versions by the names of 4.4; empty: 1.2 and 1.3.
+    pub versions: Vec<String>,
+    /// Cipher suites by their OpenSSL or IANA names, in order of preference; empty: the defaults.
+    pub ciphers: Vec<String>,
+    /// Whether the order of the listener decides, not the client's.
+    pub prefers_own_order: bool,
+    /// Pre-shared keys, if they are enabled.
+    pub psk: Option<Psk>,
+    /// Whether outdated TLS is refused.
+    pub refuse_weak: bool,
+    /// Whether clients may resume sessions.
+    pub resumption: bool,
+    /// OCSP stapling for the first certificate, if it is enabled.
+    pub stapled: Option<OcspStapling>,
+    /// Rules for client certificates; `None`: clients need none.
+    pub client_auth: Option<ClientAuth>,
+    /// The certificates of the last configuration.
+    pub last_valid: Arc<Mutex<Option<Vec<ServerCertificate>>>>,
+}
+
+/// Settings of OCSP stapling, and the last response.
+#[derive(Clone, Debug)]
+pub struct OcspStapling {
+    /// Certificate of the issuer of the listener's first certificate.
+    pub issuer: PathBuf,
+    /// Address of the OCSP responder.
+    pub url: String,
+    /// Interval between requests.
+    pub every: Duration,
+    /// Time for a request.
+    pub limit: Duration,
+    pub staple: Arc<Staple>,
+}
+
+/// The certificate that needs an OCSP response, and the last response.
+#[derive(Debug, Default)]
+pub struct Staple {
+    pub certificate: watch::Sender<Option<X509>>,
+    response: Mutex<Option<OcspResponse>>,
+}
+
+#[derive(Debug)]
+struct OcspResponse {
+    /// The listener may have another one by now.
+    certificate: X509,
+    der: Vec<u8>,
+    expires_at: SystemTime,
+}
+
+impl Staple {
+    pub fn keep(&self, certificate: X509, der: Vec<u8>, expires_at: SystemTime) {
+        *self.response.lock() = Some(OcspResponse { certificate, der, expires_at });
+    }
+
+    /// Returns the response if it is about this certificate and has not expired.
+    pub fn response_for(&self, certificate: &X509Ref) -> Option<Vec<u8>> {
+        let response = self.response.lock();
+        let fits = |it: &&OcspResponse| it.certificate == *certificate && SystemTime::now() < it.expires_at;
+        response.as_ref().filter(fits).map(|it| it.der.clone())
+    }
+}
+
+/// TLS configuration for new clients.
+pub enum ServerTls {
+    /// For TCP and WebSocket.
+    Stream(Arc<StreamTls>),
+    /// For QUIC, which uses TLS 1.3 of rustls.
+    Quic(Arc<rustls::ServerConfig>),
+}
+
+/// The same settings in both libraries (docs/dev/adr/0028).
+pub struct StreamTls {
+    /// `None` if the settings or the keys leave rustls no clients.
+    pub rustls: Option<Arc<rustls::ServerConfig>>,
+    pub openssl: SslContext,
+}
+
+/// Contents of the files that the settings name.
+pub(super) struct Files {
+    pub own: Vec<ServerCertificate>,
+    pub verifier: Option<Arc<Verifier>>,
+    pub keys: Option<Keys>,
+}
+
+impl ListenerTls {
+    /// Reads the files and makes a configuration.
+    pub fn config(&self, is_quic: bool) -> Result<ServerTls, TlsError> {
+        // Check the settings first: an operator cannot repair them by replacing files.
+        let suites = Suites::new(self)?;
+        self.config_with(self.read_own()?, &suites, is_quic)
+    }
+
+    /// Makes a configuration with the last valid certificates, and the other files as they are now. A renewal that is stuck must
+    /// not hold up revocations.
+    pub fn config_with_last_certificates(&self, is_quic: bool) -> Option<ServerTls> {
+        let own = self.last_valid.lock().clone()?;
+        self.config_with(own, &Suites::new(self).ok()?, is_quic).ok()
+    }
+
+    fn config_with(
+        &self,
+        own: Vec<ServerCertificate>,
+        suites: &Suites,
+        is_quic: bool,
+    ) -> Result<ServerTls, TlsError> {
+        let files = Files {
+            own: own.clone(),
+            verifier: self.client_auth.as_ref().map(ClientAuth::verifier).transpose()?.map(Arc::new),
+            keys: self.psk.as_ref().map(Keys::read).transpose()?,
+        };
+        let rustls = rustls_config::new(self, suites, &files);
+        let config = if is_quic {
+            let mut config = rustls?;
+            config.alpn_protocols = vec![QUIC_ALPN.into()];
+            ServerTls::Quic(Arc::new(config))
+        } else {
+            // rustls would show a certificate to a device that offers a pre-shared key.
+            let rustls = rustls.ok().filter(|_| self.psk.is_none()).map(Arc::new);
+            ServerTls::Stream(Arc::new(StreamTls {
+                rustls,
+                openssl: openssl_config::new(self, suites, files)?,
+            }))
+        };
+        if let Some(stapled) = &self.stapled {
+            stapled.staple.certificate.send_replace(own.first().map(|first| first.chain[0].clone()));
+        }
+        *self.last_valid.lock() = Some(own);
+        Ok(config)
+    }
+
+    /// Returns all files that the settings name.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let own = self.certificates.iter().flat_map(|(certfile, keyfile)| [certfile, keyfile]);
+        own.chain(&self.cacertfile)
+            .chain(self.client_auth.as_ref().and_then(|rules| rules.revoked.as_ref()?.file.as_ref()))
+            .chain(self.psk.as_ref().map(|psk| &psk.file))
+            .chain(self.stapled.as_ref().map(|stapled| &stapled.issuer))
+            .cloned()
+            .collect()
+    }
+
+    /// A resumed session would skip the check of the client's certificate, which may have expired or been revoked.
+    pub(super) fn resumes_sessions(&self) -> bool {
+        self.resumption && self.client_auth.is_none()
+    }
+
+    fn read_own(&self) -> Result<Vec<ServerCertificate>, TlsError> {
+        let password = self.password.as_ref().map(Secret::reveal);
+        // Without `verify_peer` the authorities only complete the chains, so an unusable file is ignored.
+        let authorities = self.cacertfile.as_ref().and_then(|file| chain(file).ok()).unwrap_or_default();
+        let own = self
+            .certificates
+            .iter()
+            .map(|(cert, key)| ServerCertificate::read(cert, key, password, &authorities));
+        own.collect()
+    }
+
+    /// Returns the names in `ciphers` that are no supported cipher suite.
+    pub fn unknown_ciphers(&self) -> Vec<&str> {
+        let psk = self.psk.iter().flat_map(|psk| &psk.ciphers);
+        let mut is_known = Suites::known();
+        self.ciphers.iter().chain(psk).map(String::as_str).filter(|name| !is_known(name)).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_response_is_stapled_until_it_expires() {
+        let made = rcgen::generate_simple_self_signed(["a".to_owned()]).expect("a certificate");
+        let certificate = X509::from_der(made.cert.der()).expect("DER");
+        let (staple, hour) = (Staple::default(), Duration::from_secs(3600));
+        staple.keep(certificate.clone(), vec![1], SystemTime::now() + hour);
+        assert_eq!(staple.response_for(&certificate), Some(vec![1]));
+        staple.keep(certificate.clone(), vec![2], SystemTime::now() - hour);
+        assert_eq!(staple.response_for(&certificate), None);
+    }
+}

@@ -1,0 +1,125 @@
+//! OCSP stapling (RFC 6960): the authority's response about a listener's certificate is fetched regularly and sent along with the
+//! certificate, so that clients need not ask. If a fetch fails, the previous response stays until it expires.
+
+use std::time::{Duration, SystemTime};
+
+use openssl::asn1::{Asn1GeneralizedTimeRef, Asn1Time};
+use openssl::error::ErrorStack;
+use openssl::hash::MessageDigest;
+use openssl::ocsp::{OcspBasicResponse, OcspCertId, OcspCertStatus, OcspFlag, OcspRequest, OcspResponse};
+use openssl::stack::Stack;
+use openssl::x509::store::X509StoreBuilder;
+use openssl::x509::verify::X509VerifyFlags;
+use openssl::x509::{X509, X509VerifyResult};
+
+use crate::http;
+use crate::tls::certificates::{chain, reason};
+use crate::tls::ffi;
+use crate::tls::listener::OcspStapling;
+use config::ClientTls;
+use config::value::without_login;
+
+/// Maximum time until a failed fetch is repeated.
+const RETRY_MAX: Duration = Duration::from_secs(60);
+/// Seconds by which the clock of a responder may be ahead.
+const SKEW_SECONDS: u32 = 300;
+/// Lifetime of a response without `nextUpdate`.
+const OPEN_ENDED: Duration = Duration::from_secs(86_400);
+
+/// Fetches the response for one listener: regularly, before the last one expires, and for each new certificate.
+pub async fn refresh(stapling: OcspStapling) {
+    let mut certificates = stapling.staple.certificate.subscribe();
+    loop {
+        let certificate = certificates.borrow_and_update().clone();
+        let wait = match fetch(&stapling, certificate).await {
+            Ok(lifetime) => lifetime / 2,
+            Err(why) => {
+                let (url, _) = without_login(&stapling.url);
+                tracing::warn!(url, why, "the state of a certificate cannot be had");
+                RETRY_MAX
+            }
+        };
+        let wait = wait.min(stapling.every).max(Duration::from_secs(1));
+        let _ = tokio::time::timeout(wait, certificates.changed()).await;
+    }
+}
+
+/// Fetches and keeps a response. Returns the time until it expires.
+async fn fetch(stapling: &OcspStapling, certificate: Option<X509>) -> Result<Duration, String> {
+    let certificate = certificate.ok_or("the listener has no usable certificate")?;
+    let issuers = chain(&stapling.issuer).map_err(|why| why.to_string())?;
+    let issuer = issuers.into_iter().find(|it| it.issued(&certificate) == X509VerifyResult::OK);
+    let issuer = issuer
+        .ok_or_else(|| format!("{} is not the issuer of the certificate", stapling.issuer.display()))?;
+    let query = Query { certificate, issuer };
+    let request = query.request().map_err(|why| reason(&why))?;
+    let client = http::client(stapling.url.starts_with("https:"), &ClientTls::default())?;
+    let post =
+        client.post(&stapling.url).header("content-type", "application/ocsp-request").timeout(stapling.limit);
+    let answer = post.body(request).send().await.map_err(|why| http::explain(&why))?;
+    if !answer.status().is_success() {
+        return Err(format!("the answer is {}", answer.status()));
+    }
+    let response = http::body(answer).await?;
+    let lifetime = query.check(&response)?;
+    stapling.staple.keep(query.certificate, response, SystemTime::now() + lifetime);
+    Ok(lifetime)
+}
+
+struct Query {
+    certificate: X509,
+    issuer: X509,
+}
+
+impl Query {
+    /// The issuer is identified by SHA-1 hashes, which all responders understand.
+    fn id(&self) -> Result<OcspCertId, ErrorStack> {
+        OcspCertId::from_cert(MessageDigest::sha1(), &self.certificate, &self.issuer)
+    }
+
+    fn request(&self) -> Result<Vec<u8>, ErrorStack> {
+        let mut request = OcspRequest::new()?;
+        request.add_id(self.id()?)?;
+        request.to_der()
+    }
+
+    /// Checks a response as a client would (RFC 6960 §3.2), and returns the time until it expires.
+    fn check(&self, der: &[u8]) -> Result<Duration, String> {
+        let response = OcspResponse::from_der(der).map_err(|_| "the answer is no OCSP response")?;
+        let refused =
+            |_| format!("the responder refuses the request with status {}", response.status().as_raw());
+        let response = response.basic().map_err(refused)?;
+        self.verify(&response)
+            .map_err(|why| format!("the issuer has not signed the response: {}", reason(&why)))?;
+        let id = self.id().map_err(|why| reason(&why))?;
+        let found = response.find_status(&id).ok_or("the response is about another certificate")?;
+        if found.status == OcspCertStatus::UNKNOWN {
+            return Err("the responder does not know the certificate".into());
+        }
+        found
+            .check_validity(SKEW_SECONDS, None)
+            .map_err(|why| format!("the response is not current: {}", reason(&why)))?;
+        let lifetime =
+            found.next_update().map_or(Some(OPEN_ENDED), time_until).ok_or("the response has expired")?;
+        // This response is stapled too. The last good one would hide the revocation from clients.
+        if found.status == OcspCertStatus::REVOKED {
+            tracing::error!("the authority has revoked the certificate of a listener");
+        }
+        Ok(lifetime)
+    }
+
+    /// Verifies that the signer is the issuer, or a responder that the issuer has named.
+    fn verify(&self, response: &OcspBasicResponse) -> Result<(), ErrorStack> {
+        let (mut store, mut known) = (X509StoreBuilder::new()?, Stack::new()?);
+        store.add_cert(self.issuer.clone())?;
+        store.set_flags(X509VerifyFlags::PARTIAL_CHAIN)?;
+        known.push(self.issuer.clone())?;
+        response.verify(&known, &store.build(), OcspFlag::TRUST_OTHER | OcspFlag::NO_EXPLICIT)
+    }
+}
+
+/// Returns `None` for the past. The current second counts as over.
+fn time_until(time: &Asn1GeneralizedTimeRef) -> Option<Duration> {
+    let left = Asn1Time::days_from_now(0).and_then(|now| now.diff(ffi::comparable(time))).ok()?;
+    u64::try_from(i64::from(left.days) * 86_400 + i64::from(left.secs) - 1).ok().map(Duration::from_secs)
+}

@@ -1,0 +1,111 @@
+//! Incoming connections of other nodes.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::bus::handshake::{Handshake, Local, Purpose};
+use discovery::DiscoveryHandle;
+use platform::Clock;
+use platform::inbox::Sender;
+use tokio::task::JoinHandle;
+
+use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
+use super::message::ControlMessage;
+use super::probe;
+use crate::shard::message::LaneOut;
+use net::wire::Wire;
+
+/// Most handshakes at a time.
+const HANDSHAKES_MAX: usize = 256;
+/// Pause after a connection that could not be accepted, as when no descriptor is free.
+const RETRY_AFTER: Duration = Duration::from_millis(200);
+
+/// Accepts peers for ever.
+pub async fn accept(
+    listener: tokio::net::TcpListener,
+    settings: BusSettings,
+    local: impl Fn() -> Local + Clone + 'static,
+    clock: Arc<Clock>,
+    control: Sender<ControlMessage>,
+    discovery: Arc<DiscoveryHandle>,
+) {
+    let mut handshakes: VecDeque<JoinHandle<()>> = VecDeque::new();
+    loop {
+        let tcp = match listener.accept().await {
+            Ok((tcp, _)) => tcp,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a peer");
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
+        };
+        handshakes.retain(|handshake| !handshake.is_finished());
+        // Strangers may hold all places without sending anything. The oldest handshake ends then: one of a peer is short.
+        if handshakes.len() >= HANDSHAKES_MAX
+            && let Some(oldest) = handshakes.pop_front()
+        {
+            oldest.abort();
+        }
+        let (settings, local, clock, control, discovery) =
+            (settings.clone(), local.clone(), clock.clone(), control.clone(), discovery.clone());
+        handshakes.push_back(tokio::task::spawn_local(async move {
+            if let Some(message) = greet(tcp, &settings, local(), clock, &discovery).await {
+                control.send(message);
+            }
+        }));
+    }
+}
+
+/// Runs the handshake of an incoming connection. Returns the message that hands the connection to the control thread. A probe is
+/// answered here.
+async fn greet(
+    tcp: tokio::net::TcpStream,
+    settings: &BusSettings,
+    local: Local,
+    clock: Arc<Clock>,
+    discovery: &DiscoveryHandle,
+) -> Option<ControlMessage> {
+    let from = tcp.peer_addr().ok();
+    set_socket_options(&tcp);
+    let tcp = mio::net::TcpStream::from_std(tcp.into_std().ok()?);
+    let wire = match settings.server() {
+        Ok(None) => Wire::plain(tcp),
+        Ok(Some(config)) => Wire::link_from(tcp, config).ok()?,
+        Err(error) => {
+            tracing::error!(%error, "TLS between nodes cannot be used");
+            return None;
+        }
+    };
+    let own = local.id;
+    let handshake = Handshake::accept(local.clone(), platform::random::bytes(), clock.cluster_now());
+    let PeerConnection { peer, wire, rest } = match run_handshake(wire, handshake, Vec::new()).await {
+        Ok(connection) => connection,
+        Err(cause) => {
+            tracing::info!(?from, %cause, "a connection to the cluster port was refused");
+            return None;
+        }
+    };
+    match peer.purpose {
+        Purpose::Control => {
+            Some(ControlMessage::LinkUp { dial: None, own, peer: Box::new(peer), wire: Box::new(wire), rest })
+        }
+        Purpose::Data(lane) => {
+            Some(ControlMessage::LaneIn { own, peer: Box::new(peer), lane, wire: Box::new(wire), rest })
+        }
+        Purpose::Reverse(lane) => {
+            let (node, incarnation) = (peer.id, peer.incarnation);
+            let made = Some(Box::new(LaneOut { incarnation, wire, rest }));
+            Some(ControlMessage::LaneOut { node, shard: usize::from(lane), made })
+        }
+        Purpose::Probe => {
+            // The node may be looking for others because its cluster is older: this node may want to join it, and need not wait
+            // for its own next round of discovery.
+            if peer.rank().precedes(local.rank()) && !peer.standing.stays_out {
+                discovery.start_round();
+            }
+            probe::serve(PeerConnection { peer, wire, rest }, settings.clone(), local, clock).await;
+            None
+        }
+    }
+}

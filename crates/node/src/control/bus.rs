@@ -1,0 +1,160 @@
+//! Connections between nodes: their settings, their sockets, and the handshake that authenticates both sides.
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::Cause;
+use cluster::bus::handshake::{Handshake, Peer, Progress};
+use net::tls::installation::Certificate;
+
+use super::wire::AsyncWire;
+use config::ssl_dist;
+use net::tls::{self, TlsFiles};
+use net::wire::Wire;
+
+/// Longest time without an acknowledgement from the peer's kernel.
+const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(12);
+
+/// Settings of the connections between nodes.
+#[derive(Clone, Debug)]
+pub struct BusSettings {
+    /// Use IPv6 only.
+    pub ipv6: bool,
+    /// Port of epmd on every host, in epmd mode. Otherwise the number in a node's name determines its port.
+    pub epmd: Option<u16>,
+    /// With TLS: the file that names the certificates, and the directory that its relative paths start from.
+    pub tls: Option<(PathBuf, PathBuf)>,
+    /// The cookie, then further cookies that peers may use.
+    pub cookies: Vec<Vec<u8>>,
+}
+
+impl BusSettings {
+    /// TLS for outgoing connections. Reads the files each time, so that new certificates need no restart.
+    pub(super) fn client(&self) -> Result<Option<Arc<rustls::ClientConfig>>, String> {
+        let Some((path, root)) = &self.tls else { return Ok(None) };
+        let side = ssl_dist::read(path, root)?.client;
+        tls::client(&files(&side)).map(Some).map_err(|e| e.to_string())
+    }
+
+    /// TLS for incoming connections.
+    pub(super) fn server(&self) -> Result<Option<Arc<rustls::ServerConfig>>, String> {
+        let Some((path, root)) = &self.tls else { return Ok(None) };
+        let side = ssl_dist::read(path, root)?.server;
+        tls::server(&files(&side)).map(Some).map_err(|e| e.to_string())
+    }
+
+    /// The certificate for incoming connections.
+    pub fn certificate(&self) -> Option<Certificate> {
+        let (path, root) = self.tls.as_ref()?;
+        net::tls::installation::read("cluster", &ssl_dist::read(path, root).ok()?.server.certfile?)
+    }
+
+    /// Checks that the certificate files are usable.
+    ///
+    /// # Errors
+    /// The first fault, for operators.
+    pub fn check(&self) -> Result<(), String> {
+        self.client()?;
+        self.server()?;
+        Ok(())
+    }
+}
+
+fn files(side: &ssl_dist::DistSide) -> TlsFiles {
+    TlsFiles {
+        certfile: side.certfile.clone().unwrap_or_default(),
+        keyfile: side.keyfile.clone().unwrap_or_default(),
+        cacertfile: side.cacertfile.clone(),
+        verify_peer: side.verify_peer,
+        peer_required: side.fail_if_no_peer_cert,
+        versions: Vec::new(),
+    }
+}
+
+/// A connection to a peer whose handshake has succeeded.
+pub struct PeerConnection {
+    pub peer: Peer,
+    pub wire: Wire,
+    /// Bytes that have arrived behind the handshake.
+    pub rest: Vec<u8>,
+}
+
+/// Sets the socket options of a connection between nodes. Small messages leave at once. Lost packets are repeated at a constant
+/// interval: with intervals that double, a link that loses a third of its packets is silent for so long that its node counts as
+/// down.
+pub(super) fn set_socket_options(tcp: &tokio::net::TcpStream) {
+    let socket = socket2::SockRef::from(tcp);
+    let _ = socket.set_tcp_nodelay(true);
+    let _ = socket.set_tcp_thin_linear_timeouts(true);
+    // A firewall may have forgotten an idle connection and drop its packets. The time limit ends it, and another one is made.
+    let _ = socket.set_tcp_user_timeout(Some(UNACKNOWLEDGED_MAX));
+}
+
+/// Runs a handshake to its end, or to its time limit. `out` are the first bytes to send.
+pub(super) async fn run_handshake(
+    wire: Wire,
+    mut handshake: Handshake,
+    mut out: Vec<u8>,
+) -> Result<PeerConnection, Cause> {
+    let limit = Duration::from_millis(cluster::bus::handshake::TIME_LIMIT);
+    let running = async {
+        let encrypted = wire.is_tls();
+        let broken = |e: io::Error| {
+            if encrypted && e.kind() == io::ErrorKind::InvalidData {
+                Cause::BadCertificate
+            } else {
+                Cause::Closed
+            }
+        };
+        let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
+        let mut buffer = [0; 4096];
+        let mut end = None;
+        loop {
+            while !out.is_empty() {
+                match wire.try_write(&out) {
+                    Ok(count) => drop(out.drain(..count)),
+                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
+                    Err(e) => return Err(broken(e)),
+                }
+            }
+            let pushed = wire.try_push().map_err(broken)?;
+            // The last message has to leave before the handshake ends, also a refusal.
+            if out.is_empty()
+                && pushed
+                && let Some(end) = end.take()
+            {
+                return match end {
+                    Ok((peer, rest)) => Ok(PeerConnection { peer, wire: wire.into_wire(), rest }),
+                    Err(cause) => Err(cause),
+                };
+            }
+            if end.is_none() {
+                match wire.try_read(&mut buffer) {
+                    Ok(0) => return Err(Cause::Closed),
+                    Ok(count) => {
+                        // The first bytes arrive when the TLS handshake is complete.
+                        if let Some(material) = wire.keying_material() {
+                            handshake.bind(&material);
+                        } else if encrypted {
+                            return Err(Cause::BadCertificate);
+                        }
+                        match handshake.receive(&buffer[..count], &mut out) {
+                            Progress::More => {}
+                            Progress::Done { peer, used } => {
+                                end = Some(Ok((peer, buffer[used..count].to_vec())))
+                            }
+                            Progress::Close(cause) => end = Some(Err(cause)),
+                        }
+                        continue;
+                    }
+                    Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                    Err(e) => return Err(broken(e)),
+                }
+            }
+            wire.ready(!out.is_empty() || !pushed).await.map_err(|_| Cause::Closed)?;
+        }
+    };
+    tokio::time::timeout(limit, running).await.unwrap_or(Err(Cause::TimedOut))
+}

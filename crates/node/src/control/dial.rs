@@ -1,0 +1,175 @@
+//! Outgoing connections to other nodes: links of the cluster machine, data lanes, and probes.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::bus::handshake::{Handshake, Local, Purpose};
+use cluster::{Cause, DialId, NodeId, NodeName};
+use parking_lot::RwLock;
+use platform::Clock;
+use rustls::pki_types::ServerName;
+
+use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
+use super::message::ControlMessage;
+use crate::shard::message::LaneOut;
+use net::wire::Wire;
+
+/// Time limit for the lookup of a host name, and for a TCP connection.
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// Connects to other nodes as this node.
+#[derive(Clone)]
+pub struct Dialer {
+    pub bus: BusSettings,
+    /// This node as it presents itself in handshakes; `None` before it has an identity.
+    pub local: Arc<RwLock<Option<Local>>>,
+    pub clock: Arc<Clock>,
+}
+
+impl Dialer {
+    /// Returns this node as it presents itself now.
+    ///
+    /// # Errors
+    /// [`Cause::Closed`] before this node has an identity.
+    pub(super) fn local(&self) -> Result<Local, Cause> {
+        self.local.read().clone().ok_or(Cause::Closed)
+    }
+
+    /// Connects to the node of that name.
+    pub(super) async fn dial(&self, name: NodeName, purpose: Purpose) -> Result<PeerConnection, Cause> {
+        dial(&self.bus, self.local()?, name, purpose, &self.clock).await
+    }
+
+    /// Connects to a node at an address that is known already.
+    pub(super) async fn dial_address(
+        &self,
+        address: SocketAddr,
+        name: NodeName,
+        purpose: Purpose,
+    ) -> Result<PeerConnection, Cause> {
+        let local = self.local()?;
+        let tcp = connect(address).await?;
+        greet(&self.bus, local, name, tcp, purpose, &self.clock).await
+    }
+
+    /// Makes a link of the cluster machine. Returns its outcome for the control thread.
+    pub(super) async fn dial_link(self, dial_id: DialId, name: NodeName) -> ControlMessage {
+        // The identity is read now: when the machine asked for the connection, it may have been about to change.
+        let local = self.local();
+        let own = local.as_ref().map(|local| local.id).unwrap_or_default();
+        let dialled = match local {
+            Ok(local) => dial(&self.bus, local, name, Purpose::Control, &self.clock).await,
+            Err(cause) => Err(cause),
+        };
+        match dialled {
+            Ok(PeerConnection { peer, wire, rest }) => ControlMessage::LinkUp {
+                dial: Some(dial_id),
+                own,
+                peer: Box::new(peer),
+                wire: Box::new(wire),
+                rest,
+            },
+            Err(cause) => ControlMessage::DialFailed { dial: dial_id, cause },
+        }
+    }
+
+    /// Connects the data lane of a shard to a peer. Returns the outcome for the control thread.
+    pub(super) async fn dial_lane(self, node: NodeId, name: NodeName, shard: usize) -> ControlMessage {
+        let dialled = self.dial(name, Purpose::Data(shard as u16)).await;
+        let made = dialled.ok().filter(|connection| connection.peer.id == node);
+        let made = made.map(|PeerConnection { peer, wire, rest }| {
+            Box::new(LaneOut { incarnation: peer.incarnation, wire, rest })
+        });
+        ControlMessage::LaneOut { node, shard, made }
+    }
+
+    /// Makes the connection for a data lane of a peer that cannot connect to this node. `None` if this node cannot connect
+    /// either.
+    pub(super) async fn dial_peer_lane(self, name: NodeName, lane: u16) -> Option<ControlMessage> {
+        let local = self.local().ok()?;
+        let own = local.id;
+        let dialled = dial(&self.bus, local, name, Purpose::Reverse(lane), &self.clock).await;
+        let PeerConnection { peer, wire, rest } = dialled.ok()?;
+        Some(ControlMessage::LaneIn { own, peer: Box::new(peer), lane, wire: Box::new(wire), rest })
+    }
+}
+
+/// Connects to the node of that name, and presents `local` as the caller.
+pub(super) async fn dial(
+    settings: &BusSettings,
+    local: Local,
+    name: NodeName,
+    purpose: Purpose,
+    clock: &Clock,
+) -> Result<PeerConnection, Cause> {
+    let mut tcp = Err(Cause::TimedOut);
+    for ip in resolve(name.host(), settings.ipv6).await? {
+        tcp = match port(settings, ip, &name).await {
+            Ok(port) => connect(SocketAddr::new(ip, port)).await,
+            Err(cause) => Err(cause),
+        };
+        if tcp.is_ok() {
+            break;
+        }
+    }
+    greet(settings, local, name, tcp?, purpose, clock).await
+}
+
+/// Runs the TLS handshake, if there is TLS, and the handshake of the nodes.
+async fn greet(
+    settings: &BusSettings,
+    local: Local,
+    name: NodeName,
+    tcp: mio::net::TcpStream,
+    purpose: Purpose,
+    clock: &Clock,
+) -> Result<PeerConnection, Cause> {
+    let wire = encrypt(settings, tcp, &name)?;
+    let mut out = Vec::new();
+    let handshake =
+        Handshake::dial(local, name, purpose, platform::random::bytes(), clock.cluster_now(), &mut out);
+    run_handshake(wire, handshake, out).await
+}
+
+/// Returns the port on which a node listens for peers.
+async fn port(settings: &BusSettings, host: IpAddr, name: &NodeName) -> Result<u16, Cause> {
+    let Some(epmd) = settings.epmd else { return Ok(cluster::port_of(name.short())) };
+    match discovery::epmd::lookup(host, epmd, name.short()).await {
+        Ok(Some(port)) => Ok(port),
+        Ok(None) => Err(Cause::NodeDown),
+        Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => Err(Cause::NodeDown),
+        Err(_) => Err(Cause::TimedOut),
+    }
+}
+
+async fn resolve(host: &str, ipv6: bool) -> Result<Vec<IpAddr>, Cause> {
+    let found = tokio::time::timeout(CONNECT_LIMIT, tokio::net::lookup_host((host, 0))).await;
+    let found: Vec<IpAddr> = match found {
+        Ok(Ok(addresses)) => addresses.map(|a| a.ip()).filter(|ip| ip.is_ipv6() == ipv6).collect(),
+        Ok(Err(_)) | Err(_) => Vec::new(),
+    };
+    if found.is_empty() { Err(Cause::TimedOut) } else { Ok(found) }
+}
+
+async fn connect(address: SocketAddr) -> Result<mio::net::TcpStream, Cause> {
+    let connecting = tokio::time::timeout(CONNECT_LIMIT, tokio::net::TcpStream::connect(address));
+    let tcp = match connecting.await {
+        Ok(Ok(tcp)) => tcp,
+        Ok(Err(e)) if e.kind() == io::ErrorKind::ConnectionRefused => return Err(Cause::NodeDown),
+        Ok(Err(_)) | Err(_) => return Err(Cause::TimedOut),
+    };
+    set_socket_options(&tcp);
+    tcp.into_std().map(mio::net::TcpStream::from_std).map_err(|_| Cause::Closed)
+}
+
+fn encrypt(settings: &BusSettings, tcp: mio::net::TcpStream, name: &NodeName) -> Result<Wire, Cause> {
+    let config = settings.client().map_err(|error| {
+        tracing::error!(%error, "TLS between nodes cannot be used");
+        Cause::BadCertificate
+    })?;
+    let Some(config) = config else { return Ok(Wire::plain(tcp)) };
+    let server = ServerName::try_from(name.host().to_owned()).map_err(|_| Cause::BadCertificate)?;
+    Wire::link_to(tcp, config, server).map_err(|_| Cause::BadCertificate)
+}

@@ -1,0 +1,152 @@
+//! The other nodes as the shards know them: the destination of each, its data lanes, and the keys of its owned tables.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use broker::routes::{Change, Destination};
+use cluster::{NodeId, NodeName, TableId};
+use mqtt::Now;
+use slab::Slab;
+
+use super::interest::InterestWriter;
+
+/// All other nodes of which this one holds tables, up or not.
+pub(super) struct Peers {
+    by_id: HashMap<NodeId, PeerState>,
+    /// The node at each destination, by the number of the destination.
+    destinations: Slab<NodeId>,
+    /// True if any peer is up; shared with the shards.
+    has_peers: Arc<AtomicBool>,
+}
+
+/// Another node.
+pub(super) struct PeerState {
+    pub(super) destination: Destination,
+    /// Its present name; `None` if it has not been up yet.
+    pub(super) name: Option<NodeName>,
+    /// True between the events `Up` and `Down`. Shards have data lanes to a peer that is up.
+    pub(super) is_up: bool,
+    /// The data lane of each own shard to the peer.
+    pub(super) lanes: Vec<LaneState>,
+    /// Data lanes of the peer for which this node is making the connection.
+    pub(super) connecting_back: BTreeSet<u16>,
+    pub(super) tables: PeerTables,
+}
+
+/// The connection of an own data lane.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LaneState {
+    Connected,
+    /// Without a connection since then. The peer was last asked to make one at `asked_at`.
+    Missing {
+        since: Now,
+        asked_at: Now,
+    },
+}
+
+impl LaneState {
+    pub(super) fn missing(now: Now) -> LaneState {
+        LaneState::Missing { since: now, asked_at: now }
+    }
+}
+
+impl Peers {
+    pub(super) fn new(has_peers: Arc<AtomicBool>) -> Peers {
+        Peers { by_id: HashMap::new(), destinations: Slab::new(), has_peers }
+    }
+
+    /// Returns a peer. The first call for a peer gives it a destination, whose subscriptions do not count before the peer is up.
+    pub(super) fn entry(&mut self, node: NodeId, interest: &mut InterestWriter) -> &mut PeerState {
+        self.by_id.entry(node).or_insert_with(|| {
+            let destination = Destination::peer(self.destinations.insert(node) as u16);
+            interest.change(Change::Mask { destination });
+            PeerState {
+                destination,
+                name: None,
+                is_up: false,
+                lanes: Vec::new(),
+                connecting_back: BTreeSet::new(),
+                tables: PeerTables::default(),
+            }
+        })
+    }
+
+    pub(super) fn get_mut(&mut self, node: NodeId) -> Option<&mut PeerState> {
+        self.by_id.get_mut(&node)
+    }
+
+    /// Removes a peer and frees its destination.
+    pub(super) fn remove(&mut self, node: NodeId) -> Option<PeerState> {
+        let peer = self.by_id.remove(&node)?;
+        self.destinations.try_remove(usize::from(peer.destination.number()));
+        Some(peer)
+    }
+
+    /// Returns the node at a destination.
+    pub(super) fn node_at(&self, destination: Destination) -> Option<NodeId> {
+        self.destinations.get(usize::from(destination.number())).copied()
+    }
+
+    pub(super) fn ids(&self) -> Vec<NodeId> {
+        self.by_id.keys().copied().collect()
+    }
+
+    /// The peers that are up.
+    pub(super) fn up(&self) -> impl Iterator<Item = &PeerState> {
+        self.by_id.values().filter(|peer| peer.is_up)
+    }
+
+    pub(super) fn up_mut(&mut self) -> impl Iterator<Item = (&NodeId, &mut PeerState)> {
+        self.by_id.iter_mut().filter(|(_, peer)| peer.is_up)
+    }
+
+    /// Tells the shards whether any peer is up. To be called after each change of that.
+    pub(super) fn note_up(&self) {
+        self.has_peers.store(self.up().next().is_some(), Ordering::Relaxed);
+    }
+}
+
+/// Keys of the tables that a peer owns.
+#[derive(Default)]
+pub(super) struct PeerTables {
+    keys: HashMap<TableId, HashSet<Arc<str>>>,
+    /// Keys that the snapshot of a table has not contained so far.
+    unconfirmed: HashMap<TableId, HashSet<Arc<str>>>,
+}
+
+impl PeerTables {
+    /// Adds or removes a key. Returns the copy of the key that the shards share, and whether the key was there before.
+    pub(super) fn set(&mut self, table: TableId, key: &str, is_there: bool) -> (Arc<str>, bool) {
+        if let Some(unconfirmed) = self.unconfirmed.get_mut(&table) {
+            unconfirmed.remove(key);
+        }
+        let keys = self.keys.entry(table).or_default();
+        let known = if is_there { keys.get(key).cloned() } else { keys.take(key) };
+        let was_there = known.is_some();
+        let key = known.unwrap_or_else(|| key.into());
+        if is_there && !was_there {
+            keys.insert(Arc::clone(&key));
+        }
+        (key, was_there)
+    }
+
+    /// A snapshot of a table begins: each key has to be confirmed by [`PeerTables::set`].
+    pub(super) fn begin_snapshot(&mut self, table: TableId) {
+        let keys = self.keys.get(&table).cloned().unwrap_or_default();
+        self.unconfirmed.insert(table, keys);
+    }
+
+    /// The snapshot of a table is complete. Removes and returns the keys that it did not contain.
+    pub(super) fn end_snapshot(&mut self, table: TableId) -> HashSet<Arc<str>> {
+        let unconfirmed = self.unconfirmed.remove(&table).unwrap_or_default();
+        if let Some(keys) = self.keys.get_mut(&table) {
+            keys.retain(|key| !unconfirmed.contains(key));
+        }
+        unconfirmed
+    }
+
+    pub(super) fn keys(&self, table: TableId) -> impl Iterator<Item = &Arc<str>> {
+        self.keys.get(&table).into_iter().flatten()
+    }
+}

@@ -1,0 +1,246 @@
+//! Probes of other nodes for `cluster doctor` and for discovery: a short connection that shows the identity, version, clock and
+//! certificate of a node, and whether the node can connect back.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster::bus::handshake::{Local, MAGIC, Peer, Purpose};
+use cluster::{Cause, NodeName};
+use rustls::pki_types::ServerName;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::bus::{BusSettings, PeerConnection};
+use super::dial::{self, Dialer};
+use super::wire::AsyncWire;
+use crate::doctor::{PeerInfo, Probe, ProbeError};
+use platform::Clock;
+use platform::product::VERSION;
+
+/// Question: version and clock. The answer is [`NodeFacts`].
+const ASK_FACTS: u8 = b'h';
+/// Question: the same, after an attempt to connect to the caller.
+const ASK_CONNECT_BACK: u8 = b'b';
+const ANSWER_BYTES_MAX: usize = 4096;
+const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+
+/// Answer to a probe.
+#[derive(Serialize, Deserialize)]
+struct NodeFacts {
+    version: String,
+    clock_ms: u64,
+    /// End of the node's certificate, in milliseconds since 1970.
+    #[serde(default)]
+    certificate_until_ms: Option<u64>,
+    /// Reason why the node cannot connect to the caller.
+    trouble: Option<String>,
+}
+
+impl Dialer {
+    /// Returns the identity of the node that runs under that name now.
+    ///
+    /// # Errors
+    /// No such node answers.
+    pub async fn identify(&self, name: NodeName) -> Result<Peer, Cause> {
+        let peer = self.dial(name.clone(), Purpose::Probe).await?.peer;
+        if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
+    }
+
+    /// Asks the node at an address one question. Returns its name with the answer.
+    async fn ask(&self, address: SocketAddr, name: &str, question: u8) -> Result<(String, NodeFacts), Cause> {
+        let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
+        let PeerConnection { peer, wire, rest } = self.dial_address(address, name, Purpose::Probe).await?;
+        let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
+        let answer = tokio::time::timeout(ANSWER_LIMIT, async {
+            write(&mut wire, &[question]).await?;
+            read(&mut wire, rest).await
+        });
+        let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
+        let facts = serde_json::from_slice(&answer).map_err(|_| Cause::IncompatibleVersion)?;
+        Ok((peer.name.to_string(), facts))
+    }
+
+    /// Finds out more about a failed probe.
+    async fn explain(&self, cause: Cause, address: SocketAddr) -> ProbeError {
+        match cause {
+            Cause::BadCookie => ProbeError::Cookie,
+            Cause::IncompatibleVersion => ProbeError::Version(0..=0),
+            Cause::NameMismatch => ProbeError::Name("by another name".into()),
+            Cause::BadCertificate | Cause::NotAPeer | Cause::Closed => {
+                // The node may answer a connection of the other kind: without TLS if this node uses it, and with TLS if not.
+                let encrypted = self.bus.tls.is_some();
+                let greeting = if encrypted { invalid_hello() } else { tls_hello().unwrap_or_default() };
+                match first_bytes(address, &greeting).await {
+                    Some(bytes) if encrypted && bytes.starts_with(&MAGIC) => ProbeError::OnlyWeUseTls,
+                    // A TLS record of the type alert or handshake.
+                    Some([0x15 | 0x16, 3, ..]) if !encrypted => ProbeError::OnlyPeerUsesTls,
+                    _ if cause == Cause::BadCertificate => {
+                        ProbeError::Certificate("this node's, or that one's".into())
+                    }
+                    _ => ProbeError::NotANode("something that is no node of this product".into()),
+                }
+            }
+            _ => ProbeError::Silent,
+        }
+    }
+}
+
+impl Probe for Dialer {
+    async fn handshake(&self, address: SocketAddr, name: &str) -> Result<PeerInfo, ProbeError> {
+        let before = Clock::epoch().0;
+        let (is, facts) = match self.ask(address, name, ASK_FACTS).await {
+            Ok(answer) => answer,
+            Err(cause) => return Err(self.explain(cause, address).await),
+        };
+        if is != name {
+            return Err(ProbeError::Name(is));
+        }
+        let own_clock_ms = (before + Clock::epoch().0) / 2;
+        Ok(PeerInfo {
+            name: is,
+            version: facts.version,
+            clock_ms: facts.clock_ms,
+            own_clock_ms,
+            certificate_until_ms: facts.certificate_until_ms,
+        })
+    }
+
+    async fn connect_back(&self, address: SocketAddr, name: &str) -> Result<(), String> {
+        match self.ask(address, name, ASK_CONNECT_BACK).await {
+            Ok((_, NodeFacts { trouble: None, .. })) => Ok(()),
+            Ok((_, NodeFacts { trouble: Some(trouble), .. })) => Err(trouble),
+            Err(cause) => Err(cause.word().to_owned()),
+        }
+    }
+}
+
+/// Answers the question of a probe.
+pub(super) async fn serve(
+    connection: PeerConnection,
+    settings: BusSettings,
+    local: Local,
+    clock: Arc<Clock>,
+) {
+    let PeerConnection { peer: caller, wire, rest } = connection;
+    let Ok(mut wire) = AsyncWire::new(wire) else { return };
+    let mut question = rest.first().copied();
+    let served = tokio::time::timeout(ANSWER_LIMIT, async {
+        let mut buffer = [0; 1];
+        while question.is_none() {
+            match wire.try_read(&mut buffer) {
+                Ok(0) => return Ok(()),
+                Ok(_) => question = Some(buffer[0]),
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => wire.ready(false).await?,
+                Err(e) => return Err(e),
+            }
+        }
+        let trouble = if question == Some(ASK_CONNECT_BACK) {
+            connect_back(&caller, &settings, local, &clock).await.err()
+        } else {
+            None
+        };
+        let facts = NodeFacts {
+            version: VERSION.into(),
+            clock_ms: Clock::epoch().0,
+            certificate_until_ms: settings.certificate().map(|certificate| certificate.not_after),
+            trouble,
+        };
+        write(&mut wire, &serde_json::to_vec(&facts).unwrap_or_default()).await
+    });
+    // The caller has its own time limit, and reports a missing answer itself.
+    let _ = served.await;
+}
+
+/// Connects to the caller of a probe.
+///
+/// # Errors
+/// The reason why that is not possible, for operators.
+async fn connect_back(
+    caller: &Peer,
+    settings: &BusSettings,
+    local: Local,
+    clock: &Clock,
+) -> Result<(), String> {
+    let dialled = dial::dial(settings, local, caller.name.clone(), Purpose::Probe, clock).await;
+    let peer = dialled.map_err(|cause| cause.word().to_owned())?.peer;
+    if peer.name != caller.name {
+        return Err(format!("{} answers in its place", peer.name));
+    }
+    if (peer.id, peer.incarnation) != (caller.id, caller.incarnation) {
+        return Err("another process runs under its name; was its data directory copied?".to_owned());
+    }
+    Ok(())
+}
+
+/// Sends a greeting to an address. Returns the first bytes of the answer, or `None` if there is no answer within a second.
+async fn first_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
+    let asking = async {
+        let mut tcp = tokio::net::TcpStream::connect(address).await.ok()?;
+        tcp.write_all(greeting).await.ok()?;
+        let mut answer = [0; 8];
+        let mut length = 0;
+        while length < answer.len() {
+            match tcp.read(&mut answer[length..]).await {
+                Ok(0) | Err(_) => break,
+                Ok(count) => length += count,
+            }
+        }
+        (length > 0).then_some(answer)
+    };
+    tokio::time::timeout(Duration::from_secs(1), asking).await.ok()?
+}
+
+/// Returns the ClientHello of a TLS connection.
+fn tls_hello() -> Option<Vec<u8>> {
+    let no_authorities = rustls::RootCertStore::empty();
+    let config = rustls::ClientConfig::builder_with_provider(net::tls::files::provider())
+        .with_safe_default_protocol_versions()
+        .ok()?
+        .with_root_certificates(no_authorities)
+        .with_no_client_auth();
+    let name = ServerName::try_from("localhost").ok()?;
+    let mut hello = Vec::new();
+    rustls::ClientConnection::new(Arc::new(config), name).ok()?.write_tls(&mut hello).ok()?;
+    Some(hello)
+}
+
+/// Returns a handshake message that a node without TLS refuses with a message of its own.
+fn invalid_hello() -> Vec<u8> {
+    [&MAGIC[..], &[0, 1, 1]].concat()
+}
+
+async fn write(wire: &mut AsyncWire, mut bytes: &[u8]) -> io::Result<()> {
+    loop {
+        if bytes.is_empty() {
+            if wire.try_push()? {
+                return Ok(());
+            }
+        } else {
+            match wire.try_write(bytes) {
+                Ok(count) => {
+                    bytes = &bytes[count..];
+                    continue;
+                }
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                Err(e) => return Err(e),
+            }
+        }
+        wire.ready(true).await?;
+    }
+}
+
+/// Reads until the other side closes the connection. `all` are the bytes that were read already.
+async fn read(wire: &mut AsyncWire, mut all: Vec<u8>) -> io::Result<Vec<u8>> {
+    let mut buffer = [0; 1024];
+    loop {
+        match wire.try_read(&mut buffer) {
+            Ok(0) => return Ok(all),
+            Ok(count) if all.len() + count <= ANSWER_BYTES_MAX => all.extend_from_slice(&buffer[..count]),
+            Ok(_) => return Err(io::ErrorKind::InvalidData.into()),
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => wire.ready(false).await?,
+            Err(e) => return Err(e),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! The socket of a connection between nodes, awaited through tokio. A shard polls the same [`Wire`] itself, so it can be taken
+//! back when the connection moves to a shard.
+
+use std::io::{self, IoSlice, Read, Write};
+
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+
+use net::wire::Wire;
+
+/// A [`Wire`] that can be awaited.
+pub struct AsyncWire(AsyncFd<Wire>);
+
+impl AsyncWire {
+    /// Registers the wire with this thread's runtime.
+    #[allow(unsafe_code, reason = "the only way to register a socket that tokio did not make")]
+    pub fn new(wire: Wire) -> io::Result<AsyncWire> {
+        // SAFETY: a `Wire` owns its socket and returns the same descriptor as long as it lives. It closes the socket only when
+        // it is dropped; `AsyncFd` deregisters it before that.
+        unsafe { AsyncFd::register(wire) }.map(AsyncWire).map_err(io::Error::from)
+    }
+
+    /// Deregisters the wire and returns it.
+    pub fn into_wire(self) -> Wire {
+        self.0.into_inner()
+    }
+
+    /// Waits until the wire may be readable, or writable if `want_write`. The caller must then read (and write) until
+    /// `WouldBlock` before it waits again.
+    pub async fn ready(&self, want_write: bool) -> io::Result<()> {
+        let interest = if want_write { Interest::READABLE | Interest::WRITABLE } else { Interest::READABLE };
+        self.0.ready(interest).await?.clear_ready();
+        Ok(())
+    }
+
+    /// Reads what has arrived; 0 means that the other side has closed the connection.
+    pub fn try_read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.get_mut().read(buffer)
+    }
+
+    /// Writes as much as the socket takes now.
+    pub fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.get_mut().write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    /// See [`Wire::keying_material`].
+    pub fn keying_material(&self) -> Option<[u8; 32]> {
+        self.0.get_ref().keying_material()
+    }
+
+    /// Writes the bytes that TLS still holds. Returns `true` if none are left.
+    pub fn try_push(&mut self) -> io::Result<bool> {
+        self.0.get_mut().push()
+    }
+}

@@ -1,0 +1,450 @@
+//! Delayed messages (`$delayed/SECONDS/TOPIC`). They wait on this node's disk, not in memory, and are read in the order in which
+//! they are due. `broker` recognises the topics.
+
+pub mod copies;
+
+use std::collections::VecDeque;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use broker::Stamp;
+use broker::delayed::key;
+pub use broker::delayed::{Key, due};
+use broker::replicated::CopyQuery;
+use mqtt::{Epoch, Message, MessageRef};
+use parking_lot::Mutex;
+use store::{Space, Store, StoreError};
+use tokio::sync::{Notify, oneshot};
+
+use crate::settings::LiveSettings;
+use crate::shard::message::{ShardCommand, ShardHandle};
+use auth::{AccessControl, Kind};
+use platform::Clock;
+use platform::disk::{Callback, Change, Disk, Write};
+
+/// Most messages of a batch. The shard does other work between two batches.
+const BATCH_MAX: usize = 256;
+/// Most bytes of a batch, up to one message more.
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// Bytes of due messages that wait for room in the replicated sessions. Beyond them all delayed messages wait.
+const HELD_BYTES_MAX: usize = 8 << 20;
+/// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
+/// and the peers have to report their subscriptions.
+const SETTLE: Duration = Duration::from_secs(2);
+/// Longest sleep while a message waits: the system clock may be set.
+const SLEEP_MAX: Duration = Duration::from_secs(1);
+/// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+/// Longest time for which later messages wait until the replicated sessions have a batch.
+pub const LOG_LIMIT: Duration = Duration::from_secs(1);
+
+/// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
+pub struct Delayed {
+    /// The replicated log gets copies of them, and they stay with a node that joins a cluster.
+    pub has_copies: bool,
+    store: Store,
+    space: Space,
+    disk: Disk,
+    /// Most messages that may wait.
+    messages_max: AtomicU64,
+    /// Messages on disk, or on their way there.
+    count: AtomicU64,
+    /// No record is before this key. A scan from the beginning would pass all removed records that the store has not purged yet.
+    first: Mutex<Key>,
+    /// Notified when a message is due before all others.
+    is_sooner: Notify,
+}
+
+/// Messages that are due, and the keys to remove once they are published. The keys of unreadable records are the last ones.
+#[derive(Default)]
+struct Batch {
+    keys: Vec<Key>,
+    messages: Vec<Message>,
+}
+
+impl Batch {
+    fn bytes(&self) -> usize {
+        size_of_val(&*self.keys) + self.messages.iter().map(|message| message.as_bytes().len()).sum::<usize>()
+    }
+}
+
+impl Delayed {
+    /// Opens the messages on disk.
+    pub fn open(store: &Store, disk: Disk, messages_max: Option<u64>) -> Result<Delayed, StoreError> {
+        let space = store.space("delayed")?;
+        let mut count = 0;
+        for record in store.scan(&space)? {
+            record?;
+            count += 1;
+        }
+        let (count, first) = (AtomicU64::new(count), Mutex::new(0));
+        Ok(Delayed {
+            has_copies: false,
+            store: store.clone(),
+            space,
+            disk,
+            messages_max: AtomicU64::new(messages_max.unwrap_or(u64::MAX)),
+            count,
+            first,
+            is_sooner: Notify::new(),
+        })
+    }
+
+    /// Sets the most messages that may wait; `None`: no limit.
+    pub fn set_limit(&self, messages_max: Option<u64>) {
+        self.messages_max.store(messages_max.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Returns the number of messages that wait.
+    pub fn count(&self) -> u64 {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// Stores a message until it is due. `then` is called when it is on disk. Returns `false` if too many messages wait.
+    pub fn write(
+        self: &Arc<Self>,
+        message: &MessageRef<'_>,
+        due: Epoch,
+        stamp: Stamp,
+        then: Callback,
+    ) -> bool {
+        let one_more = |count| (count < self.messages_max.load(Ordering::Relaxed)).then_some(count + 1);
+        if self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_err() {
+            return false;
+        }
+        let key = key(due, stamp);
+        let mut value = Vec::with_capacity(message.encoded_bytes());
+        message.encode(&mut value);
+        let delayed = Arc::clone(self);
+        let then = Box::new(move || {
+            delayed.note_stored(key);
+            then();
+        });
+        self.change(Change::Put { key: key.to_be_bytes().into(), value: value.into() }, Some(then));
+        true
+    }
+
+    /// Reads messages that wait, in the order in which they are due.
+    pub fn waiting(&self, skip: usize, limit: usize) -> Result<Vec<(Key, Message)>, StoreError> {
+        let from = *self.first.lock();
+        let mut found = Vec::new();
+        for record in self.store.scan_from(&self.space, &from.to_be_bytes())?.skip(skip).take(limit) {
+            let (key, value) = record?;
+            if let (Ok(key), Ok(message)) = ((*key).try_into(), Message::from_bytes(&value)) {
+                found.push((Key::from_be_bytes(key), message));
+            }
+        }
+        Ok(found)
+    }
+
+    /// Deletes a message. Returns `false` if there is none with that key.
+    pub fn delete(&self, key: Key) -> Result<bool, StoreError> {
+        let is_there = self.has(key)?;
+        if is_there {
+            self.change(Change::Remove { key: key.to_be_bytes().into() }, None);
+            self.count_removed(1);
+        }
+        Ok(is_there)
+    }
+
+    fn has(&self, key: Key) -> Result<bool, StoreError> {
+        let bytes = key.to_be_bytes();
+        let next = self.store.scan_from(&self.space, &bytes)?.next().transpose()?;
+        Ok(next.is_some_and(|(found, _)| *found == bytes))
+    }
+
+    /// Copies all messages to a file. Each entry is a length, a key and a message.
+    pub fn back_up(&self, path: &Path) -> std::io::Result<()> {
+        let file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+        let mut file = std::io::BufWriter::new(file);
+        for record in self.store.scan(&self.space).map_err(std::io::Error::other)? {
+            let (key, value) = record.map_err(std::io::Error::other)?;
+            file.write_all(&((key.len() + value.len()) as u32).to_be_bytes())?;
+            file.write_all(&key)?;
+            file.write_all(&value)?;
+        }
+        file.into_inner()?.sync_all()
+    }
+
+    /// Deletes all messages. The caller has made a backup.
+    pub fn wipe(&self) -> Result<(), StoreError> {
+        for record in self.store.scan(&self.space)? {
+            self.change(Change::Remove { key: record?.0 }, None);
+            self.count_removed(1);
+        }
+        Ok(())
+    }
+
+    /// Notes a record that is on disk and can be read.
+    fn note_stored(&self, key: Key) {
+        let mut first = self.first.lock();
+        if key < *first {
+            *first = key;
+            self.is_sooner.notify_one();
+        }
+    }
+
+    fn count_removed(&self, count: u64) {
+        // A wipe may remove messages that are being published, so that both count them.
+        let fewer = |before: u64| Some(before.saturating_sub(count));
+        let _ = self.count.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fewer);
+    }
+
+    fn change(&self, change: Change, then: Option<Callback>) {
+        self.disk.write(Write { space: self.space.clone(), change, done: then });
+    }
+
+    /// Waits until the first message may be due.
+    async fn wait(&self) {
+        loop {
+            let due = due(*self.first.lock());
+            let left = Duration::from_millis(due.0.saturating_sub(Clock::epoch().0));
+            if left.is_zero() {
+                return;
+            }
+            // The clock does not matter while no message waits.
+            let sleep = if due.0 == u64::MAX { Duration::MAX } else { left.min(SLEEP_MAX) };
+            let _ = tokio::time::timeout(sleep, self.is_sooner.notified()).await;
+        }
+    }
+
+    /// Reads the messages that are due, in their order.
+    fn take_due(&self, now: Epoch) -> Result<Batch, StoreError> {
+        // Records that are stored from now on lower it again.
+        let from = std::mem::replace(&mut *self.first.lock(), Key::MAX);
+        let mut batch = Batch::default();
+        let next = self.read_due(from, now, &mut batch);
+        let first = *next.as_ref().unwrap_or(&from);
+        let mut present = self.first.lock();
+        *present = first.min(*present);
+        next.map(|_| batch)
+    }
+
+    /// Reads into `batch` the records that are due, starting at `from`. Returns the first key that is left.
+    fn read_due(&self, from: Key, now: Epoch, batch: &mut Batch) -> Result<Key, StoreError> {
+        let mut bytes = 0;
+        for record in self.store.scan_from(&self.space, &from.to_be_bytes())? {
+            let (key, value) = record?;
+            let key =
+                Key::from_be_bytes((*key).try_into().expect("every key of this space was made by `write`"));
+            if due(key) > now || batch.keys.len() == BATCH_MAX || bytes >= BATCH_BYTES_MAX {
+                return Ok(key);
+            }
+            bytes += value.len();
+            match Message::from_bytes(&value) {
+                Ok(message) => {
+                    batch.keys.insert(batch.messages.len(), key);
+                    batch.messages.push(message);
+                }
+                Err(_) => {
+                    tracing::error!(key, "a delayed message cannot be read and is left out");
+                    batch.keys.push(key);
+                }
+            }
+        }
+        Ok(Key::MAX)
+    }
+
+    /// Removes the records of a batch. Returns when that is on disk: a scan would read them again before.
+    async fn remove(&self, keys: &[Key]) {
+        let (done, removed) = oneshot::channel();
+        let mut then: Option<Callback> = Some(Box::new(move || {
+            let _ = done.send(());
+        }));
+        for (n, key) in keys.iter().enumerate() {
+            let is_last = n + 1 == keys.len();
+            self.change(Change::Remove { key: key.to_be_bytes().into() }, then.take_if(|_| is_last));
+        }
+        let _ = removed.await;
+        self.count_removed(keys.len() as u64);
+    }
+}
+
+/// Publishes the messages when they are due, through that shard, for as long as it is polled. A record is removed after its
+/// message was published: if the node ends in between, the message is published twice, but none is lost.
+pub async fn publish(
+    delayed: Arc<Delayed>,
+    shard: ShardHandle,
+    access_control: Arc<AccessControl>,
+    mut settings: LiveSettings,
+) {
+    tokio::time::sleep(SETTLE).await;
+    // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
+    let mut held: VecDeque<Batch> = VecDeque::new();
+    let mut fence = copies::Fence::default();
+    loop {
+        while let Some(Batch { keys, messages }) = held.front_mut()
+            && let Some(logged) = publish_batch(&shard, messages.clone()).await
+        {
+            remove_when(logged, &delayed, &shard, std::mem::take(keys)).await;
+            held.pop_front();
+        }
+        if held.is_empty() {
+            delayed.wait().await;
+        } else if held.iter().map(Batch::bytes).sum::<usize>() >= HELD_BYTES_MAX {
+            tokio::time::sleep(RETRY_AFTER).await;
+            continue;
+        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
+            continue;
+        }
+        // While the module is off, the messages stay on disk.
+        if settings.wait_for(|settings| settings.modules.delayed).await.is_err() {
+            return;
+        }
+        let reader = Arc::clone(&delayed);
+        // A slow disk must not block this thread, which serves the links to the peers.
+        let taken = tokio::task::spawn_blocking(move || reader.take_due(Clock::epoch())).await;
+        let mut batch = match taken {
+            Ok(Ok(batch)) => batch,
+            Ok(Err(error)) => {
+                tracing::error!(%error, "delayed messages cannot be read, trying again");
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
+            // The runtime is shutting down.
+            Err(_) => return,
+        };
+        if batch.keys.is_empty() {
+            continue;
+        }
+        fence.filter(&mut batch, &shard).await;
+        let Batch { keys, mut messages } = batch;
+        messages.retain(|message| !is_banned(&access_control, message));
+        let mut refused = Vec::new();
+        let logged = loop {
+            let is_behind = !held.is_empty() || !refused.is_empty();
+            let sort = |reply| ShardCommand::SortOutRefused { messages, is_behind, reply };
+            let Ok((for_log, others)) = shard.ask(sort).await else { return };
+            refused.extend(for_log);
+            messages = others;
+            match publish_batch(&shard, messages.clone()).await {
+                Some(logged) => break logged,
+                None => tokio::time::sleep(RETRY_AFTER).await,
+            }
+        };
+        if refused.is_empty() {
+            remove_when(logged, &delayed, &shard, keys).await;
+        } else {
+            held.push_back(Batch { keys, messages: refused });
+        }
+    }
+}
+
+/// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
+async fn remove_when(
+    logged: oneshot::Receiver<()>,
+    delayed: &Arc<Delayed>,
+    shard: &ShardHandle,
+    keys: Vec<Key>,
+) {
+    let (delayed, shard) = (Arc::clone(delayed), shard.clone());
+    let removal = tokio::task::spawn_local(async move {
+        if logged.await.is_ok() {
+            drop(copies::query(&shard, CopyQuery::Remove(keys.clone())));
+            delayed.remove(&keys).await;
+        }
+    });
+    let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
+}
+
+/// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.
+fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
+    let publisher = std::str::from_utf8(message.view().publisher);
+    publisher
+        .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
+}
+
+/// Publishes messages through a shard. Returns `None` if it has no room for them now, or is stopping. The receiver is signalled when
+/// the replicated sessions have the messages.
+async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> Option<oneshot::Receiver<()>> {
+    let logged = shard.ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok()??;
+    // The barrier is answered after the turn that publishes, when its output is on its way.
+    shard.ask(ShardCommand::Barrier).await.ok().map(|()| logged)
+}
+
+#[cfg(test)]
+mod tests {
+    use mqtt::{Properties, QoS};
+
+    use super::*;
+
+    fn message(topic: &str) -> MessageRef<'_> {
+        MessageRef {
+            topic,
+            payload: b"x",
+            properties: Properties::NONE,
+            qos: QoS::AtLeastOnce,
+            retain: false,
+            created: Epoch(1),
+            expiry: None,
+            publisher: b"p",
+        }
+    }
+
+    fn topics(batch: &Batch) -> Vec<String> {
+        batch.messages.iter().map(|m| m.view().topic.to_owned()).collect()
+    }
+
+    #[tokio::test]
+    async fn messages_that_are_due_are_read_in_order_and_the_others_stay() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let delayed = Arc::new(Delayed::open(&store, thread.disk(), Some(4)).expect("opens"));
+        let mut stamps = 0;
+        let mut write = async |topic: &str, due: u64| {
+            stamps += 1;
+            let (done, stored) = oneshot::channel();
+            let then = Box::new(move || {
+                let _ = done.send(());
+            });
+            let is_accepted =
+                delayed.write(&message(topic), Epoch(due), Stamp { time: stamps, node: 0 }, then);
+            stored.await.is_ok() && is_accepted
+        };
+        for (topic, due) in [("c", 300), ("a", 100), ("b", 100), ("d", 400)] {
+            assert!(write(topic, due).await);
+        }
+        assert!(!write("e", 1).await, "the limit is reached");
+        let batch = delayed.take_due(Epoch(300)).expect("reads");
+        assert_eq!(topics(&batch), ["a", "b", "c"]);
+        assert_eq!(due(*delayed.first.lock()), Epoch(400));
+        delayed.remove(&batch.keys).await;
+        // A message that is stored late, but due before all others, is read as well.
+        assert!(write("late", 50).await);
+        assert_eq!(topics(&delayed.take_due(Epoch(300)).expect("reads")), ["late"]);
+        assert_eq!(delayed.count(), 2);
+
+        let waiting = delayed.waiting(0, 5).expect("reads");
+        assert_eq!(waiting.iter().map(|(_, m)| m.view().topic).collect::<Vec<_>>(), ["d"]);
+        assert!(!delayed.delete(7).expect("reads"));
+
+        // A message that was read but not removed is still there after a restart.
+        let again = Delayed::open(&store, thread.disk(), None).expect("opens");
+        assert_eq!(again.count(), 2);
+        assert_eq!(topics(&again.take_due(Epoch(400)).expect("reads")), ["late", "d"]);
+        again.wipe().expect("reads");
+        thread.stop();
+        assert_eq!((again.count(), store.scan(&again.space).expect("reads").count()), (0, 0));
+    }
+
+    #[tokio::test]
+    async fn many_messages_that_are_due_together_are_read_in_batches() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let delayed = Arc::new(Delayed::open(&store, thread.disk(), None).expect("opens"));
+        for n in 0..600 {
+            assert!(delayed.write(&message("t"), Epoch(9), Stamp { time: n, node: 0 }, Box::new(|| ())));
+        }
+        // This commits all writes.
+        thread.stop();
+        let sizes = [(); 4].map(|()| delayed.take_due(Epoch(9)).expect("reads").keys.len());
+        assert_eq!(sizes, [256, 256, 88, 0]);
+        assert_eq!(*delayed.first.lock(), Key::MAX);
+    }
+}

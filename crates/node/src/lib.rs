@@ -1,0 +1,25 @@
+//! A running node: the shard and control threads that drive the state machines, its listeners and its data on disk.
+
+pub mod alarms;
+pub mod control;
+pub mod delayed;
+pub mod doctor;
+pub mod downtime;
+pub mod drop_alarms;
+pub mod follow;
+mod handle;
+pub mod listener;
+pub mod listeners;
+pub mod measure;
+pub mod pressure;
+pub mod ready;
+pub mod replica;
+pub mod retained;
+pub mod service_manager;
+pub mod session_logs;
+pub mod settings;
+pub mod shard;
+pub mod status;
+pub mod trace;
+
+pub use handle::{Node, Phase};

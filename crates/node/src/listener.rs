@@ -1,0 +1,156 @@
+//! The rules and counters of a listener, which all shards share.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::AsFd;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+
+use crate::shard::flapping::FlappingPolicy;
+use crate::shard::rate_limit::RateLimits;
+use config::{AccessRule, ListenAddress, Protocol, Zone};
+use net::socket::Socket;
+use net::stream::{Layers, Stream};
+use net::tls::identity::Identity;
+use net::tls::listener::ServerTls;
+use net::tls::weak::WeakTlsWarnings;
+use net::websocket::WebRules;
+
+/// A listener of this node.
+pub struct Listener {
+    /// Such as `mqtt:tcp:external`.
+    pub id: Arc<String>,
+    pub protocol: Protocol,
+    /// As in the settings.
+    pub address: ListenAddress,
+    pub backlog: u32,
+    pub acceptors: u64,
+    /// Access rules by address. The first that matches counts.
+    pub access: Vec<AccessRule>,
+    pub connections_max: u64,
+    /// Connections that all shards together accept in a second; 0: no limit.
+    pub connections_per_second_max: u64,
+    pub nodelay: bool,
+    pub recv_buffer_bytes: Option<usize>,
+    pub send_buffer_bytes: Option<usize>,
+    /// Time for a load balancer to send its PROXY header; `None`: none is expected.
+    pub proxy_timeout: Option<Duration>,
+    /// Time for the TLS handshake.
+    pub handshake_timeout: Duration,
+    /// Time for the CONNECT, after the TLS handshake.
+    pub connect_timeout: Duration,
+    /// Time for which a client may take no output; `None`: no limit.
+    pub send_timeout: Option<Duration>,
+    pub zone: Arc<Zone>,
+    /// The parts of a client's certificate that name the client.
+    pub identity: Identity,
+    /// Ban for clients that reconnect too often.
+    pub flapping: Option<FlappingPolicy>,
+    /// Limits on the sending rate of clients.
+    pub rate_limits: RateLimits,
+    /// Set on TLS listeners, and replaced when certificates are reloaded. Empty while the files are unusable.
+    pub tls: Option<ArcSwapOption<ServerTls>>,
+    /// Warnings about clients with outdated TLS.
+    pub weak_tls: WeakTlsWarnings,
+    /// Set on WebSocket listeners.
+    pub web: Option<Arc<WebRules>>,
+    pub counts: Counts,
+}
+
+/// Counters of a listener.
+#[derive(Default)]
+pub struct Counts {
+    current: AtomicU64,
+    /// The current second, and the connections accepted in it.
+    rate: Mutex<(u64, u64)>,
+    ended: Mutex<BTreeMap<&'static str, u64>>,
+}
+
+impl Listener {
+    /// Maximum length of a CONNECT. A longer one is refused before it is buffered. Together with its other state a connection
+    /// needs little more than 64 KiB before the login; QUIC has the largest state.
+    pub fn connect_bytes_max(&self) -> usize {
+        match self.protocol {
+            Protocol::Quic => 16 << 10,
+            Protocol::Tcp | Protocol::Ssl | Protocol::Ws | Protocol::Wss => 64 << 10,
+        }
+    }
+
+    /// Returns whether another connection may be accepted in this second. If not, clients wait in the backlog of the socket.
+    pub fn may_accept(&self, second: u64) -> bool {
+        if self.connections_per_second_max == 0 {
+            return true;
+        }
+        let rate = self.counts.rate.lock();
+        rate.0 != second || rate.1 < self.connections_per_second_max
+    }
+
+    /// Counts a new connection, or returns the reason for refusing it.
+    pub fn admit(&self, from: IpAddr, second: u64) -> Result<(), &'static str> {
+        if self.connections_per_second_max > 0 {
+            let mut rate = self.counts.rate.lock();
+            if rate.0 != second {
+                *rate = (second, 0);
+            }
+            rate.1 += 1;
+        }
+        if self.access.iter().find(|rule| rule.matches(from)).is_some_and(|rule| !rule.allow) {
+            return Err("access");
+        }
+        if self.counts.current.fetch_add(1, Ordering::Relaxed) >= self.connections_max {
+            self.counts.current.fetch_sub(1, Ordering::Relaxed);
+            return Err("max_connections");
+        }
+        Ok(())
+    }
+
+    /// Creates the stream of an accepted connection.
+    pub fn stream(&self, socket: Socket) -> io::Result<Stream> {
+        let tls = match self.tls.as_ref().map(|tls| tls.load_full()) {
+            None => None,
+            Some(current) => match current.as_deref() {
+                Some(ServerTls::Stream(context)) => Some(context.clone()),
+                _ => return Err(io::Error::other("the listener has no certificates")),
+            },
+        };
+        let layers = Layers { tls, web: self.web.clone() };
+        match self.proxy_timeout {
+            None => Ok(Stream::new(socket, layers)),
+            Some(_) => Ok(Stream::behind_proxy(socket, layers)),
+        }
+    }
+
+    /// Sets the options of a socket. Connections inherit them from the listening socket, except Unix sockets. Errors are ignored,
+    /// as clients can be served without these options.
+    pub fn set_options(&self, socket: &impl AsFd) {
+        let socket = socket2::SockRef::from(socket);
+        let _ = socket.set_tcp_nodelay(self.nodelay);
+        if let Some(bytes) = self.recv_buffer_bytes {
+            let _ = socket.set_recv_buffer_size(bytes);
+        }
+        if let Some(bytes) = self.send_buffer_bytes {
+            let _ = socket.set_send_buffer_size(bytes);
+        }
+    }
+
+    /// Removes a connection from the count, and counts the cause of its end.
+    pub fn release(&self, cause: &'static str) {
+        self.counts.current.fetch_sub(1, Ordering::Relaxed);
+        *self.counts.ended.lock().entry(cause).or_default() += 1;
+    }
+
+    /// Number of open connections.
+    pub fn current(&self) -> u64 {
+        self.counts.current.load(Ordering::Relaxed)
+    }
+
+    /// Number of ended connections by cause.
+    pub fn ended(&self) -> BTreeMap<&'static str, u64> {
+        self.counts.ended.lock().clone()
+    }
+}

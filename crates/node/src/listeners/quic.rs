@@ -1,0 +1,425 @@
+//! MQTT over QUIC: one connection with one stream of the client, ALPN `mqtt` (ADR 0005).
+//!
+//! QUIC runs on threads of its own. Each client's stream is connected to a shard by a pair of Unix sockets, so that the shard
+//! serves it like any other client. The sockets have small buffers. Together with QUIC's flow control they provide back-pressure
+//! in both directions.
+
+use std::io;
+use std::net::{SocketAddr, UdpSocket};
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quinn::crypto::rustls::QuicServerConfig;
+use quinn::{
+    Connecting, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, TransportConfig, VarInt,
+};
+use rustls::pki_types::CertificateDer;
+use socket2::SockRef;
+use tokio::io::Interest;
+use tokio::runtime::Runtime;
+use tokio::time::{Instant, timeout, timeout_at};
+
+use crate::listener::Listener;
+use crate::shard::message::{Adopted, ShardHandle, ShardMessage};
+use config::ListenAddress;
+use net::socket::Socket;
+use net::stream::Stream;
+use net::tls::identity::Names;
+use net::tls::listener::ServerTls;
+use net::wire::Wire;
+use platform::Clock;
+use platform::host::for_client;
+
+/// Maximum bytes of datagrams that are kept of a connection before its handshake begins.
+const INITIAL_BYTES: u64 = 16 << 10;
+/// Flow control window for a client's input, before and after the node has answered it.
+const WINDOW_BYTES_UNANSWERED: u32 = 4 << 10;
+const WINDOW_BYTES: u32 = 256 << 10;
+/// Maximum bytes to a client that await acknowledgement. Each piece of output costs some 64 bytes more.
+const SEND_BYTES: u64 = 128 << 10;
+/// Size of the kernel's buffers in the pipe, to the shard and from it.
+const PIPE_BYTES_IN: usize = 8 << 10;
+const PIPE_BYTES_OUT: usize = 64 << 10;
+/// Maximum bytes that are relayed at once.
+const CHUNK_BYTES: usize = 16 << 10;
+/// Number of unfinished handshakes from which on clients must validate their address (Retry).
+const RETRY_FROM: usize = 64;
+/// Maximum number of unfinished handshakes. Further clients get no answer and try again.
+const HANDSHAKES_MAX: usize = 1024;
+/// A silent client is disconnected after the first time. A live one answers the keep-alive packets of the second interval,
+/// whatever its MQTT keep-alive is. They also keep NAT mappings open.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
+const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// Time for a client to acknowledge the last bytes.
+const LINGER: Duration = Duration::from_secs(2);
+/// Time for closing an endpoint when the node stops.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The threads of all QUIC listeners.
+pub struct Threads(Option<Runtime>);
+
+impl Threads {
+    /// Starts `count` threads.
+    pub fn start(count: usize) -> io::Result<Threads> {
+        let mut builder = tokio::runtime::Builder::new_multi_thread();
+        builder.worker_threads(count).thread_name("quic").enable_all().build().map(|it| Threads(Some(it)))
+    }
+}
+
+impl Drop for Threads {
+    fn drop(&mut self) {
+        // A plain drop would wait, and it may run on the control thread.
+        if let Some(runtime) = self.0.take() {
+            runtime.shutdown_background();
+        }
+    }
+}
+
+/// The port of a QUIC listener. It is bound as long as the node runs: if the listener is stopped, its clients still use the port.
+pub struct Port {
+    socket: Mutex<Option<UdpSocket>>,
+    endpoint: Mutex<Option<Endpoint>>,
+    is_open: Arc<AtomicBool>,
+}
+
+impl Port {
+    /// Binds the port. Fails with `AddrInUse` if another process has it.
+    pub fn bind(address: SocketAddr, listener: &Listener) -> io::Result<Port> {
+        let socket = bind(address, listener)?;
+        Ok(Port { socket: Mutex::new(Some(socket)), ..Port::unbound() })
+    }
+
+    /// Returns a port that [`Port::open`] will bind.
+    pub fn unbound() -> Port {
+        Port { socket: Mutex::default(), endpoint: Mutex::default(), is_open: Arc::default() }
+    }
+
+    /// Begins to accept clients.
+    pub fn open(
+        &self,
+        threads: &Threads,
+        listener: &Arc<Listener>,
+        shards: &[ShardHandle],
+    ) -> Result<(), String> {
+        let mut endpoint = self.endpoint.lock();
+        if endpoint.is_some() {
+            self.is_open.store(true, Ordering::Relaxed);
+            return Ok(());
+        }
+        let runtime = threads.0.as_ref().ok_or("the node ends")?;
+        let config = config(listener, None)?;
+        let socket = match (self.socket.lock().take(), &listener.address) {
+            (Some(socket), _) => socket,
+            (None, ListenAddress::Socket(address)) => {
+                bind(*address, listener).map_err(|why| match why.kind() {
+                    io::ErrorKind::AddrInUse => format!("port {} is in use", address.port()),
+                    _ => why.to_string(),
+                })?
+            }
+            (None, ListenAddress::Path(_)) => return Err("QUIC needs a port".to_owned()),
+        };
+        let _context = runtime.enter();
+        let transport = Arc::new(quinn::TokioRuntime);
+        let made = Endpoint::new(EndpointConfig::default(), Some(config.clone()), socket, transport)
+            .map_err(|why| why.to_string())?;
+        *endpoint = Some(made.clone());
+        self.is_open.store(true, Ordering::Relaxed);
+        let acceptor = Acceptor {
+            is_open: self.is_open.clone(),
+            base: config,
+            listener: listener.clone(),
+            shards: shards.to_vec(),
+            handshakes: Arc::default(),
+        };
+        runtime.spawn(acceptor.accept(made));
+        Ok(())
+    }
+
+    /// Stops accepting clients.
+    pub fn close(&self) {
+        self.is_open.store(false, Ordering::Relaxed);
+    }
+
+    /// Gives the connections time to end by themselves, then closes them.
+    pub async fn end(&self) {
+        let Some(endpoint) = self.endpoint.lock().take() else { return };
+        let ending = async {
+            while endpoint.open_connections() > 0 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let _ = timeout(LINGER, ending).await;
+        endpoint.close(VarInt::from_u32(0), b"");
+        let _ = timeout(CLOSE_TIMEOUT, endpoint.wait_idle()).await;
+    }
+}
+
+fn bind(address: SocketAddr, listener: &Listener) -> io::Result<UdpSocket> {
+    let socket = net::listen::bind_udp(address)?;
+    let options = SockRef::from(&socket);
+    if let Some(bytes) = listener.recv_buffer_bytes {
+        options.set_recv_buffer_size(bytes)?;
+    }
+    if let Some(bytes) = listener.send_buffer_bytes {
+        options.set_send_buffer_size(bytes)?;
+    }
+    Ok(socket)
+}
+
+/// Returns the configuration for new connections. `base` holds the key for tokens that clients may still present.
+fn config(listener: &Listener, base: Option<&quinn::ServerConfig>) -> Result<quinn::ServerConfig, String> {
+    let tls = listener.tls.as_ref().and_then(|tls| tls.load_full());
+    let Some(ServerTls::Quic(tls)) = tls.as_deref() else {
+        return Err("the listener has no certificates".into());
+    };
+    // Initial packets always use this cipher suite [RFC 9001 §5.2].
+    let initial = rustls::crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256;
+    let initial = initial.tls13().and_then(|suite| suite.quic_suite()).ok_or("TLS has no suite for QUIC")?;
+    let crypto =
+        Arc::new(QuicServerConfig::with_initial(tls.clone(), initial).map_err(|why| why.to_string())?);
+    if let Some(base) = base {
+        let mut config = base.clone();
+        config.crypto = crypto;
+        return Ok(config);
+    }
+    let mut transport = TransportConfig::default();
+    transport
+        .max_concurrent_bidi_streams(VarInt::from_u32(1))
+        .max_concurrent_uni_streams(VarInt::from_u32(0))
+        .datagram_receive_buffer_size(None)
+        .stream_receive_window(VarInt::from_u32(WINDOW_BYTES))
+        .receive_window(VarInt::from_u32(WINDOW_BYTES_UNANSWERED))
+        .send_window(SEND_BYTES)
+        .max_idle_timeout(IDLE_TIMEOUT.try_into().ok())
+        .keep_alive_interval(Some(KEEP_ALIVE));
+    let mut config = quinn::ServerConfig::with_crypto(crypto);
+    config
+        .transport_config(Arc::new(transport))
+        .max_incoming(HANDSHAKES_MAX)
+        .incoming_buffer_size(INITIAL_BYTES)
+        .incoming_buffer_size_total(INITIAL_BYTES * HANDSHAKES_MAX as u64);
+    Ok(config)
+}
+
+/// Accepts the clients of a listener.
+struct Acceptor {
+    is_open: Arc<AtomicBool>,
+    base: quinn::ServerConfig,
+    listener: Arc<Listener>,
+    shards: Vec<ShardHandle>,
+    handshakes: Arc<AtomicUsize>,
+}
+
+/// Counts an unfinished handshake until it is dropped.
+struct Handshake(Arc<AtomicUsize>);
+
+impl Handshake {
+    fn begin(count: &Arc<AtomicUsize>) -> Handshake {
+        count.fetch_add(1, Ordering::Relaxed);
+        Handshake(count.clone())
+    }
+}
+
+impl Drop for Handshake {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Acceptor {
+    async fn accept(self, endpoint: Endpoint) {
+        let mut shards = self.shards.iter().cycle();
+        while let Some(incoming) = endpoint.accept().await {
+            let (peer, second) = (incoming.remote_address(), Clock::epoch().0 / 1000);
+            let handshakes = self.handshakes.load(Ordering::Relaxed);
+            if !self.is_open.load(Ordering::Relaxed) {
+                incoming.refuse();
+                continue;
+            }
+            if handshakes >= RETRY_FROM && incoming.may_retry() {
+                // It fails only if the client has validated its address already.
+                let _ = incoming.retry();
+                continue;
+            }
+            // An unanswered client tries again, so this works like a backlog.
+            if handshakes >= HANDSHAKES_MAX || !self.listener.may_accept(second) {
+                incoming.ignore();
+                continue;
+            }
+            if let Err(cause) = self.listener.admit(peer.ip(), second) {
+                tracing::debug!(listener = %self.listener.id, %peer, cause, "a client was turned away");
+                incoming.refuse();
+                continue;
+            }
+            let begun = config(&self.listener, Some(&self.base))
+                .and_then(|config| incoming.accept_with(Arc::new(config)).map_err(|why| why.to_string()));
+            match (begun, shards.next()) {
+                (Ok(connecting), Some(shard)) => {
+                    let handshake = Handshake::begin(&self.handshakes);
+                    let client = Client { listener: self.listener.clone(), shard: shard.clone(), peer };
+                    tokio::spawn(client.serve(connecting, handshake));
+                }
+                (Err(error), _) => {
+                    tracing::debug!(listener = %self.listener.id, %peer, error, "a client was refused");
+                    self.listener.release("ssl_error");
+                }
+                (Ok(_), None) => self.listener.release("closed"),
+            }
+        }
+    }
+}
+
+/// A client during its QUIC connection.
+struct Client {
+    listener: Arc<Listener>,
+    /// The shard that reads the CONNECT.
+    shard: ShardHandle,
+    peer: SocketAddr,
+}
+
+impl Client {
+    async fn serve(self, connecting: Connecting, handshake: Handshake) {
+        match self.connect(connecting, handshake).await {
+            Ok((connection, send, recv, pipe)) => {
+                relay(&connection, send, recv, &pipe).await;
+                connection.close(VarInt::from_u32(0), b"");
+            }
+            Err(cause) => self.listener.release(cause),
+        }
+    }
+
+    /// Performs the handshake and hands the client to a shard. From then on the shard counts its end.
+    async fn connect(
+        &self,
+        connecting: Connecting,
+        handshake: Handshake,
+    ) -> Result<(Connection, SendStream, RecvStream, tokio::net::UnixStream), &'static str> {
+        let handshake_failed = |error: quinn::ConnectionError| {
+            tracing::debug!(listener = %self.listener.id, peer = %self.peer, %error, "a client was refused");
+            "ssl_error"
+        };
+        let connection = timeout(self.listener.handshake_timeout, connecting)
+            .await
+            .map_err(|_| "ssl_upgrade_timeout")?
+            .map_err(handshake_failed)?;
+        drop(handshake);
+        let give_up_at = Instant::now() + self.listener.connect_timeout;
+        let (send, recv) = timeout_at(give_up_at, connection.accept_bi())
+            .await
+            .map_err(|_| "idle_timeout")?
+            .map_err(|_| "tcp_closed")?;
+        let (near, far) = pipe().map_err(|error| {
+            tracing::warn!(listener = %self.listener.id, %error, "cannot accept a client");
+            "pipe_error"
+        })?;
+        let near = tokio::net::UnixStream::from_std(near).map_err(|_| "pipe_error")?;
+        let socket = Socket::from(mio::net::UnixStream::from_std(far));
+        self.shard.sender.send(ShardMessage::Adopt(Box::new(Adopted {
+            stream: Stream::Wire(Wire::plain(socket)),
+            listener: self.listener.clone(),
+            peer: self.peer,
+            names: self.names(&connection),
+            bytes: Vec::new(),
+        })));
+        Ok((connection, send, recv, near))
+    }
+
+    /// Returns the names in the client's certificate.
+    fn names(&self, connection: &Connection) -> Option<Arc<Names>> {
+        let chain = connection.peer_identity()?.downcast::<Vec<CertificateDer<'static>>>().ok()?;
+        chain.first().map(|der| Arc::new(self.listener.identity.of_certificate(der)))
+    }
+}
+
+/// Creates the pair of sockets between QUIC and a shard.
+fn pipe() -> io::Result<(UnixStream, UnixStream)> {
+    let (near, far) = UnixStream::pair()?;
+    let (near, far) = (for_client(near)?, for_client(far)?);
+    near.set_nonblocking(true)?;
+    far.set_nonblocking(true)?;
+    SockRef::from(&near).set_send_buffer_size(PIPE_BYTES_IN)?;
+    SockRef::from(&far).set_send_buffer_size(PIPE_BYTES_OUT)?;
+    Ok((near, far))
+}
+
+/// Relays bytes in both directions until the shard has closed the connection and the client has got everything, or is gone.
+async fn relay(
+    connection: &Connection,
+    mut send: SendStream,
+    mut recv: RecvStream,
+    pipe: &tokio::net::UnixStream,
+) {
+    let in_ = async {
+        // An end or error of the stream closes the input of the shard, which then closes its side.
+        let _ = relay_input(&mut recv, pipe).await;
+        let _ = SockRef::from(pipe).shutdown(std::net::Shutdown::Write);
+        std::future::pending::<()>().await;
+    };
+    let out = async {
+        let _ = relay_output(connection, &mut send, pipe).await;
+        if send.finish().is_ok() {
+            let _ = timeout(LINGER, send.stopped()).await;
+        }
+    };
+    tokio::select! {
+        () = in_ => {}
+        () = out => {}
+    }
+}
+
+async fn relay_input(recv: &mut RecvStream, pipe: &tokio::net::UnixStream) -> io::Result<()> {
+    while let Some(chunk) = recv.read_chunk(CHUNK_BYTES, true).await? {
+        let mut rest = &chunk.bytes[..];
+        while !rest.is_empty() {
+            pipe.writable().await?;
+            match pipe.try_write(rest) {
+                Ok(count) => rest = &rest[count..],
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
+                Err(e) => return Err(e),
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Returns once the shard has closed the connection. A client that takes no output could otherwise keep it for ever, as flow
+/// control has no time limit.
+async fn closed_by_shard(pipe: &tokio::net::UnixStream) {
+    loop {
+        tokio::time::sleep(LINGER).await;
+        if pipe.ready(Interest::WRITABLE).await.is_ok_and(|ready| ready.is_write_closed()) {
+            return;
+        }
+    }
+}
+
+async fn relay_output(
+    connection: &Connection,
+    send: &mut SendStream,
+    pipe: &tokio::net::UnixStream,
+) -> io::Result<()> {
+    let mut is_answered = false;
+    loop {
+        pipe.readable().await?;
+        // Allocated for each piece, so that an idle client has no buffer.
+        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
+        match pipe.try_read_buf(&mut chunk) {
+            Ok(0) => return Ok(()),
+            // `write_all` copies the bytes. Otherwise many unacknowledged pieces of a few bytes would each keep a buffer of full
+            // size.
+            Ok(_) => tokio::select! {
+                biased;
+                written = send.write_all(&chunk) => written?,
+                () = closed_by_shard(pipe) => return Err(io::ErrorKind::TimedOut.into()),
+            },
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => continue,
+            Err(e) => return Err(e),
+        }
+        if !std::mem::replace(&mut is_answered, true) {
+            connection.set_receive_window(VarInt::from_u32(WINDOW_BYTES));
+        }
+    }
+}

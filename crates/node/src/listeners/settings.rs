@@ -1,0 +1,175 @@
+//! Turns the settings of a listener into its rules, and checks them for `check_conf`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use arc_swap::ArcSwapOption;
+use parking_lot::Mutex;
+
+use crate::listener::Listener;
+use crate::shard::flapping::FlappingPolicy;
+use crate::shard::rate_limit::{RateLimits, TokenBucket};
+use config::{Protocol, Settings, Zone};
+use net::tls::TlsError;
+use net::tls::client_auth::{ClientAuth, RevocationLists};
+use net::tls::identity::Identity;
+use net::tls::listener::{ListenerTls, OcspStapling, ServerTls};
+use net::websocket::{Origins, WebRules};
+
+pub(super) fn listener(
+    settings: &Settings,
+    from: &config::Listener,
+    tls: Option<ArcSwapOption<ServerTls>>,
+    quotas: &RoutingQuotas,
+    shards: usize,
+) -> Result<Listener, String> {
+    let web = from.websocket.as_ref().map(|web| {
+        Arc::new(WebRules {
+            path: web.path.clone(),
+            subprotocols: web.subprotocols.clone(),
+            subprotocol_required: web.fail_if_no_subprotocol,
+            message_bytes_max: web.max_frame_size.map_or(1 << 24, |bytes| bytes as usize),
+            origins: web
+                .origins
+                .as_ref()
+                .map(|origins| Origins { allowed: origins.allowed.clone(), absence: origins.allow_absence }),
+            // These headers are ignored if the load balancer sends a PROXY header.
+            address_header: header(&web.proxy_address_header, from),
+            port_header: header(&web.proxy_port_header, from),
+        })
+    });
+    Ok(Listener {
+        id: from.full_name().into(),
+        protocol: from.protocol,
+        address: from.address.clone(),
+        backlog: from.backlog,
+        acceptors: shards as u64,
+        access: from.access.clone(),
+        connections_max: from.max_connections as u64,
+        connections_per_second_max: from.max_conn_rate.map_or(0, u64::from),
+        nodelay: from.nodelay.unwrap_or(true),
+        recv_buffer_bytes: from.recbuf,
+        send_buffer_bytes: from.sndbuf,
+        proxy_timeout: from.proxy_protocol,
+        handshake_timeout: from.tls.as_ref().map_or(from.zone.idle_timeout, |tls| tls.handshake_timeout),
+        connect_timeout: from
+            .websocket
+            .as_ref()
+            .and_then(|web| web.idle_timeout)
+            .unwrap_or(from.zone.idle_timeout),
+        send_timeout: from.send_timeout_close.then_some(from.send_timeout),
+        rate_limits: RateLimits {
+            messages: from.zone.conn_messages_in.or(from.zone.publish_limit),
+            bytes: [from.zone.conn_bytes_in, from.rate_limit],
+            routing: from.zone.conn_messages_routing,
+            routing_all: quotas.get(&from.zone.name).cloned(),
+        },
+        flapping: from.zone.enable_flapping_detect.then(|| {
+            let (connects_max, within, banned_for) = settings.access.flapping;
+            FlappingPolicy { connects_max, within, banned_for }
+        }),
+        zone: Arc::clone(&from.zone),
+        identity: Identity {
+            is_login: from.tls.as_ref().is_some_and(|tls| tls.certificate_is_login),
+            username: from.peer_cert_as_username,
+            client_id: from.peer_cert_as_clientid,
+        },
+        tls,
+        weak_tls: Default::default(),
+        web,
+        counts: Default::default(),
+    })
+}
+
+/// Message quotas that all connections of a zone share, over all its listeners, by the name of the zone.
+pub(super) type RoutingQuotas = BTreeMap<String, Arc<Mutex<TokenBucket>>>;
+
+pub(super) fn routing_quotas(settings: &Settings) -> RoutingQuotas {
+    let quota = |zone: &Zone| Some(Arc::new(Mutex::new(TokenBucket::new(zone.overall_messages_routing?))));
+    settings.zones.iter().filter_map(|(name, zone)| Some((name.clone(), quota(zone)?))).collect()
+}
+
+/// Returns the name of a header with the client's address or port; empty if it must be ignored.
+fn header(name: &str, from: &config::Listener) -> String {
+    if from.proxy_protocol.is_some() { String::new() } else { name.to_owned() }
+}
+
+/// Listeners with unusable TLS, with a message for each.
+#[derive(Default)]
+pub struct UnusableListeners {
+    /// These keep the node from starting.
+    pub fatal: Vec<String>,
+    /// These stay closed while the others serve.
+    pub closed: Vec<String>,
+}
+
+impl UnusableListeners {
+    /// Checks the TLS files of the settings. Files that the first start creates may be missing.
+    pub fn of(settings: &Settings) -> UnusableListeners {
+        let created = settings.certificate_dirs();
+        let is_created_later = |file: &Path| created.iter().any(|dir| !dir.exists() && file.starts_with(dir));
+        let mut found = UnusableListeners::default();
+        for from in &settings.listeners {
+            let Some(tls) = &from.tls else { continue };
+            if tls.certificates.iter().any(|(cert, key)| is_created_later(cert) || is_created_later(key)) {
+                continue;
+            }
+            let message = |why: &dyn std::fmt::Display| {
+                format!("{} listener on {}: {why}", from.full_name(), from.address)
+            };
+            match tls_settings(tls, from.protocol).map(|tls| tls.config(from.protocol == Protocol::Quic)) {
+                Ok(Ok(_)) => {}
+                Ok(Err(why @ TlsError::File { .. })) => found.closed.push(message(&why)),
+                Ok(Err(why @ TlsError::Config(_))) => found.fatal.push(message(&why)),
+                Err(why) => found.fatal.push(message(&why)),
+            }
+        }
+        if found.closed.len() == settings.listeners.len() {
+            found.fatal.append(&mut found.closed);
+        }
+        found
+    }
+}
+
+pub(super) fn tls_settings(from: &config::ListenerTls, protocol: Protocol) -> Result<ListenerTls, String> {
+    let client_auth = match (&from.cacertfile, from.verify_peer) {
+        (_, false) => None,
+        (None, true) => return Err("verify_peer needs a cacertfile to check against".to_owned()),
+        (Some(cacertfile), true) => Some(ClientAuth {
+            cacertfile: cacertfile.clone(),
+            last: from.partial_chain,
+            required: from.fail_if_no_peer_cert,
+            depth: usize::from(from.depth),
+            usages: from.ext_key_usage.clone(),
+            refuse_weak: from.refuse_weak,
+            revoked: from.revoked.as_ref().map(|lists| RevocationLists {
+                file: lists.file.clone(),
+                urls: lists.urls.clone(),
+                fetched: Arc::default(),
+            }),
+        }),
+    };
+    let stapled = from.stapling.as_ref().filter(|_| !from.certificates.is_empty()).map(|how| OcspStapling {
+        issuer: how.issuer.clone(),
+        url: how.url.clone(),
+        every: how.every,
+        limit: how.limit,
+        staple: Arc::default(),
+    });
+    let quic = protocol == Protocol::Quic;
+    Ok(ListenerTls {
+        stapled,
+        certificates: from.certificates.clone(),
+        password: from.key_password.clone(),
+        versions: if quic { vec!["tlsv1.3".to_owned()] } else { from.versions.clone() },
+        ciphers: from.ciphers.clone(),
+        prefers_own_order: from.honor_cipher_order,
+        resumption: from.reuse_sessions,
+        cacertfile: from.cacertfile.clone(),
+        psk: from.psk.clone(),
+        refuse_weak: from.refuse_weak,
+        client_auth,
+        last_valid: Arc::default(),
+    })
+}

@@ -1,0 +1,352 @@
+//! The memory limit of the whole node (`node.max_memory`). As the use comes near the limit, the node takes one measure after the
+//! other: [`broker::Pressure`].
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::time::Duration;
+
+use broker::Pressure;
+
+use crate::control::message::{AlarmCommand, ControlHandle};
+use crate::shard::message::ShardCommand;
+use crate::shard::message::ShardHandle;
+use config::MemoryLimit;
+use platform::allocator::release_free_memory;
+use platform::cgroup::{Group, Groups};
+use platform::host;
+
+/// The use at which each step begins, in percent of the limit.
+const STEPS: [(Pressure, u64); 4] =
+    [(Pressure::Admission, 80), (Pressure::Shed, 85), (Pressure::Refuse, 90), (Pressure::Evict, 95)];
+/// A step ends when the use is so far below its beginning, in percent of the limit.
+const HYSTERESIS: u64 = 3;
+/// The use at which replicated sessions get no more messages, and the part of it that their queues have to hold then, in percent of the
+/// limit. No eviction frees these queues, so they stop growing before any client is refused.
+const REPLICATED: u64 = 70;
+const REPLICATED_QUEUES: u64 = 10;
+/// The limit without a setting, in percent of the memory of the host or the control group.
+const SHARE: u64 = 80;
+/// Longest interval of the checks while less than half of the limit is used.
+const CHECK_SELDOM: Duration = Duration::from_millis(200);
+/// Longest interval of the checks while more is used.
+const CHECK_OFTEN: Duration = Duration::from_millis(10);
+/// Shortest interval of the checks.
+const CHECK_MIN: Duration = Duration::from_millis(2);
+/// Shortest pause between two evictions: the memory of an evicted client is free only a moment later.
+const EVICT_PAUSE: Duration = Duration::from_millis(100);
+/// Interval at which all threads return freed memory to the system while memory is short. Memory that another thread has freed
+/// returns to the allocator of its owner only when the owner collects it.
+const RELEASE_PAUSE: Duration = Duration::from_millis(500);
+/// Time without evictions after a piece of a large session has come. Until its pieces are freed the session takes twice its size, and
+/// the client that is about to empty it would be the victim.
+const ARRIVAL_PAUSE: Duration = Duration::from_secs(3);
+/// Most clients that one check evicts.
+const EVICTED_AT_ONCE: usize = 16;
+/// Clients are evicted only if all of them together hold at least this part of the excess: one in so many bytes.
+const WORTHWHILE: u64 = 10;
+
+/// A use of memory and its limit.
+struct Meter {
+    /// The control group whose charge is the use; `None` if it is the resident memory of the process.
+    group: Option<Group>,
+    limit: u64,
+    used: AtomicU64,
+}
+
+impl Meter {
+    fn new(group: Option<Group>, limit: u64) -> Meter {
+        Meter { group, limit, used: AtomicU64::new(0) }
+    }
+
+    fn measure(&self, resident: u64) -> u64 {
+        let used = self.group.as_ref().and_then(Group::used).unwrap_or(resident);
+        self.used.store(used, Ordering::Relaxed);
+        used
+    }
+
+    fn used(&self) -> u64 {
+        self.used.load(Ordering::Relaxed)
+    }
+
+    /// The use at which the first step begins.
+    fn first_step(&self) -> u64 {
+        self.limit / 100 * STEPS[0].1
+    }
+}
+
+/// Limits and use of memory, for all threads to read.
+pub struct Gauge {
+    /// The limit of the setting comes first. Empty if there is no limit.
+    meters: Vec<Meter>,
+    step: AtomicU8,
+    arrival_at: parking_lot::Mutex<Option<std::time::Instant>>,
+}
+
+impl Gauge {
+    /// Creates a gauge with the limit of the settings. If the process is in a control group with a limit, the charge of the group
+    /// counts: the kernel kills by it, and it includes some kilobytes for each socket.
+    pub fn new(limit: MemoryLimit) -> Gauge {
+        Gauge::within(&Groups::of_this_process(), host::total_memory(), limit)
+    }
+
+    fn within(groups: &Groups, total: u64, limit: MemoryLimit) -> Gauge {
+        let tightest = groups.tightest(total);
+        let of_group = |share| {
+            tightest.map(|(group, limit): (&Group, u64)| Meter::new(Some(group.clone()), limit / 100 * share))
+        };
+        let meters = match limit {
+            MemoryLimit::Off => Vec::new(),
+            MemoryLimit::Bytes(bytes) => [Meter::new(None, bytes)].into_iter().chain(of_group(100)).collect(),
+            MemoryLimit::Share => {
+                let of_host = || (total > 0).then(|| Meter::new(None, total / 100 * SHARE));
+                of_group(SHARE).or_else(of_host).into_iter().collect()
+            }
+        };
+        let gauge = Gauge { meters, step: AtomicU8::new(0), arrival_at: None.into() };
+        gauge.check(host::memory().0);
+        gauge
+    }
+
+    /// A piece of a session has come from another node.
+    pub fn note_arrival(&self) {
+        *self.arrival_at.lock() = Some(std::time::Instant::now());
+    }
+
+    /// Returns the meter to report: that of the setting, unless only the other one is near its limit.
+    fn meter(&self) -> Option<&Meter> {
+        self.meters.iter().find(|meter| meter.used() >= meter.first_step()).or(self.meters.first())
+    }
+
+    /// Returns the limit in bytes, if there is one.
+    pub fn limit(&self) -> Option<u64> {
+        self.meter().map(|meter| meter.limit)
+    }
+
+    /// Returns the bytes used at the last check.
+    pub fn used(&self) -> u64 {
+        self.meter().map_or_else(|| host::memory().0, Meter::used)
+    }
+
+    /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
+    pub fn replicated_queues_max(&self) -> Option<usize> {
+        let short = self.meters.iter().find(|meter| meter.used() >= meter.limit / 100 * REPLICATED)?;
+        Some((short.limit / 100 * REPLICATED_QUEUES) as usize)
+    }
+
+    /// Returns the present step.
+    pub fn pressure(&self) -> Pressure {
+        match self.step.load(Ordering::Relaxed) {
+            0 => Pressure::None,
+            1 => Pressure::Admission,
+            2 => Pressure::Shed,
+            3 => Pressure::Refuse,
+            _ => Pressure::Evict,
+        }
+    }
+
+    /// Measures the memory; `resident` is that of the process. Returns the steps before and after.
+    fn check(&self, resident: u64) -> (Pressure, Pressure) {
+        let before = self.pressure();
+        let steps = self.meters.iter().map(|meter| step(meter.measure(resident), meter.limit, before));
+        let now = steps.max().unwrap_or(Pressure::None);
+        self.step.store(now as u8, Ordering::Relaxed);
+        (before, now)
+    }
+
+    /// Returns the time until the next check. Clients can fill a byte per nanosecond, and must not pass over a step in between.
+    fn pause(&self) -> Duration {
+        let is_near = self.meters.iter().any(|meter| meter.used() >= meter.limit / 2);
+        let room = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
+        let room = self.meters.iter().map(room).min().unwrap_or(u64::MAX);
+        Duration::from_nanos(room).clamp(CHECK_MIN, if is_near { CHECK_OFTEN } else { CHECK_SELDOM })
+    }
+}
+
+/// Returns the step for a use of memory; `before` is the present one.
+fn step(used: u64, limit: u64, before: Pressure) -> Pressure {
+    let reached = |share: u64| used >= limit / 100 * share;
+    let is_due = |(step, share): &(Pressure, u64)| {
+        if *step <= before { reached(share - HYSTERESIS) } else { reached(*share) }
+    };
+    STEPS.iter().rev().find(|step| is_due(step)).map_or(Pressure::None, |(step, _)| *step)
+}
+
+/// Checks the memory for as long as it is polled: evicts clients, and returns freed memory to the system.
+pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
+    let Some(meter) = gauge.meter() else { return };
+    if meter.used() >= meter.first_step() {
+        let (used, limit) = (meter.used(), meter.limit);
+        tracing::error!(
+            limit,
+            used,
+            "node.max_memory, or the limit of the container, is less than an idle node needs"
+        );
+        control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
+    }
+    let (mut evicted_at, mut released_at) = (tokio::time::Instant::now(), tokio::time::Instant::now());
+    let (mut trend, mut is_eviction_useless) = (Trend::default(), false);
+    loop {
+        tokio::time::sleep(gauge.pause()).await;
+        let resident = host::memory().0;
+        let (before, now) = gauge.check(resident);
+        let (used, limit) = (gauge.used(), gauge.limit().unwrap_or(u64::MAX));
+        if before != now {
+            is_eviction_useless &= now == Pressure::Evict;
+            report(used, limit, before, now, &control);
+        }
+        let is_arriving = || gauge.arrival_at.lock().is_some_and(|at| at.elapsed() < ARRIVAL_PAUSE);
+        if now == Pressure::Evict && !is_arriving() && evicted_at.elapsed() >= EVICT_PAUSE {
+            let bytes = used.saturating_sub(limit / 100 * (STEPS[3].1 - HYSTERESIS));
+            let was_useful = evict(&shards, bytes).await;
+            if !was_useful && !std::mem::replace(&mut is_eviction_useless, true) {
+                tracing::error!(
+                    used,
+                    limit,
+                    "memory is short, but messages that wait for clients are not the cause: no more clients are evicted. Give the node more memory, or limit retained messages and sessions"
+                );
+            }
+            evicted_at = tokio::time::Instant::now();
+        }
+        let is_short = now > Pressure::None && released_at.elapsed() >= RELEASE_PAUSE;
+        if is_short {
+            // Readiness follows the alarm, so it returns after an operator has cleared it.
+            control.tell(AlarmCommand::MemoryShortage(Some((used, limit))));
+        }
+        if trend.has_settled(resident) || is_short {
+            for shard in &shards {
+                shard.tell(ShardCommand::ReleaseMemory);
+            }
+            release_free_memory();
+            released_at = tokio::time::Instant::now();
+        }
+    }
+}
+
+/// Detects when the use of memory has changed and is constant again. That is the time to return freed memory: an allocator does
+/// so only when it is asked for memory, and an idle node asks for none.
+#[derive(Default)]
+struct Trend {
+    last: u64,
+    /// The constant use before the change.
+    settled: u64,
+}
+
+impl Trend {
+    /// Takes the present use in bytes.
+    fn has_settled(&mut self, used: u64) -> bool {
+        let is_constant = std::mem::replace(&mut self.last, used) == used;
+        let has_changed = used.abs_diff(self.settled) > self.settled / 32;
+        if is_constant && has_changed {
+            self.settled = used;
+        }
+        is_constant && has_changed
+    }
+}
+
+fn report(used: u64, limit: u64, before: Pressure, now: Pressure, control: &ControlHandle) {
+    if now > before {
+        let measure = match now {
+            Pressure::None | Pressure::Admission => "new clients are refused",
+            Pressure::Shed => "messages of QoS 0 are dropped",
+            Pressure::Refuse => "all messages are refused",
+            Pressure::Evict => "the largest sessions are ended",
+        };
+        tracing::warn!(used, limit, measure, "memory is short: see node.max_memory");
+    } else {
+        tracing::info!(used, limit, step = ?now, "memory is less short");
+    }
+    let is_active = now != Pressure::None;
+    if is_active != (before != Pressure::None) {
+        control.tell(AlarmCommand::MemoryShortage(is_active.then_some((used, limit))));
+    }
+}
+
+/// Evicts the clients that hold the most memory, until so many bytes are free. Returns `false` without any eviction if all
+/// clients together hold too little.
+async fn evict(shards: &[ShardHandle], bytes: u64) -> bool {
+    let (mut all, mut held_by_all) = (Vec::new(), 0);
+    for (number, shard) in shards.iter().enumerate() {
+        let count = EVICTED_AT_ONCE;
+        let largest = shard.ask(|reply| ShardCommand::LargestClients { count, reply });
+        let (largest, held) = largest.await.unwrap_or_default();
+        held_by_all += held as u64;
+        all.extend(largest.into_iter().map(|(client, bytes)| (bytes, number, client)));
+    }
+    if held_by_all < bytes / WORTHWHILE {
+        return false;
+    }
+    all.sort_by(|a, b| b.cmp(a));
+    let mut freed = 0;
+    for (held, number, client) in all.into_iter().take(EVICTED_AT_ONCE) {
+        if freed >= bytes {
+            break;
+        }
+        freed += held as u64;
+        tracing::warn!(
+            clientid = &*client,
+            bytes = held,
+            "memory is short: the client that holds the most memory is evicted"
+        );
+        let _ = shards[number].ask(|reply| ShardCommand::Evict { client, reply }).await;
+    }
+    true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_has_settled_once_it_is_constant_after_a_change() {
+        let mut trend = Trend::default();
+        let uses =
+            [(100, false), (150, false), (150, true), (120, false), (120, true), (120, false), (121, false)];
+        for (used, expected) in uses.into_iter().chain([(121, false), (300, false), (300, true)]) {
+            assert_eq!(trend.has_settled(used), expected, "{used}");
+        }
+    }
+
+    /// A container with a limit of 500 MB and that charge in MB.
+    fn container(root: &std::path::Path, charge: u64) -> Groups {
+        let write = |name: &str, text: String| std::fs::write(root.join(name), text).expect("writes");
+        write("memory.max", "500000000".into());
+        write("memory.current", (charge * 1_000_000).to_string());
+        write("memory.stat", "inactive_file 0\n".into());
+        Groups::find("0::/\n", root)
+    }
+
+    #[test]
+    fn the_charge_of_a_container_counts_and_not_the_memory_of_the_process() {
+        let root = tempfile::tempdir().expect("a directory");
+        // Setting and charge; expected limit and step for a process of 50 MB. All in MB.
+        let cases = [
+            (MemoryLimit::Share, 100, Some(400), Pressure::None),
+            (MemoryLimit::Share, 350, Some(400), Pressure::Shed),
+            (MemoryLimit::Bytes(300_000_000), 100, Some(300), Pressure::None),
+            (MemoryLimit::Bytes(300_000_000), 480, Some(500), Pressure::Evict),
+            (MemoryLimit::Bytes(55_000_000), 100, Some(55), Pressure::Refuse),
+            (MemoryLimit::Off, 500, None, Pressure::None),
+        ];
+        for (setting, charge, limit, step) in cases {
+            let gauge = Gauge::within(&container(root.path(), charge), 8_000_000_000, setting);
+            gauge.check(50_000_000);
+            let found = (gauge.limit().map(|bytes| bytes / 1_000_000), gauge.pressure());
+            assert_eq!(found, (limit, step), "{setting:?} {charge}");
+        }
+        let host = Gauge::within(&Groups::default(), 1_000_000_000, MemoryLimit::Share);
+        host.check(50_000_000);
+        assert_eq!((host.limit(), host.used()), (Some(800_000_000), 50_000_000));
+    }
+
+    #[test]
+    fn a_step_ends_at_a_lower_use_than_it_begins() {
+        assert_eq!(step(79, 100, Pressure::None), Pressure::None);
+        assert_eq!(step(80, 100, Pressure::None), Pressure::Admission);
+        assert_eq!(step(78, 100, Pressure::Admission), Pressure::Admission);
+        assert_eq!(step(76, 100, Pressure::Admission), Pressure::None);
+        assert_eq!(step(99, 100, Pressure::None), Pressure::Evict);
+        assert_eq!(step(93, 100, Pressure::Evict), Pressure::Evict);
+        assert_eq!(step(91, 100, Pressure::Evict), Pressure::Refuse);
+        assert_eq!(step(0, 100, Pressure::Evict), Pressure::None);
+    }
+}

@@ -1,0 +1,264 @@
+//! The node's replica of the sessions on a quorum of disks (ADR 0021), with its journal. Shard 0 drives it:
+//! `shard/worker/replicating.rs`.
+
+pub mod hand_over;
+mod imports;
+mod journal;
+mod status;
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::replicated::{Batch, CopyAnswer, CopyQuery, Known, Output, Replica, Sessions};
+use broker::routes::Destination;
+use config::{SessionDurability, Settings};
+use consensus::{Bytes, Fork, NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
+use discovery::DiscoveryHandle;
+use tokio::sync::oneshot;
+
+pub use journal::{Job, Journal, Tell, back_up};
+pub use status::Alarms;
+
+use crate::pressure::Gauge;
+use crate::shard::message::{Reply, ShardHandle, ShardMessage};
+
+/// See [`Setup::log_bytes`].
+const LOG_BYTES: u64 = 32 << 20;
+
+/// The cluster as the control thread sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct View {
+    pub own: NodeKey,
+    pub name: String,
+    pub incarnation: u64,
+    pub others: Vec<Other>,
+}
+
+/// Another node, or a former one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Other {
+    pub key: NodeKey,
+    pub name: String,
+    pub standing: Standing,
+    pub destination: Option<Destination>,
+    /// It runs a version without replicated sessions.
+    pub is_old: bool,
+}
+
+/// Filters, each with the name of a node.
+pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
+
+/// A message to the replica.
+pub enum ReplicaMessage {
+    Batch(Batch),
+    View(Box<View>),
+    /// The answers to effects.
+    Synced(u64),
+    WasRead(u64, Vec<Bytes>),
+    CheckpointWritten(u64, bool),
+    /// These two are answered with `None` while the log takes no import. A proposal is answered when it is applied.
+    BeginImport(Reply<Option<Known>>),
+    Import(Vec<u8>, Reply<Option<()>>),
+    ImportProgress(Option<imports::Progress>),
+    ImportDamaged(usize),
+    /// True if no import is left.
+    HasImported(Reply<bool>),
+    /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.
+    Wipe(Option<Fork>, Reply<()>),
+    /// True once clients may connect.
+    IsReady(Reply<bool>),
+    /// The node is about to stop or leave, or is not any more. True if the others can do without it.
+    SetStopping(bool, Reply<bool>),
+    /// Asks for replicated sessions although the settings do not.
+    Want,
+    IsWantedByOthers(Reply<bool>),
+    /// The node begins a log although its seeds are silent. True if it was waiting for them.
+    Found(Reply<bool>),
+    /// Not answered while the node changes its cluster.
+    Copies(CopyQuery, Reply<CopyAnswer>),
+    /// `None` without a leader.
+    IsLeader(Reply<Option<bool>>),
+}
+
+/// True if some zone replicates its sessions.
+pub fn is_wanted(settings: &Settings) -> bool {
+    settings.zones.values().any(|zone| zone.session_durability == SessionDurability::Quorum)
+}
+
+/// Asks the replica until it says yes, or the node ends.
+pub async fn until(shards: &[ShardHandle], question: impl Fn(Reply<bool>) -> ReplicaMessage) {
+    while ask(shards, &question).await == Some(false) {
+        tokio::time::sleep(Duration::from_millis(5)).await;
+    }
+}
+
+/// `None` if the node ends.
+pub async fn ask<T>(shards: &[ShardHandle], question: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+    let (reply, answer) = oneshot::channel();
+    shards[0].sender.send(ShardMessage::Replica(question(reply)));
+    answer.await.ok()
+}
+
+/// A replica, or what it will be made of when the node knows its identity.
+pub struct Host {
+    pub journal: Journal,
+    pub running: Option<(Replica, View)>,
+    /// Until then: the contents of the journal, and batches.
+    recovery: Option<Recovery<Sessions>>,
+    early: Vec<Batch>,
+    is_wanted: bool,
+    voters: usize,
+    alone_after: Option<Duration>,
+    move_rate: Option<u64>,
+    /// Waiting for the proposals of an import.
+    pub importers: VecDeque<Reply<Option<()>>>,
+    pub import: Option<imports::Progress>,
+    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
+    /// operator has said that there is none.
+    discovery: Option<Arc<DiscoveryHandle>>,
+    /// Waiting for the answers to [`ReplicaMessage::Copies`], by their numbers.
+    copy_queries: BTreeMap<u64, Reply<CopyAnswer>>,
+    /// The time of the next turn.
+    pub wake_at: Option<u64>,
+    pub alarms: Alarms,
+}
+
+impl Host {
+    pub fn new(
+        journal: Journal,
+        recovery: Recovery<Sessions>,
+        all: &Settings,
+        discovery: Arc<DiscoveryHandle>,
+    ) -> Host {
+        Host {
+            journal,
+            running: None,
+            recovery: Some(recovery),
+            early: Vec::new(),
+            is_wanted: is_wanted(all),
+            discovery: (all.cluster.discovery.is_automatic() && is_wanted(all)).then_some(discovery),
+            voters: all.broker.session_replicas,
+            alone_after: all.broker.session_alone_after,
+            move_rate: all.broker.session_move_rate,
+            importers: VecDeque::new(),
+            copy_queries: BTreeMap::new(),
+            import: None,
+            wake_at: None,
+            alarms: Alarms::default(),
+        }
+    }
+
+    pub fn replica(&self) -> Option<&Replica> {
+        self.running.as_ref().map(|(replica, _)| replica)
+    }
+
+    /// See [`Replica::routes`]. This node stands in for those that do not run.
+    pub fn routes(&self) -> Option<Routes> {
+        let (routes, view) = self.running.as_ref().map(|(replica, view)| (replica.routes(), view.clone()))?;
+        Some(Box::new(routes.map(move |(filter, node)| {
+            let other =
+                view.others.iter().find(|other| other.key == node && other.standing == Standing::Running);
+            (filter, other.map_or(&view.name, |other| &other.name).clone())
+        })))
+    }
+
+    /// An import pauses before it costs the room that publishers need.
+    pub fn may_import(&self) -> bool {
+        let Room { disk_free, disk_reserve, .. } = self.journal.state().room;
+        disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
+    }
+
+    /// For an input. A turn follows.
+    pub fn replica_mut(&mut self) -> Option<&mut Replica> {
+        let (replica, _) = self.running.as_mut()?;
+        self.wake_at = Some(0);
+        Some(replica)
+    }
+
+    pub fn submit(&mut self, batch: Batch, now: Now) {
+        match self.replica_mut() {
+            Some(replica) => replica.submit(batch, now),
+            None => self.early.push(batch),
+        }
+    }
+
+    pub fn query_copies(&mut self, query: CopyQuery, reply: Reply<CopyAnswer>, now: Now) {
+        let number = self.copy_queries.last_key_value().map_or(0, |(last, _)| last + 1);
+        if let Some(replica) = self.replica_mut() {
+            replica.query_copies(number, query, now);
+            self.copy_queries.insert(number, reply);
+        }
+    }
+
+    /// Called after each turn.
+    pub fn answer_copy_queries(&mut self) {
+        let Some((replica, _)) = &mut self.running else { return };
+        for (number, answer) in replica.take_copy_answers() {
+            if let Some(reply) = self.copy_queries.remove(&number) {
+                crate::shard::message::answer(reply, answer);
+            }
+        }
+    }
+
+    pub fn set_view(&mut self, view: View, now: Now) {
+        let start = |recovery| {
+            let (seed, is_wanted, voters) =
+                (u64::from_ne_bytes(platform::random::bytes()), self.is_wanted, self.voters);
+            let uptime = crate::downtime::uptime();
+            let setup = Setup {
+                uptime: Uptime { ms: uptime.ms.saturating_sub(now.at), ..uptime },
+                node: view.own,
+                run: view.incarnation,
+                seed,
+                is_wanted,
+                voters,
+                log_bytes: LOG_BYTES,
+                move_rate: self.move_rate,
+                alone_after: self.alone_after.map(|time| time.as_millis() as u64),
+                rules: Sessions::RULES,
+            };
+            Replica::new(setup, recovery, now)
+        };
+        let running = self.running.take().map(|(replica, _)| replica);
+        let Some(mut replica) = running.or(self.recovery.take().map(start)) else { return };
+        replica
+            .set_nodes(&view.others.iter().map(|other| (other.key, other.standing)).collect::<Vec<_>>(), now);
+        replica.set_old_member(view.others.iter().any(|other| other.is_old));
+        self.early.drain(..).for_each(|batch| replica.submit(batch, now));
+        (self.running, self.wake_at) = (Some((replica, view)), Some(0));
+    }
+
+    /// Tells the replica what has changed around it. A turn follows.
+    pub fn look_around(&mut self, memory: &Gauge) {
+        let Some((replica, _)) = &mut self.running else { return };
+        let (disk, backlog_max) =
+            (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
+        replica.set_room(Room { backlog_max, is_writable: disk.error.is_none(), ..disk.room });
+        replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
+    }
+
+    /// A node that has served without a log is in its cluster already.
+    pub fn want(&mut self) {
+        (self.is_wanted, self.discovery) = (true, None);
+        if let Some(replica) = self.replica_mut() {
+            replica.want();
+        }
+    }
+
+    /// See [`ReplicaMessage::Found`].
+    pub fn found(&mut self, now: Now) -> bool {
+        let figures = self.replica_mut().and_then(|replica| replica.figures(now));
+        self.discovery.take_if(|_| figures.is_some_and(|figures| figures.group.is_held_back)).is_some()
+    }
+
+    /// Ends the replica. The next view begins an empty one.
+    pub fn wipe(&mut self, import: Option<Fork>) -> Output {
+        let Some((replica, _)) = self.running.take() else { return Output::default() };
+        let (recovery, output) = replica.wipe(import);
+        self.importers.clear();
+        self.copy_queries.clear();
+        (self.recovery, self.wake_at) = (Some(recovery), None);
+        output
+    }
+}

@@ -1,0 +1,345 @@
+//! The replica for operators: its status, its alarms and its lines in the log.
+
+use std::collections::BTreeMap;
+
+use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
+use broker::replicated::{Figures, QueueFigures};
+use consensus::{Event, NodeKey, Now, Shortage, Standing};
+use platform::format::size;
+use serde_json::json;
+
+use super::{Host, View};
+use crate::control::message::ControlHandle;
+
+const NO_QUORUM: &str = "sessions_no_quorum";
+const NO_COPY: &str = "sessions_no_copy";
+const COPY_MISSING: &str = "sessions_copy_missing";
+const NOT_REPLICATED: &str = "sessions_not_replicated";
+const DISK_FULL: &str = "sessions_disk_full";
+const MEMORY_FULL: &str = "sessions_memory_full";
+const NOT_FOUNDED: &str = "sessions_not_founded";
+const DIVERGED: &str = "sessions_diverged";
+const DAMAGED: &str = "sessions_damaged";
+const RECOVERED: &str = "sessions_recovered";
+const QUEUE_HIGH: &str = "sessions_queue_high";
+const ALONE: &str = "sessions_alone";
+/// Queues that the message of an alarm names, and the bytes of each name.
+const NAMED_MAX: usize = 3;
+const NAME_BYTES_MAX: usize = 128;
+/// Milliseconds between two looks at the replica.
+const LOOK_MS: u64 = 250;
+/// Milliseconds for which a fault has to last. The election of a leader is shorter.
+const LASTING_MS: u64 = 1_000;
+const REFUSED: &str = "This node refuses persistent sessions and messages for them";
+
+#[derive(Default)]
+pub struct Alarms {
+    look_at: u64,
+    /// The present faults by the names of their alarms, each with the time of the first look that found it.
+    faults: BTreeMap<&'static str, u64>,
+    /// The end of the log at the last looks, the oldest first. A copy that lacks the oldest is behind.
+    ends: [u64; (LASTING_MS / LOOK_MS) as usize],
+}
+
+impl View {
+    fn name(&self, node: NodeKey) -> String {
+        let other = self.others.iter().find(|other| other.key == node).map(|other| &*other.name);
+        other.unwrap_or(if node == self.own { &self.name } else { "an unknown node" }).to_owned()
+    }
+
+    fn names(&self, nodes: &[NodeKey]) -> Vec<String> {
+        let mut names: Vec<String> = nodes.iter().map(|node| self.name(*node)).collect();
+        names.sort();
+        names
+    }
+}
+
+impl Host {
+    /// `None` if the cluster has no replicated sessions and asks for none.
+    pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
+        let (replica, view) = self.running.as_ref()?;
+        let Figures {
+            group,
+            is_waiting,
+            sessions,
+            queued,
+            queued_bytes,
+            survey,
+            crowded,
+            has_old_rules,
+            dropped,
+        } = replica.figures(now)?;
+        // A new generation may have a shorter log.
+        let due = self.alarms.ends[0].min(group.applied + group.lag);
+        let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
+        let others = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+        // A voter that autoclean has removed counts as long as it has its vote.
+        let members = group.voters.len().max(1 + others.count());
+        Some(ReplicaStatus {
+            role: match group.role {
+                consensus::Role::Leader => Role::Leader,
+                consensus::Role::Voter => Role::Voter,
+                consensus::Role::Learner => Role::Learner,
+                consensus::Role::Waiting => Role::Waiting,
+            },
+            has_quorum: group.leader.is_some() && !group.is_stuck,
+            leader: group.leader.map(|leader| view.name(leader)),
+            voters: view.names(&group.voters),
+            copies: view.names(&current.collect::<Vec<_>>()),
+            copies_wanted: members.min(self.voters) as u64,
+            is_waiting,
+            unheard: view.names(&group.unheard),
+            generation: group.generation,
+            term: group.term,
+            applied: group.applied,
+            lag: group.lag,
+            snapshot_bytes: group.snapshot_bytes,
+            journal_bytes: group.journal_bytes,
+            is_disk_stuck: group.is_stuck,
+            sessions,
+            queued,
+            dropped,
+            queued_bytes,
+            largest_queues: survey.largest.into_iter().map(|queue| queue_status(queue, now)).collect(),
+            oldest_queue: survey.oldest.map(|queue| queue_status(queue, now)),
+            queues_high: crowded.0 as u64,
+            disk_free_bytes: Some(self.journal.state().room.disk_free).filter(|bytes| *bytes < u64::MAX),
+            snapshot_total_bytes: group.snapshot_total,
+            unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
+            import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),
+            is_alone: group.is_alone && members > 1,
+            // A new log has the old rules until its first entries are applied.
+            has_old_rules: has_old_rules && !is_waiting && members > 1,
+        })
+    }
+
+    pub fn update_alarms(&mut self, control: &ControlHandle, now: Now) {
+        if now.at < self.alarms.look_at && self.wake_at.is_some() {
+            return;
+        }
+        self.alarms.look_at = now.at + LOOK_MS;
+        let status = self.status(now);
+        let faults = status.as_ref().map(|status| self.faults(status, now)).unwrap_or_default();
+        self.alarms.faults.retain(|name, _| {
+            let lasts = faults.iter().any(|(fault, _)| fault == name);
+            if !lasts {
+                control.deactivate(name);
+            }
+            lasts
+        });
+        let Some(ReplicaStatus { unheard, copies, copies_wanted, applied, lag, queues_high, .. }) = status
+        else {
+            return;
+        };
+        self.alarms.ends[0] = applied + lag;
+        self.alarms.ends.rotate_left(1);
+        for (name, message) in faults {
+            let since = *self.alarms.faults.entry(name).or_insert(now.at);
+            if name == QUEUE_HIGH {
+                // This alarm has no delay, as it has to precede the drops.
+                control.update_alarm(name, json!({ "queues": queues_high }), message);
+            } else if now.at >= since + LASTING_MS {
+                let details = json!({ "unheard": unheard, "copies": copies, "copies_wanted": copies_wanted });
+                control.update_alarm(name, details, message);
+            }
+        }
+    }
+
+    /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
+    fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
+        let Some((replica, view)) = &self.running else { return Vec::new() };
+        let Figures { group, crowded, .. } = replica.figures(now).unwrap_or_default();
+        if group.is_held_back {
+            let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
+                           out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
+                           these nodes or run `emqx_ctl durable found`";
+            return vec![(NOT_FOUNDED, message.to_owned())];
+        }
+        let shortage = group.shortage.map_or((DISK_FULL, None), |shortage| {
+            let (name, node, what) = match shortage {
+                Shortage::Disk(node) => (DISK_FULL, node, "disk"),
+                Shortage::Memory(node) => (MEMORY_FULL, node, "memory (node.max_memory)"),
+            };
+            let message = format!(
+                "This node refuses messages for persistent sessions, as the {what} of {} is nearly full. Clients can still take theirs. \
+                 Make room there, or end the sessions with the longest queues",
+                view.name(node)
+            );
+            (name, Some(message))
+        });
+        let faults = [
+            (NO_QUORUM, self.no_quorum(status)),
+            (NO_COPY, no_copy(status)),
+            (COPY_MISSING, copy_missing(status)),
+            shortage,
+            (QUEUE_HIGH, queue_high(crowded)),
+            (ALONE, status.is_alone.then(|| alone(view))),
+            (NOT_REPLICATED, self.not_replicated(status)),
+        ];
+        faults.into_iter().filter_map(|(name, message)| Some((name, message?))).collect()
+    }
+
+    fn no_quorum(&self, status: &ReplicaStatus) -> Option<String> {
+        if status.is_disk_stuck {
+            let error = self.journal.state().error.unwrap_or_else(|| "it takes too long".into());
+            return Some(format!(
+                "{REFUSED}: its disk does not take them ({error}). Make room there, or look for its errors (dmesg)"
+            ));
+        }
+        if status.has_quorum || status.generation == 0 || status.snapshot_bytes.is_some() {
+            return None;
+        }
+        let hint = match (status.voters.len(), self.alone_after) {
+            (2, None) => ". With mqtt.session_alone_after, one of two nodes goes on by itself",
+            _ => "",
+        };
+        Some(match &*status.unheard {
+            [] => format!(
+                "{REFUSED}: the nodes find no leader. `emqx_ctl durable status` shows whose disk is stuck"
+            ),
+            unheard => format!(
+                "{REFUSED}: it has no quorum without {}. Start these nodes or mend the network. If they are lost for good, \
+                 `emqx_ctl cluster force-leave` lets the others go on without the messages that only they had{hint}",
+                unheard.join(", ")
+            ),
+        })
+    }
+
+    fn not_replicated(&self, status: &ReplicaStatus) -> Option<String> {
+        if status.generation == 0 && status.snapshot_bytes.is_none() && !status.unheard.is_empty() {
+            return Some(format!(
+                "This node has no replica of the sessions yet. It waits for {}: start or upgrade these nodes, or remove them",
+                status.unheard.join(", ")
+            ));
+        }
+        let old = self.running.as_ref()?.1.others.iter().find(|other| other.is_old)?;
+        Some(format!(
+            "{} runs an older version: replicated sessions do not get the QoS 1 and 2 messages of its clients. Upgrade it",
+            old.name
+        ))
+    }
+
+    pub fn report(&self, event: Event, control: &ControlHandle) {
+        match event {
+            Event::Founded => tracing::info!("this node has begun the log of replicated sessions"),
+            Event::Elected { term } => tracing::info!(term, "this node leads the replicated sessions"),
+            Event::Installed { bytes, .. } => {
+                tracing::info!(bytes, "this node has got a copy of the replicated sessions")
+            }
+            Event::Damaged => tracing::warn!(
+                "the journal of replicated sessions may lack records: this node votes again when it has got them from others"
+            ),
+            Event::OldCopy => tracing::warn!(
+                "data/replica is a copy, and may lack messages that this node has confirmed: it votes again when it has caught up"
+            ),
+            Event::Diverged => {
+                let message = format!(
+                    "The other nodes went on without messages that this node has; one of them has started on an old copy of its disk. \
+                     This node adds its queues to theirs, so messages may come twice and out of order, also with QoS 2. Changes of \
+                     subscriptions may be lost. This alarm stays until it is cleared: emqx_ctl \
+                     alarms deactivate {DIVERGED}"
+                );
+                control.activate(DIVERGED, json!({}), message);
+            }
+            Event::Alone { without } => {
+                let without = self.running.as_ref().map(|(_, view)| view.name(without)).unwrap_or_default();
+                tracing::warn!(without, "this node goes on with the replicated sessions alone");
+            }
+            Event::Merged => tracing::warn!(
+                "another node has gone on with the replicated sessions too, and this one adds its messages there: they may come twice \
+                 and out of order"
+            ),
+            Event::Discarded => tracing::warn!(
+                "this node drops its outdated copy of the replicated sessions to make room for a new one"
+            ),
+            Event::BlobsDamaged(_) | Event::BlobsLost(_) => {
+                let fate = if let Event::BlobsLost(_) = event {
+                    "No node has an intact copy of some, and these are dropped"
+                } else {
+                    "It gets them from the other nodes"
+                };
+                let message = format!(
+                    "Queued messages are damaged on the disk of this node. {fate}. Check the disk. This alarm stays until it is \
+                     cleared: emqx_ctl alarms deactivate {DAMAGED}"
+                );
+                control.update_alarm(DAMAGED, json!({}), message);
+            }
+            Event::Recovered { gone } => {
+                let gone = self.running.as_ref().map(|(_, view)| view.names(&gone)).unwrap_or_default();
+                let message = format!(
+                    "The copies of the sessions on {} are removed, damaged or restored from a backup, and the others were no quorum. The cluster goes on with \
+                     the longest copy that is left. Messages and subscriptions that only the former had are lost. This alarm stays \
+                     until it is cleared: emqx_ctl alarms deactivate {RECOVERED}",
+                    gone.join(", ")
+                );
+                control.activate(RECOVERED, json!({ "gone": gone }), message);
+            }
+        }
+    }
+}
+
+fn queue_status(queue: QueueFigures, now: Now) -> QueueStatus {
+    let QueueFigures { name, messages, bytes, bytes_max, refuses, oldest } = queue;
+    QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
+}
+
+fn queue_high((count, mut queues): (usize, Vec<QueueFigures>)) -> Option<String> {
+    let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
+        (false, false) => return None,
+        (true, false) => "drops its oldest messages",
+        (false, true) => "refuses its publishers",
+        (true, true) => "drops its oldest messages or refuses its publishers (mqueue_overflow)",
+    };
+    queues.sort_by_key(|queue| std::cmp::Reverse(queue.bytes));
+    let named = queues.iter().take(NAMED_MAX).map(|QueueFigures { name, bytes, bytes_max, .. }| {
+        let limit = if *bytes_max > 0 { format!("/{}", size(*bytes_max)) } else { String::new() };
+        format!("{:?} {}{limit}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)], size(*bytes))
+    });
+    Some(format!(
+        "Queues that are full or nearly full: {count} ({}). A full queue {next}. Let the clients take their messages, or end their \
+         sessions. The limits are max_mqueue_bytes and max_mqueue_len",
+        named.collect::<Vec<_>>().join(", ")
+    ))
+}
+
+fn alone(view: &View) -> String {
+    let members = view.others.iter().filter(|o| matches!(o.standing, Standing::Running | Standing::Down));
+    format!(
+        "This node goes on with the replicated sessions without {} (mqtt.session_alone_after). New messages are on one disk only, and \
+         messages may come twice when the nodes meet again. Start that node or mend the network",
+        members.map(|other| &*other.name).collect::<Vec<_>>().join(", ")
+    )
+}
+
+fn no_copy(status: &ReplicaStatus) -> Option<String> {
+    if let Some(bytes) = status.unfit_snapshot_bytes {
+        return Some(format!(
+            "{REFUSED}: its disk has no room for a copy of {}. Make room there, or end the sessions with the longest queues. \
+             Do not delete data/replica: it may have messages that no other node has",
+            size(bytes)
+        ));
+    }
+    let why = match status {
+        ReplicaStatus { snapshot_bytes: Some(_), .. } => "it is getting a copy of them from the leader",
+        ReplicaStatus { is_waiting: true, generation: 0, .. } => "it has no copy of them yet",
+        ReplicaStatus { is_waiting: true, has_quorum: true, .. } => "its copy is catching up",
+        _ => return None,
+    };
+    Some(format!("{REFUSED}: {why}. `emqx_ctl durable status` shows the progress"))
+}
+
+fn copy_missing(status: &ReplicaStatus) -> Option<String> {
+    let ReplicaStatus { voters, copies, copies_wanted, unheard, generation, .. } = status;
+    if *generation == 0 || copies.len() as u64 >= *copies_wanted {
+        return None;
+    }
+    let silent = unheard.iter().map(|node| format!("{node} does not answer"));
+    let late = voters.iter().filter(|node| !copies.contains(node) && !unheard.contains(node));
+    let causes: Vec<String> =
+        silent.chain(late.map(|node| format!("{node} is behind or its disk is stuck"))).collect();
+    let causes = if causes.is_empty() { "a member has no vote yet".into() } else { causes.join(", ") };
+    Some(format!(
+        "The replicated sessions have {} of {copies_wanted} copies: {causes}. A further failure may stop them or lose messages",
+        copies.len()
+    ))
+}

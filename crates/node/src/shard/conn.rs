@@ -1,0 +1,300 @@
+//! A client's connection in a shard: its stream, the bytes of an incomplete packet, and its phase from accept to close.
+
+use std::io::{self, IoSlice};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+
+use mio::Interest;
+use mqtt::session::OutputBuffer;
+use mqtt::{Now, Version};
+
+use super::coalescing::Activity;
+use super::rate_limit::RateLimiter;
+use crate::listener::Listener;
+use auth::{Exchange, SlowAnswer};
+use net::stream::Stream;
+use net::tls::identity::Names;
+
+/// Maximum pieces of output in one system call.
+const PIECES_MAX: usize = 64;
+/// Bytes that a closing connection may still send before it is dropped.
+const LINGER_BYTES: u32 = 256 << 10;
+
+/// A connection from accept to close.
+pub struct Conn {
+    pub stream: Stream,
+    /// Bytes of an incomplete packet. Empty and without an allocation when the connection is idle.
+    pub partial: Vec<u8>,
+    pub phase: Phase,
+    /// Protocol version, known after the CONNECT.
+    pub version: Version,
+    pub listener: Arc<Listener>,
+    /// The events that the shard's poll reports for the socket; `None`: it is not registered yet.
+    pub watched: Option<Interest>,
+    /// The socket takes no more output. An event tells when it does again.
+    pub write_blocked: bool,
+    /// Much output was waiting. The shard is told when there is room again.
+    pub slow_reader: bool,
+    /// Input waits, in `partial` or in the socket, because the connection was paused.
+    pub input_deferred: bool,
+    /// The connection is in the worker's read queue: input may wait that no event announces.
+    pub in_read_queue: bool,
+    /// The client has closed its side. Input that has arrived is still read.
+    pub read_closed: bool,
+    /// The client has closed its side, and all its input has been read.
+    pub all_input_read: bool,
+    /// The last read had few bytes, so the next one may be part of a batch.
+    pub reads_little: bool,
+    pub activity: Activity,
+    /// The client's sending rate against its limits, if there are any.
+    pub rate_limiter: Option<Box<RateLimiter>>,
+}
+
+/// State of a login check that takes time, such as a password comparison.
+pub enum LoginCheck {
+    /// None has started.
+    None,
+    /// It runs. `id` tells it from checks for earlier connections in the same slot. Dropping the `Arc` cancels it.
+    Running { id: u64, _cancels_on_drop: Arc<()> },
+    /// It has ended with this answer.
+    Done(SlowAnswer),
+}
+
+/// Phase of a connection.
+pub enum Phase {
+    /// The client has not logged in yet.
+    Pending(Box<PendingConnection>),
+    /// The client has logged in, and the broker's shard knows the connection.
+    Open,
+    /// The last output is being sent. Input is discarded.
+    Closing { deadline: Now, bytes_left: u32 },
+}
+
+/// Facts about a connection until its client has logged in.
+pub struct PendingConnection {
+    pub step: HandshakeStep,
+    /// The connection is dropped at this time.
+    pub deadline: Now,
+    /// Address of the client, from the socket, the PROXY header or the upgrade request of a WebSocket.
+    pub peer: SocketAddr,
+    /// Client id and user name from the client's certificate.
+    pub names: Option<Arc<Names>>,
+    /// State of the login check.
+    pub check: LoginCheck,
+    /// The client authenticates by AUTH packets, and has to answer.
+    pub exchange: Option<Arc<Exchange>>,
+    /// The CONNECT is complete, and waits to be handled.
+    pub connect_is_complete: bool,
+}
+
+impl PendingConnection {
+    /// Begins with the first step that the stream needs.
+    pub fn new(
+        stream: &mut Stream,
+        listener: &Listener,
+        peer: SocketAddr,
+        names: Option<Arc<Names>>,
+        now: Now,
+    ) -> Box<PendingConnection> {
+        let step = HandshakeStep::first(stream);
+        Box::new(PendingConnection {
+            step,
+            deadline: step.deadline(now, listener),
+            peer,
+            names,
+            check: LoginCheck::None,
+            exchange: None,
+            connect_is_complete: false,
+        })
+    }
+
+    /// Begins a step, with a deadline of its own.
+    pub fn begin(&mut self, step: HandshakeStep, listener: &Listener, now: Now) {
+        self.step = step;
+        self.deadline = step.deadline(now, listener);
+    }
+
+    /// Returns whether a login check is running. Further input waits for its answer.
+    pub fn awaits_login_check(&self) -> bool {
+        matches!(self.check, LoginCheck::Running { .. })
+    }
+}
+
+/// The step that a connection must complete next before its client can log in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HandshakeStep {
+    /// The PROXY header of a load balancer.
+    ProxyHeader,
+    /// The TLS handshake.
+    Tls,
+    /// The CONNECT, and before it the upgrade request if the listener speaks WebSocket.
+    Connect,
+}
+
+impl HandshakeStep {
+    /// Returns the first step of a new stream.
+    pub fn first(stream: &mut Stream) -> HandshakeStep {
+        if matches!(stream, Stream::AwaitingProxy(_)) {
+            HandshakeStep::ProxyHeader
+        } else if stream.is_handshaking() {
+            HandshakeStep::Tls
+        } else {
+            HandshakeStep::Connect
+        }
+    }
+
+    /// Returns the time at which the step has failed.
+    fn deadline(self, now: Now, listener: &Listener) -> Now {
+        let limit = match self {
+            HandshakeStep::ProxyHeader => listener.proxy_timeout.unwrap_or_default(),
+            HandshakeStep::Tls => listener.handshake_timeout,
+            HandshakeStep::Connect => listener.connect_timeout,
+        };
+        now.plus(limit.as_millis() as u64)
+    }
+
+    /// Returns the cause of the disconnect if the deadline passes.
+    pub fn timeout_cause(self) -> &'static str {
+        match self {
+            HandshakeStep::ProxyHeader => "proxy_proto_timeout",
+            HandshakeStep::Tls => "ssl_upgrade_timeout",
+            HandshakeStep::Connect => "idle_timeout",
+        }
+    }
+
+    /// Returns the cause of the disconnect if the input is invalid.
+    pub fn error_cause(self) -> &'static str {
+        match self {
+            HandshakeStep::ProxyHeader => "proxy_proto_error",
+            HandshakeStep::Tls => "ssl_error",
+            HandshakeStep::Connect => "tcp_closed",
+        }
+    }
+}
+
+/// Outcome of a flush.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum FlushOutcome {
+    /// The kernel has taken all output.
+    Complete,
+    /// The socket takes no more for now.
+    Blocked,
+    /// The connection is broken.
+    Broken,
+}
+
+impl Conn {
+    /// Keeps more bytes of an incomplete packet. Before the login the allocation never exceeds the limit for a CONNECT.
+    pub fn keep(&mut self, bytes: &[u8]) {
+        let needed = self.partial.len() + bytes.len();
+        if needed > self.partial.capacity() {
+            let doubled = 2 * self.partial.capacity();
+            let most = if self.is_open() { doubled } else { self.listener.connect_bytes_max() };
+            let room = needed.max(doubled.min(most));
+            self.partial.reserve_exact(room - self.partial.len());
+        }
+        self.partial.extend_from_slice(bytes);
+    }
+
+    /// Returns whether the buffered input is exactly one packet.
+    pub fn holds_single_packet(&self) -> bool {
+        let whole = mqtt::frame_of(Version::V31, &self.partial, self.partial.len());
+        whole.is_ok_and(|packet| packet.is_some_and(|packet| packet.length == self.partial.len()))
+    }
+
+    pub fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Open)
+    }
+
+    pub fn is_closing(&self) -> bool {
+        matches!(self.phase, Phase::Closing { .. })
+    }
+
+    /// Facts about the client until it has logged in.
+    pub fn pending(&mut self) -> Option<&mut PendingConnection> {
+        match &mut self.phase {
+            Phase::Pending(pending) => Some(pending),
+            Phase::Open | Phase::Closing { .. } => None,
+        }
+    }
+
+    /// Notes the progress of a connection that has sent something before its login. The time for the CONNECT begins after the TLS
+    /// handshake. The upgrade request of a WebSocket may name the client's address. Returns whether the TLS handshake has just ended.
+    pub fn advance_handshake(&mut self, now: Now) -> bool {
+        let Phase::Pending(pending) = &mut self.phase else { return false };
+        let has_tls_begun = pending.step == HandshakeStep::Tls && !self.stream.is_handshaking();
+        if has_tls_begun {
+            pending.begin(HandshakeStep::Connect, &self.listener, now);
+            // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
+            if pending.names.is_none() {
+                let certificate = self.stream.peer_certificate();
+                pending.names = certificate.map(|der| Arc::new(self.listener.identity.of_certificate(&der)));
+            }
+        }
+        if let Some(forwarded) = self.stream.forwarded() {
+            // A remote client must not claim a loopback address in a header, as access rules may trust local clients.
+            let is_here = |ip: &IpAddr| ip.to_canonical().is_loopback();
+            let peer = pending.peer.ip();
+            let said = forwarded.address.filter(|ip| is_here(&peer) || !is_here(ip));
+            pending.peer.set_ip(said.unwrap_or(peer));
+            pending.peer.set_port(forwarded.port.unwrap_or(pending.peer.port()));
+        }
+        has_tls_begun
+    }
+
+    /// The phase in which the last output is sent and input is discarded, until `deadline` at the latest.
+    pub fn closing(deadline: Now) -> Phase {
+        Phase::Closing { deadline, bytes_left: LINGER_BYTES }
+    }
+
+    /// Writes the content of `out`. Once that is empty, its buffer moves to `spare`.
+    pub fn flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> FlushOutcome {
+        match self.try_flush(out, spare) {
+            Ok(true) => FlushOutcome::Complete,
+            Ok(false) => {
+                self.write_blocked = true;
+                FlushOutcome::Blocked
+            }
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                self.write_blocked = true;
+                FlushOutcome::Blocked
+            }
+            Err(_) => FlushOutcome::Broken,
+        }
+    }
+
+    fn try_flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> io::Result<bool> {
+        while !out.is_empty() {
+            let written = match out.single_piece() {
+                Some(piece) => self.stream.write(&[IoSlice::new(piece)])?,
+                None => {
+                    let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
+                    let count = out.pieces(&mut pieces);
+                    self.stream.write(&pieces[..count])?
+                }
+            };
+            if written == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+            if written == out.len() {
+                *spare = out.reclaim_buffer();
+            } else {
+                out.advance(written);
+            }
+        }
+        self.stream.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::shard::output::Output;
+
+    /// Every idle connection costs this much: see docs/performance.md.
+    #[test]
+    fn a_connection_stays_small() {
+        assert!(size_of::<Conn>() <= 96, "{}", size_of::<Conn>());
+        assert!(size_of::<Output>() <= 72, "{}", size_of::<Output>());
+    }
+}

@@ -1,0 +1,90 @@
+//! The publishes and subscriptions that the ACL has denied to each client since it connected.
+//!
+//! The counts are in a table of the shard, not in the connection, so a client without denials costs no memory.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+
+use crate::status::{Denials, DeniedAction};
+use broker::access::Operation;
+
+/// Clients that all shards of a node together remember.
+const OF_NODE_MAX: usize = 20_000;
+/// Characters of a topic that are kept.
+const TOPIC_CHARS_MAX: usize = 256;
+
+/// The denials of a shard, by a keyed hash of the client id. A full `recent` replaces `older`, so the clients whose last denial is
+/// oldest are forgotten.
+pub struct DenialTable {
+    hasher: RandomState,
+    recent: HashMap<u64, Denials>,
+    older: HashMap<u64, Denials>,
+    recent_max: usize,
+}
+
+impl DenialTable {
+    pub fn new(shards: usize) -> DenialTable {
+        let recent_max = OF_NODE_MAX.div_ceil(2 * shards.max(1));
+        DenialTable { hasher: RandomState::new(), recent: HashMap::new(), older: HashMap::new(), recent_max }
+    }
+
+    /// Counts a denial. `at` is in milliseconds since 1970.
+    #[cold]
+    pub fn note(&mut self, client: &str, operation: Operation, topic: &str, at: u64) {
+        let key = self.hasher.hash_one(client);
+        let mut denials = self.take(key).unwrap_or_default();
+        let (count, action, qos, retain) = match operation {
+            Operation::Publish { qos, retain } => (&mut denials.publish, DeniedAction::Publish, qos, retain),
+            Operation::Subscribe { qos } => (&mut denials.subscribe, DeniedAction::Subscribe, qos, false),
+        };
+        *count += 1;
+        (denials.last_qos, denials.last_retain) = (qos as u8, retain);
+        (denials.last_action, denials.last_at) = (action, at);
+        denials.last_topic.clear();
+        denials.last_topic.extend(topic.chars().take(TOPIC_CHARS_MAX));
+        if self.recent.len() >= self.recent_max {
+            self.older = std::mem::take(&mut self.recent);
+        }
+        self.recent.insert(key, denials);
+    }
+
+    /// Forgets the denials of a client's earlier connection.
+    pub fn forget(&mut self, client: &str) {
+        if !self.recent.is_empty() || !self.older.is_empty() {
+            self.take(self.hasher.hash_one(client));
+        }
+    }
+
+    pub fn of(&self, client: &str) -> Option<Denials> {
+        let key = self.hasher.hash_one(client);
+        self.recent.get(&key).or_else(|| self.older.get(&key)).cloned()
+    }
+
+    fn take(&mut self, key: u64) -> Option<Denials> {
+        self.recent.remove(&key).or_else(|| self.older.remove(&key))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mqtt::QoS;
+
+    use super::*;
+
+    #[test]
+    fn a_full_table_keeps_the_clients_that_are_still_denied() {
+        let operation = Operation::Subscribe { qos: QoS::AtMostOnce };
+        let mut table = DenialTable::new(100);
+        for at in 0..1_000 {
+            table.note(&at.to_string(), operation, "t", at);
+            table.note("busy", operation, &"ä".repeat(300), at);
+        }
+        assert!(table.recent.len() + table.older.len() <= OF_NODE_MAX / 100);
+        assert!(table.of("0").is_none() && table.of("950").is_some());
+        let busy = table.of("busy").unwrap();
+        assert_eq!((busy.publish, busy.subscribe, busy.last_at), (0, 1_000, 999));
+        assert_eq!(busy.last_topic, "ä".repeat(TOPIC_CHARS_MAX));
+        table.forget("busy");
+        assert_eq!(table.of("busy"), None);
+    }
+}

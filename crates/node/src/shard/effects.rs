@@ -1,0 +1,636 @@
+//! Effects of a shard's machine. They are collected during a turn and carried out at its end.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use broker::access::Subject;
+use broker::holders::HolderChange;
+use broker::retained::Search;
+use broker::routes::{Destination, Interest};
+use broker::{
+    Cause, ClientIdentity, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing,
+    Pressure, Stamp, Step, Ticket, Wait,
+};
+use mqtt::session::OutputBuffer;
+use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
+
+use super::Shared;
+use super::denials::DenialTable;
+use super::disconnects::{self, BadPacket};
+use super::history::{History, PastEvent, What};
+use super::lanes::Lanes;
+use super::latency::LatencyMeter;
+use super::message::{ClientEvent, Note, ShardHandle, ShardMessage};
+use super::output::{InputPause, Output, StoredAfter};
+use super::tracer::Tracer;
+use crate::shard::traffic::Traffic;
+use platform::Clock;
+use platform::disk::Callback;
+
+/// Maximum bytes of frames that wait for a sibling shard. Further frames are dropped and counted.
+const SIBLING_BYTES_MAX: usize = 64 << 20;
+/// Publishers are paused while more bytes than this wait for a sibling shard, which handles all of them in one turn.
+const SIBLING_BYTES_MANY: usize = 8 << 20;
+/// Number and size of received batch buffers that are kept for outgoing batches.
+const SPARE_BATCHES_MAX: usize = 4;
+const SPARE_BATCH_BYTES_MAX: usize = 256 << 10;
+/// Maximum bytes of records that wait for the disk.
+const DISK_BYTES_MAX: usize = 64 << 20;
+
+/// Number and size of buffers that are kept for outputs.
+const SPARES_MAX: usize = 256;
+const SPARE_BYTES_MAX: usize = 64 << 10;
+
+/// Marks the tickets of output holds. The tickets of the machine count from 1.
+const HOLD: u64 = 1 << 63;
+/// The number of a hold wraps at this value.
+const HOLDS_MAX: u32 = (1 << 31) - 1;
+
+/// Claims of client ids and events of clients are sent in batches: after so many milliseconds, or when there are so many.
+const NOTES_WAIT_MS: u64 = 2;
+const NOTES_MAX: usize = 1024;
+
+/// Implements [`Effects`] for a shard thread.
+pub struct ShardEffects {
+    pub(super) shared: Arc<Shared>,
+    pub(super) siblings: Vec<ShardHandle>,
+    pub(super) destination: Destination,
+    pub(super) epoch: Epoch,
+    /// The interest snapshot of this turn. It is dropped between turns, so that its writer need not wait for this shard.
+    pub(super) interest: Option<Arc<Interest>>,
+    /// Output, by connection.
+    pub(super) outs: Vec<Output>,
+    /// Connections whose output may have grown.
+    pub(super) dirty: Vec<u32>,
+    /// Connections whose output waits until the changes of this turn are on disk.
+    pub(super) unstored: Vec<u32>,
+    /// Empty buffers for outputs.
+    spare_buffers: Vec<Vec<u8>>,
+    pub(super) lanes: Lanes,
+    /// Frames for each sibling shard. Each frame has its length (u32) before it.
+    batches: Vec<Vec<u8>>,
+    /// Buffers of batches that siblings have sent. Two shards that forward to each other pass the same few back and forth.
+    spare_batches: Vec<Vec<u8>>,
+    /// Whether more than [`SIBLING_BYTES_MANY`] wait for some sibling.
+    pub(super) siblings_are_behind: bool,
+    pub(super) notes: Vec<Note>,
+    notes_sent_at: Now,
+    /// Present while operators trace clients.
+    pub(super) tracer: Option<Box<Tracer>>,
+    holds: u32,
+    /// The malformed packet for which the next connection ends, for the log.
+    pub(super) bad_packet: Option<BadPacket>,
+    pub(super) traffic: Traffic,
+    /// Messages that the driver has dropped or refused.
+    pub(super) drops: Drops,
+    pub(super) latency: LatencyMeter,
+    pub(super) history: History,
+    pub(super) denials: DenialTable,
+}
+
+impl ShardEffects {
+    pub(super) fn new(
+        shared: Arc<Shared>,
+        siblings: Vec<ShardHandle>,
+        destination: Destination,
+        lanes: Lanes,
+    ) -> ShardEffects {
+        let batches = siblings.iter().map(|_| Vec::new()).collect();
+        let denials = DenialTable::new(siblings.len());
+        let history = History::new(siblings.len());
+        ShardEffects {
+            shared,
+            siblings,
+            destination,
+            epoch: Clock::epoch(),
+            interest: None,
+            outs: Vec::new(),
+            dirty: Vec::new(),
+            unstored: Vec::new(),
+            spare_buffers: Vec::new(),
+            lanes,
+            batches,
+            spare_batches: Vec::new(),
+            siblings_are_behind: false,
+            notes: Vec::new(),
+            notes_sent_at: Now(0),
+            tracer: None,
+            holds: 0,
+            bad_packet: None,
+            traffic: Traffic::default(),
+            drops: Drops::default(),
+            latency: LatencyMeter::new(),
+            history,
+            denials,
+        }
+    }
+
+    /// Remembers an event of a client for operators.
+    pub(super) fn remember(&mut self, client: &str, what: What, peer: SocketAddr) {
+        self.history.note(client, PastEvent { at: self.epoch.0, what, address: peer.ip() });
+    }
+
+    /// Resets the output of a new connection.
+    pub(super) fn open(&mut self, conn: ConnId) {
+        let at = conn.0 as usize;
+        if self.outs.len() <= at {
+            self.outs.resize_with(at + 1, Output::default);
+        }
+        self.outs[at] = Output::default();
+    }
+
+    pub(super) fn output(&mut self, conn: ConnId) -> &mut Output {
+        &mut self.outs[conn.0 as usize]
+    }
+
+    /// Holds back the output of a new client until all peers know that its client id is here. So a client that has its CONNACK
+    /// finds its session from any node.
+    pub(super) fn hold_output(&mut self, conn: ConnId) {
+        if self.shared.has_peers.load(Ordering::Relaxed) {
+            self.hold_for(conn, Extent::Cluster);
+        }
+    }
+
+    fn hold_for(&mut self, conn: ConnId, extent: Extent) {
+        self.holds = self.holds % HOLDS_MAX + 1;
+        let hold = self.holds;
+        let ticket = Ticket(HOLD | u64::from(hold) << 32 | u64::from(conn.0));
+        self.mark(conn).hold = hold;
+        self.notes.push(Note::Routes { extent, ticket });
+    }
+
+    /// Ends a hold. Returns false if the ticket belongs to the machine.
+    pub(super) fn release_output(&mut self, ticket: Ticket) -> bool {
+        if ticket.0 & HOLD == 0 {
+            return false;
+        }
+        let conn = ConnId(ticket.0 as u32);
+        let hold = (ticket.0 >> 32) as u32 & HOLDS_MAX;
+        if self.outs.get(conn.0 as usize).is_some_and(|output| output.hold == hold) {
+            self.mark(conn).hold = 0;
+        }
+        true
+    }
+
+    /// Checks whether the siblings have caught up.
+    pub(super) fn check_siblings(&mut self) {
+        let is_behind = |shard: &ShardHandle| shard.sender.bytes_waiting() > SIBLING_BYTES_MANY;
+        self.siblings_are_behind = self.siblings_are_behind && self.siblings.iter().any(is_behind);
+    }
+
+    /// Returns whether there is no room for a PUBLISH, so that its connection must be paused. If memory is short, 5.0 clients get
+    /// a reason code instead. If the disk is behind, all wait, as nobody knows for how long.
+    pub(super) fn must_hold(
+        &mut self,
+        version: Version,
+        publish: &Frame<'_>,
+        is_spared: impl FnOnce() -> bool,
+    ) -> bool {
+        let (is_acknowledged, is_retained) = (publish.flags & 6 != 0, publish.flags & 1 != 0);
+        if version != Version::V5
+            && is_acknowledged
+            && self.shared.memory.pressure() >= Pressure::Refuse
+            && !is_spared()
+        {
+            self.traffic.paused += 1;
+            return true;
+        }
+        // The topic follows its length. Topics of delayed messages begin with `$`; few other topics of clients do.
+        let goes_to_disk = is_retained || publish.body.get(2) == Some(&b'$');
+        goes_to_disk && self.shared.disk.bytes_waiting() >= DISK_BYTES_MAX
+    }
+
+    /// Returns a callback that reports a message as stored to this shard.
+    fn when_stored(&self, ticket: Ticket) -> Callback {
+        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
+        Box::new(move || sender.send(ShardMessage::Stored(ticket, mqtt::Reason::Success)))
+    }
+
+    /// Flushes the output of a connection whose socket is writable again.
+    pub(super) fn writable_again(&mut self, at: u32) {
+        self.mark(ConnId(at));
+    }
+
+    /// Tells an operator who follows messages that a destination does not get one.
+    #[cold]
+    fn report_lost(&mut self, destination: Destination) {
+        let key = destination.is_peer().then(|| self.interest().node_key(destination));
+        if let Some(follower) = self.tracer.as_mut().and_then(|tracer| tracer.follower.as_mut()) {
+            follower.lost(key);
+        }
+    }
+
+    /// Sends the output of a connection at the end of this turn.
+    pub(super) fn send_output(&mut self, conn: ConnId) {
+        self.mark(conn);
+    }
+
+    /// Ends a connection whose client has not logged in.
+    pub(super) fn refuse(&mut self, conn: ConnId, reason: mqtt::Reason) {
+        self.mark(conn).ended = Some(Cause::Refused(reason));
+    }
+
+    fn mark(&mut self, conn: ConnId) -> &mut Output {
+        let output = &mut self.outs[conn.0 as usize];
+        if !output.dirty {
+            output.dirty = true;
+            self.dirty.push(conn.0);
+            if output.out.is_empty()
+                && let Some(buffer) = self.spare_buffers.pop()
+            {
+                output.out.lend_buffer(buffer);
+            }
+        }
+        output
+    }
+
+    /// Keeps the empty buffer of an output for later use.
+    pub(super) fn recycle_buffer(&mut self, buffer: Vec<u8>) {
+        if (1..=SPARE_BYTES_MAX).contains(&buffer.capacity()) && self.spare_buffers.len() < SPARES_MAX {
+            self.spare_buffers.push(buffer);
+        }
+    }
+
+    /// Returns when the notes that wait for more of their kind are due.
+    pub(super) fn notes_due_at(&self) -> Option<Now> {
+        (!self.notes.is_empty()).then(|| self.notes_sent_at.plus(NOTES_WAIT_MS))
+    }
+
+    /// Sends the collected frames to the sibling shards. This happens before acknowledgements leave: otherwise a client that has
+    /// its PUBACK and then subscribes on a sibling could get its own message as a new one.
+    pub(super) fn send_frames(&mut self) {
+        for (shard, batch) in self.batches.iter_mut().enumerate() {
+            if !batch.is_empty() {
+                let frames = std::mem::take(batch);
+                let bytes = frames.len();
+                let read_at = self.latency.turn_began();
+                let message = ShardMessage::Forwards { from: self.destination, frames, read_at };
+                self.siblings[shard].sender.send_sized(message, bytes);
+            }
+        }
+    }
+
+    /// Returns the siblings that get frames in this turn.
+    pub(super) fn siblings_with_frames(&self) -> Vec<usize> {
+        (0..self.batches.len()).filter(|shard| !self.batches[*shard].is_empty()).collect()
+    }
+
+    /// Keeps the buffer of a sibling's batch for later use.
+    pub(super) fn recycle_batch(&mut self, mut frames: Vec<u8>) {
+        if frames.capacity() <= SPARE_BATCH_BYTES_MAX && self.spare_batches.len() < SPARE_BATCHES_MAX {
+            frames.clear();
+            self.spare_batches.push(frames);
+        }
+    }
+
+    /// Sends the collected frames to the siblings and the notes to the control thread, with one wake-up for each.
+    pub(super) fn send_all(&mut self, now: Now) {
+        self.send_frames();
+        if self.notes.is_empty() {
+            return;
+        }
+        // The first note is sent at once. A storm of connects must not wake the control thread once for each.
+        let can_wait = self.notes.len() < NOTES_MAX
+            && now.since(self.notes_sent_at) < NOTES_WAIT_MS
+            && self.notes.iter().all(|note| {
+                matches!(note, Note::Claim { .. } | Note::Client(_) | Note::Holders(HolderChange::Entry(..)))
+            });
+        if !can_wait {
+            self.notes_sent_at = now;
+            let room = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
+            let notes = std::mem::replace(&mut self.notes, room);
+            let shard = usize::from(self.destination.number());
+            self.shared.control.sender.send(crate::control::message::ControlMessage::Notes { shard, notes });
+        }
+    }
+}
+
+impl Effects for ShardEffects {
+    fn epoch(&self) -> Epoch {
+        self.epoch
+    }
+
+    fn interest(&self) -> &Interest {
+        self.interest.as_ref().expect("a shard's machine runs only inside a turn")
+    }
+
+    fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
+        &mut self.mark(conn).out
+    }
+
+    fn close(&mut self, conn: ConnId, cause: Cause) {
+        self.mark(conn).ended = Some(cause);
+    }
+
+    fn pause(&mut self, conn: ConnId) {
+        self.output(conn).pause = InputPause::All;
+    }
+
+    fn hold_back(&mut self, conn: ConnId, but: Passing) {
+        // A failing disk may never recover. Until it does, the client must still get its PINGRESP.
+        if self.shared.disk.is_stuck() {
+            return;
+        }
+        let output = self.output(conn);
+        if output.pause != InputPause::All {
+            output.pause = InputPause::Except(but);
+        }
+    }
+
+    fn hold_until_routed(&mut self, conn: ConnId) {
+        let has_peers = self.shared.has_peers.load(Ordering::Relaxed);
+        if has_peers || self.shared.shards > 1 {
+            self.hold_for(conn, if has_peers { Extent::Cluster } else { Extent::Node });
+        }
+    }
+
+    fn hold_until_stored(&mut self, conn: ConnId) {
+        if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN)
+            != StoredAfter::THIS_TURN
+        {
+            self.unstored.push(conn.0);
+        }
+    }
+
+    fn resume(&mut self, conn: ConnId) {
+        self.mark(conn).pause = InputPause::None;
+    }
+
+    fn may_pass_on(&mut self, conn: ConnId) -> bool {
+        let now = Now(self.epoch.0);
+        self.output(conn).quota.as_mut().is_none_or(|quota| quota.take(now))
+    }
+
+    fn is_read(&self, conn: ConnId, now: Now) -> bool {
+        let output = &self.outs[conn.0 as usize];
+        let is_held = output.stored_after.is_earlier_turn();
+        output.paused_until <= now && output.pause == InputPause::None && !is_held && self.may_read()
+    }
+
+    fn pressure(&self) -> Pressure {
+        self.shared.memory.pressure()
+    }
+
+    fn may_read(&self) -> bool {
+        !self.siblings_are_behind
+    }
+
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        if destination.is_peer() {
+            self.traffic.forwarded += 1;
+            if !self.lanes.push(destination, frame) {
+                self.traffic.dropped += 1;
+                self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
+                self.report_lost(destination);
+            }
+            return;
+        }
+        let shard = usize::from(destination.number());
+        let waiting = self.siblings[shard].sender.bytes_waiting();
+        if waiting > SIBLING_BYTES_MAX {
+            self.traffic.dropped += 1;
+            self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
+            self.report_lost(destination);
+            return;
+        }
+        let frames = &mut self.batches[shard];
+        self.siblings_are_behind |= waiting + frames.len() > SIBLING_BYTES_MANY;
+        if frames.capacity() == 0
+            && let Some(buffer) = self.spare_batches.pop()
+        {
+            *frames = buffer;
+        }
+        let length = frame[0].len() + frame[1].len();
+        frames.reserve(4 + length);
+        frames.extend_from_slice(&(length as u32).to_be_bytes());
+        frame.iter().for_each(|piece| frames.extend_from_slice(piece));
+    }
+
+    fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {
+        self.lanes.count_dropped(peer, reason, count);
+    }
+
+    fn holders_changed(&mut self, change: HolderChange) {
+        self.notes.push(Note::Holders(change));
+    }
+
+    fn interest_changed(&mut self, change: InterestChange<'_>) {
+        self.notes.push(match change {
+            InterestChange::Add(filter) => Note::Route { filter: Arc::clone(filter), on: true },
+            InterestChange::Remove(filter) => Note::Route { filter: Arc::clone(filter), on: false },
+            InterestChange::Members(key, count) => Note::Members { key: key.into(), count },
+            InterestChange::Persistent(key, on) => Note::Lasting { key: key.into(), on },
+        });
+    }
+
+    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait {
+        let extent = if self.shared.has_peers.load(Ordering::Relaxed) { extent } else { Extent::Node };
+        if extent == Extent::Node && self.shared.shards == 1 {
+            return Wait::Over;
+        }
+        self.notes.push(Note::Routes { extent, ticket });
+        Wait::Later
+    }
+
+    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
+        self.notes.push(Note::Claim { client: Arc::clone(client), stamp });
+    }
+
+    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+        self.notes.push(Note::AskExclusive { client: Arc::clone(client), filters: filters.to_vec(), ticket });
+    }
+
+    fn give_back(&mut self, filter: &str, ticket: Ticket) {
+        self.notes.push(Note::GiveBack { filter: filter.into(), ticket });
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        self.shared.clock.stamp()
+    }
+
+    fn send_handoff(&mut self, peer: Destination, _client: &str, bytes: &[u8]) {
+        self.notes.push(Note::Handoff { peer, bytes: bytes.to_vec().into() });
+    }
+
+    fn send_session(&mut self, peer: Destination, _client: &str, session: broker::Parcel) {
+        self.notes.push(Note::Handoff { peer, bytes: session });
+    }
+
+    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
+        // A publisher of QoS 0 expects no answer.
+        let then = (message.view().qos > QoS::AtMostOnce).then(|| self.when_stored(ticket));
+        let wait = if then.is_some() { Wait::Later } else { Wait::Over };
+        let topic = message.view().topic;
+        match self.shared.retained.write().write(message, then) {
+            Ok(stamp) => {
+                self.notes.push(Note::Retained { topic: topic.into(), stamp });
+                (wait, Some(stamp))
+            }
+            Err(refused) => {
+                tracing::warn!(topic, reason = %refused, "a message was not retained");
+                // The node publishes its own figures again and again, so they would keep the alarm active.
+                if !topic.starts_with("$SYS/") {
+                    self.drops.add(
+                        &String::from_utf8_lossy(message.view().publisher),
+                        DropReason::Retained,
+                        1,
+                    );
+                }
+                (Wait::Over, None)
+            }
+        }
+    }
+
+    fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
+        self.shared.retained.write().apply_forwarded(message, stamp);
+    }
+
+    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+        // `must_hold` does not recognise a delayed message whose topic is an alias, so the queue may be longer than its limit.
+        if self.shared.disk.bytes_waiting() >= 2 * DISK_BYTES_MAX {
+            return false;
+        }
+        let then = self.when_stored(ticket);
+        self.shared.delayed.write(message, due, stamp, then)
+    }
+
+    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+        self.shared.retained.read().matches(search, self.epoch, into)
+    }
+
+    fn event(&mut self, event: Event<'_>) {
+        let (client, cause) = match event {
+            Event::Connected { client } => {
+                self.denials.forget(client.id());
+                (client, None)
+            }
+            Event::Disconnected { client, cause } => {
+                disconnects::client_ended(&client.identity(), cause, self.bad_packet.take());
+                (client, Some(cause))
+            }
+            Event::Refused { client, reason } => {
+                self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
+                self.remember(&client.client_id, What::Refused(reason), client.peer);
+                let who = ClientIdentity { client_id: &client.client_id, username: None, peer: client.peer };
+                return disconnects::client_refused(&who, reason);
+            }
+            Event::Denied { client, conn, operation, topic } => {
+                self.denials.note(client.id(), operation, topic, self.epoch.0);
+                let operation = if operation.is_publish() { "publish" } else { "subscribe" };
+                tracing::warn!(
+                    clientid = client.id(),
+                    topic,
+                    "the rules do not allow a client to {operation}"
+                );
+                if let Some(tracer) = &self.tracer {
+                    tracer.event(conn.0, &format!("[ACL] may not {operation} to {topic}"));
+                }
+                return;
+            }
+            Event::ExclusiveLost { client, filter } => {
+                tracing::warn!(
+                    client,
+                    filter,
+                    "two clients had a filter for themselves, on two sides of a cut: this one's subscription ends, as it was the later"
+                );
+                return;
+            }
+        };
+        let what = cause.map_or(What::Connected, What::Disconnected);
+        self.remember(client.id(), what, client.identity().peer);
+        if self.shared.is_sys_wanted.load(Ordering::Relaxed) {
+            self.notes.push(Note::Client(Box::new(ClientEvent { client: client.info(), cause })));
+        }
+    }
+
+    #[inline]
+    fn follows(&self) -> bool {
+        self.tracer.as_ref().is_some_and(|tracer| tracer.follows())
+    }
+
+    fn follow(&mut self, message: &MessageRef<'_>) -> bool {
+        self.tracer.as_mut().is_some_and(|tracer| tracer.follow(message))
+    }
+
+    fn step(&mut self, step: Step<'_>) {
+        let Some(tracer) = &mut self.tracer else { return };
+        if let Some(measures) = &mut tracer.measures {
+            measures.step(&step, self.epoch);
+        }
+        let Some(follower) = &mut tracer.follower else { return };
+        let (access_control, interest) = (&self.shared.access_control, &self.interest);
+        let rule =
+            |who: &Subject<'_>, operation, topic: &str| access_control.deciding_rule(who, operation, topic);
+        let key = |destination| interest.as_ref().map_or(0, |interest| interest.node_key(destination));
+        follower.step(step, rule, key);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use broker::routes::Change;
+    use store::Store;
+
+    use super::*;
+    use crate::control::message::ControlHandle;
+    use crate::delayed::Delayed;
+    use crate::pressure::Gauge;
+    use crate::retained::RetainedStore;
+    use crate::session_logs::SessionLogs;
+    use auth::{AccessControl, AccessStore};
+    use config::{MemoryLimit, Retainer};
+    use platform::double_buffer::DoubleBuffer;
+
+    #[test]
+    fn publishers_pause_while_a_sibling_shard_is_behind() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let store = Store::open(dir.path()).expect("opens");
+        let thread = platform::disk::start(store.clone()).expect("starts");
+        let (disk, clock) = (thread.disk(), Arc::new(Clock::new(cluster::NodeId([1; 16]))));
+        let retained = RetainedStore::open(&store, disk.clone(), clock.clone(), Retainer::default(), |_| {});
+        let access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).expect("opens");
+        let release = concat!(env!("CARGO_MANIFEST_DIR"), "/../../release");
+        let settings =
+            config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
+        let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
+        let shared = Shared {
+            shards: 2,
+            coalesces_wakeups: false,
+            tries_io_uring: false,
+            interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
+                .reader(),
+            retained: Arc::new(parking_lot::RwLock::new(retained.expect("opens"))),
+            delayed: Arc::new(Delayed::open(&store, disk.clone(), None).expect("opens")),
+            access_control: Arc::new(
+                AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules"),
+            ),
+            session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
+            stores_sessions: false,
+            has_replicated_sessions: Arc::default(),
+            disk,
+            memory: Arc::new(Gauge::new(MemoryLimit::Off)),
+            clock,
+            control: ControlHandle { sender: control },
+            has_peers: Arc::default(),
+            is_closed: Arc::default(),
+            is_sys_wanted: Arc::default(),
+        };
+        let shards = [(); 2].map(|()| crate::shard::prepare().expect("a shard"));
+        let handles = shards.iter().map(|shard| shard.handle()).collect();
+        let mut fx = ShardEffects::new(Arc::new(shared), handles, Destination::shard(0), Lanes::new(0));
+        let mut sent = 0;
+        while fx.may_read() {
+            fx.forward(Destination::shard(1), [&[0; 1 << 20], &[]]);
+            sent += 1;
+        }
+        assert!(sent <= 10, "{sent} MB in one turn");
+        fx.send_frames();
+        fx.check_siblings();
+        assert!(!fx.may_read());
+        shards[1].inbox.take(&mut Vec::new());
+        fx.check_siblings();
+        assert!(fx.may_read() && fx.traffic.dropped == 0);
+        thread.stop();
+    }
+}

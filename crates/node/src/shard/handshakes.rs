@@ -1,0 +1,97 @@
+//! The thread that performs the TLS handshakes of one shard. A signature takes as long as dozens of messages, and with RSA as
+//! hundreds. So this thread gives way to the shard, which gets each connection back with the outcome.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use mio::{Events, Interest, Poll, Token, Waker};
+use mqtt::Now;
+use platform::inbox::{Inbox, Sender, inbox};
+use platform::{Clock, background};
+use slab::Slab;
+
+use super::message::{Adopted, ShardMessage};
+
+const WAKE: Token = Token(usize::MAX);
+/// Milliseconds between two looks at the deadlines.
+const SWEEP_MS: u64 = 250;
+
+/// A connection whose handshake has to end before a deadline.
+pub struct Handshake {
+    pub conn: Box<Adopted>,
+    pub deadline: Now,
+}
+
+/// Starts the thread. The limit of a listener's connections also limits what waits for it.
+pub fn start(number: usize, shard: Sender<ShardMessage>, clock: Arc<Clock>) -> io::Result<Sender<Handshake>> {
+    let poll = Poll::new()?;
+    let (sender, inbox) = inbox(Box::new(Waker::new(poll.registry(), WAKE)?));
+    let thread = Handshakes { poll, inbox, under_way: Slab::new(), shard, clock };
+    std::thread::Builder::new().name(format!("handshakes-{number}")).spawn(|| thread.run())?;
+    Ok(sender)
+}
+
+struct Handshakes {
+    poll: Poll,
+    inbox: Inbox<Handshake>,
+    under_way: Slab<Handshake>,
+    shard: Sender<ShardMessage>,
+    clock: Arc<Clock>,
+}
+
+impl Handshakes {
+    fn run(mut self) {
+        let _whole = platform::abort_on_panic::AbortOnPanic;
+        background::enter();
+        let (mut events, mut arrived, mut swept_at) = (Events::with_capacity(256), Vec::new(), Now(0));
+        loop {
+            let wait = (!self.under_way.is_empty()).then_some(Duration::from_millis(SWEEP_MS));
+            if let Err(error) = self.poll.poll(&mut events, wait) {
+                assert!(error.kind() == io::ErrorKind::Interrupted, "the poll is valid: {error}");
+            }
+            background::woke_up();
+            events.iter().for_each(|event| self.advance(event.token().0));
+            self.inbox.take(&mut arrived);
+            arrived.drain(..).for_each(|handshake| self.begin(handshake));
+            let now = self.clock.now();
+            if now.since(swept_at) >= SWEEP_MS {
+                swept_at = now;
+                let overdue = self.under_way.iter().filter(|(_, handshake)| now >= handshake.deadline);
+                for at in overdue.map(|(at, _)| at).collect::<Vec<_>>() {
+                    self.end(at, Err(io::ErrorKind::TimedOut.into()));
+                }
+            }
+        }
+    }
+
+    /// A new socket is writable, so an event follows.
+    fn begin(&mut self, handshake: Handshake) {
+        background::give_way();
+        let at = self.under_way.insert(handshake);
+        let both = Interest::READABLE | Interest::WRITABLE;
+        let socket = self.under_way[at].conn.stream.socket();
+        if let Some(Err(error)) = socket.map(|socket| self.poll.registry().register(socket, Token(at), both))
+        {
+            self.end(at, Err(error));
+        }
+    }
+
+    fn advance(&mut self, at: usize) {
+        background::give_way();
+        match self.under_way.get_mut(at).map(|handshake| handshake.conn.stream.shake_hands()) {
+            Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
+            Some(outcome) => self.end(at, outcome),
+            None => {}
+        }
+    }
+
+    fn end(&mut self, at: usize, outcome: io::Result<bool>) {
+        let mut conn = self.under_way.remove(at).conn;
+        if let Some(socket) = conn.stream.socket() {
+            // This fails only for a socket that could not be registered.
+            let _ = self.poll.registry().deregister(socket);
+        }
+        self.shard.send(ShardMessage::HandshakeEnded(conn, outcome));
+    }
+}

@@ -1,0 +1,580 @@
+//! The data lanes of a shard: one outgoing lane to each peer for forwarded messages, and the peers' lanes that end here. A lane
+//! outlives its connections, which the control thread makes.
+
+mod absence;
+mod data_lane;
+
+use std::io::{self, Read};
+
+use broker::routes::Destination;
+use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
+use cluster::{Incarnation, NodeId};
+use mio::{Interest, Registry, Token};
+
+use absence::Dropped;
+use data_lane::DataLane;
+use net::wire::Wire;
+
+/// Kind of a frame with a forwarded message.
+const FORWARD: u8 = KIND_MIN;
+/// Kind of an empty frame that only asks for an acknowledgement, as a sign of life.
+const ALIVE: u8 = KIND_MIN + 1;
+/// Kind of a frame between the replicas of the sessions.
+const REPLICA: u8 = KIND_MIN + 2;
+/// Maximum bytes that a lane keeps until its peer acknowledges them.
+const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
+/// Publishers to a peer are paused while its connected lane has less room than this. A lane with this much room takes any message.
+const ROOM_MIN: usize = LIMITS.buffer_bytes_max / 4;
+/// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
+const REPLICA_SMALL_BYTES: usize = 4 << 10;
+/// Maximum bytes read from a lane in one turn.
+const READ_BYTES: usize = 256 << 10;
+/// Maximum size of the buffer for received frames that is kept from turn to turn.
+const RECEIVED_BUFFER_MAX: usize = 1 << 20;
+/// Maximum incoming lanes of one peer. A peer has one for each of its shards.
+const PEER_LANES_MAX: usize = 256;
+/// Maximum bytes of incomplete frames of one peer. Above it only the lane with most of them is read.
+const PEER_UNFINISHED_MAX: usize = 64 << 20;
+
+/// All data lanes of a shard.
+pub struct Lanes {
+    lanes: slab::Slab<DataLane>,
+    /// The outgoing lanes, by the peer's slot.
+    out: Vec<Option<usize>>,
+    first_token: usize,
+    buffer: Vec<u8>,
+    /// Questions of [`Lanes::await_flush`], with the number of frames that each lane must deliver.
+    flush_questions: Vec<(u64, Vec<(usize, u64)>)>,
+    /// Some lane has less room than [`ROOM_MIN`].
+    is_full: bool,
+    /// Bytes from and to other nodes since the start.
+    bytes: LaneBytes,
+    /// Frames for the replica that have come in this turn, with their senders.
+    replica_frames: Vec<(NodeId, Vec<u8>)>,
+    /// Frames of this turn for members of shared groups on peers that are down.
+    orphans: Vec<(Destination, Vec<u8>)>,
+    dropped: Dropped,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct LaneBytes {
+    received: u64,
+    sent: u64,
+}
+
+/// Figures of the outgoing lanes of a shard, for the metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LaneFigures {
+    pub bytes_received: u64,
+    pub bytes_sent: u64,
+    /// Bytes of frames that the peers have not acknowledged.
+    pub bytes_waiting: u64,
+    /// Longest time for which a frame waits for its acknowledgement, in milliseconds.
+    pub lag_ms: u64,
+}
+
+/// Frames to a peer that it has not acknowledged.
+#[derive(Clone, Copy, Debug)]
+pub struct LaneBacklog {
+    pub peer: Destination,
+    pub bytes: u64,
+    pub frames: u64,
+}
+
+impl LaneFigures {
+    /// Adds the figures of another shard.
+    pub fn add(&mut self, other: &LaneFigures) {
+        self.bytes_received += other.bytes_received;
+        self.bytes_sent += other.bytes_sent;
+        self.bytes_waiting += other.bytes_waiting;
+        self.lag_ms = self.lag_ms.max(other.lag_ms);
+    }
+}
+
+/// Frames of peers that were read in a turn. They are handled after all lanes have been read.
+#[derive(Default)]
+pub struct ReceivedFrames {
+    /// The frames, each with its length (u32) before it.
+    bytes: Vec<u8>,
+    /// The sender and the end of each run of frames.
+    runs: Vec<(Destination, usize)>,
+}
+
+impl ReceivedFrames {
+    /// Returns the frames of each peer in turn.
+    pub fn runs(&self) -> impl Iterator<Item = (Destination, &[u8])> {
+        let mut start = 0;
+        self.runs
+            .iter()
+            .map(move |(peer, end)| (*peer, &self.bytes[std::mem::replace(&mut start, *end)..*end]))
+    }
+
+    /// Removes the frames. The buffer is kept unless it is very large.
+    pub fn clear(&mut self) {
+        self.runs.clear();
+        self.bytes.clear();
+        if self.bytes.capacity() > RECEIVED_BUFFER_MAX {
+            self.bytes = Vec::new();
+        }
+    }
+}
+
+/// Collects the frames of a lane.
+struct Frames<'a> {
+    forwarded: &'a mut Vec<u8>,
+    from: Option<NodeId>,
+    replica: &'a mut Vec<(NodeId, Vec<u8>)>,
+}
+
+impl Sink for Frames<'_> {
+    fn frame(&mut self, kind: u8, body: &[u8]) {
+        // Frames of a kind that only later versions know are skipped.
+        if kind == FORWARD {
+            self.forwarded.extend_from_slice(&(body.len() as u32).to_be_bytes());
+            self.forwarded.extend_from_slice(body);
+        } else if kind == REPLICA {
+            self.replica.extend(self.from.map(|from| (from, body.to_vec())));
+        }
+    }
+}
+
+impl Lanes {
+    pub fn new(first_token: usize) -> Lanes {
+        Lanes {
+            lanes: slab::Slab::new(),
+            out: Vec::new(),
+            first_token,
+            buffer: Vec::new(),
+            flush_questions: Vec::new(),
+            is_full: false,
+            bytes: LaneBytes::default(),
+            replica_frames: Vec::new(),
+            orphans: Vec::new(),
+            dropped: Dropped::default(),
+        }
+    }
+
+    /// Queues a frame for a peer. Returns false if there is no lane, or no room in it.
+    pub fn push(&mut self, peer: Destination, frame: [&[u8]; 2]) -> bool {
+        let Some(at) = self.outgoing(peer) else { return false };
+        let lane = &mut self.lanes[at];
+        if lane.wire.is_none() {
+            return self.push_unconnected(at, frame);
+        }
+        let is_taken = lane.lane.push_pieces(FORWARD, frame).is_ok();
+        self.is_full |= lane.is_full();
+        is_taken
+    }
+
+    /// Queues a frame of the replica, which repeats what is lost. So it neither waits for a connection nor fills a slow one.
+    pub fn push_replica_frame(&mut self, peer: Destination, frame: &[u8]) {
+        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
+        if lane.wire.is_some() && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.room() >= 2 * ROOM_MIN) {
+            let _ = lane.lane.push(REPLICA, frame);
+        }
+    }
+
+    pub fn take_replica_frames(&mut self) -> Vec<(NodeId, Vec<u8>)> {
+        std::mem::take(&mut self.replica_frames)
+    }
+
+    /// Makes the peer show that it is alive. If no frame awaits an acknowledgement, one is sent for this purpose.
+    pub fn ask_alive(&mut self, peer: Destination) {
+        let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]).filter(|lane| lane.wire.is_some())
+        else {
+            return;
+        };
+        lane.is_alive_asked = true;
+        if lane.lane.backlog() == 0 {
+            let _ = lane.lane.push(ALIVE, &[]);
+        }
+    }
+
+    /// Notes a question that [`Lanes::flushed`] answers once peers have received all frames pushed so far.
+    pub fn await_flush(&mut self, question: u64) {
+        let marks = self.out.iter().flatten().map(|at| (*at, self.lanes[*at].lane.stats().pushed));
+        self.flush_questions.push((question, marks.collect()));
+    }
+
+    /// Returns the questions whose frames have all arrived. Lanes without a connection do not count.
+    pub fn flushed(&mut self) -> Vec<u64> {
+        let lanes = &self.lanes;
+        let is_flushed = |(at, pushed): &(usize, u64)| {
+            lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.done() >= *pushed)
+        };
+        let over = self.flush_questions.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
+        over.map(|(question, _)| question).collect()
+    }
+
+    /// Returns whether the lanes have room for the next message, however long it is. Must be called before each message, as many
+    /// may come in one turn.
+    pub fn have_room(&self) -> bool {
+        !self.is_full
+    }
+
+    /// Returns whether messages for a destination have to wait until its lane has room.
+    pub fn is_full_to(&self, destination: Destination) -> bool {
+        destination.is_peer() && self.outgoing(destination).is_some_and(|at| self.lanes[at].is_full())
+    }
+
+    /// The peer serves in this process. Frames wait for a connection from now on.
+    pub fn peer_up(&mut self, peer: Destination, run: Incarnation) {
+        let at = self.outgoing_or_new(peer);
+        self.renew(at, run);
+        self.lanes[at].absence = None;
+    }
+
+    fn outgoing(&self, peer: Destination) -> Option<usize> {
+        self.out.get(usize::from(peer.number())).copied().flatten()
+    }
+
+    fn outgoing_or_new(&mut self, peer: Destination) -> usize {
+        let slot = usize::from(peer.number());
+        if self.out.len() <= slot {
+            self.out.resize(slot + 1, None);
+        }
+        if let Some(at) = self.out[slot] {
+            return at;
+        }
+        let at = self.insert(peer, None);
+        self.out[slot] = Some(at);
+        at
+    }
+
+    /// Attaches a new connection to the outgoing lane of a peer. Returns false if another one must be made.
+    pub fn connected_out(
+        &mut self,
+        peer: Destination,
+        made: super::message::LaneOut,
+        registry: &Registry,
+        now: cluster::Now,
+    ) -> bool {
+        let at = self.outgoing_or_new(peer);
+        // A peer sends only acknowledgements on this lane.
+        !self.renew(at, made.incarnation)
+            || self.attach(at, made.wire, &made.rest, registry, now, &mut Vec::new())
+    }
+
+    /// Attaches a new connection to a peer's lane. Frames that came with it are appended to `frames`.
+    pub fn connected_in(
+        &mut self,
+        lane_in: super::message::LaneIn,
+        registry: &Registry,
+        now: cluster::Now,
+        frames: &mut Vec<u8>,
+    ) {
+        let super::message::LaneIn { peer, node, incarnation, lane, wire, rest } = lane_in;
+        let known = self
+            .lanes
+            .iter()
+            .find(|(_, l)| l.from.is_some_and(|(of, _, number)| of == node && number == lane));
+        let known = known.map(|(at, l)| (at, l.from.is_some_and(|(_, of, _)| of == incarnation)));
+        let at = match known {
+            Some((at, true)) => at,
+            Some((at, false)) => {
+                self.lanes.remove(at);
+                self.insert(peer, Some((node, incarnation, lane)))
+            }
+            None if self.lanes.iter().filter(|(_, l)| l.is_of(node)).count() >= PEER_LANES_MAX => {
+                tracing::warn!(%node, "a peer has more data lanes than any node has shards: one is closed");
+                return;
+            }
+            None => self.insert(peer, Some((node, incarnation, lane))),
+        };
+        self.attach(at, wire, &rest, registry, now, frames);
+    }
+
+    fn insert(&mut self, peer: Destination, from: Option<(NodeId, Incarnation, u16)>) -> usize {
+        let entry = self.lanes.vacant_entry();
+        let at = entry.key();
+        let token = Token(self.first_token + at);
+        entry.insert(DataLane {
+            peer,
+            from,
+            // Each lane has a random id, so that a peer cannot mistake a new lane for one that has ended here.
+            lane: Lane::new(u64::from_ne_bytes(platform::random::bytes()), LIMITS),
+            name: String::new(),
+            absence: None,
+            wire: None,
+            readable: false,
+            writable: false,
+            token,
+            is_alive_asked: false,
+            mark: None,
+        });
+        at
+    }
+
+    fn attach(
+        &mut self,
+        at: usize,
+        mut wire: Wire,
+        rest: &[u8],
+        registry: &Registry,
+        now: cluster::Now,
+        frames: &mut Vec<u8>,
+    ) -> bool {
+        let lane = &mut self.lanes[at];
+        let interest = Interest::READABLE | Interest::WRITABLE;
+        if let Err(error) = registry.register(wire.socket(), lane.token, interest) {
+            tracing::error!(%error, "a data lane cannot be polled");
+            return false;
+        }
+        lane.lane.disconnected();
+        lane.lane.connected();
+        (lane.readable, lane.writable) = (true, true);
+        lane.wire = Some(wire);
+        let mut sink = Frames { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
+        if let Err(why) = lane.lane.receive(rest, now, &mut sink) {
+            lane.log_protocol_error(why);
+            lane.wire = None;
+            lane.lane.disconnected();
+            return false;
+        }
+        true
+    }
+
+    /// Removes all lanes of a peer that has left the cluster.
+    pub fn remove_peer(&mut self, peer: Destination) {
+        let gone = self.outgoing(peer);
+        if let Some(at) = gone {
+            self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].kept_messages());
+        }
+        self.flush_questions.iter_mut().for_each(|(_, marks)| marks.retain(|(at, _)| Some(*at) != gone));
+        self.lanes.retain(|_, lane| lane.peer != peer);
+        if let Some(slot) = self.out.get_mut(usize::from(peer.number())) {
+            *slot = None;
+        }
+    }
+
+    /// Notes an event of a lane's socket.
+    pub fn ready(&mut self, token: usize, readable: bool, writable: bool) {
+        if let Some(lane) = self.lanes.get_mut(token - self.first_token) {
+            lane.readable |= readable;
+            lane.writable |= writable;
+        }
+    }
+
+    /// Reads all lanes that have input. Without `with_frames` only acknowledgements are read. Returns whether there is more.
+    pub fn read(
+        &mut self,
+        with_frames: bool,
+        now: cluster::Now,
+        received: &mut ReceivedFrames,
+        lost: &mut Vec<Destination>,
+        alive: &mut Vec<Destination>,
+    ) -> bool {
+        let mut more = false;
+        self.buffer.resize(READ_BYTES, 0);
+        let waiting = self.waiting();
+        for (at, lane) in &mut self.lanes {
+            if waiting.contains(&at) || (lane.from.is_some() && !with_frames) {
+                continue;
+            }
+            let Some(wire) = lane.wire.as_mut().filter(|_| lane.readable) else { continue };
+            let before = received.bytes.len();
+            let outcome = match wire.read(&mut self.buffer) {
+                Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(count) => {
+                    self.bytes.received += count as u64;
+                    if std::mem::take(&mut lane.is_alive_asked) {
+                        alive.push(lane.peer);
+                    }
+                    let mut sink = Frames {
+                        forwarded: &mut received.bytes,
+                        from: lane.sender(),
+                        replica: &mut self.replica_frames,
+                    };
+                    lane.lane.receive(&self.buffer[..count], now, &mut sink).map_err(|why| {
+                        lane.log_protocol_error(why);
+                        io::ErrorKind::InvalidData.into()
+                    })
+                }
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
+                    lane.readable = false;
+                    Ok(())
+                }
+                Err(e) => Err(e),
+            };
+            if received.bytes.len() > before {
+                received.runs.push((lane.peer, received.bytes.len()));
+            }
+            more |= lane.readable;
+            if outcome.is_err() {
+                lane.disconnected(lost);
+            }
+        }
+        // Only acknowledgements make room.
+        self.is_full = self.lanes.iter().any(|(_, lane)| lane.is_full());
+        more
+    }
+
+    /// Returns the lanes that must wait until another lane of the same peer has completed a large frame. So incomplete frames of
+    /// one peer need little more memory than one frame.
+    fn waiting(&self) -> Vec<usize> {
+        let unfinished = |l: &DataLane| if l.from.is_some() { l.lane.unfinished() } else { 0 };
+        if self.lanes.iter().map(|(_, l)| unfinished(l)).sum::<usize>() <= PEER_UNFINISHED_MAX {
+            return Vec::new();
+        }
+        let of_peer =
+            |peer: Destination| self.lanes.iter().filter(move |(_, l)| l.peer == peer && l.from.is_some());
+        let is_held_back = |(at, lane): &(usize, &DataLane)| {
+            let all: usize = of_peer(lane.peer).map(|(_, l)| unfinished(l)).sum();
+            let first = of_peer(lane.peer).max_by_key(|(at, l)| (unfinished(l), *at)).map(|(at, _)| at);
+            lane.from.is_some() && all > PEER_UNFINISHED_MAX && first != Some(*at)
+        };
+        self.lanes.iter().filter(is_held_back).map(|(at, _)| at).collect()
+    }
+
+    /// Writes the queued frames, as far as the sockets take them.
+    pub fn flush(&mut self, now: cluster::Now, lost: &mut Vec<Destination>) {
+        for (_, lane) in &mut self.lanes {
+            lane.update_mark(now);
+            if lane.wire.is_none() {
+                continue;
+            }
+            lane.lane.expire(now);
+            if lane.write(&mut self.bytes.sent).is_err() {
+                lane.disconnected(lost);
+            }
+        }
+    }
+
+    /// Returns the figures for the metrics.
+    pub fn figures(&self, now: cluster::Now) -> LaneFigures {
+        let out = || self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
+        LaneFigures {
+            bytes_received: self.bytes.received,
+            bytes_sent: self.bytes.sent,
+            bytes_waiting: out().map(|lane| lane.lane.backlog() as u64).sum(),
+            lag_ms: out().map(|lane| lane.lag_ms(now)).max().unwrap_or(0),
+        }
+    }
+
+    /// Number of connected outgoing lanes with frames that the peer has not acknowledged.
+    pub fn unacknowledged(&self) -> usize {
+        self.lanes
+            .iter()
+            .filter(|(_, l)| l.from.is_none() && l.wire.is_some() && l.lane.backlog() > 0)
+            .count()
+    }
+
+    /// Returns the backlog of each outgoing lane.
+    pub fn backlogs(&self) -> Vec<LaneBacklog> {
+        let out = self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
+        let backlog = |lane: &DataLane| LaneBacklog {
+            peer: lane.peer,
+            bytes: lane.lane.backlog() as u64,
+            frames: lane.lane.waiting(),
+        };
+        out.map(backlog).collect()
+    }
+
+    /// Returns for each peer the milliseconds for which a frame has waited for its acknowledgement.
+    pub fn lags(&self, now: cluster::Now) -> Vec<(Destination, u64)> {
+        let out = self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
+        out.map(|lane| (lane.peer, lane.lag_ms(now))).collect()
+    }
+
+    /// Returns when a lane must be flushed although no frame is queued, because an acknowledgement is due.
+    pub fn wake_at(&self) -> Option<u64> {
+        self.lanes.iter().filter(|(_, l)| l.wire.is_some()).filter_map(|(_, l)| l.lane.wake_at()).min()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Adds an incoming lane whose peer has sent that many bytes of a large frame.
+    fn begun(lanes: &mut Lanes, peer: u16, number: u16, bytes: usize) -> usize {
+        let node = NodeId([peer as u8; 16]);
+        let at = lanes.insert(Destination::peer(peer), Some((node, 1, number)));
+        let lane = &mut lanes.lanes[at].lane;
+        lane.connected();
+        let mut said = Vec::new();
+        let mut frame = |kind: u8, body: &[u8]| {
+            said.extend_from_slice(&(body.len() as u32 + 1).to_be_bytes());
+            said.push(kind);
+            said.extend_from_slice(body);
+        };
+        frame(1, &[7; 24]);
+        frame(2, &[0; 8]);
+        said.extend_from_slice(&(60u32 << 20).to_be_bytes());
+        said.resize(said.len() + bytes - 4, FORWARD);
+        lane.receive(
+            &said,
+            cluster::Now::new(0, 0),
+            &mut Frames { forwarded: &mut Vec::new(), from: None, replica: &mut Vec::new() },
+        )
+        .expect("sound");
+        assert_eq!(lane.unfinished(), bytes);
+        at
+    }
+
+    #[test]
+    fn a_peer_must_complete_one_large_frame_before_its_others_are_read() {
+        let mut lanes = Lanes::new(0);
+        let first = begun(&mut lanes, 0, 0, 40 << 20);
+        let other = begun(&mut lanes, 1, 0, 1 << 20);
+        assert!(lanes.waiting().is_empty(), "one is no more than it may be");
+        let second = begun(&mut lanes, 0, 1, 30 << 20);
+        let idle = begun(&mut lanes, 0, 2, 4);
+        assert_eq!(lanes.waiting(), [second, idle]);
+        lanes.lanes.remove(first);
+        assert!(lanes.waiting().is_empty());
+        assert!(lanes.lanes.contains(other));
+    }
+
+    #[test]
+    fn the_lag_is_the_time_for_which_a_frame_waits() {
+        let (mut lanes, peer, now) = (Lanes::new(0), Destination::peer(0), |at| cluster::Now::new(at, at));
+        lanes.peer_up(peer, 1);
+        lanes.flush(now(1_000), &mut Vec::new());
+        assert_eq!(lanes.figures(now(5_000)).lag_ms, 0);
+        lanes.push(peer, [b"fra", b"me"]);
+        lanes.flush(now(6_000), &mut Vec::new());
+        lanes.push(peer, [b"fra", b"me"]);
+        lanes.flush(now(7_000), &mut Vec::new());
+        let figures = lanes.figures(now(8_000));
+        assert_eq!((figures.lag_ms, figures.bytes_waiting), (2_000, 20));
+        // The peer starts anew, and the frames for its old process are dropped.
+        lanes.peer_up(peer, 2);
+        assert_eq!(lanes.figures(now(9_000)).lag_ms, 0);
+    }
+
+    #[test]
+    fn frames_of_peers_are_read_only_while_there_is_room() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let here = std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
+        let (there, _) = listener.accept().expect("accepts");
+        let [here, there] = [here, there].map(|tcp| {
+            tcp.set_nonblocking(true).expect("a socket");
+            Wire::plain(mio::net::TcpStream::from_std(tcp))
+        });
+        let poll = mio::Poll::new().expect("a poll");
+        let (peer, node, incarnation, now) =
+            (Destination::peer(0), NodeId([1; 16]), 1, cluster::Now::new(1, 1));
+        let (mut own, mut other) = (Lanes::new(0), Lanes::new(0));
+        let lane_out = crate::shard::message::LaneOut { incarnation, wire: here, rest: Vec::new() };
+        assert!(own.connected_out(peer, lane_out, poll.registry(), now));
+        let lane_in =
+            crate::shard::message::LaneIn { peer, node, incarnation, lane: 0, wire: there, rest: Vec::new() };
+        other.connected_in(lane_in, poll.registry(), now, &mut Vec::new());
+        // Counts the frames that arrive while both sides have many turns.
+        let mut frames = |with_frames: bool| {
+            let mut received = ReceivedFrames::default();
+            for _ in 0..1_000 {
+                for (lanes, with_frames) in [(&mut own, true), (&mut other, with_frames)] {
+                    lanes.flush(now, &mut Vec::new());
+                    lanes.ready(0, true, true);
+                    lanes.read(with_frames, now, &mut received, &mut Vec::new(), &mut Vec::new());
+                }
+                own.push(peer, [b"fra", b"me"]);
+            }
+            received.runs().count()
+        };
+        assert_eq!(frames(false), 0);
+        assert!(frames(true) > 0);
+    }
+}

@@ -1,0 +1,104 @@
+//! One data lane with its connection.
+
+use std::io::{self, Write};
+
+use broker::registry::Absence;
+use broker::routes::Destination;
+use cluster::bus::lane::{Lane, LaneError};
+use cluster::{Incarnation, NodeId};
+use mio::Token;
+
+use super::ROOM_MIN;
+use net::wire::Wire;
+
+/// A data lane and its connection.
+pub(super) struct DataLane {
+    pub peer: Destination,
+    /// Origin of an incoming lane; `None` for an outgoing one.
+    pub from: Option<(NodeId, Incarnation, u16)>,
+    pub lane: Lane,
+    /// The name of the peer of an outgoing lane, for alarms.
+    pub name: String,
+    /// Present while the peer of an outgoing lane counts as down.
+    pub absence: Option<Absence>,
+    pub wire: Option<Wire>,
+    pub readable: bool,
+    pub writable: bool,
+    pub token: Token,
+    /// The control thread wants to know whether the peer is alive.
+    pub is_alive_asked: bool,
+    /// The number of a frame that was queued, and when. It shows how long frames wait for their acknowledgement.
+    pub mark: Option<(u64, cluster::Now)>,
+}
+
+impl DataLane {
+    /// Marks the last queued frame, unless an earlier one is marked and still waits.
+    pub fn update_mark(&mut self, now: cluster::Now) {
+        if self.mark.is_none_or(|(frame, _)| self.lane.done() >= frame) {
+            self.mark = (self.lane.backlog() > 0).then(|| (self.lane.stats().pushed, now));
+        }
+    }
+
+    /// Returns for how long the marked frame has waited, in milliseconds.
+    pub fn lag_ms(&self, now: cluster::Now) -> u64 {
+        let waiting = self.mark.filter(|(frame, _)| self.lane.done() < *frame);
+        waiting.map_or(0, |(_, since)| now.at.saturating_sub(since.at))
+    }
+
+    /// Writes what the socket takes, and adds the number of bytes to `sent`.
+    pub fn write(&mut self, sent: &mut u64) -> io::Result<()> {
+        let Some(wire) = &mut self.wire else { return Ok(()) };
+        while self.writable {
+            let bytes = self.lane.to_write();
+            if bytes.is_empty() {
+                if wire.is_tls() && !wire.push()? {
+                    self.writable = false;
+                }
+                break;
+            }
+            match wire.write(bytes) {
+                Ok(count) => {
+                    *sent += count as u64;
+                    self.lane.wrote(count);
+                }
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.writable = false,
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+
+    /// A lane without a connection must not pause publishers.
+    pub fn is_full(&self) -> bool {
+        self.wire.is_some() && self.lane.room() < ROOM_MIN
+    }
+
+    pub fn sender(&self) -> Option<NodeId> {
+        self.from.map(|(node, ..)| node)
+    }
+
+    pub fn is_of(&self, node: NodeId) -> bool {
+        self.sender() == Some(node)
+    }
+
+    /// Logs a protocol error of the peer. The connection is closed, and the next one continues after the last valid frame.
+    pub fn log_protocol_error(&self, why: LaneError) {
+        let reason = match why {
+            LaneError::FrameTooLong => "a frame is too long",
+            LaneError::Malformed => "a frame is malformed",
+        };
+        tracing::warn!(
+            node = self.sender().map(tracing::field::display),
+            reason,
+            "a data lane is closed: its peer breaks the protocol"
+        );
+    }
+
+    pub fn disconnected(&mut self, lost: &mut Vec<Destination>) {
+        self.wire = None;
+        self.lane.disconnected();
+        if self.from.is_none() {
+            lost.push(self.peer);
+        }
+    }
+}

@@ -1,0 +1,373 @@
+//! Messages to a shard thread, and its notes to the control thread.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Instant;
+
+use crate::status::Denials;
+use crate::status::{ReplicaStatus, StoredSessions};
+use auth::{ClientProfile, Kind, RightAnswer, SlowAnswer};
+use broker::access::{CachedAnswer, Grant};
+use broker::registry::Absence;
+use broker::routes::Destination;
+use broker::stats::{Gauges, Stats};
+use broker::{ClientFacts, ClientInfo, Extent, Stamp, StoredSession, SubscriptionInfo, Ticket, Zone};
+use cluster::{Incarnation, NodeId};
+use config::Rate;
+use foldhash::fast::FixedState;
+use mqtt::{Message, QoS, Reason};
+use platform::histogram::Histogram;
+use platform::inbox::Sender;
+use tokio::sync::oneshot;
+
+use super::history::PastEvent;
+use super::lanes::{LaneBacklog, LaneFigures};
+use super::rate_limit::RateLimits;
+use super::traffic::Traffic;
+use crate::follow::Following;
+use crate::listener::Listener;
+use crate::measure::{Measuring, Slow, TopicCounts};
+use crate::replica::ReplicaMessage;
+use crate::trace::Trace;
+use net::listen::ListenSocket;
+use net::socket::SocketTraffic;
+use net::stream::Stream;
+use net::tls::identity::Names;
+use net::wire::Wire;
+
+/// Returns the home shard of a client id.
+pub fn home(client: &str, shards: usize) -> usize {
+    use std::hash::BuildHasher;
+    (FixedState::with_seed(0).hash_one(client) % shards as u64) as usize
+}
+
+/// The sender for the answer to a command. Dropping it tells the caller that the thread is stopping.
+pub type Reply<T> = oneshot::Sender<T>;
+
+/// Answers a command. The receiver is gone if the caller timed out.
+pub fn answer<T>(reply: Reply<T>, value: T) {
+    let _ = reply.send(value);
+}
+
+/// A message to a shard thread.
+pub enum ShardMessage {
+    /// Accepts clients on this socket.
+    Listen(Arc<Listener>, ListenSocket),
+    /// A connection that moves to its home shard, with the bytes that were already read.
+    Adopt(Box<Adopted>),
+    /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
+    HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
+    /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
+    Forwards { from: Destination, frames: Vec<u8>, read_at: Instant },
+    /// The connection of this shard's data lane to a peer.
+    LaneOut { peer: Destination, made: Box<LaneOut> },
+    /// The connection of a peer's data lane to this shard.
+    LaneIn(Box<LaneIn>),
+    /// Asks for [`Note::LanesFlushed`] with this number once peers have received all frames sent so far.
+    AwaitFlush(u64),
+    /// Asks for [`Note::Alive`] if a peer whose link is quiet answers on the data lane.
+    AskAlive { peer: Destination },
+    /// A change of the client ids that a peer owns, or of the peer's state.
+    Peer(PeerChange),
+    /// A handoff message of a peer for a client id whose home is this shard.
+    Handoff { from: Destination, bytes: Vec<u8> },
+    /// The answer to [`Note::Routes`].
+    RoutesIn(Ticket),
+    /// The answer to [`Note::AskExclusive`].
+    Exclusive { ticket: Ticket, granted: Vec<bool> },
+    /// A client has lost an exclusive filter.
+    ExclusiveEnded { ticket: Ticket, filter: Arc<str> },
+    /// A retained or delayed message is on disk.
+    Stored(Ticket, Reason),
+    /// Asks for [`ShardMessage::TurnStored`] once the effects of all earlier frames on sessions are on disk.
+    AwaitStoring { from: usize, turn: u32 },
+    /// Everything that a turn has changed of this shard's sessions, or of a sibling's, is on disk.
+    TurnStored(u32),
+    /// So many awaited changes of this shard's sessions are on disk.
+    ChangesStored(u64),
+    /// For the replica of the sessions, which shard 0 drives.
+    Replica(ReplicaMessage),
+    /// From that replica.
+    Notices(broker::replicated::Notices),
+    /// The answer of a login check that took time.
+    LoginChecked { connection: u32, check: u64, answer: SlowAnswer },
+    /// The answers of back ends about rights.
+    RightsAnswered(Box<AnsweredRights>),
+    /// A command of another thread of this node.
+    Command(ShardCommand),
+    /// Ends the thread.
+    Stop,
+}
+
+/// The answers of back ends to a shard's question.
+pub struct AnsweredRights {
+    pub connection: u32,
+    pub question: u64,
+    pub answers: Vec<RightAnswer>,
+}
+
+/// Clients with the bytes that are kept for them, the largest first, and the bytes of all clients.
+pub type LargestClients = (Vec<(Arc<str>, usize)>, usize);
+
+/// A client that reads more slowly than it gets messages.
+pub struct CongestedClient {
+    pub client: ClientInfo,
+    /// Bytes that wait for the client.
+    pub bytes: usize,
+    /// Time without congestion after which its alarm ends.
+    pub sustained: std::time::Duration,
+}
+
+/// A condition on a client. It must be quick, as it is checked for all clients.
+pub type ClientCondition = Arc<dyn Fn(&ClientFacts<'_>) -> bool + Send + Sync>;
+
+/// Client ids with the numbers of their subscriptions, and the number with which the index goes on.
+pub type IndexPart = (Vec<(Arc<str>, usize)>, Option<u32>);
+
+/// Limits that an operator sets for one client, until it connects again.
+pub enum NewLimits {
+    /// Limits on its input; `None`: those of its listener.
+    Rate(Option<RateLimits>),
+    /// Limit on the messages that it may publish; `None`: that of its listener.
+    Quota(Option<Rate>),
+    /// Seconds.
+    KeepAlive(u16),
+}
+
+/// Facts that came with a client's login, and the client as back ends for rights see it.
+type KnownLogin = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
+
+/// A command to a shard: a question about its clients, or a change.
+pub enum ShardCommand {
+    /// A client id with the number of its subscriptions, if it is here.
+    IndexEntry { client: String, reply: Reply<Option<(Arc<str>, usize)>> },
+    /// Some of the client ids that a condition selects, with the numbers of their subscriptions. `from` is 0, then the number that
+    /// the last answer names.
+    Index { from: u32, matches: ClientCondition, reply: Reply<IndexPart> },
+    /// The messages that were dropped or refused since the last such command.
+    TakeDrops(Reply<broker::Drops>),
+    /// Numbers of connections, sessions and subscriptions.
+    Gauges(Reply<Gauges>),
+    /// Facts about those clients that are here, the traffic of their sockets, and their denials.
+    Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
+    /// The login of a client: facts that came with it, and the client as back ends for rights see it.
+    Login { client: String, reply: Reply<KnownLogin> },
+    /// The latest events of a client id, the oldest first.
+    History { client: String, reply: Reply<Vec<PastEvent>> },
+    /// Subscriptions of those clients that are here.
+    Subscriptions { ids: Arc<[Arc<str>]>, reply: Reply<Vec<SubscriptionInfo>> },
+    /// Client ids of at most `limit` members of each shared group that are here, and whether they are connected.
+    GroupMembers { groups: Arc<[String]>, limit: usize, reply: Reply<Vec<Vec<(String, bool)>>> },
+    /// Ends a connection and its session; `false` if there is none.
+    Kick { client: String, reply: Reply<bool> },
+    /// Subscribes on behalf of a client; `false` if it is not here.
+    Subscribe { client: String, filter: String, qos: QoS, reply: Reply<bool> },
+    /// Removes a subscription of a client; `false` if there is none.
+    Unsubscribe { client: String, filter: String, reply: Reply<bool> },
+    /// The cached decisions about a client; `None` if it is not here.
+    AclCache { client: String, reply: Reply<Option<Vec<CachedAnswer>>> },
+    /// Changes the limits of a connected client; `false` if it is not here.
+    Limit { client: String, limits: NewLimits, reply: Reply<bool> },
+    /// Clears the ACL cache of one client or of all; `false` if that client is not here.
+    ClearAclCache { client: Option<String>, reply: Reply<bool> },
+    /// Ends the sessions that a new ban matches.
+    Ban { kind: Kind, who: String },
+    /// Checks the rights of all clients again.
+    RecheckRights,
+    /// Takes the sources of logins and rights that are in force now.
+    RenewSources(Reply<()>),
+    /// The answers of new sources about the will of a connected client.
+    WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<RightAnswer> },
+    /// Replaces the settings of the machine.
+    Configure { settings: Box<broker::Settings>, reply: Reply<()> },
+    /// The clients for which most memory is used.
+    LargestClients { count: usize, reply: Reply<LargestClients> },
+    /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.
+    Congested(Reply<Vec<CongestedClient>>),
+    /// Milliseconds for which messages have waited for each peer.
+    LaneLags(Reply<Vec<(Destination, u64)>>),
+    /// Messages that each peer has not acknowledged.
+    LaneBacklogs(Reply<Vec<LaneBacklog>>),
+    /// Sessions on disk, and connections that wait for it.
+    DurableSessions(Reply<StoredSessions>),
+    /// See [`broker::Shard::adopt_all`].
+    AdoptAll(Reply<usize>),
+    /// The node stops, so messages that still wait for other nodes count as dropped.
+    Abandon,
+    /// Ends a client and its session, because memory is short.
+    Evict { client: Arc<str>, reply: Reply<()> },
+    /// Selects the client ids that no reachable node has.
+    Unclaimed { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
+    /// Publishes a message of the node itself.
+    Publish(Message),
+    /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled
+    /// when replicated sessions have them. For shard 0.
+    PublishAll { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// The same for messages that are not acknowledged yet, which a full queue may refuse.
+    PublishNew { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
+    /// for these sessions are. For shard 0.
+    SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
+    /// The shared groups that have members with replicated sessions. For shard 0.
+    ReplicatedGroups(Reply<Vec<Arc<str>>>),
+    /// The routes that only the replicated sessions know. For shard 0.
+    ReplicatedRoutes(Reply<Option<crate::replica::Routes>>),
+    /// Figures for the metrics.
+    Figures(Reply<Box<ShardFigures>>),
+    /// Traces to write, messages to follow and figures to measure from now on, instead of the earlier ones.
+    Trace {
+        traces: Vec<Arc<Trace>>,
+        following: Option<Arc<Following>>,
+        measuring: Arc<Measuring>,
+        reply: Reply<()>,
+    },
+    /// The messages of each measured topic.
+    TopicCounts(Reply<Vec<(String, TopicCounts)>>),
+    /// Subscriptions that get their messages late.
+    Slow(Reply<Vec<Slow>>),
+    /// Forgets those subscriptions.
+    ForgetSlow(Reply<()>),
+    /// Closes the sockets of a listener. Its clients stay.
+    Unlisten { listener: Arc<String>, reply: Reply<()> },
+    /// Replaces the sockets of a listener.
+    ListenAnew { listener: Arc<Listener>, socket: ListenSocket, reply: Reply<()> },
+    /// Closes all listeners and tells all clients that the node stops.
+    Drain(Reply<()>),
+    /// Number of connections with output that the kernel has not taken yet.
+    Unflushed(Reply<usize>),
+    /// Takes back sessions that were stored, with their zones.
+    Restore { sessions: Vec<(StoredSession, Arc<Zone>)>, reply: Reply<()> },
+    /// Disconnects all clients, as a stop does, but keeps the listeners open.
+    DisconnectAll,
+    /// Ends all clients and sessions.
+    Wipe(Reply<()>),
+    /// Answers once the effects of all earlier messages have been handed over.
+    Barrier(Reply<()>),
+    /// Returns freed memory to the operating system.
+    ReleaseMemory,
+}
+
+/// The counters of a shard since its start, and its present numbers.
+pub struct ShardFigures {
+    pub stats: Stats,
+    pub traffic: Traffic,
+    pub gauges: Gauges,
+    pub lanes: LaneFigures,
+    pub latency: Histogram,
+    pub replica: Option<ReplicaStatus>,
+}
+
+/// A connection on its way to another thread.
+pub struct Adopted {
+    pub stream: Stream,
+    pub listener: Arc<Listener>,
+    pub peer: SocketAddr,
+    /// Client id and user name from the client's certificate.
+    pub names: Option<Arc<Names>>,
+    pub bytes: Vec<u8>,
+}
+
+/// A connection for this node's data lane to a peer.
+pub struct LaneOut {
+    /// The process of the peer that answered.
+    pub incarnation: Incarnation,
+    pub wire: Wire,
+    pub rest: Vec<u8>,
+}
+
+/// A connection for a peer's data lane to this node.
+pub struct LaneIn {
+    pub peer: Destination,
+    pub node: NodeId,
+    pub incarnation: Incarnation,
+    pub lane: u16,
+    pub wire: Wire,
+    pub rest: Vec<u8>,
+}
+
+/// A change of a peer, or of a client id that it owns.
+#[derive(Clone, Debug)]
+pub enum PeerChange {
+    /// The peer has claimed a client id.
+    Claim { peer: Destination, client: Arc<str>, stamp: Stamp },
+    /// The peer has released a client id.
+    Release { peer: Destination, client: Arc<str> },
+    /// The peer does not serve any more.
+    Masked(Destination, Absence),
+    /// Messages to the peer may be lost, as it had counted this node as down.
+    Interrupted(Destination),
+    /// The peer serves, in this process.
+    Unmasked(Destination, Incarnation),
+    /// The peer has this name.
+    Named(Destination, String),
+    /// The peer has left the cluster.
+    Forgotten(Destination),
+}
+
+/// A message of a shard to the control thread. Control takes the notes of a shard in their order.
+pub enum Note {
+    /// The first session of this shard has subscribed a filter, or the last one has unsubscribed it.
+    Route { filter: Arc<str>, on: bool },
+    /// Number of members that a shared group has in this shard.
+    Members { key: Arc<str>, count: broker::routes::GroupCount },
+    /// Persistent sessions of this shard have subscribed a filter, or none has any more.
+    Lasting { key: Arc<str>, on: bool },
+    /// A change of the persistent sessions behind the routes.
+    Holders(broker::holders::HolderChange),
+    /// This node claims a client id, or releases it.
+    Claim { client: Arc<str>, stamp: Option<Stamp> },
+    /// A handoff message for the home shard of a client id at a peer.
+    Handoff { peer: Destination, bytes: broker::Parcel },
+    /// Asks for [`ShardMessage::RoutesIn`] once all earlier notes are in force.
+    Routes { extent: Extent, ticket: Ticket },
+    /// Changes of the routes to the replicated sessions. Asks for [`ShardMessage::RoutesIn`] once all shards see them.
+    LogRoutes { changes: Vec<broker::routes::Change>, ticket: Ticket },
+    /// Asks for exclusive filters for a client.
+    AskExclusive { client: Arc<str>, filters: Vec<Arc<str>>, ticket: Ticket },
+    /// Releases an exclusive filter.
+    GiveBack { filter: Box<str>, ticket: Ticket },
+    /// A retained message was written.
+    Retained { topic: Box<str>, stamp: Stamp },
+    /// The answer to [`ShardMessage::AskAlive`].
+    Alive { peer: Destination },
+    /// This shard's data lane to a peer has lost its connection.
+    LaneLost { peer: Destination },
+    /// The answer to [`ShardMessage::AwaitFlush`].
+    LanesFlushed(u64),
+    /// A client has connected or disconnected.
+    Client(Box<ClientEvent>),
+}
+
+/// A client has connected or disconnected.
+pub struct ClientEvent {
+    pub client: ClientInfo,
+    /// Cause of the disconnect; `None` for a connect.
+    pub cause: Option<broker::Cause>,
+}
+
+/// A shard, for all other threads.
+#[derive(Clone)]
+pub struct ShardHandle {
+    pub sender: Sender<ShardMessage>,
+}
+
+impl ShardHandle {
+    /// Sends a command. The receiver gets the answer, or an error if the thread is stopping.
+    pub fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> ShardCommand) -> oneshot::Receiver<T> {
+        let (reply, answer) = oneshot::channel();
+        self.tell(command(reply));
+        answer
+    }
+
+    /// Sends a command that has no answer.
+    pub fn tell(&self, command: ShardCommand) {
+        self.sender.send(ShardMessage::Command(command));
+    }
+}
+
+/// Sends a message to every shard.
+pub fn to_all(shards: &[ShardHandle], mut message: impl FnMut() -> ShardMessage) {
+    for shard in shards {
+        shard.sender.send(message());
+    }
+}

@@ -1,0 +1,120 @@
+//! The shard threads. Each runs an epoll loop over its clients' sockets and its data lanes, and drives one `broker::Shard`.
+//! Messages from other threads come through the inbox. Outgoing messages leave in one batch per receiver and turn.
+
+mod authentication;
+mod coalescing;
+mod conn;
+mod connect_packet;
+mod denials;
+mod disconnects;
+mod effects;
+pub mod flapping;
+mod handshakes;
+pub mod history;
+pub mod lanes;
+mod latency;
+pub mod message;
+mod output;
+pub mod rate_limit;
+mod ring;
+mod tracer;
+pub mod traffic;
+mod worker;
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread::JoinHandle;
+
+use broker::routes::Interest;
+use parking_lot::RwLock;
+use platform::Clock;
+
+use crate::control::message::ControlHandle;
+use crate::delayed::Delayed;
+use crate::pressure::Gauge;
+use crate::replica::Host;
+use crate::retained::RetainedStore;
+use crate::session_logs::SessionLogs;
+use auth::AccessControl;
+use platform::disk::Disk;
+use platform::double_buffer::Reader;
+use platform::inbox::{self};
+
+use message::{ShardHandle, ShardMessage};
+use worker::Worker;
+
+/// State that all shards of a node share.
+pub struct Shared {
+    /// Number of shards.
+    pub shards: usize,
+    /// `node.coalesce_wakeups`.
+    pub coalesces_wakeups: bool,
+    /// `node.io_uring`.
+    pub tries_io_uring: bool,
+    /// Filters that are subscribed on other shards and nodes.
+    pub interest: Reader<Interest>,
+    /// Retained messages of the node.
+    pub retained: Arc<RwLock<RetainedStore>>,
+    /// Delayed messages of the node.
+    pub delayed: Arc<Delayed>,
+    /// The logs of the sessions on disk.
+    pub session_logs: SessionLogs,
+    /// Some zone stores its sessions there.
+    pub stores_sessions: bool,
+    /// The replicated log has sessions.
+    pub has_replicated_sessions: Arc<AtomicBool>,
+    /// Users, rights and bans.
+    pub access_control: Arc<AccessControl>,
+    /// The disk thread. Publishers wait if its queue is long.
+    pub disk: Disk,
+    /// Shortage of memory on the node.
+    pub memory: Arc<Gauge>,
+    /// Source of time and stamps.
+    pub clock: Arc<Clock>,
+    /// The control thread.
+    pub control: ControlHandle,
+    /// Whether other nodes serve in the cluster. Without any, claims and routes need no confirmation.
+    pub has_peers: Arc<AtomicBool>,
+    /// Whether the node refuses clients because it has joined a cluster and does not have its users and rights yet.
+    pub is_closed: Arc<AtomicBool>,
+    /// Whether a client in the cluster subscribes to `$SYS` topics about clients. Otherwise events of clients are not reported.
+    pub is_sys_wanted: Arc<AtomicBool>,
+}
+
+/// A shard whose thread has not been started. Its siblings need its handle first.
+pub struct Unstarted {
+    poll: mio::Poll,
+    inbox: inbox::Inbox<ShardMessage>,
+    handle: ShardHandle,
+}
+
+/// Prepares a shard.
+pub fn prepare() -> io::Result<Unstarted> {
+    let poll = mio::Poll::new()?;
+    let waker = mio::Waker::new(poll.registry(), worker::WAKE)?;
+    let (sender, inbox) = inbox::inbox(Box::new(waker));
+    Ok(Unstarted { poll, inbox, handle: ShardHandle { sender } })
+}
+
+impl Unstarted {
+    /// Returns the handle for other threads.
+    pub fn handle(&self) -> ShardHandle {
+        self.handle.clone()
+    }
+
+    /// Starts the thread. Shard 0 gets the `host` of the replica.
+    pub fn start(
+        self,
+        number: usize,
+        config: broker::ShardConfig,
+        shared: Arc<Shared>,
+        siblings: Vec<ShardHandle>,
+        host: Option<Box<Host>>,
+    ) -> io::Result<JoinHandle<()>> {
+        std::thread::Builder::new().name(format!("shard-{number}")).spawn(move || {
+            let _whole = platform::abort_on_panic::AbortOnPanic;
+            Worker::new(number, self.poll, self.inbox, config, shared, siblings, host).run();
+        })
+    }
+}

@@ -1,0 +1,569 @@
+//! The loop of a shard thread: wait, read, decide, write.
+//!
+//! # The way of a new connection
+//!
+//! Each step may have to wait for more bytes of the client. [`HandshakeStep`] is the one that is awaited, with its own deadline.
+//!
+//! 1. Accept, within the limits of the listener: `accept.rs`.
+//! 2. PROXY header, if a load balancer sends one: [`Worker::read_proxy_header`].
+//! 3. TLS handshake, on another thread: [`Worker::hand_off_handshake`]. Then the upgrade request of a WebSocket: inside
+//!    [`net::stream::Stream::read`].
+//! 4. CONNECT. When it is complete, it waits until the inbox is empty: [`Worker::handle_connect`].
+//! 5. Client id: [`Worker::read_connect`] decodes the CONNECT. If another shard is the home of the client id, the connection moves:
+//!    [`Worker::move_home`] here, [`Worker::adopt`] there. Step 4 is repeated.
+//! 6. Check of bans, memory and login. A client that names an authentication method answers an AUTH first. If the login takes time, another thread checks it, and step 4 is repeated with its answer:
+//!    [`Worker::start_login_check`].
+//! 7. Login: [`Worker::log_in`].
+//!
+//! `newcomers.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a
+//! shard, which adopts it.
+
+mod accept;
+mod batches;
+mod commands;
+mod connect;
+mod input;
+mod moving;
+mod newcomers;
+mod output;
+mod replicating;
+mod rights;
+mod storing;
+mod trace;
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::routes::Destination;
+use broker::{Cause, ConnId, Effects as _, Input, Pressure, Shard, ShardConfig};
+use mio::{Events, Interest, Poll, Token};
+use mqtt::packet::{Packet, kind};
+use mqtt::session::{OutputBuffer, refuse};
+use mqtt::{Now, Reason, Version};
+use slab::Slab;
+
+use super::Shared;
+use super::authentication::Authenticated;
+use super::coalescing::Coalescing;
+use super::conn::{Conn, FlushOutcome, HandshakeStep, LoginCheck, PendingConnection, Phase};
+use super::disconnects::{self, BadPacket};
+use super::effects::ShardEffects;
+use super::flapping::{Flapping, FlappingPolicy};
+use super::handshakes::{self, Handshake};
+use super::lanes::{Lanes, ReceivedFrames};
+use super::message::{Adopted, Note, PeerChange, Reply, ShardHandle, ShardMessage};
+use super::output::{InputPause, StoredAfter};
+use super::rate_limit::{PublishQuota, RateLimiter};
+use super::ring::Ring;
+use crate::listener::Listener;
+use crate::replica::Host;
+use auth::{Ban, Kind};
+use net::listen::ListenSocket;
+use net::socket::Socket;
+use newcomers::Newcomers;
+use platform::inbox::{Inbox, Sender};
+use replicating::REPLICA_ROUTES;
+use rights::AskedClient;
+use storing::Storing;
+
+pub(super) const WAKE: Token = Token(usize::MAX);
+const LISTENERS: usize = 1 << 48;
+const LANES: usize = 1 << 49;
+/// Clients for which the lists of a shard have room from the start, as copying a list delays all others. Unused room takes addresses,
+/// and no memory.
+const RESERVED_CLIENTS: usize = 1 << 16;
+/// Maximum bytes read from one connection in one turn.
+const READ_BYTES: usize = 64 << 10;
+/// Time after which publishers or peers that wait for a sibling shard are tried again.
+const RETRY: Duration = Duration::from_millis(5);
+/// Maximum time for a login check, including the wait for a free thread. The time limit of a back end is added to it.
+const CHECK_LIMIT_MS: u64 = 15_000;
+/// Maximum time for a closing connection to take its last output.
+const LINGER_MS: u64 = 2_000;
+/// Interval between two checks for connections that have exceeded a time limit.
+const SWEEP_MS: u64 = 250;
+
+/// One shard thread.
+pub struct Worker {
+    number: usize,
+    poll: Poll,
+    inbox: Inbox<ShardMessage>,
+    messages: Vec<ShardMessage>,
+    conns: Slab<Conn>,
+    listeners: Slab<OpenListener>,
+    shard: Shard,
+    effects: ShardEffects,
+    shared: Arc<Shared>,
+    read_buffer: Vec<u8>,
+    /// Buffer for the frames of peers. Empty between turns.
+    received_frames: ReceivedFrames,
+    newcomers: Newcomers,
+    /// The inbox has been emptied since the CONNECT was read that is being handled.
+    inbox_is_drained: bool,
+    coalescing: Coalescing,
+    ring: Ring,
+    /// The thread for TLS handshakes. It starts with the first one.
+    handshakes: Option<Sender<Handshake>>,
+    /// Connections that may have input.
+    read_queue: Vec<u32>,
+    /// Connections with too much output to be flushed with the small ones, in order.
+    large_outputs: VecDeque<u32>,
+    /// Connections that are not read for a while, with the time at which they go on. A heap, as there may be many.
+    read_pauses: BinaryHeap<Reverse<(Now, u32)>>,
+    last_sweep: Now,
+    /// Some connection may have a deadline, as its client has not logged in or it is closing. Each sweep finds out anew, because
+    /// a look at all connections costs more than a turn.
+    has_deadlines: bool,
+    /// Connections that take no more output, and since when.
+    write_blocked: BTreeMap<u32, Now>,
+    flapping: Flapping,
+    /// Number of questions so far that took time, about logins and rights.
+    login_checks: u64,
+    /// The sources of logins and rights. They change by a command, together with those of the machine.
+    sources: Arc<auth::Sources>,
+    stale_wills: rights::StaleWills,
+    /// Clients whose rights back ends know, and clients with certificates.
+    asked_clients: HashMap<u32, AskedClient>,
+    /// Clients that have logged in by AUTH packets.
+    authenticated: HashMap<u32, Authenticated>,
+    storing: Storing,
+    /// On shard 0: the replica of the sessions, and callers that wait until a batch of this shard is in its log.
+    host: Option<Box<Host>>,
+    unlogged: VecDeque<(u64, Reply<()>)>,
+    stopping: bool,
+}
+
+/// A listener with this shard's socket.
+struct OpenListener {
+    listener: Arc<Listener>,
+    socket: ListenSocket,
+    /// Clients wait in the backlog, because of a rate limit or because the process has no descriptor left.
+    paused: bool,
+}
+
+impl Worker {
+    pub(super) fn new(
+        number: usize,
+        poll: Poll,
+        inbox: Inbox<ShardMessage>,
+        config: ShardConfig,
+        shared: Arc<Shared>,
+        siblings: Vec<ShardHandle>,
+        host: Option<Box<Host>>,
+    ) -> Worker {
+        let lanes = Lanes::new(LANES);
+        let storing = Storing::new(shared.stores_sessions);
+        let mut effects =
+            ShardEffects::new(shared.clone(), siblings, Destination::shard(number as u16), lanes);
+        let mut shard = Shard::new(config);
+        effects.outs.reserve(RESERVED_CLIENTS);
+        shard.reserve(RESERVED_CLIENTS);
+        let ring = shared.tries_io_uring.then(Ring::open).transpose().unwrap_or_else(|error| {
+            tracing::info!(shard = number, %error, "io_uring is not available, so each read and write is a system call");
+            None
+        });
+        let ring = ring.unwrap_or_default();
+        Worker {
+            number,
+            poll,
+            inbox,
+            messages: Vec::new(),
+            conns: Slab::with_capacity(RESERVED_CLIENTS),
+            listeners: Slab::new(),
+            shard,
+            effects,
+            sources: shared.access_control.sources(),
+            stale_wills: rights::StaleWills::default(),
+            shared,
+            read_buffer: vec![0; READ_BYTES],
+            received_frames: ReceivedFrames::default(),
+            newcomers: Newcomers::default(),
+            inbox_is_drained: false,
+            coalescing: Coalescing::default(),
+            ring,
+            handshakes: None,
+            read_queue: Vec::new(),
+            large_outputs: VecDeque::new(),
+            read_pauses: BinaryHeap::new(),
+            last_sweep: Now(0),
+            has_deadlines: false,
+            write_blocked: BTreeMap::new(),
+            flapping: Flapping::default(),
+            login_checks: 0,
+            asked_clients: HashMap::new(),
+            authenticated: HashMap::new(),
+            storing,
+            host,
+            unlogged: VecDeque::new(),
+            stopping: false,
+        }
+    }
+
+    pub(super) fn run(mut self) {
+        let mut events = Events::with_capacity(1024);
+        let mut has_more = false;
+        while !self.stopping {
+            let wait =
+                if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
+            if let Err(error) = self.poll.poll(&mut events, wait)
+                && error.kind() != io::ErrorKind::Interrupted
+            {
+                tracing::error!(shard = self.number, %error, "a shard cannot wait for its sockets");
+                return;
+            }
+            let now = self.shared.clock.now();
+            has_more = self.turn(&events, now);
+            if let Some(interval) = self.coalescing.end_turn(self.shard.window_stalls(), now)
+                && self.shared.coalesces_wakeups
+                && !has_more
+                && let Some(rest) = interval.checked_sub(self.effects.latency.turn_began().elapsed())
+            {
+                self.effects.traffic.coalesced += 1;
+                std::thread::sleep(rest);
+            }
+        }
+    }
+
+    /// Returns the time until something is due; `None` if nothing is.
+    fn poll_timeout(&self) -> Option<Duration> {
+        if !self.read_queue.is_empty()
+            || !self.newcomers.readable.is_empty()
+            || self.effects.siblings_are_behind
+        {
+            return Some(RETRY);
+        }
+        let now = self.shared.clock.now();
+        let machine = self.shard.wake_at().map(|at| at.0);
+        let lanes = self.effects.lanes.wake_at();
+        let sweep = self.needs_sweep().then_some(self.last_sweep.0 + SWEEP_MS);
+        let notes = self.effects.notes_due_at().map(|at| at.0);
+        let resumes = self.read_pauses.peek().map(|Reverse((until, _))| until.0);
+        let replica = self.host.as_ref().and_then(|host| host.wake_at);
+        // `flatten` over an array of these takes 1,300 instructions a turn if LLVM vectorises it.
+        let earlier = |a: u64, b: Option<u64>| b.map_or(a, |b| a.min(b));
+        let own = earlier(earlier(earlier(u64::MAX, sweep), notes), resumes);
+        let at = Some(earlier(earlier(earlier(own, machine), replica), lanes)).filter(|at| *at < u64::MAX)?;
+        // The clock counts whole milliseconds, so one more makes sure that the time has come.
+        Some(Duration::from_millis(at.saturating_sub(now.0) + u64::from(at > now.0)))
+    }
+
+    fn needs_sweep(&self) -> bool {
+        self.has_deadlines
+            || self.storing.is_waiting()
+            || !self.write_blocked.is_empty()
+            || self.listeners.iter().any(|(_, l)| l.paused)
+    }
+
+    /// Runs one turn: all input first, then all output. Returns whether there is more to do at once.
+    fn turn(&mut self, events: &Events, now: Now) -> bool {
+        self.effects.epoch = platform::Clock::epoch();
+        self.effects.latency.begin_turn(self.shard.stats().messages_sent);
+        self.effects.interest = Some(self.shared.interest.load_full());
+        self.receive_messages(now);
+        self.handle_events(events);
+        self.resume_reads(now);
+        self.effects.check_siblings();
+        let mut more = self.read_lanes(now);
+        if self.effects.may_read() {
+            more |= self.read_queued(now);
+        }
+        self.serve_newcomers(now);
+        if self.effects.lanes.has_orphans() {
+            self.regroup_orphans();
+        }
+        if self.shard.wake_at().is_some_and(|at| at <= now) {
+            self.shard.expire(now, &mut self.effects);
+        }
+        if now.since(self.last_sweep) >= SWEEP_MS {
+            self.sweep(now);
+        }
+        self.replicate(now);
+        self.store_sessions(now);
+        self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
+        self.flush(now);
+        self.write_session_log();
+        self.effects.latency.end_turn(self.shard.stats().messages_sent);
+        self.effects.send_all(now);
+        self.effects.interest = None;
+        more || !self.large_outputs.is_empty()
+            || !self.effects.unstored.is_empty()
+            || self.has_newcomers()
+            || (!self.read_queue.is_empty() && self.effects.may_read())
+    }
+
+    fn receive_messages(&mut self, now: Now) {
+        let mut messages = std::mem::take(&mut self.messages);
+        self.inbox.take(&mut messages);
+        self.inbox.suppress_wakes();
+        let earlier = self.effects.dirty.len();
+        for message in messages.drain(..) {
+            self.receive(message, now);
+        }
+        self.defer_connacks(earlier, now);
+        self.messages = messages;
+    }
+
+    fn receive(&mut self, message: ShardMessage, now: Now) {
+        match message {
+            ShardMessage::Listen(listener, socket) => self.listen(listener, socket),
+            ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
+            ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
+            ShardMessage::Forwards { from, frames, read_at } => {
+                let before = self.shard.stats().messages_sent;
+                self.handle_frames(from, &frames);
+                self.effects.latency.sibling_sent(read_at, self.shard.stats().messages_sent - before);
+                self.effects.recycle_batch(frames);
+            }
+            ShardMessage::LaneOut { peer, made } => {
+                let now = self.cluster_now(now);
+                if !self.effects.lanes.connected_out(peer, *made, self.poll.registry(), now) {
+                    self.report_lost_lanes(vec![peer]);
+                }
+            }
+            ShardMessage::LaneIn(lane) => {
+                let (peer, mut frames) = (lane.peer, Vec::new());
+                let at = self.cluster_now(now);
+                self.effects.lanes.connected_in(*lane, self.poll.registry(), at, &mut frames);
+                self.handle_frames(peer, &frames);
+            }
+            ShardMessage::AskAlive { peer } => self.effects.lanes.ask_alive(peer),
+            ShardMessage::AwaitFlush(question) => self.effects.lanes.await_flush(question),
+            ShardMessage::Peer(change) => self.peer_change(change, now),
+            ShardMessage::Handoff { from, bytes } => {
+                self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
+            }
+            ShardMessage::Replica(message) => self.tell_replica(message, now),
+            ShardMessage::Notices(notices) => self.shard.receive_notices(notices, now, &mut self.effects),
+            ShardMessage::RoutesIn(REPLICA_ROUTES) => {
+                self.replica_mut().map_or((), |replica| replica.routes_in())
+            }
+            ShardMessage::RoutesIn(ticket) => {
+                if !self.effects.release_output(ticket) {
+                    self.shard.routes_in(ticket, now, &mut self.effects);
+                }
+            }
+            ShardMessage::Exclusive { ticket, granted } => {
+                self.shard.exclusive_answered(ticket, &granted, now, &mut self.effects);
+            }
+            ShardMessage::ExclusiveEnded { ticket, filter } => {
+                self.shard.exclusive_ended(ticket, &filter, &mut self.effects);
+            }
+            ShardMessage::Stored(ticket, reason) => {
+                self.shard.stored(ticket, reason, now, &mut self.effects);
+            }
+            ShardMessage::AwaitStoring { from, turn } => self.sibling_awaits_storing(from, turn),
+            ShardMessage::TurnStored(turn) => self.turn_stored(turn),
+            ShardMessage::ChangesStored(changes) => self.changes_stored(changes),
+            ShardMessage::LoginChecked { connection, check, answer } => {
+                self.login_checked(connection, check, answer)
+            }
+            ShardMessage::RightsAnswered(answered) => self.rights_answered(*answered, now),
+            ShardMessage::Command(command) => self.execute(command, now),
+            ShardMessage::Stop => self.stopping = true,
+        }
+    }
+
+    fn peer_change(&mut self, change: PeerChange, now: Now) {
+        let (shard, fx) = (&mut self.shard, &mut self.effects);
+        match change {
+            PeerChange::Claim { peer, client, stamp } => shard.peer_claim(peer, &client, stamp, now, fx),
+            PeerChange::Release { peer, client } => shard.peer_release(peer, &client, now),
+            PeerChange::Masked(peer, absence) => {
+                fx.lanes.peer_down(peer, absence);
+                shard.peer_masked(peer, absence, now, fx);
+            }
+            PeerChange::Interrupted(peer) => shard.peer_interrupted(peer, fx),
+            PeerChange::Unmasked(peer, incarnation) => {
+                fx.lanes.peer_up(peer, incarnation);
+                shard.peer_unmasked(peer, now, fx);
+            }
+            PeerChange::Named(peer, name) => fx.lanes.name_peer(peer, name),
+            PeerChange::Forgotten(peer) => {
+                shard.peer_forgotten(peer, now, fx);
+                fx.lanes.remove_peer(peer);
+            }
+        }
+    }
+
+    /// Handles the frames of another destination. The machine forwards those of a peer to the sibling shards that want them.
+    fn handle_frames(&mut self, from: Destination, frames: &[u8]) {
+        let mut rest = frames;
+        while let Some((length, after)) = rest.split_first_chunk::<4>() {
+            let Some((frame, after)) = after.split_at_checked(u32::from_be_bytes(*length) as usize) else {
+                return;
+            };
+            self.shard.forwarded(from, frame, &mut self.effects);
+            rest = after;
+        }
+    }
+
+    fn handle_events(&mut self, events: &Events) {
+        for event in events {
+            match event.token().0 {
+                token if token == WAKE.0 => {}
+                token if token >= LANES => {
+                    self.effects.lanes.ready(token, event.is_readable(), event.is_writable());
+                }
+                token if token >= LISTENERS => self.newcomers.add_listener(token - LISTENERS),
+                token => {
+                    let Some(conn) = self.conns.get_mut(token) else { continue };
+                    if event.is_writable() && conn.write_blocked {
+                        conn.write_blocked = false;
+                        self.write_blocked.remove(&(token as u32));
+                        self.effects.writable_again(token as u32);
+                    }
+                    // The end may come together with the last bytes. No later event repeats it.
+                    conn.read_closed |= event.is_read_closed();
+                    if (event.is_readable() || event.is_read_closed() || event.is_error())
+                        && !conn.in_read_queue
+                    {
+                        conn.in_read_queue = true;
+                        self.read_queue.push(token as u32);
+                    }
+                }
+            }
+        }
+    }
+
+    fn read_lanes(&mut self, now: Now) -> bool {
+        let (mut lost, mut alive) = (Vec::new(), Vec::new());
+        let at = self.cluster_now(now);
+        let mut received = std::mem::take(&mut self.received_frames);
+        // Frames of peers may have to be forwarded to a sibling.
+        let with_frames = !self.effects.siblings_are_behind;
+        let more = self.effects.lanes.read(with_frames, at, &mut received, &mut lost, &mut alive);
+        self.effects.notes.extend(alive.into_iter().map(|peer| Note::Alive { peer }));
+        for (peer, frames) in received.runs() {
+            self.handle_frames(peer, frames);
+        }
+        received.clear();
+        self.received_frames = received;
+        self.report_lost_lanes(lost);
+        more
+    }
+
+    /// Gives messages whose group members were picked on a lost peer to other members.
+    #[cold]
+    fn regroup_orphans(&mut self) {
+        for (peer, frame) in self.effects.lanes.take_orphans() {
+            self.shard.frame_unacknowledged(peer, &frame, &mut self.effects);
+        }
+    }
+
+    /// Returns whether a message of this topic may have to go into a lane that is full.
+    fn meets_full_lane(&mut self, topic: &str) -> bool {
+        let (shard, fx) = (&mut self.shard, &self.effects);
+        !fx.lanes.have_room()
+            && shard.destinations_of(topic, fx).iter().any(|destination| fx.lanes.is_full_to(*destination))
+    }
+
+    fn report_lost_lanes(&mut self, lost: Vec<Destination>) {
+        self.effects.notes.extend(lost.into_iter().map(|peer| Note::LaneLost { peer }));
+    }
+
+    fn cluster_now(&self, now: Now) -> cluster::Now {
+        cluster::Now::new(now.0, self.effects.epoch.0)
+    }
+
+    /// Drops a connection whose client has closed it, or that is broken.
+    fn connection_lost(&mut self, at: u32, now: Now) {
+        self.drop_connection(at, "tcp_closed", now);
+    }
+
+    /// Drops a connection without further output.
+    fn drop_connection(&mut self, at: u32, cause: &'static str, now: Now) {
+        let Some(conn) = self.conns.get(at as usize) else { return };
+        if conn.is_open() {
+            self.shard.closed(ConnId(at), now, &mut self.effects);
+        }
+        self.remove(at, cause);
+    }
+
+    /// Removes a connection that the machine does not know, or not any more.
+    fn remove(&mut self, at: u32, cause: &'static str) {
+        if let Some(mut conn) = self.conns.try_remove(at as usize) {
+            self.write_blocked.remove(&at);
+            self.asked_clients.remove(&at);
+            self.authenticated.remove(&at);
+            let output = self.effects.output(ConnId(at));
+            if let (Some(pending), None) = (conn.pending(), output.ended) {
+                disconnects::ended_before_login(pending.peer, &conn.listener.id, cause);
+            }
+            let cause = output.ended.map_or(cause, |ended| ended.word());
+            output.out = OutputBuffer::default();
+            if let Some(tracer) = &mut self.effects.tracer {
+                if let Some(pending) = conn.pending() {
+                    tracer.connected_unknown(at, pending.peer);
+                }
+                tracer.disconnected(at, cause);
+            }
+            conn.listener.release(cause);
+        }
+    }
+
+    /// Ends connections that have exceeded a time limit, and accepts from paused listeners again.
+    fn sweep(&mut self, now: Now) {
+        self.last_sweep = now;
+        if std::mem::take(&mut self.has_deadlines) {
+            self.end_overdue(now);
+        }
+        self.end_unstored(now);
+        let conns = &self.conns;
+        let overdue = self.write_blocked.iter().filter(|(at, since)| {
+            let limit = conns.get(**at as usize).and_then(|conn| conn.listener.send_timeout);
+            limit.is_some_and(|limit| u128::from(now.since(**since)) >= limit.as_millis())
+        });
+        let overdue: Vec<u32> = overdue.map(|(at, _)| *at).collect();
+        for at in overdue {
+            self.drop_connection(at, "send_timeout", now);
+        }
+        for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {
+            self.newcomers.add_listener(at);
+        }
+    }
+
+    /// Ends connections that have not logged in, or not closed, before their deadline.
+    fn end_overdue(&mut self, now: Now) {
+        let overdue: Vec<(u32, &'static str)> = self
+            .conns
+            .iter()
+            .filter_map(|(at, conn)| match &conn.phase {
+                Phase::Pending(pending) if now >= pending.deadline => {
+                    Some((at as u32, pending.step.timeout_cause()))
+                }
+                Phase::Closing { deadline, .. } if now >= *deadline => Some((at as u32, "closed")),
+                _ => None,
+            })
+            .collect();
+        for (at, cause) in overdue {
+            self.time_out(at, cause);
+        }
+        self.has_deadlines = self.conns.iter().any(|(_, conn)| !conn.is_open());
+    }
+
+    fn time_out(&mut self, at: u32, cause: &'static str) {
+        self.effects.traffic.tls_failures += u64::from(cause == HandshakeStep::Tls.timeout_cause());
+        self.remove(at, cause);
+    }
+
+    /// Returns whether messages of the node itself may be published now. They wait while a sibling is too far behind,
+    /// or memory is short.
+    fn has_room(&self) -> bool {
+        self.effects.may_read()
+            && self.shard.log_has_room()
+            && self.shared.memory.pressure() < Pressure::Refuse
+    }
+
+    /// Number of ending connections, to clients and peers, with output that the kernel has not taken yet.
+    fn unflushed(&self) -> usize {
+        let ending = self.conns.iter().filter(|(at, conn)| {
+            let output = &self.effects.outs[*at];
+            (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
+        });
+        let is_regrouping = self.effects.lanes.has_orphans() || self.shard.is_regrouping(&self.effects);
+        ending.count() + self.effects.lanes.unacknowledged() + usize::from(is_regrouping)
+    }
+}

@@ -1,0 +1,302 @@
+//! The commands of other threads of this node.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use auth::Kind;
+use broker::replicated::Replica;
+use broker::stats::Gauges;
+use broker::{ConnId, Shard};
+use config::Zone;
+use mqtt::{Message, Now};
+use platform::allocator::release_free_memory;
+use tokio::sync::oneshot;
+
+use super::Worker;
+use crate::shard::message::{CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
+use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
+use crate::shard::traffic::Traffic;
+
+/// Most congested clients that a shard reports at a time.
+const CONGESTED_MAX: usize = 100;
+
+/// Clients that are examined for an index at a time. This takes less than a millisecond.
+const INDEX_STEP: u32 = 4_096;
+
+impl Worker {
+    pub(super) fn execute(&mut self, command: ShardCommand, now: Now) {
+        let (shard, fx) = (&mut self.shard, &mut self.effects);
+        // The replica has the replicated sessions without a connection.
+        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        match command {
+            ShardCommand::IndexEntry { client, reply } => {
+                answer(reply, shard.index_entry(&client).or_else(|| replica?.index_entry(&client)));
+            }
+            ShardCommand::Index { from, matches, reply } => {
+                let (mut found, next) = shard.index(from, INDEX_STEP, |client| matches(client));
+                let absent = replica.map(|replica| replica.index(from, INDEX_STEP, |client| matches(client)));
+                let (absent, further) = absent.unwrap_or_default();
+                found.extend(absent);
+                answer(reply, (found, next.or(further)));
+            }
+            ShardCommand::TakeDrops(reply) => {
+                let mut drops = shard.take_drops();
+                drops.merge(&std::mem::take(&mut fx.drops));
+                drops.merge(&fx.lanes.take_drops());
+                drops.merge(&replica.map(Replica::take_drops).unwrap_or_default());
+                answer(reply, drops);
+            }
+            ShardCommand::Gauges(reply) => answer(reply, gauges(shard, replica)),
+            ShardCommand::Clients { ids, reply } => {
+                let clients =
+                    ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
+                let with_traffic = clients.map(|client| {
+                    let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
+                    let socket = conn.and_then(|conn| conn.stream.socket());
+                    let denials = fx.denials.of(&client.client_id);
+                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default(), denials)
+                });
+                answer(reply, with_traffic.collect());
+            }
+            ShardCommand::Login { client, reply } => {
+                let client = shard.client(&client);
+                let conn = client.as_ref().and_then(|client| client.conn);
+                let profile = conn.and_then(|conn| self.asked_clients.get(&conn.0));
+                let grant = client.and_then(|client| client.grant);
+                answer(reply, (grant, profile.map(|asked| asked.profile.clone())));
+            }
+            ShardCommand::History { client, reply } => answer(reply, fx.history.of(&client)),
+            ShardCommand::Subscriptions { ids, reply } => {
+                let of = |id: &Arc<str>| {
+                    shard.client_subscriptions(id).or_else(|| replica.as_ref()?.client_subscriptions(id))
+                };
+                answer(reply, ids.iter().filter_map(of).flatten().collect());
+            }
+            ShardCommand::GroupMembers { groups, limit, reply } => {
+                let of = |group: &String| {
+                    let absent = replica.iter().flat_map(|replica| replica.group_members(group, limit));
+                    shard.group_members(group, limit).into_iter().chain(absent).collect()
+                };
+                answer(reply, groups.iter().map(of).collect());
+            }
+            ShardCommand::ReplicatedGroups(reply) => {
+                answer(reply, replica.map(|replica| replica.shared_groups()).unwrap_or_default())
+            }
+            ShardCommand::ReplicatedRoutes(reply) => {
+                answer(reply, self.host.as_ref().and_then(|host| host.routes()))
+            }
+            ShardCommand::Kick { client, reply } => {
+                answer(
+                    reply,
+                    shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
+                );
+            }
+            ShardCommand::Subscribe { client, filter, qos, reply } => {
+                let is_done = shard.subscribe_for(&client, &filter, qos, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, qos)),
+                );
+            }
+            ShardCommand::Unsubscribe { client, filter, reply } => {
+                let is_done = shard.unsubscribe_for(&client, &filter, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)),
+                );
+            }
+            ShardCommand::AclCache { client, reply } => answer(reply, shard.acl_cache(&client, now)),
+            ShardCommand::Limit { client, limits, reply } => answer(reply, self.limit(&client, limits, now)),
+            ShardCommand::ClearAclCache { client, reply } => {
+                shard.clear_acl_cache(client.as_deref());
+                answer(reply, client.is_none_or(|client| shard.client(&client).is_some()));
+            }
+            ShardCommand::Ban { kind, who } => {
+                let client_id = (kind == Kind::ClientId).then_some(&*who);
+                shard.ban(client_id, |client| is_matched(kind, &who, client), now, fx);
+                if let Some(replica) = replica {
+                    replica.ban(client_id, |client| is_matched(kind, &who, client));
+                }
+            }
+            ShardCommand::RecheckRights => shard.recheck(now, fx),
+            ShardCommand::RenewSources(reply) => {
+                self.renew_sources();
+                answer(reply, ());
+            }
+            ShardCommand::WillAnswered { connection, round, client, answers } => {
+                self.will_answered(connection, round, &client, &answers);
+            }
+            ShardCommand::Configure { settings, reply } => {
+                shard.set_settings(*settings);
+                answer(reply, ());
+            }
+            ShardCommand::LargestClients { count, reply } => {
+                answer(reply, shard.greediest(count, |conn| fx.outs[conn.0 as usize].out.len()));
+            }
+            ShardCommand::Congested(reply) => answer(reply, self.congested()),
+            ShardCommand::LaneLags(reply) => {
+                answer(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0)))
+            }
+            ShardCommand::DurableSessions(reply) => answer(reply, self.durable_sessions(now)),
+            ShardCommand::AdoptAll(reply) => answer(reply, shard.adopt_all()),
+            ShardCommand::LaneBacklogs(reply) => answer(reply, fx.lanes.backlogs()),
+            ShardCommand::Evict { client, reply } => {
+                shard.evict(&client, now, fx);
+                answer(reply, ());
+            }
+            ShardCommand::Unclaimed { ids, reply } => {
+                answer(reply, ids.into_iter().filter(|id| !shard.is_claimed(id)).collect())
+            }
+            ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
+            ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
+            ShardCommand::PublishNew { messages, reply } => {
+                let is_refused = messages.iter().any(|message| shard.is_refused_by_log(message, fx));
+                answer(reply, if is_refused { None } else { self.publish_all(&messages) });
+            }
+            ShardCommand::SortOutRefused { messages, is_behind, reply } => {
+                let refuses =
+                    |message: &Message| (is_behind || shard.is_log_short()) && shard.is_for_log(message, fx);
+                answer(reply, messages.into_iter().partition(refuses));
+            }
+            ShardCommand::Figures(reply) => {
+                let figures = ShardFigures {
+                    stats: shard.stats().clone(),
+                    traffic: Traffic {
+                        dropped: fx.traffic.dropped + fx.lanes.dropped(),
+                        ..fx.traffic.clone()
+                    },
+                    gauges: gauges(shard, replica),
+                    lanes: fx.lanes.figures(cluster::Now::new(now.0, fx.epoch.0)),
+                    latency: fx.latency.histogram().clone(),
+                    replica: self.replica_status(now),
+                };
+                answer(reply, Box::new(figures));
+            }
+            ShardCommand::Trace { traces, following, measuring, reply } => {
+                self.trace(&traces, following, measuring);
+                answer(reply, ());
+            }
+            ShardCommand::TopicCounts(reply) => {
+                answer(reply, self.measures().map(|measures| measures.topics()).unwrap_or_default());
+            }
+            ShardCommand::Slow(reply) => {
+                let epoch = self.effects.epoch;
+                answer(reply, self.measures().map(|measures| measures.slow(epoch)).unwrap_or_default());
+            }
+            ShardCommand::ForgetSlow(reply) => {
+                if let Some(measures) = self.measures() {
+                    measures.forget_slow();
+                }
+                answer(reply, ());
+            }
+            ShardCommand::Unlisten { listener, reply } => {
+                self.unlisten(&listener);
+                answer(reply, ());
+            }
+            ShardCommand::ListenAnew { listener, socket, reply } => {
+                self.unlisten(&listener.id);
+                self.listen(listener, socket);
+                answer(reply, ());
+            }
+            ShardCommand::Drain(reply) => {
+                self.listeners.clear();
+                shard.drain(now, fx);
+                answer(reply, ());
+            }
+            ShardCommand::Abandon => {
+                shard.abandon_group_backlog();
+                fx.lanes.abandon();
+            }
+            ShardCommand::Unflushed(reply) => answer(reply, self.unflushed()),
+            ShardCommand::Restore { sessions, reply } => {
+                for (session, zone) in sessions {
+                    shard.restore_session(session, zone, now, fx);
+                }
+                answer(reply, ());
+            }
+            ShardCommand::DisconnectAll => shard.drain(now, fx),
+            ShardCommand::Wipe(reply) => {
+                shard.wipe(now, fx);
+                answer(reply, ());
+            }
+            ShardCommand::Barrier(reply) => answer(reply, ()),
+            ShardCommand::ReleaseMemory => release_free_memory(),
+        }
+    }
+
+    /// Returns clients whose output the kernel does not take, if their zone has an alarm for that.
+    fn congested(&self) -> Vec<CongestedClient> {
+        let congested = self.write_blocked.keys().filter_map(|at| {
+            let zone = &self.conns.get(*at as usize)?.listener.zone;
+            let client = self.shard.client_at(ConnId(*at)).filter(|_| zone.conn_congestion_alarm)?;
+            Some(CongestedClient {
+                client: self.shard.client(client.client_id)?,
+                bytes: self.effects.outs[*at as usize].out.len(),
+                sustained: zone.conn_congestion_min_alarm_sustain_duration,
+            })
+        });
+        congested.take(CONGESTED_MAX).collect()
+    }
+
+    /// Changes the limits of a connected client. Returns false if it is not here.
+    fn limit(&mut self, client: &str, limits: NewLimits, now: Now) -> bool {
+        let Some(conn) = self.shard.connection(client) else { return false };
+        let Some(connection) = self.conns.get_mut(conn.0 as usize) else { return false };
+        let listener = connection.listener.clone();
+        match limits {
+            NewLimits::KeepAlive(seconds) => self.shard.set_keep_alive(client, seconds, now),
+            NewLimits::Rate(limits) => {
+                connection.rate_limiter = RateLimiter::new(limits.as_ref().unwrap_or(&listener.rate_limits));
+                // The former limit may have paused the client for long.
+                self.effects.output(conn).paused_until = now;
+                self.read_pauses.push(Reverse((now, conn.0)));
+                true
+            }
+            NewLimits::Quota(None) => {
+                self.effects.output(conn).quota = PublishQuota::new(&listener.rate_limits);
+                self.shard.set_zone(client, listener.zone.clone())
+            }
+            NewLimits::Quota(routing) => {
+                let routing_all = listener.rate_limits.routing_all.clone();
+                let limits = RateLimits { routing, routing_all, ..RateLimits::default() };
+                self.effects.output(conn).quota = PublishQuota::new(&limits);
+                // The machine asks for the quota only where the zone has one.
+                let zone = Zone { conn_messages_routing: routing, ..(*listener.zone).clone() };
+                self.shard.set_zone(client, Arc::new(zone))
+            }
+        }
+    }
+
+    /// Publishes all messages, see [`ShardCommand::PublishAll`].
+    fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
+        let has_room = self.has_room()
+            && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
+            && !messages
+                .iter()
+                .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
+        let (reply, logged) = has_room.then(oneshot::channel)?;
+        match self.shard.publish_all(messages, &mut self.effects) {
+            Some(batch) => self.unlogged.push_back((batch, reply)),
+            None => answer(reply, ()),
+        }
+        Some(logged)
+    }
+}
+
+fn gauges(shard: &Shard, replica: Option<&mut Replica>) -> Gauges {
+    let mut gauges = shard.gauges();
+    if let Some(replica) = replica {
+        replica.add_gauges(&mut gauges);
+    }
+    gauges
+}
+
+/// Returns whether a ban of that kind and name matches a client.
+fn is_matched(kind: Kind, who: &str, client: &broker::ClientIdentity<'_>) -> bool {
+    match kind {
+        Kind::ClientId => client.client_id == who,
+        Kind::Username => client.username == Some(who),
+        Kind::PeerHost => client.peer.ip().to_canonical().to_string() == who,
+        Kind::All => false,
+    }
+}

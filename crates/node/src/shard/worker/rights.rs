@@ -1,0 +1,162 @@
+//! Rights that back ends have to be asked for. The packet waits until the answer is there, and so do those after it; all other
+//! clients go on.
+
+use std::sync::Arc;
+
+use auth::{Authorizer, ClientProfile, RightAnswer, RightsQuestion};
+use broker::access::{Operation, Verdict};
+use mqtt::Frame;
+
+use super::*;
+use crate::shard::message::{AnsweredRights, ShardCommand};
+
+/// Wills that a shard asks about at a time after a change of the sources. All at once would crowd out the logins.
+const WILLS_AT_A_TIME: usize = 8;
+
+/// Connections whose wills still have the verdict of earlier sources.
+#[derive(Default)]
+pub(super) struct StaleWills {
+    /// Counts the changes of the sources.
+    round: u32,
+    waiting: Vec<u32>,
+}
+
+/// A client whose rights back ends know.
+pub(super) struct AskedClient {
+    pub profile: Arc<ClientProfile>,
+    awaited: Option<Awaited>,
+}
+
+/// A question that a packet waits for.
+struct Awaited {
+    question: u64,
+    /// The packet is a message of QoS 1 or 2. It must not be acknowledged and dropped only because a back end has failed.
+    is_message: bool,
+}
+
+impl Worker {
+    /// Remembers a client that has logged in.
+    pub(super) fn remember_profile(&mut self, at: u32, profile: Arc<ClientProfile>) {
+        self.asked_clients.insert(at, AskedClient { profile, awaited: None });
+    }
+
+    /// Returns whether a packet has to wait for back ends, and asks them.
+    pub(super) fn awaits_rights(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
+        if self.asked_clients.get(&at).is_some_and(|client| client.awaited.is_some()) {
+            return true;
+        }
+        let Ok(packet) = Packet::decode_from_client(version, frame) else { return false };
+        let wanted = self.shard.missing_rights(ConnId(at), &packet, now);
+        if wanted.is_empty() {
+            return false;
+        }
+        let is_message = matches!(&packet, Packet::Publish(publish) if publish.qos > mqtt::QoS::AtMostOnce);
+        let question = self.ask_for_rights(at, wanted);
+        if let Some(client) = self.asked_clients.get_mut(&at) {
+            client.awaited = question.map(|question| Awaited { question, is_message });
+        }
+        true
+    }
+
+    /// Asks back ends. Returns the number of the question.
+    fn ask_for_rights(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<u64> {
+        let asked = self.rights_question(at, wanted)?;
+        self.login_checks += 1;
+        let (question, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
+        let done = move |answers| {
+            let answered = AnsweredRights { connection: at, question, answers };
+            home.send(ShardMessage::RightsAnswered(Box::new(answered)));
+        };
+        self.shared.access_control.ask_for_rights(asked, done);
+        Some(question)
+    }
+
+    /// Takes the answers of back ends, and reads the packet again that has waited for them.
+    pub(super) fn rights_answered(&mut self, answered: AnsweredRights, now: Now) {
+        let AnsweredRights { connection: at, question, answers } = answered;
+        // The connection may be another one by now.
+        let Some(client) = self.asked_clients.get_mut(&at) else { return };
+        let Some(awaited) = client.awaited.take_if(|awaited| awaited.question == question) else { return };
+        if awaited.is_message && answers.iter().any(|answer| !answer.may_be_cached) {
+            // The client sends its message again when it is back.
+            self.shard.malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
+            return;
+        }
+        self.shard.note_rights(ConnId(at), answers);
+        self.read_again(at);
+    }
+
+    /// Takes the sources that are in force now. No answer of the old ones counts for a later packet.
+    pub(super) fn renew_sources(&mut self) {
+        self.sources = self.shared.access_control.sources();
+        self.shard.set_access(Box::new(Authorizer(self.sources.clone())));
+        let open: Vec<u32> =
+            self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
+        for &at in &open {
+            if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
+                self.read_again(at);
+            }
+            if !self.sources.asks_about_rights() {
+                self.shard.set_will_right(ConnId(at), None);
+            }
+        }
+        let waiting = if self.sources.asks_about_rights() { open } else { Vec::new() };
+        self.stale_wills = StaleWills { round: self.stale_wills.round.wrapping_add(1), waiting };
+        (0..WILLS_AT_A_TIME).for_each(|_| self.ask_about_next_will());
+    }
+
+    fn ask_about_next_will(&mut self) {
+        while let Some(at) = self.stale_wills.waiting.pop() {
+            let wanted = Some(self.shard.rights_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
+            let Some(question) = wanted.and_then(|wanted| self.rights_question(at, wanted)) else { continue };
+            let (round, client) = (self.stale_wills.round, question.client.clone());
+            let home = self.effects.siblings[self.number].clone();
+            let done = move |answers| {
+                home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers })
+            };
+            return self.shared.access_control.ask_for_rights(question, done);
+        }
+    }
+
+    /// Takes the answers about a will. If a back end has failed, the will keeps its verdict.
+    pub(super) fn will_answered(
+        &mut self,
+        at: u32,
+        round: u32,
+        client: &Arc<ClientProfile>,
+        answers: &[RightAnswer],
+    ) {
+        if round != self.stale_wills.round {
+            return;
+        }
+        let is_same = self.asked_clients.get(&at).is_some_and(|now| Arc::ptr_eq(&now.profile, client));
+        if is_same && answers.iter().all(|answer| answer.may_be_cached) {
+            let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
+            self.shard
+                .set_will_right(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
+        }
+        self.ask_about_next_will();
+    }
+
+    /// Makes a question. A client that has connected before the back end was loaded gets its profile now.
+    fn rights_question(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<RightsQuestion> {
+        let listener = &self.conns.get(at as usize)?.listener;
+        let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
+        if !self.asked_clients.contains_key(&at) {
+            let client = self.shard.client_info_at(ConnId(at))?;
+            let mountpoint = Some(client.mountpoint).filter(|mount| !mount.is_empty());
+            let names = ClientProfile::new(client.client_id, client.username, client.peer);
+            self.remember_profile(at, Arc::new(ClientProfile { listener_port, mountpoint, ..names }));
+        }
+        Some(RightsQuestion { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })
+    }
+
+    fn read_again(&mut self, at: u32) {
+        if let Some(conn) = self.conns.get_mut(at as usize) {
+            conn.input_deferred = true;
+            if !std::mem::replace(&mut conn.in_read_queue, true) {
+                self.read_queue.push(at);
+            }
+        }
+    }
+}

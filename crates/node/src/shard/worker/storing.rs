@@ -1,0 +1,162 @@
+//! Sessions on disk: what has changed in a turn is written at its end, and answers that promise it wait until it is on disk. A
+//! connection that waits is not read meanwhile, so that all its answers leave in order.
+
+use crate::status::StoredSessions;
+use broker::stats::Gauges;
+
+use super::*;
+
+/// The connections of this shard that wait for the disk.
+#[derive(Default)]
+pub(super) struct Storing {
+    /// Some zone stores its sessions.
+    pub is_on: bool,
+    /// Connections of earlier turns, the oldest first.
+    turns: VecDeque<WaitingTurn>,
+    last_turn: u32,
+    /// Awaited changes of this shard's sessions that are on disk, see [`broker::Shard::awaited_changes`].
+    stored: u64,
+    /// Siblings that wait for this shard, with the number of their turn.
+    siblings: Vec<(usize, u32)>,
+}
+
+struct WaitingTurn {
+    number: u32,
+    began: Now,
+    /// Shards that have not written everything yet.
+    shards: usize,
+    connections: Vec<u32>,
+}
+
+impl Storing {
+    pub fn is_waiting(&self) -> bool {
+        !self.turns.is_empty()
+    }
+
+    pub fn new(is_on: bool) -> Storing {
+        Storing { is_on, ..Storing::default() }
+    }
+}
+
+impl Worker {
+    /// A sibling has sent frames before, and waits until their effect is on disk.
+    pub(super) fn sibling_awaits_storing(&mut self, sibling: usize, turn: u32) {
+        self.storing.siblings.push((sibling, turn));
+    }
+
+    /// Sends the frames of this turn to the siblings, and writes what has changed of sessions.
+    pub(super) fn store_sessions(&mut self, now: Now) {
+        let has_waiting = !self.effects.unstored.is_empty();
+        let siblings = if has_waiting { self.effects.siblings_with_frames() } else { Vec::new() };
+        self.effects.send_frames();
+        self.write_session_log();
+        for (sibling, turn) in std::mem::take(&mut self.storing.siblings) {
+            self.tell_when_stored(sibling, turn);
+        }
+        if !has_waiting {
+            return;
+        }
+        self.storing.last_turn = self.storing.last_turn % (u32::MAX - 1) + 1;
+        let number = self.storing.last_turn;
+        for sibling in &siblings {
+            let message = ShardMessage::AwaitStoring { from: self.number, turn: number };
+            self.effects.siblings[*sibling].sender.send(message);
+        }
+        self.tell_when_stored(self.number, number);
+        let connections = std::mem::take(&mut self.effects.unstored);
+        for at in &connections {
+            self.effects.output(ConnId(*at)).stored_after = StoredAfter(number);
+        }
+        let shards = 1 + siblings.len();
+        self.storing.turns.push_back(WaitingTurn { number, began: now, shards, connections });
+    }
+
+    /// Ends connections that have waited too long, as the disk fails or hangs. Their answers are lost, so the clients try again.
+    pub(super) fn end_unstored(&mut self, now: Now) {
+        let mut overdue = Vec::new();
+        for turn in &self.storing.turns {
+            let waited = Duration::from_millis(now.since(turn.began));
+            overdue.extend(self.waiting_for(turn).filter(|at| {
+                let limit = self.conns.get(*at as usize).map(|conn| conn.listener.zone.session_quorum_wait);
+                limit.is_some_and(|limit| waited > limit)
+            }));
+        }
+        for at in overdue {
+            self.drop_connection(at, "not_stored", now);
+        }
+    }
+
+    /// The connections of a turn that still wait for it. The others have ended, and may be other ones by now.
+    fn waiting_for<'a>(&'a self, turn: &'a WaitingTurn) -> impl Iterator<Item = u32> + 'a {
+        let waits = |at: &u32| {
+            let output = self.effects.outs.get(*at as usize);
+            output.is_some_and(|output| output.stored_after == StoredAfter(turn.number))
+        };
+        turn.connections.iter().copied().filter(waits)
+    }
+
+    /// Sessions of this shard on disk, and connections that wait for it.
+    pub(super) fn durable_sessions(&self, now: Now) -> StoredSessions {
+        let Gauges { sessions_stored: sessions, session_log_bytes: log_bytes, .. } = self.shard.gauges();
+        let (mut waiting, mut waiting_ms) = self.shard.log_waits(now);
+        for turn in &self.storing.turns {
+            let count = self.waiting_for(turn).count() as u64;
+            if count > 0 {
+                (waiting, waiting_ms) = (waiting + count, waiting_ms.max(now.since(turn.began)));
+            }
+        }
+        let replica = self.replica_status(now);
+        StoredSessions {
+            enabled: self.storing.is_on || replica.is_some(),
+            sessions,
+            log_bytes,
+            waiting,
+            waiting_ms,
+            replica,
+        }
+    }
+
+    /// Writes what has changed of sessions since the last call.
+    pub(super) fn write_session_log(&mut self) {
+        if let Some(entry) = self.shard.log_sessions() {
+            self.shared.session_logs.write(self.number, entry);
+        }
+    }
+
+    /// Tells a shard when everything that clients wait for here is on disk. Mostly nothing is waited for: then it is told at once,
+    /// also while the disk fails.
+    fn tell_when_stored(&self, shard: usize, turn: u32) {
+        let (asked, own) = (&self.effects.siblings[shard].sender, &self.effects.siblings[self.number].sender);
+        let changes = self.shard.awaited_changes();
+        if changes == self.storing.stored {
+            return asked.send(ShardMessage::TurnStored(turn));
+        }
+        let (asked, own) = (asked.clone(), own.clone());
+        self.shared.session_logs.when_stored(Box::new(move || {
+            asked.send(ShardMessage::TurnStored(turn));
+            own.send(ShardMessage::ChangesStored(changes));
+        }));
+    }
+
+    /// So many awaited changes are on disk.
+    pub(super) fn changes_stored(&mut self, changes: u64) {
+        self.storing.stored = self.storing.stored.max(changes);
+    }
+
+    /// A shard has written everything of a turn. Turns end in their order.
+    pub(super) fn turn_stored(&mut self, number: u32) {
+        if let Some(turn) = self.storing.turns.iter_mut().find(|turn| turn.number == number) {
+            turn.shards -= 1;
+        }
+        while let Some(turn) = self.storing.turns.pop_front_if(|turn| turn.shards == 0) {
+            for at in turn.connections {
+                // The connection may be another one by now, which waits for a later turn or for none.
+                let output = self.effects.output(ConnId(at));
+                if output.stored_after == StoredAfter(turn.number) {
+                    output.stored_after = StoredAfter::NOTHING;
+                    self.effects.send_output(ConnId(at));
+                }
+            }
+        }
+    }
+}

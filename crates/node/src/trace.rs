@@ -1,0 +1,152 @@
+//! Traces of this node (`emqx_ctl trace`) and of all nodes (`emqx_ctl traces`): the packets of one client, one address or one
+//! topic, each trace in a file of its own. The shards write them (`shard/tracer.rs`). Without traces they cost nothing.
+
+mod file;
+pub mod packet_text;
+
+use std::fmt;
+use std::io;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+use broker::ClientIdentity;
+use mqtt::packet::Packet;
+
+use file::Lines;
+use platform::log::{Level, now, one_line};
+
+/// Most traces of this node alone at a time.
+pub const TRACES_MAX: usize = 30;
+
+/// Longest line. Clients choose the length of their topics, and lines wait in memory for the disk.
+const LINE_BYTES_MAX: usize = 4096;
+
+/// The subject of a trace.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Subject {
+    /// Connections with this client id.
+    Client(String),
+    /// Messages and subscriptions of all clients that this filter matches.
+    Topic(String),
+    /// Connections from this address.
+    Address(IpAddr),
+    /// Connections from all addresses whose text begins with this.
+    AddressStart(String),
+}
+
+impl Subject {
+    /// Parses a subject. `kind` is one of the names that [`Subject::kind`] returns.
+    ///
+    /// # Errors
+    /// The fault, for operators.
+    pub fn parse(kind: &str, name: &str) -> Result<Subject, String> {
+        match kind {
+            "clientid" if !name.is_empty() => Ok(Subject::Client(name.to_owned())),
+            "topic" if mqtt::topic::valid_filter(name, None) => Ok(Subject::Topic(name.to_owned())),
+            "ip_address" => {
+                name.parse().map(Subject::Address).map_err(|_| format!("{name} is no address of a client"))
+            }
+            "clientid" | "topic" => Err(format!("\"{name}\" is no {kind}")),
+            _ => Err(format!("{kind} cannot be traced; there are clientid, topic and ip_address")),
+        }
+    }
+
+    /// Returns the name of the kind in the lists of 4.4.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Subject::Client(_) => "clientid",
+            Subject::Topic(_) => "topic",
+            Subject::Address(_) | Subject::AddressStart(_) => "ip_address",
+        }
+    }
+
+    /// True if the trace contains all packets of this client.
+    pub fn matches_client(&self, who: &ClientIdentity<'_>) -> bool {
+        match self {
+            Subject::Client(id) => id == who.client_id,
+            Subject::Address(address) => address.to_canonical() == who.peer.ip().to_canonical(),
+            Subject::AddressStart(start) => who.peer.ip().to_canonical().to_string().starts_with(start),
+            Subject::Topic(_) => false,
+        }
+    }
+
+    /// True if the trace contains this packet, whichever client it belongs to.
+    pub fn matches_packet(&self, packet: &Packet<'_>) -> bool {
+        let Subject::Topic(traced) = self else { return false };
+        let matches = |topic: &str| topic == traced || mqtt::topic::matches(traced, topic);
+        match packet {
+            Packet::Publish(publish) => matches(publish.topic),
+            Packet::Subscribe(subscribe) => {
+                subscribe.filters().any(|subscription| matches(subscription.filter))
+            }
+            Packet::Unsubscribe(unsubscribe) => unsubscribe.filters().any(matches),
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Client(name) | Subject::Topic(name) | Subject::AddressStart(name) => f.write_str(name),
+            Subject::Address(address) => address.fmt(f),
+        }
+    }
+}
+
+/// A trace. Its file is complete and closed after the last reference is dropped.
+#[derive(Debug)]
+pub struct Trace {
+    pub subject: Subject,
+    /// The lowest level that is written: packets are *debug*, the end of a connection is *info*.
+    pub level: Level,
+    /// As the operator entered it. A relative path starts from the directory of the installation.
+    pub path: PathBuf,
+    lines: Lines,
+}
+
+impl Trace {
+    /// Opens the file. Lines are appended if it exists.
+    pub fn open(subject: Subject, level: Level, path: &Path) -> io::Result<Trace> {
+        Ok(Trace { subject, level, path: path.to_owned(), lines: Lines::open(path)? })
+    }
+
+    /// Writes a line such as `2026-11-25T03:31:52.123Z [debug] ID@127.0.0.1:50412 [MQTT] RECV PINGREQ(Q0, R0, D0)`
+    pub fn write(&self, level: Level, who: &ClientIdentity<'_>, text: &str) {
+        if level >= self.level {
+            let mut line = one_line(&format!("{}@{} {text}", who.client_id, who.peer));
+            if line.len() > LINE_BYTES_MAX {
+                line.truncate(line.floor_char_boundary(LINE_BYTES_MAX));
+                line.push_str("...");
+            }
+            self.lines.write(format!("{} [{}] {line}\n", now(), level.word()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_and_long_lines_are_cut() {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("new/trace.log");
+        let trace = Trace::open(Subject::Client("c".into()), Level::All, &file).unwrap();
+        let peer = ([127, 0, 0, 1], 1883).into();
+        let who = ClientIdentity { client_id: "c\n2026 [error] d", username: None, peer };
+        trace.write(Level::Debug, &who, &"é".repeat(60_000));
+        trace.write(Level::Debug, &who, "last");
+        drop(trace);
+        let start = std::time::Instant::now();
+        let mut text = String::new();
+        while !text.ends_with("last\n") {
+            assert!(start.elapsed().as_secs() < 10, "the trace is not written");
+            text = std::fs::read_to_string(&file).unwrap();
+        }
+        let lines: Vec<&str> = text.lines().collect();
+        assert_eq!(lines.len(), 2);
+        assert!(lines[0].ends_with("é...") && lines[0].len() < LINE_BYTES_MAX + 50, "{}", lines[0].len());
+        assert!(lines[1].ends_with("[debug] c\\n2026 [error] d@127.0.0.1:1883 last"), "{}", lines[1]);
+    }
+}

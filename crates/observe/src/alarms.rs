@@ -1,0 +1,6 @@
+//! Periodic checks that raise and end alarms.
+
+pub mod back_ends;
+pub mod connections;
+pub mod disk;
+pub mod host;

@@ -1,0 +1,52 @@
+//! An alarm for each system of the user's that does not answer questions about logins and rights.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::{AccessControl, BackEndFigures, UnansweredRights};
+use serde_json::{Value, json};
+
+use node::control::message::ControlHandle;
+
+/// Interval at which the back ends are looked at.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Activates and deactivates the alarms for as long as it is polled.
+pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
+    let mut active = BTreeSet::new();
+    loop {
+        let before = std::mem::take(&mut active);
+        let outages = access_control.back_ends().into_iter().filter_map(outage);
+        for (name, details, message) in
+            outages.chain(access_control.unanswered_rights().into_iter().map(unanswered))
+        {
+            control.activate(&name, details, message);
+            active.insert(name);
+        }
+        before.difference(&active).for_each(|name| control.deactivate(name));
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// Name, details and message.
+type Alarm = (String, Value, String);
+
+fn outage(BackEndFigures { name, down, .. }: BackEndFigures) -> Option<Alarm> {
+    let error = down?;
+    let message = format!(
+        "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. \
+         The node tries it again when a client asks"
+    );
+    Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
+}
+
+fn unanswered(UnansweredRights { back_end, line, error }: UnansweredRights) -> Alarm {
+    let (key, origin) = (line.key, line.origin.to_string());
+    let message = format!(
+        "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {back_end} is \
+         for logins only, remove that setting ({origin}) and run `emqx_ctl plugins reload emqx_auth_{back_end}`"
+    );
+    let details = json!({ "back_end": back_end, "setting": key, "origin": origin, "error": error });
+    (format!("shipped_acl_unanswered/{back_end}"), details, message)
+}

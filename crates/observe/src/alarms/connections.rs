@@ -1,0 +1,100 @@
+//! Alarms about connections: listeners at their limit, clients that read too slowly, and messages that wait for other nodes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use config::Settings;
+use platform::format::local_time;
+use serde_json::json;
+
+use node::control::message::{ControlCommand, ControlHandle};
+use node::listeners::Listeners;
+use node::shard::message::{CongestedClient, ShardCommand, ShardHandle};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// Alarms of congested clients, by name: when the congestion was seen last, and the time without it that ends the alarm.
+type Congested = BTreeMap<String, (Instant, Duration)>;
+
+/// Activates and deactivates the alarms for as long as it is polled.
+pub fn watch(
+    settings: &Settings,
+    listeners: Arc<Listeners>,
+    has_peers: Arc<AtomicBool>,
+    shards: Vec<ShardHandle>,
+    control: ControlHandle,
+) -> impl Future<Output = ()> + use<> {
+    let watches_clients = settings.listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
+    async move {
+        let mut congested = Congested::new();
+        let mut full = BTreeSet::new();
+        loop {
+            tokio::time::sleep(CHECK_EVERY).await;
+            check_listeners(&mut full, &listeners, &control);
+            if has_peers.load(Ordering::Relaxed) {
+                let mut lags = Vec::new();
+                for shard in &shards {
+                    lags.extend(shard.ask(ShardCommand::LaneLags).await.unwrap_or_default());
+                }
+                control.tell(ControlCommand::LaneLags(lags));
+            }
+            if watches_clients {
+                check_clients(&mut congested, &shards, &control).await;
+            }
+        }
+    }
+}
+
+/// `full` has the listeners with an alarm. It ends when a hundredth of the connections is free, so that it does not flap with each client.
+fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
+    for (listener, is_open) in listeners.each() {
+        let (id, current, max) = (&listener.id, listener.current(), listener.connections_max);
+        if is_open && current >= max {
+            full.insert(id.clone());
+            let message = format!("{id} has reached max_connections ({max}) and refuses new clients");
+            control.activate(&format!("listener_full/{id}"), json!({ "max_connections": max }), message);
+        } else if (!is_open || current < max - max / 100) && full.remove(id) {
+            control.deactivate(&format!("listener_full/{id}"));
+        }
+    }
+}
+
+async fn check_clients(congested: &mut Congested, shards: &[ShardHandle], control: &ControlHandle) {
+    for shard in shards {
+        for client in shard.ask(ShardCommand::Congested).await.unwrap_or_default() {
+            let name = activate(&client, control);
+            congested.insert(name, (Instant::now(), client.sustained));
+        }
+    }
+    congested.retain(|name, (seen, sustained)| {
+        let lasts = seen.elapsed() < *sustained;
+        if !lasts {
+            control.deactivate(name);
+        }
+        lasts
+    });
+}
+
+/// Activates the alarm of a client, and returns its name.
+fn activate(congested: &CongestedClient, control: &ControlHandle) -> String {
+    let CongestedClient { client, bytes, .. } = congested;
+    let username = client.username.as_deref().unwrap_or("unknown_user");
+    let details = json!({
+        "clientid": client.client_id,
+        "username": username,
+        "peername": client.peer.to_string(),
+        "listener": client.listener,
+        "proto_name": client.proto_name,
+        "proto_ver": client.proto_ver,
+        "connected_at": local_time(client.connected_at),
+        "conn_state": "connected",
+        "send_pend": bytes,
+        "mqueue_len": client.mqueue_len,
+    });
+    let name = format!("conn_congestion/{}/{username}", client.client_id);
+    let message = format!("connection congested: {details}");
+    control.activate(&name, details, message);
+    name
+}

@@ -1,0 +1,143 @@
+//! Alarms about the disk: it refuses records, it hangs, it has lost some, or the record store was damaged.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
+
+use serde_json::json;
+use store::{Damage, Store};
+
+use node::control::message::ControlHandle;
+use platform::disk::Disk;
+
+/// Interval at which the disk thread and the store are checked.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// Checks in a row at which the disk thread has not answered, until the disk counts as stuck.
+const STUCK_CHECKS: u32 = 3;
+/// Checks in a row without a failed write that end its alarm. A full disk takes a small record now and then.
+const WRITTEN_CHECKS: u32 = 3;
+/// With fewer free bytes a failed sync says nothing about the device.
+const FULL_BYTES: u64 = 16 << 20;
+
+/// Activates and deactivates the alarms for as long as it is polled.
+pub async fn watch(store: Store, disk: Disk, data_dir: PathBuf, control: ControlHandle) {
+    let (unanswered, mut written) = (Arc::default(), 0);
+    loop {
+        check_progress(&disk, &unanswered, &control);
+        for damage in store.take_damage() {
+            let details = json!({ "files": damage.files, "backup": damage.backup });
+            control.activate("store_damaged", details, describe(&damage));
+        }
+        let mut write_error = disk.write_error();
+        let is_full =
+            || rustix::fs::statvfs(&data_dir).is_ok_and(|fs| fs.f_bavail * fs.f_frsize < FULL_BYTES);
+        let mut sync_error = disk.take_sync_error();
+        if sync_error.take_if(|_| is_full()).is_some() {
+            write_error.get_or_insert_with(|| "No space left on device".into());
+        }
+        written = if write_error.is_some() { 0 } else { WRITTEN_CHECKS.min(written + 1) };
+        if let Some(error) = sync_error {
+            let message = format!(
+                "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that \
+                 loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is \
+                 cleared: emqx_ctl alarms deactivate disk_sync_failed"
+            );
+            control.activate("disk_sync_failed", json!({ "error": error }), message);
+        }
+        match write_error {
+            Some(error) => {
+                let message = format!(
+                    "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no \
+                     acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)"
+                );
+                control.activate("disk_write_failed", json!({ "error": error }), message);
+            }
+            None if written == WRITTEN_CHECKS => control.deactivate("disk_write_failed"),
+            None => {}
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// A disk that hangs reports no error, so an empty job tests whether its thread gets on. At most one such job waits.
+fn check_progress(disk: &Disk, unanswered: &Arc<AtomicU32>, control: &ControlHandle) {
+    let checks = unanswered.fetch_add(1, Ordering::Relaxed);
+    if checks == 0 {
+        let unanswered = unanswered.clone();
+        disk.when_written(Box::new(move || unanswered.store(0, Ordering::Relaxed)));
+    }
+    if checks < STUCK_CHECKS || disk.write_error().is_some() {
+        return control.deactivate("disk_stuck");
+    }
+    let message = "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no \
+                   acknowledgement until it does. Look for its errors (dmesg)";
+    control.activate("disk_stuck", json!({}), message.into());
+}
+
+/// Describes the cause, the possible loss, and where the damaged files are.
+fn describe(damage: &Damage) -> String {
+    let files: Vec<_> = damage.files.iter().map(|file| file.display().to_string()).collect();
+    let files = files.join(", ");
+    let kinds = kinds(damage.spaces.as_deref());
+    let peers = "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has";
+    let found = if kinds.is_empty() {
+        format!("The record store was damaged ({files}) and is mended. No record is missing")
+    } else if damage.only_last_write {
+        format!(
+            "The last write to the record store is incomplete ({files}). If the host lost power, {kinds} of its last second may be \
+             missing; if only the process was killed, nothing is missing that was acknowledged. {peers}"
+        )
+    } else {
+        format!(
+            "The record store was damaged ({files}) by a power cut or a failing disk. Some {kinds} may be missing; all records that \
+             could be read are there. {peers}"
+        )
+    };
+    match &damage.backup {
+        Some(backup) => format!("{found}. The damaged parts are in {}", backup.display()),
+        None => found,
+    }
+}
+
+/// Names the kinds of records in these spaces, or in all spaces (`None`).
+fn kinds(spaces: Option<&[String]>) -> String {
+    let kinds = [
+        ("retained", "retained messages"),
+        ("delayed", "delayed messages"),
+        ("sessions", "messages and subscriptions of sessions"),
+        ("access", "users, bans and rights"),
+    ];
+    let is_wanted = |space: &str| spaces.is_none_or(|spaces| spaces.iter().any(|one| one == space));
+    let kinds = kinds.iter().filter(|(space, _)| is_wanted(space)).map(|(_, kind)| *kind);
+    kinds.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_message_names_the_records_that_may_be_missing() {
+        let damage = |spaces: Option<&[&str]>, only_last_write| Damage {
+            files: vec!["0.jnl".into()],
+            spaces: spaces.map(|spaces| spaces.iter().map(|space| (*space).to_owned()).collect()),
+            only_last_write,
+            backup: Some("/data/backup/1-store".into()),
+        };
+        let text = describe(&damage(Some(&["retained"]), false));
+        assert!(text.contains("Some retained messages may be missing") && text.contains("0.jnl"), "{text}");
+        assert!(text.ends_with("The damaged parts are in /data/backup/1-store"), "{text}");
+        let text = describe(&damage(None, true));
+        assert!(
+            text.contains(
+                "delayed messages, messages and subscriptions of sessions, users, bans and rights of its"
+            ),
+            "{text}"
+        );
+        for nothing in [&[][..], &["rest"]] {
+            let text = describe(&damage(Some(nothing), false));
+            assert!(text.contains("No record is missing"), "{text}");
+        }
+    }
+}

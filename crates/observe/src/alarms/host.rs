@@ -1,0 +1,95 @@
+//! Alarms about the host: its processors, its memory, and the disk of the data directory.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use config::HostAlarms;
+use serde_json::json;
+
+use node::control::message::ControlHandle;
+use platform::cgroup::Groups;
+use platform::host::{self, ProcessorTime};
+
+/// Interval at which the free space of the disk is checked.
+const DISK_CHECK_EVERY: Duration = Duration::from_secs(10);
+/// The alarm begins when less than one in so many bytes of the disk is available, but at most [`DISK_RESERVE_MAX`].
+const DISK_SHARE: u64 = 10;
+const DISK_RESERVE_MAX: u64 = 5 << 30;
+
+/// Activates and deactivates the alarms for as long as it is polled.
+pub async fn watch(settings: HostAlarms, data_dir: PathBuf, control: ControlHandle) {
+    tokio::join!(
+        watch_processors(settings, &control),
+        watch_memory(settings, &control),
+        watch_disk(data_dir, &control)
+    );
+}
+
+async fn watch_processors(settings: HostAlarms, control: &ControlHandle) {
+    const NAME: &str = "high_cpu_usage";
+    let (high, low) = (f64::from(settings.cpu_high_watermark), f64::from(settings.cpu_low_watermark));
+    let mut last = ProcessorTime::default();
+    host::processor_percent(&mut last);
+    loop {
+        tokio::time::sleep(settings.cpu_check_interval).await;
+        let usage = host::processor_percent(&mut last);
+        if usage >= high {
+            let details = json!({ "usage": usage, "high_watermark": high, "low_watermark": low });
+            control.activate(NAME, details, format!("{usage}% cpu usage"));
+        } else if usage <= low {
+            control.deactivate(NAME);
+        }
+    }
+}
+
+async fn watch_memory(settings: HostAlarms, control: &ControlHandle) {
+    const NAME: &str = "high_system_memory_usage";
+    let high = f64::from(settings.sysmem_high_watermark);
+    let groups = Groups::of_this_process();
+    loop {
+        tokio::time::sleep(settings.mem_check_interval).await;
+        let (total, used) = host::memory_in_use();
+        // A container with a limit cannot use the rest of the host's memory.
+        let of_group = groups.tightest(total).and_then(|(group, limit)| Some((limit, group.used()?)));
+        let (total, used) = of_group.unwrap_or((total, used));
+        let usage = used as f64 * 100.0 / total.max(1) as f64;
+        if usage > high {
+            let message = format!("System memory usage is higher than {high:?}%");
+            control.activate(NAME, json!({ "usage": usage, "high_watermark": high }), message);
+        } else {
+            control.deactivate(NAME);
+        }
+    }
+}
+
+async fn watch_disk(data_dir: PathBuf, control: &ControlHandle) {
+    const NAME: &str = "low_disk_space";
+    loop {
+        let dir = data_dir.clone();
+        // A network disk that hangs must not block the control thread.
+        let space = tokio::task::spawn_blocking(move || host::disk_space(&dir)).await;
+        if let Ok(Ok((available, total))) = space {
+            let reserve = (total / DISK_SHARE).min(DISK_RESERVE_MAX);
+            if available < reserve {
+                control.activate(
+                    NAME,
+                    json!({ "available": available, "total": total }),
+                    disk_message(&data_dir, available, total),
+                );
+            } else if available > reserve + reserve / 4 {
+                control.deactivate(NAME);
+            }
+        }
+        tokio::time::sleep(DISK_CHECK_EVERY).await;
+    }
+}
+
+fn disk_message(data_dir: &Path, available: u64, total: u64) -> String {
+    format!(
+        "{} of {} are available on the disk of {}. When it is full, publishers of retained and delayed messages, and of those for \
+         sessions on disk, get no acknowledgement. Make room there",
+        platform::format::size(available),
+        platform::format::size(total),
+        data_dir.display()
+    )
+}

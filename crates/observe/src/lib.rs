@@ -1,0 +1,3 @@
+//! Features that watch a node: metrics, `$SYS`, traces and alarms.
+
+pub mod alarms;

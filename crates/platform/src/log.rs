@@ -1,0 +1,357 @@
+//! The log: one line for each event, in files or on the console, written by a thread of its own.
+//!
+//! A thread that logs only puts a line into a bounded queue. If the queue is full, the line is dropped and counted, so a slow
+//! disk never delays a client. Lines that repeat too often are dropped and counted as well, unless their level is `debug`. The
+//! log cannot recognise secrets: the code that logs an event must leave them out.
+
+mod bursts;
+mod file;
+mod line;
+
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use tracing::level_filters::LevelFilter;
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Metadata, Subscriber};
+use tracing_subscriber::Layer;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::registry::LookupSpan;
+
+use bursts::Bursts;
+pub use config::Level;
+use config::{Log, LogTo};
+use file::LogFile;
+use line::Fields;
+pub use line::{now, one_line, rfc3339};
+
+/// The target of warnings that are no faults but milestones, such as a start or the return of a member. Their lines have the
+/// level `notice`, and appear whenever warnings do.
+pub const NOTICE: &str = "notice";
+
+/// The log level of an event.
+fn level_of(event: &Metadata<'_>) -> Level {
+    match *event.level() {
+        _ if event.target() == NOTICE => Level::Notice,
+        tracing::Level::ERROR => Level::Error,
+        tracing::Level::WARN => Level::Warning,
+        tracing::Level::INFO => Level::Info,
+        tracing::Level::DEBUG => Level::Debug,
+        tracing::Level::TRACE => Level::All,
+    }
+}
+
+/// The events that a log level includes.
+fn filter_of(level: Level) -> LevelFilter {
+    match level {
+        Level::All => LevelFilter::TRACE,
+        Level::Debug => LevelFilter::DEBUG,
+        Level::Info => LevelFilter::INFO,
+        Level::Notice | Level::Warning => LevelFilter::WARN,
+        Level::Error => LevelFilter::ERROR,
+        Level::Critical | Level::Alert | Level::Emergency => LevelFilter::OFF,
+    }
+}
+
+/// The lowest levels that are logged: the primary level, and the common level of the handlers (file and console). A process has
+/// one log.
+static LEVELS: [AtomicU8; 2] = [const { AtomicU8::new(Level::Warning as u8) }; 2];
+
+/// Time limit for the last lines when the process ends.
+const END_LIMIT: Duration = Duration::from_secs(2);
+
+/// Lines dropped because the queue was full, since the start of the process.
+static DROPPED: AtomicU64 = AtomicU64::new(0);
+
+/// Lines dropped because the same place had logged too many, since the start of the process.
+static REPEATED: AtomicU64 = AtomicU64::new(0);
+
+/// One of the two levels.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Threshold {
+    /// Less severe events are ignored.
+    Primary,
+    /// Less severe events are not written.
+    Handlers,
+}
+
+/// Numbers of lines dropped so far, by reason: full queue, repetition.
+fn dropped_by_reason() -> [u64; 2] {
+    [dropped(), REPEATED.load(Ordering::Relaxed)]
+}
+
+/// Sets both levels of the process. In force at once.
+pub fn set_level(level: Level) {
+    set_threshold(Threshold::Primary, level);
+    set_threshold(Threshold::Handlers, level);
+}
+
+/// Sets one of the levels of the process. In force at once.
+pub fn set_threshold(which: Threshold, level: Level) {
+    LEVELS[which as usize].store(level as u8, Ordering::Relaxed);
+    tracing::callsite::rebuild_interest_cache();
+}
+
+/// Returns one of the levels.
+pub fn threshold(which: Threshold) -> Level {
+    let number = LEVELS[which as usize].load(Ordering::Relaxed);
+    Level::ALL.into_iter().find(|level| *level as u8 == number).unwrap_or(Level::Warning)
+}
+
+/// Returns the lowest level that is logged.
+fn level() -> Level {
+    threshold(Threshold::Primary).max(threshold(Threshold::Handlers))
+}
+
+/// Returns the number of lines dropped because the queue was full.
+pub fn dropped() -> u64 {
+    DROPPED.load(Ordering::Relaxed)
+}
+
+/// The queue and the thread of the running log.
+static RUNNING: Mutex<Option<(SyncSender<Job>, JoinHandle<()>)>> = Mutex::new(None);
+
+/// The running log; it ends when this is dropped.
+#[derive(Debug)]
+pub struct Guard(());
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        end();
+    }
+}
+
+/// Writes the queued lines and ends the log. Later events are lost.
+pub fn end() {
+    let Some((lines, writer)) = RUNNING.lock().take() else { return };
+    // The layer keeps another sender for ever, so the queue does not close by itself. The time limit is for a console that nobody
+    // reads.
+    let until = Instant::now() + END_LIMIT;
+    while matches!(lines.try_send(Job::End), Err(TrySendError::Full(_))) && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+    while !writer.is_finished() && Instant::now() < until {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+#[derive(Debug)]
+enum Job {
+    Line(Level, String),
+    End,
+}
+
+/// Opens the files and starts the log of this process.
+///
+/// # Errors
+/// A file or directory cannot be created or opened; the error has its path. Or the process has a log already.
+pub fn start(settings: &Log) -> io::Result<Guard> {
+    let sinks = Sinks::open(settings)?;
+    let (sender, receiver) = sync_channel(settings.queue_max);
+    let layer = Lines {
+        queue: sender.clone(),
+        json: settings.json,
+        chars_limit: settings.chars_limit,
+        bursts: Bursts::default(),
+        began: Instant::now(),
+    };
+    tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))
+        .map_err(io::Error::other)?;
+    set_level(settings.level);
+    let writer =
+        std::thread::Builder::new().name("log".to_owned()).spawn(move || write_lines(&receiver, sinks))?;
+    *RUNNING.lock() = Some((sender, writer));
+    Ok(Guard(()))
+}
+
+/// Logs the message of each panic, which otherwise appears only on standard error.
+pub fn log_panics() {
+    static ONCE: OnceLock<()> = OnceLock::new();
+    ONCE.get_or_init(|| {
+        let default_hook = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |panic| {
+            tracing::error!(panic = %panic, "a fault in the program");
+            default_hook(panic);
+        }));
+    });
+}
+
+/// The destinations of the lines.
+#[derive(Debug)]
+struct Sinks {
+    console: bool,
+    file: Option<LogFile>,
+    by_level: Vec<(Level, LogFile)>,
+}
+
+impl Sinks {
+    fn open(settings: &Log) -> io::Result<Self> {
+        let open = |name: &str| LogFile::open(&settings.dir.join(name), settings.rotation);
+        let file = if settings.to == LogTo::Console { None } else { Some(open(&settings.file)?) };
+        let mut by_level = Vec::new();
+        for (level, name) in &settings.level_files {
+            by_level.push((*level, open(name)?));
+        }
+        Ok(Self { console: settings.to != LogTo::File, file, by_level })
+    }
+
+    fn write(&mut self, level: Level, line: &str) {
+        if self.console {
+            // The files go on even if the console is gone.
+            let _ = io::stdout().lock().write_all(line.as_bytes());
+        }
+        if let Some(file) = &mut self.file {
+            file.write(line);
+        }
+        for (least, file) in &mut self.by_level {
+            if level >= *least {
+                file.write(line);
+            }
+        }
+    }
+
+    /// Writes how many lines were dropped since the last call, and why.
+    fn write_dropped(&mut self, reported: &mut [u64; 2]) {
+        let now = dropped_by_reason();
+        let why = ["the log was too slow", "they said the same as many others of the same second"];
+        for ((now, reported), why) in now.into_iter().zip(*reported).zip(why) {
+            if now > reported {
+                let lines = now - reported;
+                let text = format!("{} [warning] log: {lines} lines were dropped: {why}\n", line::now());
+                self.write(Level::Warning, &text);
+            }
+        }
+        *reported = now;
+    }
+
+    fn flush(&mut self) {
+        if self.console {
+            let _ = io::stdout().lock().flush();
+        }
+        for file in self.file.iter_mut().chain(self.by_level.iter_mut().map(|(_, file)| file)) {
+            file.flush();
+        }
+    }
+}
+
+fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
+    /// The buffers are flushed after a pause of this length.
+    const IDLE: Duration = Duration::from_millis(20);
+    /// Without a pause they are flushed after this time. A file with rare lines would stay empty otherwise.
+    const BUSY: Duration = Duration::from_secs(1);
+    let mut reported = [0; 2];
+    let mut dirty_since: Option<Instant> = None;
+    loop {
+        let job = if dirty_since.is_some() {
+            lines.recv_timeout(IDLE)
+        } else {
+            lines.recv().map_err(|_| RecvTimeoutError::Disconnected)
+        };
+        match job {
+            Ok(Job::Line(level, line)) => {
+                sinks.write(level, &line);
+                if dirty_since.get_or_insert_with(Instant::now).elapsed() < BUSY {
+                    continue;
+                }
+            }
+            Err(RecvTimeoutError::Timeout) => {}
+            Ok(Job::End) | Err(RecvTimeoutError::Disconnected) => {
+                while let Ok(Job::Line(level, line)) = lines.try_recv() {
+                    sinks.write(level, &line);
+                }
+                sinks.write_dropped(&mut reported);
+                sinks.flush();
+                return;
+            }
+        }
+        sinks.write_dropped(&mut reported);
+        sinks.flush();
+        dirty_since = None;
+    }
+}
+
+/// Makes a line of an event and puts it into the queue.
+struct Lines {
+    queue: SyncSender<Job>,
+    json: bool,
+    chars_limit: Option<usize>,
+    bursts: Bursts,
+    began: Instant,
+}
+
+impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
+    fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
+        *metadata.level() <= filter_of(level())
+    }
+
+    fn max_level_hint(&self) -> Option<LevelFilter> {
+        Some(filter_of(level()))
+    }
+
+    fn on_new_span(&self, attributes: &Attributes<'_>, id: &Id, context: Context<'_, S>) {
+        if let Some(span) = context.span(id) {
+            let mut fields = Fields::default();
+            attributes.record(&mut fields);
+            span.extensions_mut().insert(fields);
+        }
+    }
+
+    fn on_record(&self, id: &Id, values: &Record<'_>, context: Context<'_, S>) {
+        if let Some(span) = context.span(id)
+            && let Some(fields) = span.extensions_mut().get_mut::<Fields>()
+        {
+            values.record(fields);
+        }
+    }
+
+    fn on_event(&self, event: &Event<'_>, context: Context<'_, S>) {
+        let place = event.metadata();
+        // The level `debug` shows everything.
+        if *place.level() <= tracing::Level::INFO
+            && !self.bursts.admit(place.callsite(), self.began.elapsed().as_secs())
+        {
+            REPEATED.fetch_add(1, Ordering::Relaxed);
+            return;
+        }
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        for span in context.event_scope(event).into_iter().flatten() {
+            if let Some(of_span) = span.extensions().get::<Fields>() {
+                fields.add_context(of_span);
+            }
+        }
+        let level = level_of(place);
+        let target = place.module_path().unwrap_or(place.target());
+        let line = if self.json {
+            line::json(level, target, &fields, self.chars_limit)
+        } else {
+            line::text(level, target, &fields, self.chars_limit)
+        };
+        match self.queue.try_send(Job::Line(level, line)) {
+            Ok(()) | Err(TrySendError::Disconnected(_)) => {}
+            Err(TrySendError::Full(_)) => {
+                DROPPED.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+    }
+}
+
+/// Creates a directory for logs. The error has its path.
+pub fn make_dir(dir: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(dir)
+        .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
+}
+
+/// True if the disk has no room for a file or its content.
+pub fn is_disk_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,198 @@
+//! The text of an event: time, level, message and fields, in one line.
+
+use std::fmt::{Debug, Write};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use tracing::field::{Field, Visit};
+
+use super::Level;
+
+/// Most characters of one field. Clients choose the length of their ids and topics, and could otherwise fill all log files within
+/// seconds.
+const FIELD_CHARS_MAX: usize = 1024;
+
+/// The message and the fields of an event, or the fields of a span.
+#[derive(Debug, Default, Clone)]
+pub(super) struct Fields {
+    message: String,
+    values: Vec<(&'static str, Value)>,
+}
+
+#[derive(Debug, Clone)]
+enum Value {
+    Text(String),
+    /// A number or a boolean, which JSON writes without quotes.
+    Bare(String),
+}
+
+impl Fields {
+    /// Adds the fields of an enclosing span. A field of the event itself wins.
+    pub(super) fn add_context(&mut self, outer: &Fields) {
+        for (name, value) in &outer.values {
+            if !self.values.iter().any(|(known, _)| known == name) {
+                self.values.push((name, value.clone()));
+            }
+        }
+    }
+
+    fn put(&mut self, field: &Field, value: Value) {
+        match value {
+            Value::Text(text) if field.name() == "message" => self.message = text,
+            value => match self.values.iter_mut().find(|(name, _)| *name == field.name()) {
+                Some(known) => known.1 = value,
+                None => self.values.push((field.name(), value)),
+            },
+        }
+    }
+}
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        self.put(field, Value::Text(format!("{value:?}")));
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.put(field, Value::Text(value.to_owned()));
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.put(field, Value::Bare(value.to_string()));
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.put(field, Value::Bare(value.to_string()));
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.put(field, Value::Bare(value.to_string()));
+    }
+}
+
+/// `2026-11-25T03:31:52.123Z [warning] the message, peer=emqx@h tries=3`. Only debug lines name their module.
+pub(super) fn text(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
+    let mut body = one_line(&fields.message);
+    for (i, (name, value)) in fields.values.iter().enumerate() {
+        let comma = if i == 0 && !body.is_empty() { "," } else { "" };
+        let (Value::Text(value) | Value::Bare(value)) = value;
+        let value =
+            if value.is_empty() || value.contains([' ', '"', '=', ',']) || value.contains(char::is_control) {
+                format!("{value:?}")
+            } else {
+                value.clone()
+            };
+        // Writing into a String cannot fail.
+        let _ = write!(body, "{comma} {name}={}", cut(value, Some(FIELD_CHARS_MAX)));
+    }
+    let module = if level <= Level::Debug { format!("{target}: ") } else { String::new() };
+    format!("{} [{}] {module}{}\n", now(), word(level), cut(body, chars_limit))
+}
+
+/// The same as a JSON object.
+pub(super) fn json(level: Level, target: &str, fields: &Fields, chars_limit: Option<usize>) -> String {
+    let mut object = serde_json::Map::new();
+    object.insert("time".into(), now().into());
+    object.insert("level".into(), word(level).into());
+    object.insert("where".into(), target.into());
+    object.insert("msg".into(), cut(fields.message.clone(), chars_limit).into());
+    let field_limit = chars_limit.map_or(FIELD_CHARS_MAX, |limit| limit.min(FIELD_CHARS_MAX));
+    for (name, value) in &fields.values {
+        let value = match value {
+            Value::Text(text) => cut(text.clone(), Some(field_limit)).into(),
+            Value::Bare(text) => serde_json::from_str(text).unwrap_or_else(|_| text.clone().into()),
+        };
+        object.entry(*name).or_insert(value);
+    }
+    format!("{}\n", serde_json::Value::Object(object))
+}
+
+fn word(level: Level) -> &'static str {
+    // `all` is a threshold, not the level of an event.
+    if level == Level::All { Level::Debug.word() } else { level.word() }
+}
+
+/// Escapes line breaks and other control characters. Clients choose some of the texts, and must not be able to forge log lines.
+pub fn one_line(text: &str) -> String {
+    if !text.contains(char::is_control) {
+        return text.to_owned();
+    }
+    text.chars()
+        .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
+        .collect()
+}
+
+fn cut(text: String, chars_limit: Option<usize>) -> String {
+    match chars_limit {
+        Some(limit) if text.chars().count() > limit => {
+            text.chars().take(limit).chain("...".chars()).collect()
+        }
+        _ => text,
+    }
+}
+
+/// Returns the present time in the format of RFC 3339: UTC, with milliseconds.
+pub fn now() -> String {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    rfc3339(since.as_millis() as u64)
+}
+
+/// Formats milliseconds since 1970 in UTC. The days are those of Howard Hinnant's `civil_from_days`, for days that are not negative.
+pub fn rfc3339(milliseconds: u64) -> String {
+    let (seconds, ms) = (milliseconds / 1000, milliseconds % 1000);
+    let (days, of_day) = (seconds / 86_400, seconds % 86_400);
+    let shifted = days + 719_468;
+    let era = shifted / 146_097;
+    let day_of_era = shifted % 146_097;
+    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
+    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
+    let shifted_month = (5 * day_of_year + 2) / 153;
+    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
+    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
+    let year = year_of_era + era * 400 + u64::from(month <= 2);
+    let (hour, minute, second) = (of_day / 3600, of_day / 60 % 60, of_day % 60);
+    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_rfc_3339() {
+        assert_eq!(rfc3339(0), "1970-01-01T00:00:00.000Z");
+        assert_eq!(rfc3339(951_782_399_999), "2000-02-28T23:59:59.999Z");
+        assert_eq!(rfc3339(951_782_400_000), "2000-02-29T00:00:00.000Z");
+        assert_eq!(rfc3339(1_795_577_512_123), "2026-11-25T03:31:52.123Z");
+    }
+
+    #[test]
+    fn a_message_with_a_line_break_is_still_one_line() {
+        let fields = Fields {
+            message: "a\nb".into(),
+            values: vec![("id", Value::Text("x\ny z".into())), ("n", Value::Bare("3".into()))],
+        };
+        let line = text(Level::Warning, "here", &fields, None);
+        assert!(line.ends_with(" [warning] a\\nb, id=\"x\\ny z\" n=3\n"), "{line}");
+        let line = json(Level::Error, "here", &fields, None);
+        assert_eq!(line.matches('\n').count(), 1);
+        let value: serde_json::Value = serde_json::from_str(&line).unwrap();
+        assert_eq!(value["msg"], "a\nb");
+        assert_eq!(value["n"], 3);
+        assert_eq!(value["level"], "error");
+    }
+
+    #[test]
+    fn long_fields_are_cut() {
+        let long = Value::Text("\u{80} ".repeat(30_000));
+        let fields = Fields { message: "m".into(), values: vec![("a", long.clone()), ("b", long)] };
+        for line in [text(Level::Warning, "here", &fields, None), json(Level::Warning, "here", &fields, None)]
+        {
+            assert!(line.chars().count() < 2 * FIELD_CHARS_MAX + 100 && line.contains("b"), "{}", line.len());
+        }
+    }
+
+    #[test]
+    fn a_cut_text_ends_with_dots() {
+        assert_eq!(cut("abcdef".into(), Some(3)), "abc...");
+        assert_eq!(cut("abc".into(), Some(3)), "abc");
+    }
+}
