@@ -111,10 +111,10 @@ fn move_name(node: &Node, address: &str) {
 
 /// Returns the code of a login. Meanwhile two connected clients exchange a message.
 fn login(node: &Node, [from, to]: &mut [Client; 2]) -> u8 {
-    let mut newcomer = node.connect("newcomer").login("stranger", "x").send();
+    let mut new_client = node.connect("new").login("stranger", "x").send();
     from.publish("t", "on", 1);
     assert_eq!(to.message().line(), "t on");
-    match newcomer.packet_within(LOGIN_LIMIT) {
+    match new_client.packet_within(LOGIN_LIMIT) {
         Some(Packet::Connack { code, .. }) => code,
         other => panic!("CONNECT was answered with {other:?}"),
     }

@@ -164,12 +164,12 @@ fn late_answers_of_a_replaced_back_end_do_not_count() {
     let mut joe = node.connect("joe").login("joe", "p").open();
     use_paths(&node, "/held", "/held");
     joe.send_publish("b", b"x", 1, false, vec![]);
-    let mut newcomer = node.connect("u").login("u", "wrong").send();
+    let mut new_client = node.connect("u").login("u", "wrong").send();
     until("both wait", || ["held-joe", "held-u"].iter().all(|file| node.root.join(file).exists()));
     use_paths(&node, "/login", "/only/a");
     fs::write(node.root.join("go"), "").unwrap();
     assert!(matches!(joe.packet(), Packet::Puback { code: 0x87, .. }));
-    assert!(matches!(newcomer.packet(), Packet::Connack { code: 0x87, .. }));
+    assert!(matches!(new_client.packet(), Packet::Connack { code: 0x87, .. }));
 }
 
 #[test]

@@ -12,7 +12,7 @@ use mqtt::{Message, Now, Version};
 use crate::access::{AclCache, Grant, Rights, Subject, Verdict};
 use crate::counts::Counts;
 use crate::mailbox::{Mailbox, QueuedMessage};
-use crate::newcomer::{Newcomer, WaitingNewcomer};
+use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::routes::{Destination, Set};
 use crate::session_log::Header;
 use crate::subscription::{Options, Subscription};
@@ -153,7 +153,7 @@ pub(crate) enum State {
 /// A connection that waits for the replicated log.
 pub(crate) struct Attaching {
     /// `None` if the client has closed it.
-    pub(crate) waiting: Option<WaitingNewcomer>,
+    pub(crate) waiting: Option<WaitingConn>,
     /// Identifies the last question to the log.
     pub(crate) serial: u64,
     pub(crate) since: Now,
@@ -170,7 +170,7 @@ pub(crate) struct Adopting {
     pub(crate) kept: Disconnected,
     pub(crate) done_at: Option<Now>,
     /// A connection, and another node, that wait for the session.
-    pub(crate) waiting: Option<WaitingNewcomer>,
+    pub(crate) waiting: Option<WaitingConn>,
     pub(crate) asked: Option<SessionRequest>,
 }
 
@@ -183,7 +183,7 @@ pub(crate) struct Fetching {
     /// The session was asked to end, not to come.
     pub(crate) discard: bool,
     /// The connection that waits, unless the client has closed it.
-    pub(crate) waiting: Option<WaitingNewcomer>,
+    pub(crate) waiting: Option<WaitingConn>,
     pub(crate) give_up_at: Now,
     /// Another node that asks for the session as soon as it is here.
     pub(crate) next: Option<SessionRequest>,
@@ -240,7 +240,7 @@ pub(crate) struct Leaving {
     pub(crate) late: VecDeque<QueuedMessage>,
     pub(crate) step: LeavingStep,
     /// A new connection of the client to this node, which waits until the session has left.
-    pub(crate) next: Option<WaitingNewcomer>,
+    pub(crate) next: Option<WaitingConn>,
 }
 
 /// Progress of a handoff, seen from the old node.
@@ -296,9 +296,9 @@ impl Arriving {
 
 impl Client {
     /// A client without a past on this node.
-    pub(crate) fn new(newcomer: &Newcomer, stamp: Stamp, state: State, epoch: mqtt::Epoch) -> Client {
-        let (id, zone) = (newcomer.info.client_id.as_str().into(), Arc::clone(&newcomer.info.zone));
-        Client::bare(id, stamp, zone, state, newcomer.info(epoch))
+    pub(crate) fn new(pending: &PendingConn, stamp: Stamp, state: State, epoch: mqtt::Epoch) -> Client {
+        let (id, zone) = (pending.info.client_id.as_str().into(), Arc::clone(&pending.info.zone));
+        Client::bare(id, stamp, zone, state, pending.info(epoch))
     }
 
     fn bare(id: Arc<str>, stamp: Stamp, zone: Arc<Zone>, state: State, info: Info) -> Client {
@@ -409,7 +409,7 @@ impl Client {
     }
 
     /// The connection that waits for the session. `None`: none can wait, as the session is here.
-    pub(crate) fn waiting_mut(&mut self) -> Option<&mut Option<WaitingNewcomer>> {
+    pub(crate) fn waiting_mut(&mut self) -> Option<&mut Option<WaitingConn>> {
         match &mut self.state {
             State::Fetching(fetching) => Some(&mut fetching.waiting),
             State::Leaving(leaving) => Some(&mut leaving.next),

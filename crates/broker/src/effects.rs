@@ -13,7 +13,7 @@ use crate::client::{Client, ConnId};
 use crate::client_info::{ClientIdentity, ClientInfo};
 use crate::drops::DropReason;
 use crate::holders::HolderChange;
-use crate::newcomer::ConnInfo;
+use crate::pending_conn::ConnInfo;
 use crate::retained::Search;
 use crate::routes::{Destination, GroupCount, Interest};
 

@@ -11,7 +11,7 @@ use crate::access::CachedAnswer;
 use crate::client::{Client, ConnId, State};
 use crate::client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
 use crate::effects::{Cause, Effects};
-use crate::newcomer::{ConnInfo, WaitingNewcomer};
+use crate::pending_conn::{ConnInfo, WaitingConn};
 use crate::routes::{GroupCount, shared};
 
 impl Shard {
@@ -139,9 +139,9 @@ impl Shard {
         };
         for slot in slots {
             // The waiting client may have another user name or address than the one that had the session.
-            let is_banned = |waiting: &mut WaitingNewcomer| {
-                let username = waiting.newcomer.username();
-                let ConnInfo { client_id, peer, zone, .. } = &waiting.newcomer.info;
+            let is_banned = |waiting: &mut WaitingConn| {
+                let username = waiting.pending.username();
+                let ConnInfo { client_id, peer, zone, .. } = &waiting.pending.info;
                 zone.enable_ban && matches(&ClientIdentity { client_id, username, peer: *peer })
             };
             let waiting = self.clients.get_mut(slot).and_then(Client::waiting_mut);

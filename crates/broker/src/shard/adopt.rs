@@ -12,7 +12,7 @@ use super::Shard;
 use crate::client::{Adopting, Client, State};
 use crate::effects::{Cause, Effects};
 use crate::mailbox::QueuedMessage;
-use crate::newcomer::{Newcomer, WaitingNewcomer};
+use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::Mode;
 use crate::replicated::outbox::Then;
 use crate::replicated::request::{Adopted, Checked, Request, Subscription};
@@ -81,10 +81,10 @@ impl Shard {
         self.clients[slot].subscriptions().iter().map(|own| self.subscription_for_log(slot, *own)).collect()
     }
 
-    pub(super) fn wait_for_adoption(&mut self, slot: u32, newcomer: Newcomer, fx: &mut impl Effects) {
-        fx.pause(newcomer.conn);
-        self.clients.bind(newcomer.conn, slot);
-        let waiting = WaitingNewcomer { newcomer, since: fx.stamp() };
+    pub(super) fn wait_for_adoption(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+        fx.pause(pending.conn);
+        self.clients.bind(pending.conn, slot);
+        let waiting = WaitingConn { pending, since: fx.stamp() };
         let last = self.clients[slot].waiting_mut().and_then(|last| last.replace(waiting));
         self.refuse_replaced(last, fx);
     }

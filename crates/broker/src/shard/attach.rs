@@ -14,7 +14,7 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
-use crate::newcomer::{Newcomer, WaitingNewcomer};
+use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Then, Unopened};
 use crate::replicated::request::{Address, Attach, Body, Change, Facts, Probe, Request, Rules, Terms, Will};
@@ -73,23 +73,22 @@ impl Shard {
 
     /// False for a clean session that has no replicated one to end.
     #[inline]
-    pub(super) fn needs_log(&self, newcomer: &Newcomer, fx: &impl Effects) -> bool {
-        newcomer.expiry_secs() > 0
+    pub(super) fn needs_log(&self, pending: &PendingConn, fx: &impl Effects) -> bool {
+        pending.expiry_secs() > 0
             || fx.pressure() >= Pressure::Admission
-            || self.outbox.may_know(&newcomer.info.client_id)
+            || self.outbox.may_know(&pending.info.client_id)
     }
 
     /// Lets a connection wait for the log. Its client is in the directory, without a session.
-    pub(super) fn ask_log(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
-        fx.pause(newcomer.conn);
-        self.clients.bind(newcomer.conn, slot);
+    pub(super) fn ask_log(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
+        fx.pause(pending.conn);
+        self.clients.bind(pending.conn, slot);
         let client = &mut self.clients[slot];
-        (*client.info, client.zone) = (newcomer.info(fx.epoch()), Arc::clone(&newcomer.info.zone));
-        (client.names, client.expiry) = (newcomer.names().map(Box::new), newcomer.expiry_secs());
-        client.will = newcomer.will(client.mount(), fx.epoch()).map(Box::new);
+        (*client.info, client.zone) = (pending.info(fx.epoch()), Arc::clone(&pending.info.zone));
+        (client.names, client.expiry) = (pending.names().map(Box::new), pending.expiry_secs());
+        client.will = pending.will(client.mount(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { Probe::Queue } else { Probe::Session };
-        let (window, waiting) =
-            (newcomer.inflight_max(), Some(WaitingNewcomer { newcomer, since: client.stamp }));
+        let (window, waiting) = (pending.inflight_max(), Some(WaitingConn { pending, since: client.stamp }));
         client.state =
             State::Attaching(Box::new(Attaching { waiting, serial: 0, since: now, window, probe }));
         if probe == Probe::Session
@@ -174,7 +173,7 @@ impl Shard {
         }
         let waiting =
             attaching.as_mut().and_then(|a| a.waiting.take_if(|_| !matches!(answer, Answer::AskAgain)));
-        let Some(WaitingNewcomer { newcomer, .. }) = waiting else {
+        let Some(WaitingConn { pending, .. }) = waiting else {
             if attaching.is_some() {
                 self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
             }
@@ -184,16 +183,16 @@ impl Shard {
             }
             return;
         };
-        fx.resume(newcomer.conn);
+        fx.resume(pending.conn);
         let is_present = match answer {
-            Answer::Attached(attached) => self.open_attached(slot, serial, &newcomer, *attached, now, fx),
+            Answer::Attached(attached) => self.open_attached(slot, serial, &pending, *attached, now, fx),
             Answer::NoSession | Answer::AskAgain => {
-                self.open(slot, &newcomer, None, now, fx);
+                self.open(slot, &pending, None, now, fx);
                 false
             }
         };
         *if is_present { &mut self.stats.session_resumed } else { &mut self.stats.session_created } += 1;
-        self.welcome(slot, &newcomer, is_present, now, fx);
+        self.welcome(slot, &pending, is_present, now, fx);
     }
 
     /// Returns whether the session existed before.
@@ -201,7 +200,7 @@ impl Shard {
         &mut self,
         slot: u32,
         serial: u64,
-        newcomer: &Newcomer,
+        pending: &PendingConn,
         attached: Attached,
         now: Now,
         fx: &mut impl Effects,
@@ -219,7 +218,7 @@ impl Shard {
             ..
         } = attached;
         let inflight = Inflight::from_parts(Default::default(), awaiting_rel);
-        self.open(slot, newcomer, Some(inflight), now, fx);
+        self.open(slot, pending, Some(inflight), now, fx);
         let attachment = Attachment {
             handle,
             serial,
@@ -239,7 +238,7 @@ impl Shard {
         {
             // After the loss of a node the whole window counts as sent, although only its beginning can have been.
             feed.tried_until =
-                window.get(usize::from(newcomer.inflight_max())).map_or(sent, |item| item.position);
+                window.get(usize::from(pending.inflight_max())).map_or(sent, |item| item.position);
             feed.has_pubrels = window.iter().any(|item| item.stored.is_none());
             (feed.repeats_until, feed.late_until) = (sent, late_until);
             feed.unread = window.into_iter().map(Into::into).collect();
@@ -265,7 +264,7 @@ impl Shard {
         );
         if is_announced {
             // Messages of QoS 0 that are published after the CONNACK need the routes.
-            fx.hold_until_routed(newcomer.conn);
+            fx.hold_until_routed(pending.conn);
         }
         is_present
     }

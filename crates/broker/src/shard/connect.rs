@@ -10,7 +10,7 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Client, ConnId, Info, State};
 use crate::effects::{Cause, Effects, Event, Pressure, Profile};
-use crate::newcomer::{ConnInfo, Newcomer, WaitingNewcomer, acceptable};
+use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, acceptable};
 use crate::timers;
 
 impl Shard {
@@ -30,12 +30,12 @@ impl Shard {
         if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
             return self.refuse(conn, connect.into(), &info, Reason::ServerBusy, fx);
         }
-        let newcomer = Newcomer::new(conn, connect, info);
-        match self.clients.find(&newcomer.info.client_id) {
-            Some(slot) => self.connect_known(slot, newcomer, now, fx),
+        let pending = PendingConn::new(conn, connect, info);
+        match self.clients.find(&pending.info.client_id) {
+            Some(slot) => self.connect_known(slot, pending, now, fx),
             None => {
                 let since = fx.stamp();
-                self.connect_unknown(newcomer, since, now, fx);
+                self.connect_unknown(pending, since, now, fx);
             }
         }
     }
@@ -61,21 +61,21 @@ impl Shard {
     }
 
     /// The client id is known here: an older connection ends, and its session goes on or ends.
-    pub(super) fn connect_known(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
+    pub(super) fn connect_known(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         match self.clients[slot].state {
-            State::Fetching(_) => return self.wait_for_fetched(slot, newcomer, now, fx),
-            State::Leaving(_) => return self.wait_for_leaving(slot, newcomer, fx),
-            State::Adopting(_) => return self.wait_for_adoption(slot, newcomer, fx),
+            State::Fetching(_) => return self.wait_for_fetched(slot, pending, now, fx),
+            State::Leaving(_) => return self.wait_for_leaving(slot, pending, fx),
+            State::Adopting(_) => return self.wait_for_adoption(slot, pending, fx),
             State::Connected { .. } | State::Attaching(_) => {
-                let cause = if newcomer.clean_start { Cause::Discarded } else { Cause::TakenOver };
+                let cause = if pending.clean_start { Cause::Discarded } else { Cause::TakenOver };
                 self.displace(slot, cause, now, fx);
             }
             State::Disconnected(_) => {}
         }
         // A session that does not outlive its connection has ended.
-        let Some(slot) = self.clients.find(&newcomer.info.client_id) else {
+        let Some(slot) = self.clients.find(&pending.info.client_id) else {
             let since = fx.stamp();
-            return self.connect_unknown(newcomer, since, now, fx);
+            return self.connect_unknown(pending, since, now, fx);
         };
         let client = &mut self.clients[slot];
         let newer = self.registry.owner(&client.id).filter(|(_, claimed)| *claimed > client.stamp);
@@ -84,15 +84,15 @@ impl Shard {
             client.arriving.as_mut()?.next.take_if(|next| next.from == destination)
         });
         if newer.is_some() && request.is_none() {
-            return self.replace_outdated(slot, newcomer, now, fx);
+            return self.replace_outdated(slot, pending, now, fx);
         }
         let id = Arc::clone(&client.id);
-        if newcomer.clean_start {
+        if pending.clean_start {
             self.discard_session(slot, now, fx);
             let since = fx.stamp();
-            self.connect_unknown(newcomer, since, now, fx);
+            self.connect_unknown(pending, since, now, fx);
         } else {
-            self.resume_session(slot, newcomer, now, fx);
+            self.resume_session(slot, pending, now, fx);
         }
         if let Some(request) = request {
             self.decline(id, request, now, fx);
@@ -100,13 +100,13 @@ impl Shard {
     }
 
     /// The client has been on another node since: its session is there, and the one here was left behind by a network split.
-    fn replace_outdated(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
+    fn replace_outdated(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let id = Arc::clone(&client.id);
-        let messages = if newcomer.clean_start { Vec::new() } else { client.plain_messages() };
+        let messages = if pending.clean_start { Vec::new() } else { client.plain_messages() };
         self.discard_session(slot, now, fx);
         let since = fx.stamp();
-        self.connect_unknown(newcomer, since, now, fx);
+        self.connect_unknown(pending, since, now, fx);
         if let Some(slot) = self.clients.find(&id) {
             self.dedup.keep_in_doubt(slot, messages);
         }
@@ -115,30 +115,30 @@ impl Shard {
     /// Begins a new session.
     pub(super) fn begin_session(
         &mut self,
-        newcomer: Newcomer,
+        pending: PendingConn,
         stamp: Stamp,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        if self.has_log() && self.needs_log(&newcomer, fx) {
+        if self.has_log() && self.needs_log(&pending, fx) {
             let slot = self.clients.add(Client::new(
-                &newcomer,
+                &pending,
                 stamp,
                 State::Disconnected(Box::default()),
                 fx.epoch(),
             ));
-            return self.ask_log(slot, newcomer, now, fx);
+            return self.ask_log(slot, pending, now, fx);
         }
-        let conn = newcomer.conn;
-        let state = State::Connected { conn, session: newcomer.open_session(Inflight::default(), now) };
-        let slot = self.clients.add(Client::new(&newcomer, stamp, state, fx.epoch()));
+        let conn = pending.conn;
+        let state = State::Connected { conn, session: pending.open_session(Inflight::default(), now) };
+        let slot = self.clients.add(Client::new(&pending, stamp, state, fx.epoch()));
         self.clients.bind(conn, slot);
         self.stats.session_created += 1;
-        self.welcome(slot, &newcomer, false, now, fx);
+        self.welcome(slot, &pending, false, now, fx);
     }
 
     /// Resumes a session that this node has kept.
-    fn resume_session(&mut self, slot: u32, newcomer: Newcomer, now: Now, fx: &mut impl Effects) {
+    fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         self.renew_claim(slot, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {
@@ -146,9 +146,9 @@ impl Shard {
             _ => Inflight::default(),
         };
         // The will is not published: the client is back before its delay has passed. [MQTT-3.1.3-9]
-        self.open(slot, &newcomer, Some(inflight), now, fx);
+        self.open(slot, &pending, Some(inflight), now, fx);
         self.stats.session_resumed += 1;
-        self.welcome(slot, &newcomer, true, now, fx);
+        self.welcome(slot, &pending, true, now, fx);
     }
 
     /// Claims the client id again, for a new connection: later than the claims of all other nodes.
@@ -164,41 +164,41 @@ impl Shard {
     pub(super) fn open(
         &mut self,
         slot: u32,
-        newcomer: &Newcomer,
+        pending: &PendingConn,
         inflight: Option<Inflight>,
         now: Now,
         fx: &mut impl Effects,
     ) {
         let client = &mut self.clients[slot];
-        let new = newcomer.info(fx.epoch());
+        let new = pending.info(fx.epoch());
         let session = if inflight.is_some() { &*client.info } else { &new };
         let (created_at, discards_older) = (session.created_at, session.discards_older);
         *client.info = Info { created_at, discards_older, ..new };
-        let session = newcomer.open_session(inflight.unwrap_or_default(), now);
-        client.state = State::Connected { conn: newcomer.conn, session };
-        client.zone = Arc::clone(&newcomer.info.zone);
-        self.clients.bind(newcomer.conn, slot);
+        let session = pending.open_session(inflight.unwrap_or_default(), now);
+        client.state = State::Connected { conn: pending.conn, session };
+        client.zone = Arc::clone(&pending.info.zone);
+        self.clients.bind(pending.conn, slot);
     }
 
     /// Sends the CONNACK and all messages that wait for the client.
     pub(super) fn welcome(
         &mut self,
         slot: u32,
-        newcomer: &Newcomer,
+        pending: &PendingConn,
         is_present: bool,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let (conn, epoch) = (newcomer.conn, fx.epoch());
+        let (conn, epoch) = (pending.conn, fx.epoch());
         let serial = self.clients.next_serial();
         let client = &mut self.clients[slot];
         let last_serial = std::mem::replace(&mut client.serial, serial);
         // User name and address may have changed since the last connection.
-        client.names = newcomer.names().map(Box::new);
+        client.names = pending.names().map(Box::new);
         client.rights = Default::default();
         client.acl_cache = None;
-        client.will = newcomer.will(client.mount(), epoch).map(Box::new);
-        self.set_expiry(slot, newcomer.expiry_secs(), fx);
+        client.will = pending.will(client.mount(), epoch).map(Box::new);
+        self.set_expiry(slot, pending.expiry_secs(), fx);
         if is_present && last_serial == 0 {
             // The session came from another node, whose rules have allowed its subscriptions.
             self.recheck_client(slot, now, fx);
@@ -207,7 +207,7 @@ impl Shard {
         let mount = client.names.as_ref().and_then(|names| names.mount.as_deref()).unwrap_or_default();
         let State::Connected { session, .. } = &mut client.state else { return };
         session.set_mountpoint(mount);
-        newcomer.connack(session, is_present, client.expiry, fx.out(conn));
+        pending.connack(session, is_present, client.expiry, fx.out(conn));
         session.resend(epoch, fx.out(conn));
         self.subscriptions.set_connected(slot, &client.groups(), true, fx);
         if self.registry.is_cut() {
@@ -223,7 +223,7 @@ impl Shard {
         }
         self.clients.connected += 1;
         self.note_will(slot);
-        self.count_accepted(newcomer);
+        self.count_accepted(pending);
         fx.event(Event::Connected { client: Profile(&self.clients[slot]) });
         self.pump(slot, fx);
         self.clients[slot].armed = timers::NEVER;
@@ -233,10 +233,10 @@ impl Shard {
     }
 
     /// Refuses a connection that has waited for its session.
-    pub(super) fn refuse_waiting(&mut self, waiting: WaitingNewcomer, reason: Reason, fx: &mut impl Effects) {
-        let newcomer = waiting.newcomer;
-        self.clients.unbind(newcomer.conn);
-        self.refuse(newcomer.conn, newcomer.capabilities(), &newcomer.info, reason, fx);
+    pub(super) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
+        let pending = waiting.pending;
+        self.clients.unbind(pending.conn);
+        self.refuse(pending.conn, pending.capabilities(), &pending.info, reason, fx);
     }
 
     fn refuse(
@@ -266,10 +266,10 @@ impl Shard {
         self.stats.packets_connack_error += 1;
     }
 
-    fn count_accepted(&mut self, newcomer: &Newcomer) {
+    fn count_accepted(&mut self, pending: &PendingConn) {
         self.stats.client_connected += 1;
         self.stats.client_connack += 1;
-        self.stats.client_auth_anonymous += u64::from(newcomer.username().is_none());
+        self.stats.client_auth_anonymous += u64::from(pending.username().is_none());
         self.stats.client_auth_success += 1;
         self.stats.packets_connack_sent += 1;
         self.stats.packets_sent += 1;

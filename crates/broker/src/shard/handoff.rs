@@ -33,8 +33,8 @@ use crate::client::{Arriving, ArrivingStep, Client, Fetching, Leaving, LeavingSt
 use crate::effects::{Cause, Effects, Extent};
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
-use crate::newcomer::{Newcomer, WaitingNewcomer};
 use crate::pending::Pending;
+use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::registry::Absence;
 use crate::routes::Destination;
 
@@ -53,19 +53,19 @@ impl Shard {
     /// connection's arrival.
     pub(super) fn connect_unknown(
         &mut self,
-        newcomer: Newcomer,
+        pending: PendingConn,
         since: Stamp,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let id = &newcomer.info.client_id;
+        let id = &pending.info.client_id;
         let owner = if self.settings.registry { self.registry.owner(id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
         let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
         self.claim(&id.as_str().into(), Some(stamp), fx);
         match owner {
-            Some((peer, _)) => self.ask_for_session(peer, newcomer, stamp, now, fx),
-            None => self.begin_session(newcomer, stamp, now, fx),
+            Some((peer, _)) => self.ask_for_session(peer, pending, stamp, now, fx),
+            None => self.begin_session(pending, stamp, now, fx),
         }
     }
 
@@ -73,25 +73,25 @@ impl Shard {
     fn ask_for_session(
         &mut self,
         from: Destination,
-        newcomer: Newcomer,
+        pending: PendingConn,
         stamp: Stamp,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let conn = newcomer.conn;
+        let conn = pending.conn;
         fx.pause(conn);
         let fetching = Fetching {
             from,
             request: self.rng.next(),
             stamp,
-            discard: newcomer.clean_start,
+            discard: pending.clean_start,
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
         };
-        let mut client = Client::new(&newcomer, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
+        let mut client = Client::new(&pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
         if let State::Fetching(fetching) = &mut client.state {
-            fetching.waiting = Some(WaitingNewcomer { newcomer, since: stamp });
+            fetching.waiting = Some(WaitingConn { pending, since: stamp });
             fetching.ask(&client.id, fx);
         }
         let slot = self.clients.add(client);
@@ -103,15 +103,15 @@ impl Shard {
     pub(super) fn wait_for_fetched(
         &mut self,
         slot: u32,
-        newcomer: Newcomer,
+        pending: PendingConn,
         now: Now,
         fx: &mut impl Effects,
     ) {
         // The client may have been on a third node in between. This connection is newer than that one too.
         self.renew_claim(slot, fx);
-        let (conn, client) = (newcomer.conn, &mut self.clients[slot]);
+        let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let State::Fetching(fetching) = &mut client.state else { return };
-        let last = fetching.waiting.replace(WaitingNewcomer { newcomer, since: client.stamp });
+        let last = fetching.waiting.replace(WaitingConn { pending, since: client.stamp });
         let (id, outdated) = (Arc::clone(&client.id), fetching.next.take());
         fx.pause(conn);
         self.clients.bind(conn, slot);
@@ -137,7 +137,7 @@ impl Shard {
     }
 
     /// Refuses a connection that has waited and that a newer one has replaced.
-    pub(super) fn refuse_replaced(&mut self, waiting: Option<WaitingNewcomer>, fx: &mut impl Effects) {
+    pub(super) fn refuse_replaced(&mut self, waiting: Option<WaitingConn>, fx: &mut impl Effects) {
         if let Some(waiting) = waiting {
             // A CONNACK has no code for a session that was taken over.
             self.refuse_waiting(waiting, Reason::Unspecified, fx);
@@ -309,12 +309,12 @@ impl Shard {
     }
 
     /// The client connects here again while its session is leaving: the connection waits until the session has left.
-    pub(super) fn wait_for_leaving(&mut self, slot: u32, newcomer: Newcomer, fx: &mut impl Effects) {
-        let (conn, client) = (newcomer.conn, &mut self.clients[slot]);
+    pub(super) fn wait_for_leaving(&mut self, slot: u32, pending: PendingConn, fx: &mut impl Effects) {
+        let (conn, client) = (pending.conn, &mut self.clients[slot]);
         let State::Leaving(leaving) = &mut client.state else { return };
         let claimed = self.registry.owner(&client.id).map(|(_, stamp)| stamp).unwrap_or_default();
         let since = fx.stamp().after(claimed.max(leaving.stamp));
-        let last = leaving.next.replace(WaitingNewcomer { newcomer, since });
+        let last = leaving.next.replace(WaitingConn { pending, since });
         fx.pause(conn);
         self.clients.bind(conn, slot);
         self.refuse_replaced(last, fx);
@@ -340,11 +340,11 @@ impl Shard {
     }
 
     /// Connects a client that has waited for its session to leave, which has stayed.
-    fn connect_returned(&mut self, slot: u32, waiting: WaitingNewcomer, now: Now, fx: &mut impl Effects) {
-        let conn = waiting.newcomer.conn;
+    fn connect_returned(&mut self, slot: u32, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+        let conn = waiting.pending.conn;
         self.clients.unbind(conn);
         fx.resume(conn);
-        self.connect_known(slot, waiting.newcomer, now, fx);
+        self.connect_known(slot, waiting.pending, now, fx);
     }
 }
 
@@ -375,7 +375,7 @@ impl Shard {
             && let Some(waiting) = &fetching.waiting
             && let Some((owner, _)) = self.registry.owner(&client.id)
         {
-            (fetching.discard, fetching.stamp) = (waiting.newcomer.clean_start, client.stamp);
+            (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
             (fetching.from, fetching.request) = (owner, self.rng.next());
             return fetching.ask(&client.id, fx);
         }
@@ -386,7 +386,7 @@ impl Shard {
             self.stats.frames_bad += u64::from(session.is_none());
             session
         });
-        let discards = waiting.as_ref().is_some_and(|waiting| waiting.newcomer.clean_start);
+        let discards = waiting.as_ref().is_some_and(|waiting| waiting.pending.clean_start);
         match (session, waiting) {
             (Some(_), Some(waiting)) if discards => {
                 // A newer connection with a clean start has come meanwhile. The session ends on the old node, which publishes its
@@ -426,7 +426,7 @@ impl Shard {
         from: Destination,
         request: u64,
         session: MovingSession,
-        waiting: Option<WaitingNewcomer>,
+        waiting: Option<WaitingConn>,
         now: Now,
         fx: &mut impl Effects,
     ) {
@@ -452,12 +452,12 @@ impl Shard {
     fn let_in(
         &mut self,
         slot: u32,
-        waiting: WaitingNewcomer,
+        waiting: WaitingConn,
         inflight: Option<Inflight>,
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let newcomer = waiting.newcomer;
+        let pending = waiting.pending;
         let is_present = inflight.is_some();
         if !is_present {
             // The last session has ended, and with it the messages of an older one.
@@ -470,16 +470,16 @@ impl Shard {
             self.renew_claim(slot, fx);
         }
         if !is_present && self.has_log() {
-            return self.ask_log(slot, newcomer, now, fx);
+            return self.ask_log(slot, pending, now, fx);
         }
-        fx.resume(newcomer.conn);
-        self.open(slot, &newcomer, inflight, now, fx);
+        fx.resume(pending.conn);
+        self.open(slot, &pending, inflight, now, fx);
         if is_present {
             self.stats.session_takeovered += 1;
         } else {
             self.stats.session_created += 1;
         }
-        self.welcome(slot, &newcomer, is_present, now, fx);
+        self.welcome(slot, &pending, is_present, now, fx);
     }
 
     /// Step 5, settle: all nodes know the new routes.
@@ -542,15 +542,15 @@ impl Shard {
     }
 
     /// Connects a client that has waited for its session to leave: it begins with step 1.
-    pub(super) fn connect_again(&mut self, waiting: WaitingNewcomer, now: Now, fx: &mut impl Effects) {
-        let WaitingNewcomer { newcomer, since } = &waiting;
-        if self.registry.owner(&newcomer.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
+    pub(super) fn connect_again(&mut self, waiting: WaitingConn, now: Now, fx: &mut impl Effects) {
+        let WaitingConn { pending, since } = &waiting;
+        if self.registry.owner(&pending.info.client_id).is_some_and(|(_, claimed)| claimed > *since) {
             return self.refuse_replaced(Some(waiting), fx);
         }
-        self.clients.unbind(newcomer.conn);
-        fx.resume(newcomer.conn);
+        self.clients.unbind(pending.conn);
+        fx.resume(pending.conn);
         // The time of its arrival counts: the client may have connected to another node since, which is not known here yet.
-        self.connect_unknown(waiting.newcomer, waiting.since, now, fx);
+        self.connect_unknown(waiting.pending, waiting.since, now, fx);
     }
 }
 

@@ -15,7 +15,7 @@
 //!    [`Worker::start_login_check`].
 //! 7. Login: [`Worker::log_in`].
 //!
-//! `newcomers.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a
+//! `pending_conns.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a
 //! shard, which adopts it.
 
 mod accept;
@@ -24,8 +24,8 @@ mod commands;
 mod connect;
 mod input;
 mod moving;
-mod newcomers;
 mod output;
+mod pending_conns;
 mod replicating;
 mod rights;
 mod storing;
@@ -63,7 +63,7 @@ use crate::replica::Host;
 use auth::{Ban, Kind};
 use net::listen::ListenSocket;
 use net::socket::Socket;
-use newcomers::Newcomers;
+use pending_conns::PendingConns;
 use platform::inbox::{Inbox, Sender};
 use replicating::REPLICA_ROUTES;
 use rights::AskedClient;
@@ -100,7 +100,7 @@ pub struct Worker {
     read_buffer: Vec<u8>,
     /// Buffer for the frames of peers. Empty between turns.
     received_frames: ReceivedFrames,
-    newcomers: Newcomers,
+    pending_conns: PendingConns,
     /// The inbox has been emptied since the CONNECT was read that is being handled.
     inbox_is_drained: bool,
     coalescing: Coalescing,
@@ -180,7 +180,7 @@ impl Worker {
             shared,
             read_buffer: vec![0; READ_BYTES],
             received_frames: ReceivedFrames::default(),
-            newcomers: Newcomers::default(),
+            pending_conns: PendingConns::default(),
             inbox_is_drained: false,
             coalescing: Coalescing::default(),
             ring,
@@ -230,7 +230,7 @@ impl Worker {
     /// Returns the time until something is due; `None` if nothing is.
     fn poll_timeout(&self) -> Option<Duration> {
         if !self.read_queue.is_empty()
-            || !self.newcomers.readable.is_empty()
+            || !self.pending_conns.readable.is_empty()
             || self.effects.siblings_are_behind
         {
             return Some(RETRY);
@@ -270,7 +270,7 @@ impl Worker {
         if self.effects.may_read() {
             more |= self.read_queued(now);
         }
-        self.serve_newcomers(now);
+        self.serve_pending_conns(now);
         if self.effects.lanes.has_orphans() {
             self.regroup_orphans();
         }
@@ -290,7 +290,7 @@ impl Worker {
         self.effects.interest = None;
         more || !self.large_outputs.is_empty()
             || !self.effects.unstored.is_empty()
-            || self.has_newcomers()
+            || self.has_pending_conns()
             || (!self.read_queue.is_empty() && self.effects.may_read())
     }
 
@@ -407,7 +407,7 @@ impl Worker {
                 token if token >= LANES => {
                     self.effects.lanes.ready(token, event.is_readable(), event.is_writable());
                 }
-                token if token >= LISTENERS => self.newcomers.add_listener(token - LISTENERS),
+                token if token >= LISTENERS => self.pending_conns.add_listener(token - LISTENERS),
                 token => {
                     let Some(conn) = self.conns.get_mut(token) else { continue };
                     if event.is_writable() && conn.write_blocked {
@@ -521,7 +521,7 @@ impl Worker {
             self.drop_connection(at, "send_timeout", now);
         }
         for (at, _) in self.listeners.iter().filter(|(_, listener)| listener.paused) {
-            self.newcomers.add_listener(at);
+            self.pending_conns.add_listener(at);
         }
     }
 

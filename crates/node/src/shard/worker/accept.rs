@@ -84,7 +84,7 @@ impl Worker {
         });
         self.has_deadlines = true;
         self.effects.open(ConnId(at));
-        self.newcomers.readable.push_back(at);
+        self.pending_conns.readable.push_back(at);
         at
     }
 

@@ -17,7 +17,7 @@ impl Worker {
         let Phase::Pending(pending) = &mut conn.phase else { return None };
         if !self.inbox_is_drained && connect_packet::is_complete(bytes, &conn.listener) {
             // `handle_connect` calls this again.
-            self.newcomers.connects.push_back(at);
+            self.pending_conns.connects.push_back(at);
             pending.connect_is_complete = true;
             return None;
         }
@@ -159,7 +159,7 @@ impl Worker {
         {
             pending.check = LoginCheck::Done(answer);
             pending.connect_is_complete = true;
-            self.newcomers.connects.push_back(at);
+            self.pending_conns.connects.push_back(at);
             if conn.input_deferred && !std::mem::replace(&mut conn.in_read_queue, true) {
                 self.read_queue.push(at);
             }

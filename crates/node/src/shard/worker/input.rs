@@ -79,7 +79,7 @@ impl Worker {
             } else if self.conns.get(first as usize).is_some_and(Conn::is_open) {
                 self.read(first, now);
             } else {
-                self.newcomers.readable.push_back(first);
+                self.pending_conns.readable.push_back(first);
             }
             rest = &rest[batch.max(1)..];
         }

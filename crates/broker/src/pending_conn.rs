@@ -38,7 +38,7 @@ pub struct ConnInfo {
 }
 
 /// A connection with a valid CONNECT, and everything that its shard needs of the packet.
-pub(crate) struct Newcomer {
+pub(crate) struct PendingConn {
     pub(crate) conn: ConnId,
     pub(crate) info: ConnInfo,
     pub(crate) clean_start: bool,
@@ -66,9 +66,9 @@ struct NewWill {
     properties: Vec<u8>,
 }
 
-/// A newcomer that waits for its session.
-pub(crate) struct WaitingNewcomer {
-    pub(crate) newcomer: Newcomer,
+/// A pending connection that waits for its session.
+pub(crate) struct WaitingConn {
+    pub(crate) pending: PendingConn,
     /// The time of its arrival: a node that has claimed the client id since has the newer connection.
     pub(crate) since: Stamp,
 }
@@ -98,9 +98,9 @@ pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> 
     parts.collect::<Vec<_>>().join(client_id)
 }
 
-impl Newcomer {
-    pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> Newcomer {
-        Newcomer {
+impl PendingConn {
+    pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
+        PendingConn {
             conn,
             info,
             clean_start: connect.clean_start,

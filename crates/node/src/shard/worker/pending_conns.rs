@@ -1,5 +1,5 @@
 //! The share of a shard's time for connections that have not logged in, or are closing. A fleet that comes back at once must not
-//! delay the messages of those who are here: while there are such messages, newcomers get one step in a turn of their own, or
+//! delay the messages of those who are here: while there are such messages, pending connections get one step in a turn of their own, or
 //! half the time that the others have just had.
 
 use std::time::Instant;
@@ -8,7 +8,7 @@ use super::*;
 
 /// Milliseconds after a message in which the next one is expected.
 const IN_USE_MS: u64 = 1_000;
-/// Time for newcomers in one turn of a shard without messages, and at most in any turn.
+/// Time for pending connections in one turn of a shard without messages, and at most in any turn.
 const UNUSED_SHARE: Duration = Duration::from_millis(1);
 const SHARE_MAX: Duration = Duration::from_millis(20);
 /// CONNACKs among so many first outputs of a turn leave at once, as they delay nobody.
@@ -16,7 +16,7 @@ const OUTPUTS_FEW: usize = 2;
 
 /// The work that waits, each kind in the order of arrival.
 #[derive(Default)]
-pub(super) struct Newcomers {
+pub(super) struct PendingConns {
     /// Listeners that may have clients in their backlog.
     pub listeners: VecDeque<usize>,
     /// Connections that may have input.
@@ -32,7 +32,7 @@ pub(super) struct Newcomers {
     in_use_until: Now,
 }
 
-impl Newcomers {
+impl PendingConns {
     pub fn add_listener(&mut self, listener: usize) {
         if !self.listeners.contains(&listener) {
             self.listeners.push_back(listener);
@@ -57,8 +57,8 @@ impl Newcomers {
 }
 
 impl Worker {
-    pub(super) fn has_newcomers(&self) -> bool {
-        let Newcomers { listeners, readable, connects, answered, .. } = &self.newcomers;
+    pub(super) fn has_pending_conns(&self) -> bool {
+        let PendingConns { listeners, readable, connects, answered, .. } = &self.pending_conns;
         !listeners.is_empty()
             || !connects.is_empty()
             || !answered.is_empty()
@@ -70,28 +70,28 @@ impl Worker {
     /// this turn are written as steps.
     pub(super) fn defer_connacks(&mut self, earlier: usize, now: Now) {
         let (ShardEffects { dirty, outs, .. }, first) = (&mut self.effects, earlier.max(OUTPUTS_FEW));
-        if first < dirty.len() && now < self.newcomers.in_use_until {
+        if first < dirty.len() && now < self.pending_conns.in_use_until {
             let is_connack = |at: &mut u32| {
                 let bytes = outs[*at as usize].out.single_piece();
                 bytes.is_some_and(|bytes| bytes.first() == Some(&(kind::CONNACK << 4)))
             };
-            self.newcomers.answered.extend(dirty.extract_if(first.., is_connack));
+            self.pending_conns.answered.extend(dirty.extract_if(first.., is_connack));
         }
     }
 
-    pub(super) fn serve_newcomers(&mut self, now: Now) {
-        if !self.has_newcomers() {
-            self.newcomers.waiting_since = None;
+    pub(super) fn serve_pending_conns(&mut self, now: Now) {
+        if !self.has_pending_conns() {
+            self.pending_conns.waiting_since = None;
             return;
         }
         let (stats, turn) = (self.shard.stats(), self.effects.latency.turn_began());
         let (messages, has_output) =
             (stats.messages_received + stats.messages_sent, !self.effects.dirty.is_empty());
-        let Some(share) = self.newcomers.share(messages, has_output, turn, now) else { return };
+        let Some(share) = self.pending_conns.share(messages, has_output, turn, now) else { return };
         let began = Instant::now();
         loop {
-            self.step_newcomers(now);
-            if !self.has_newcomers() || began.elapsed() >= share {
+            self.step_pending_conns(now);
+            if !self.has_pending_conns() || began.elapsed() >= share {
                 return;
             }
         }
@@ -99,8 +99,8 @@ impl Worker {
 
     /// Writes one CONNACK, or opens one replicated session. If none waits, accepts one connection and reads two, as most need a
     /// second read.
-    fn step_newcomers(&mut self, now: Now) {
-        if let Some(at) = self.newcomers.answered.pop_front() {
+    fn step_pending_conns(&mut self, now: Now) {
+        if let Some(at) = self.pending_conns.answered.pop_front() {
             self.effects.output(ConnId(at)).dirty = false;
             return self.flush_conn(at, now);
         }
@@ -108,13 +108,13 @@ impl Worker {
         if self.shard.open_next(now, &mut self.effects) {
             return self.defer_connacks(earlier, now);
         }
-        if let Some(listener) = self.newcomers.listeners.pop_front()
+        if let Some(listener) = self.pending_conns.listeners.pop_front()
             && self.accept(listener, now)
         {
-            self.newcomers.listeners.push_back(listener);
+            self.pending_conns.listeners.push_back(listener);
         }
         for _ in 0..2 {
-            if let Some(at) = self.newcomers.readable.pop_front_if(|_| self.effects.may_read()) {
+            if let Some(at) = self.pending_conns.readable.pop_front_if(|_| self.effects.may_read()) {
                 self.read(at, now);
                 // A complete CONNECT may send the connection to another shard.
                 let pending = self.conns.get_mut(at as usize).and_then(Conn::pending);
@@ -122,7 +122,7 @@ impl Worker {
                     self.watch(at, now);
                 }
             }
-            if let Some(at) = self.newcomers.connects.pop_front() {
+            if let Some(at) = self.pending_conns.connects.pop_front() {
                 self.handle_connect(at, now);
             }
         }
@@ -149,13 +149,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn newcomers_wait_one_turn_for_messages_and_then_get_a_share_of_its_time() {
-        let (mut newcomers, start) = (Newcomers::default(), Instant::now());
+    fn pending_conns_wait_one_turn_for_messages_and_then_get_a_share_of_its_time() {
+        let (mut pending_conns, start) = (PendingConns::default(), Instant::now());
         let at = |millis| start + Duration::from_millis(millis);
-        assert_eq!(newcomers.share(0, true, at(0), Now(1)), Some(UNUSED_SHARE));
-        assert_eq!(newcomers.share(5, false, at(1), Now(2)), Some(Duration::ZERO));
-        assert_eq!(newcomers.share(6, true, at(2), Now(3)), None);
-        assert_eq!(newcomers.share(7, true, at(10), Now(11)), Some(Duration::from_millis(4)));
-        assert_eq!(newcomers.share(7, true, at(2_000), Now(2_001)), Some(UNUSED_SHARE));
+        assert_eq!(pending_conns.share(0, true, at(0), Now(1)), Some(UNUSED_SHARE));
+        assert_eq!(pending_conns.share(5, false, at(1), Now(2)), Some(Duration::ZERO));
+        assert_eq!(pending_conns.share(6, true, at(2), Now(3)), None);
+        assert_eq!(pending_conns.share(7, true, at(10), Now(11)), Some(Duration::from_millis(4)));
+        assert_eq!(pending_conns.share(7, true, at(2_000), Now(2_001)), Some(UNUSED_SHARE));
     }
 }
