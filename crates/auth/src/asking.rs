@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Answer as RightAnswer, Grant, Operation, Subject, Verdict};
+use broker::access::{Answer as AclAnswer, Grant, Operation, Subject, Verdict};
 use config::Zone;
 use platform::background::{self, in_steps};
 use platform::inbox::Sender;
@@ -11,10 +11,10 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::back_end::{BackEnd, ClientProfile, Fault};
 use crate::explain::{self, Source, Trail};
-use crate::gate::{BackEndFigures, Gate};
+use crate::gate::{BackEndMetrics, Gate};
 use crate::gathering::{self, Login, Step};
 use crate::method::{Check, LoginRequest, Method};
-use crate::shipped_rights::{Trial, UnansweredRights};
+use crate::shipped_rights::{Trial, UnansweredAcl};
 use crate::{AccessControl, RightSource};
 
 /// Tokio wakes its own thread by a system call for each timer that is the nearest one. This timer keeps the time limits of questions
@@ -78,17 +78,17 @@ impl OpenBackEnd {
         }
     }
 
-    fn unanswered(&self) -> Option<UnansweredRights> {
+    fn unanswered(&self) -> Option<UnansweredAcl> {
         self.trial.as_ref()?.unanswered()
     }
 
-    fn figures(&self) -> BackEndFigures {
+    fn figures(&self) -> BackEndMetrics {
         let mut all = self.gate.figures();
         if let Some(trial) = self.trial.as_ref().map(|trial| trial.gate.figures()) {
-            all.questions += trial.questions;
+            all.requests += trial.requests;
             all.errors += trial.errors;
             all.microseconds += trial.microseconds;
-            all.under_way += trial.under_way;
+            all.in_flight += trial.in_flight;
         }
         all
     }
@@ -117,13 +117,13 @@ impl Method for OpenBackEnd {
 }
 
 /// Rights of a client that back ends are to be asked about.
-pub struct RightsQuestion {
+pub struct AclRequest {
     pub client: Arc<ClientProfile>,
     pub zone: Arc<Zone>,
     pub wanted: Vec<(Operation, String)>,
 }
 
-impl RightsQuestion {
+impl AclRequest {
     /// Returns the client as rules see it.
     pub(crate) fn subject<'a>(&'a self, grant: Option<&'a Grant>) -> Subject<'a> {
         Subject {
@@ -139,10 +139,10 @@ impl RightsQuestion {
 
 impl AccessControl {
     /// Asks for rights. `done` gets the answers on another thread.
-    pub fn ask_for_rights(
+    pub fn request_acl(
         self: &Arc<Self>,
-        question: RightsQuestion,
-        done: impl FnOnce(Vec<RightAnswer>) + Send + 'static,
+        question: AclRequest,
+        done: impl FnOnce(Vec<AclAnswer>) + Send + 'static,
     ) {
         let Some(asking) = self.asking.get() else { return done(Vec::new()) };
         let access = self.clone();
@@ -153,7 +153,7 @@ impl AccessControl {
                 let (verdict, has_failed) =
                     access.authorize_fully(&question.client, &who, *operation, topic, trail).await;
                 let (operation, topic) = (*operation, topic.clone());
-                answers.push(RightAnswer { operation, topic, verdict, may_be_cached: !has_failed });
+                answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed });
             }
             done(answers);
         }));
@@ -229,12 +229,12 @@ impl AccessControl {
     }
 
     /// Returns the figures of all back ends.
-    pub fn back_ends(&self) -> Vec<BackEndFigures> {
+    pub fn back_ends(&self) -> Vec<BackEndMetrics> {
         self.sources.load().back_ends.iter().map(|open| open.figures()).collect()
     }
 
     /// Returns the shipped lines for rights that have only failed so far.
-    pub fn unanswered_rights(&self) -> Vec<UnansweredRights> {
+    pub fn unanswered_acls(&self) -> Vec<UnansweredAcl> {
         self.sources.load().back_ends.iter().filter_map(|open| open.unanswered()).collect()
     }
 }
@@ -310,7 +310,7 @@ mod tests {
                 ("file", RightSource::File),
             ],
             back_ends: vec![access.asking().expect("a thread").open(table, None)],
-            asks_about_rights: true,
+            has_remote_acl: true,
             refuses_on_error,
             ..crate::Sources::default()
         });
@@ -332,13 +332,13 @@ mod tests {
             assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
             let wanted =
                 ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
-            let question = RightsQuestion {
+            let question = AclRequest {
                 client: Arc::new(client()),
                 zone: Arc::new(Zone { acl_nomatch: Verdict::Allow, ..Zone::default() }),
                 wanted: wanted.into(),
             };
             let (sender, answers) = mpsc::channel();
-            access.ask_for_rights(question, move |answers| sender.send(answers).expect("the test waits"));
+            access.request_acl(question, move |answers| sender.send(answers).expect("the test waits"));
             let answers = answers.recv_timeout(Duration::from_secs(30)).expect("answers");
             let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.may_be_cached)).collect();
             assert_eq!(

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use broker::access::{Grant, Operation, Subject, Verdict};
 use config::Zone;
 
-use crate::lists::{Ban, Kind, Right};
+use crate::lists::{AclEntry, Ban, Kind};
 use crate::method::Method;
-use crate::{AccessControl, LoginRequest, RightSource, RightsQuestion};
+use crate::{AccessControl, AclRequest, LoginRequest, RightSource};
 
 /// A step of a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,7 +26,7 @@ pub enum Source {
     /// A built-in user.
     User,
     /// A right that was granted or denied by command.
-    Right,
+    AclEntry,
     /// Facts that came with the client's login.
     Login,
     AclFile,
@@ -45,7 +45,7 @@ impl Source {
         match self {
             Source::Ban => "ban",
             Source::User => "user",
-            Source::Right => "right",
+            Source::AclEntry => "right",
             Source::Login => "login",
             Source::AclFile => "acl.conf",
             Source::NoMatch => "acl_nomatch",
@@ -80,11 +80,7 @@ impl AccessControl {
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
-    pub async fn explain_right(
-        self: &Arc<Self>,
-        question: RightsQuestion,
-        grant: Option<Arc<Grant>>,
-    ) -> Vec<Step> {
+    pub async fn explain_acl(self: &Arc<Self>, question: AclRequest, grant: Option<Arc<Grant>>) -> Vec<Step> {
         let access = self.clone();
         self.on_its_thread(async move {
             let mut steps = Vec::new();
@@ -130,7 +126,7 @@ pub(crate) fn ban(kind: Kind, ban: &Ban) -> String {
     format!("Its {of} is banned by {}{reason}.", ban.by)
 }
 
-pub(crate) fn right(kind: Kind, right: &Right) -> String {
+pub(crate) fn right(kind: Kind, right: &AclEntry) -> String {
     let of = match kind {
         Kind::ClientId => "its client id",
         Kind::Username => "its user name",

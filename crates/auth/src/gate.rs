@@ -65,14 +65,14 @@ struct Figures {
 
 /// Figures of a back end, for metrics and alarms.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BackEndFigures {
+pub struct BackEndMetrics {
     pub name: &'static str,
     /// Questions that were answered or have failed.
-    pub questions: u64,
+    pub requests: u64,
     pub errors: u64,
     /// Time that its answers have taken.
     pub microseconds: u64,
-    pub under_way: u64,
+    pub in_flight: u64,
     /// The last error, while the back end does not answer, or fails for all clients.
     pub down: Option<String>,
 }
@@ -138,15 +138,15 @@ impl Gate {
         self.back_end.time_limit().max(ANSWER_LIMIT_MIN)
     }
 
-    pub fn figures(&self) -> BackEndFigures {
+    pub fn figures(&self) -> BackEndMetrics {
         let health = self.health.lock();
         let Figures { questions, errors, microseconds } = &self.figures;
-        BackEndFigures {
+        BackEndMetrics {
             name: self.back_end.name(),
-            questions: questions.load(Ordering::Relaxed),
+            requests: questions.load(Ordering::Relaxed),
             errors: errors.load(Ordering::Relaxed),
             microseconds: microseconds.load(Ordering::Relaxed),
-            under_way: (self.logins.lock().len() + self.rights.lock().len()) as u64,
+            in_flight: (self.logins.lock().len() + self.rights.lock().len()) as u64,
             down: health
                 .pause
                 .map(|_| health.last_error.clone())

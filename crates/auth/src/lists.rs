@@ -107,7 +107,7 @@ impl From<Action> for Operations {
 
 /// A right given by command: it allows or denies an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Right {
+pub struct AclEntry {
     pub topic: String,
     pub action: Action,
     pub allow: bool,
@@ -166,7 +166,7 @@ pub struct Lists {
     accounts: ByName<Account>,
     bans: ByName<Ban>,
     users: ByName<User>,
-    rights: ByName<Vec<Right>>,
+    rights: ByName<Vec<AclEntry>>,
     traces: BTreeMap<String, ClusterTrace>,
     watched_topics: BTreeSet<String>,
 }
@@ -217,8 +217,8 @@ impl Lists {
         who: &Subject<'a>,
         operation: Operation,
         topic: &str,
-    ) -> Option<(Kind, &'a Right)> {
-        let fits = |(_, right): &(Kind, &Right)| {
+    ) -> Option<(Kind, &'a AclEntry)> {
+        let fits = |(_, right): &(Kind, &AclEntry)| {
             Operations::from(right.action).include(operation)
                 && right.only.conditions().hold(operation)
                 && covers(&right.topic, topic, who, right.verdict())
@@ -226,7 +226,7 @@ impl Lists {
         self.rights_of(who).find(fits)
     }
 
-    fn rights_of<'a>(&'a self, who: &Subject<'a>) -> impl Iterator<Item = (Kind, &'a Right)> {
+    fn rights_of<'a>(&'a self, who: &Subject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
         let by_id = self.rights.get(Kind::ClientId, who.client_id);
         let by_name = who.username.and_then(|name| self.rights.get(Kind::Username, name));
         let by_kind =
@@ -288,14 +288,14 @@ impl Lists {
     }
 
     /// Returns the rights of one holder, the newest first.
-    pub fn rights_of_holder(&self, kind: Kind, name: &str) -> &[Right] {
+    pub fn acl_of_holder(&self, kind: Kind, name: &str) -> &[AclEntry] {
         self.rights.get(kind, name).map_or(&[], Vec::as_slice)
     }
 
     /// Returns all rights, sorted by holder; those of one holder from the newest.
-    pub fn rights(&self) -> Vec<(Kind, &str, &Right)> {
+    pub fn acl(&self) -> Vec<(Kind, &str, &AclEntry)> {
         let each = |(kind, name, rights): (Kind, _, _)| {
-            let rights: &Vec<Right> = rights;
+            let rights: &Vec<AclEntry> = rights;
             let name: &str = name;
             rights.iter().map(move |right| (kind, name, right)).collect::<Vec<_>>()
         };
@@ -338,10 +338,10 @@ impl Lists {
                 None
             }
             (RIGHT, _) => {
-                let is_same = |right: &Right| right.has_key(rest);
+                let is_same = |right: &AclEntry| right.has_key(rest);
                 let mut rights = self.rights.get(kind, name).cloned().unwrap_or_default();
                 rights.retain(|right| !is_same(right));
-                rights.extend(read::<Right>(value).filter(is_same));
+                rights.extend(read::<AclEntry>(value).filter(is_same));
                 // Every node has the same order, in whatever order the records arrive.
                 rights.sort_by(|a, b| {
                     (b.created_at, &b.topic, b.action, &b.only).cmp(&(
@@ -404,7 +404,7 @@ impl User {
     }
 }
 
-impl Right {
+impl AclEntry {
     pub(super) fn verdict(&self) -> Verdict {
         if self.allow { Verdict::Allow } else { Verdict::Deny }
     }
@@ -438,8 +438,8 @@ pub fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn right(topic: &str, action: Action, allow: bool, created_at: u64) -> Right {
-        Right { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
+    fn right(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
+        AclEntry { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
     }
 
     #[test]
@@ -448,7 +448,7 @@ mod tests {
         assert_eq!(whole.key(Kind::All, ""), b"right\0all\0\0t\0pub");
         let json = r#"{"topic":"t","action":"pub","allow":true,"created_at":1}"#;
         assert_eq!(serde_json::to_string(&whole).expect("JSON"), json);
-        let restricted = Right { only: Restriction::of_words("qos1").expect("words"), ..whole };
+        let restricted = AclEntry { only: Restriction::of_words("qos1").expect("words"), ..whole };
         assert_eq!(restricted.key(Kind::All, ""), b"right\0all\0\0t\0pub\0qos1");
     }
 

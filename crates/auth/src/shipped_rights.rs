@@ -31,7 +31,7 @@ pub(crate) struct Trial {
 
 /// A shipped line for rights that has only failed so far.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnansweredRights {
+pub struct UnansweredAcl {
     pub back_end: &'static str,
     pub line: ShippedLine,
     pub error: String,
@@ -98,8 +98,8 @@ impl Trial {
         self.marker.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    pub fn unanswered(&self) -> Option<UnansweredRights> {
+    pub fn unanswered(&self) -> Option<UnansweredAcl> {
         let error = self.first_error.lock().clone().filter(|_| !self.is_over())?;
-        Some(UnansweredRights { back_end: self.gate.back_end.name(), line: self.line.clone(), error })
+        Some(UnansweredAcl { back_end: self.gate.back_end.name(), line: self.line.clone(), error })
     }
 }

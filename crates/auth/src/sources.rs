@@ -28,7 +28,7 @@ pub struct Sources {
     /// The sources of rights with their names in `acl_order`, in the order in which they are asked.
     pub(crate) right_sources: Vec<(&'static str, RightSource)>,
     /// True if a back end is among the sources of rights.
-    pub(crate) asks_about_rights: bool,
+    pub(crate) has_remote_acl: bool,
     /// True if the plugin `emqx_auth_mnesia` is on.
     pub(crate) has_built_in: bool,
     /// A back end that fails refuses clients that no other one lets in.
@@ -75,7 +75,7 @@ impl Sources {
             generation: self.generation.wrapping_add(1),
             lists: self.lists.clone(),
             version: self.version.clone(),
-            asks_about_rights: back_ends.iter().any(|open| open.knows_rights()),
+            has_remote_acl: back_ends.iter().any(|open| open.knows_rights()),
             rules,
             back_ends,
             methods,
@@ -87,8 +87,8 @@ impl Sources {
 
     /// Returns whether back ends are asked about rights.
     #[inline]
-    pub fn asks_about_rights(&self) -> bool {
-        self.asks_about_rights
+    pub fn has_remote_acl(&self) -> bool {
+        self.has_remote_acl
     }
 
     /// Decides whether a client may publish or subscribe, by the sources that this node has itself.
@@ -121,10 +121,10 @@ impl Sources {
                 let lists = self.lists.read();
                 let Some((kind, right)) = lists.first(who, operation, topic) else {
                     let text = || "No right that was granted or denied by command applies.".into();
-                    trail.note(Source::Right, None, text);
+                    trail.note(Source::AclEntry, None, text);
                     return None;
                 };
-                trail.note(Source::Right, Some(right.verdict()), || explain::right(kind, right));
+                trail.note(Source::AclEntry, Some(right.verdict()), || explain::right(kind, right));
                 Some(right.verdict())
             }
             RightSource::File => {
@@ -173,7 +173,7 @@ impl Access for Authorizer {
     }
 
     fn needs_back_end(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> bool {
-        if !self.0.asks_about_rights || granted(who, operation, topic).is_some() {
+        if !self.0.has_remote_acl || granted(who, operation, topic).is_some() {
             return false;
         }
         let decides = |source: &RightSource| {

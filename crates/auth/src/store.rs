@@ -45,7 +45,7 @@ pub struct AccessStore {
     version: Arc<AtomicU32>,
     /// New bans since the last [`AccessStore::take_banned`].
     banned: Vec<(Kind, String)>,
-    /// True if rights have changed since the last [`AccessStore::take_rights_changed`].
+    /// True if rights have changed since the last [`AccessStore::take_acl_changed`].
     rights_changed: bool,
     disk: Disk,
     space: Space,
@@ -103,7 +103,7 @@ impl AccessStore {
     }
 
     /// True if rights have changed since the last call.
-    pub fn take_rights_changed(&mut self) -> bool {
+    pub fn take_acl_changed(&mut self) -> bool {
         std::mem::take(&mut self.rights_changed)
     }
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use auth::{Account, AccountKind, Action, Ban, Kind, Restriction, Right, Role, is_name};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Restriction, Role, is_name};
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS, topic};
 use serde_json::Value;
@@ -220,7 +220,7 @@ fn user(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), User)>
     Ok((holder, user.ok_or(Fault::Skip("password"))?))
 }
 
-fn right(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), Right)> {
+fn right(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), AclEntry)> {
     let allow = match (field(row, "access"), row.get("allow")) {
         (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
         (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,
@@ -240,7 +240,7 @@ fn right(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), Right
     };
     let only = Restriction::of_fields(row).map_err(|_| Fault::Skip("qos or retain"))?;
     let created_at = time(row, "created_at")?.unwrap_or_default();
-    Ok((holder, Right { topic: name(row, "topic")?, action, allow, only, created_at }))
+    Ok((holder, AclEntry { topic: name(row, "topic")?, action, allow, only, created_at }))
 }
 
 fn ban(row: &Value) -> Entry<((Kind, String), Ban)> {

@@ -16,7 +16,7 @@ mod write;
 use std::collections::{BTreeMap, BTreeSet};
 
 use auth::passwords::{self, LegacyHash, legacy_hash};
-use auth::{Account, AccountKind, Action, Ban, Kind, Right, Role};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role};
 use config::Secret;
 use mqtt::{Epoch, Message};
 use serde_json::{Value, json};
@@ -30,7 +30,7 @@ pub use write::ExportWriter;
 pub struct Data {
     /// Users by kind and name.
     pub users: BTreeMap<(Kind, String), User>,
-    pub rights: BTreeMap<RightKey, Right>,
+    pub rights: BTreeMap<RightKey, AclEntry>,
     /// Bans by kind and name, also those that have ended.
     pub bans: BTreeMap<(Kind, String), Ban>,
     /// Accounts of operators by kind and name.
@@ -171,12 +171,12 @@ impl Data {
     }
 
     /// Adds a right. Publishing and subscribing are separate; the later right replaces an earlier one.
-    fn add_right(&mut self, holder: &(Kind, String), right: Right) {
+    fn add_right(&mut self, holder: &(Kind, String), right: AclEntry) {
         for action in right.action.each() {
             let (kind, name) = holder.clone();
             let key = (kind, name, right.topic.clone(), *action, right.only.clone());
             if self.rights.get(&key).is_none_or(|known| known.created_at <= right.created_at) {
-                self.rights.insert(key, Right { action: *action, ..right.clone() });
+                self.rights.insert(key, AclEntry { action: *action, ..right.clone() });
             }
         }
     }

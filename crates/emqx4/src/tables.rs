@@ -1,6 +1,6 @@
 //! The records of EMQ X 4.4 in its tables. Their definitions are in `include/` of its applications.
 
-use auth::{Account, AccountKind, Action, Ban, Kind, Right, Role, is_name};
+use auth::{Account, AccountKind, AclEntry, Action, Ban, Kind, Role, is_name};
 use config::erlang_term::Term;
 use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
@@ -133,7 +133,7 @@ type Holder = (Kind, String);
 
 /// `{emqx_acl, {Holder, Topic}, Action, Access, CreatedAt}`. The record that marks the beginning of the move to the other table is
 /// no right.
-fn old_right(record: &[Term]) -> Option<Option<(Holder, Right)>> {
+fn old_right(record: &[Term]) -> Option<Option<(Holder, AclEntry)>> {
     let [key, action, access, created_at] = record else { return None };
     if matches!(key, Term::Atom(_)) {
         return Some(None);
@@ -143,7 +143,7 @@ fn old_right(record: &[Term]) -> Option<Option<(Holder, Right)>> {
 }
 
 /// `{emqx_acl2, Holder, [{Access, Action, Topic, CreatedAt}]}`
-fn rights(record: &[Term]) -> Option<(Holder, Vec<Right>)> {
+fn rights(record: &[Term]) -> Option<(Holder, Vec<AclEntry>)> {
     let [who, Term::List(rules)] = record else { return None };
     let rules = rules.iter().map(|rule| {
         let [access, action, topic, created_at] = parts(rule)? else { return None };
@@ -152,7 +152,7 @@ fn rights(record: &[Term]) -> Option<(Holder, Vec<Right>)> {
     Some((holder(who)?, rules.collect::<Option<_>>()?))
 }
 
-fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<Right> {
+fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
     let allow = match text(access)?.as_str() {
         "allow" => true,
         "deny" => false,
@@ -165,7 +165,7 @@ fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Optio
         _ => return None,
     };
     let topic = text(topic).filter(|topic| is_name(topic))?;
-    Some(Right { topic, action, allow, only: auth::Restriction::default(), created_at: time(created_at)? })
+    Some(AclEntry { topic, action, allow, only: auth::Restriction::default(), created_at: time(created_at)? })
 }
 
 /// `{banned, {Kind, Who}, By, Reason, At, Until}`, with an address as a tuple of numbers.

@@ -311,7 +311,7 @@ fn an_export_comes_back_as_it_was() {
     let clock = Arc::new(platform::Clock::new(cluster::NodeId([1; 16])));
     let mut access = AccessStore::open(&store, disk.disk(), clock, |_| {}).unwrap();
     let joe = auth::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
-    let right = |topic: &str, created_at| Right {
+    let right = |topic: &str, created_at| AclEntry {
         topic: topic.to_owned(),
         action: Action::Pub,
         allow: true,

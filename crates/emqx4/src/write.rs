@@ -3,7 +3,7 @@
 
 use std::io::{self, Write};
 
-use auth::{Account, AccountKind, Ban, Kind, Lists, Right, passwords};
+use auth::{Account, AccountKind, AclEntry, Ban, Kind, Lists, passwords};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use mqtt::Message;
@@ -35,7 +35,7 @@ impl<W: Write> ExportWriter<W> {
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
         // In 4.4 the order of rights decides which of them is the newest.
-        let mut rights = lists.rights();
+        let mut rights = lists.acl();
         rights.sort_by_key(|(_, _, right)| right.created_at);
         // 4.4 would overlook a restriction, and grant the whole right.
         let (rights, restricted): (Vec<_>, Vec<_>) =
@@ -102,7 +102,7 @@ fn dashboard_user((name, account): (&str, &Account)) -> Value {
     json!({"username": name, "password": password, "tags": account.description})
 }
 
-fn right((kind, name, right): (Kind, &str, &Right)) -> Value {
+fn right((kind, name, right): (Kind, &str, &AclEntry)) -> Value {
     let access = if right.allow { "allow" } else { "deny" };
     let mut row = json!({"type": kind.word()});
     if kind != Kind::All {

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::sync::Arc;
 
-use auth::{Action, Kind, Restriction, Right, is_name};
+use auth::{AclEntry, Action, Kind, Restriction, is_name};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -91,7 +91,7 @@ pub struct RightJson {
 }
 
 impl RightJson {
-    pub fn new(kind: Kind, name: &str, right: &Right) -> RightJson {
+    pub fn new(kind: Kind, name: &str, right: &AclEntry) -> RightJson {
         let name = || Some(name.to_owned());
         RightJson {
             clientid: (kind == Kind::ClientId).then(name).flatten(),
@@ -314,7 +314,7 @@ mod tests {
     impl Acl for FakeNode {
         async fn rights(&self, _: Option<Kind>, _: Option<String>, page: Page) -> Result<Listing<RightJson>> {
             let (topic, only) = ("t/#".into(), Restriction::default());
-            let denied = Right { topic, action: Action::PubSub, allow: false, only, created_at: 0 };
+            let denied = AclEntry { topic, action: Action::PubSub, allow: false, only, created_at: 0 };
             let right = |kind, name| RightJson::new(kind, name, &denied);
             Ok(page.of([right(Kind::Username, "joe"), right(Kind::All, "")].into_iter()))
         }

@@ -2,7 +2,7 @@
 
 use crate::api::acl::{Acl, CachedDecision, RightJson};
 use crate::api::{Listing, Page, Refusal, Result, Scope};
-use auth::{Kind, Right};
+use auth::{AclEntry, Kind};
 use broker::access::{CachedAnswer, Verdict};
 use platform::Clock;
 use serde::{Deserialize, Serialize};
@@ -37,11 +37,11 @@ impl Acl for Operator {
         page: Page,
     ) -> Result<Listing<RightJson>> {
         let lists = self.access_control.lists();
-        let matches = |(of, who, _): &(Kind, &str, &Right)| {
+        let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
             kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
         };
-        let all: Vec<_> = lists.rights().into_iter().filter(matches).collect();
-        let json = |(kind, name, right): (Kind, &str, &Right)| RightJson::new(kind, name, right);
+        let all: Vec<_> = lists.acl().into_iter().filter(matches).collect();
+        let json = |(kind, name, right): (Kind, &str, &AclEntry)| RightJson::new(kind, name, right);
         Ok(page.of(all.into_iter().map(json)))
     }
 
@@ -53,32 +53,22 @@ impl Acl for Operator {
         };
         let (kind, name) = right.holder();
         // The newest right decides. So this one must be newer than the others, even if the clock of another node is ahead.
-        let newest = self
-            .access_control
-            .lists()
-            .rights_of_holder(kind, name)
-            .first()
-            .map_or(0, |right| right.created_at);
+        let newest =
+            self.access_control.lists().acl_of_holder(kind, name).first().map_or(0, |right| right.created_at);
         let created_at = Clock::epoch().0.max(newest.saturating_add(1));
         let records = right.action.each().iter().map(|action| {
             let (topic, only) = (right.topic.clone(), right.only.clone());
-            let record = Right { topic, action: *action, allow, only, created_at };
+            let record = AclEntry { topic, action: *action, allow, only, created_at };
             (record.key(kind, name), Some(json!(record)))
         });
         self.write_access(records.collect()).await
     }
 
     async fn delete_right(&self, kind: Kind, name: String, topic: String) -> Result<bool> {
-        let key = |right: &Right| (right.key(kind, &name), None);
-        let matches = |right: &&Right| right.topic == topic;
-        let records: Vec<_> = self
-            .access_control
-            .lists()
-            .rights_of_holder(kind, &name)
-            .iter()
-            .filter(matches)
-            .map(key)
-            .collect();
+        let key = |right: &AclEntry| (right.key(kind, &name), None);
+        let matches = |right: &&AclEntry| right.topic == topic;
+        let records: Vec<_> =
+            self.access_control.lists().acl_of_holder(kind, &name).iter().filter(matches).map(key).collect();
         if records.is_empty() {
             return Ok(false);
         }

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use crate::api::clients::{ClientFilter, Clients};
 use crate::api::explain::{Attempt, Attempted, Explain, Explanation, StepJson};
 use crate::api::{Page, Result, Scope};
-use auth::{ClientProfile, LoginRequest, RightsQuestion, Source, Step};
+use auth::{AclRequest, ClientProfile, LoginRequest, Source, Step};
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure};
 use config::Zone;
@@ -188,8 +188,8 @@ impl Operator {
                 ..(*connected).clone()
             };
         }
-        let question = RightsQuestion { client: client.into(), zone: zone.clone(), wanted };
-        self.access_control.explain_right(question, grant).await
+        let question = AclRequest { client: client.into(), zone: zone.clone(), wanted };
+        self.access_control.explain_acl(question, grant).await
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::api::durable::{ReplicaStatus, Role};
 use crate::api::metrics::{Kind, Metric, Metrics, Values};
-use auth::BackEndFigures;
+use auth::BackEndMetrics;
 use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
@@ -25,7 +25,7 @@ pub(super) struct Figures {
     pub(super) stats: Stats,
     pub(super) traffic: Traffic,
     pub(super) gauges: Gauges,
-    back_ends: Vec<BackEndFigures>,
+    back_ends: Vec<BackEndMetrics>,
     cluster: ClusterFigures,
     lanes: LaneFigures,
     replica: Option<ReplicaStatus>,
@@ -355,17 +355,17 @@ impl Figures {
 
     /// Figures of the systems that are asked who may connect and what clients may do.
     fn add_back_ends(&self, all: &mut Vec<Metric>) {
-        type Number = fn(&BackEndFigures) -> f64;
+        type Number = fn(&BackEndMetrics) -> f64;
         let rows: [(&str, Kind, &str, Number); 5] = [
             ("back_end.questions", Kind::Counter, "Questions about logins and rights.", |of| {
-                of.questions as f64
+                of.requests as f64
             }),
             ("back_end.errors", Kind::Counter, "Questions without an answer.", |of| of.errors as f64),
             ("back_end.answer_seconds", Kind::Counter, "Time that the answers have taken together.", |of| {
                 of.microseconds as f64 / 1e6
             }),
             ("back_end.under_way", Kind::Gauge, "Questions that wait for an answer.", |of| {
-                of.under_way as f64
+                of.in_flight as f64
             }),
             ("back_end.down", Kind::Gauge, "1 while it does not answer, otherwise 0.", |of| {
                 f64::from(u8::from(of.down.is_some()))

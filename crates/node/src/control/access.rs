@@ -17,7 +17,7 @@ impl NodeFx {
                 shard.tell(ShardCommand::Ban { kind, who: who.clone() });
             }
         }
-        if self.data.access.take_rights_changed() {
+        if self.data.access.take_acl_changed() {
             recheck(&self.shards);
         }
     }

@@ -16,8 +16,8 @@ use super::authentication::{self, Progress};
 use super::message::home;
 use crate::listener::Listener;
 use auth::{
-    AccessControl, ClientProfile, Decision, Denial, Exchange, Grant, LoginRequest, RightsQuestion,
-    SlowAnswer, SlowCheck, Sources,
+    AccessControl, AclRequest, ClientProfile, Decision, Denial, Exchange, Grant, LoginRequest, SlowAnswer,
+    SlowCheck, Sources,
 };
 use net::tls::identity::Names;
 
@@ -151,12 +151,12 @@ pub fn read<'a>(
         Err(reason) => return denied(&connect, reason, client_id, out),
     };
     // The names of a certificate cannot be had later, when a back end is loaded.
-    let profile = (sources.asks_about_rights() || names.is_some()).then(|| {
+    let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
         let profile = request.profile();
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
         Arc::new(ClientProfile { mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
     });
-    let will_right = profile.as_ref().filter(|_| sources.asks_about_rights()).and_then(|client| {
+    let will_right = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
         ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
@@ -189,13 +189,10 @@ fn ask_about_will(
     let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
     let right = Arc::new(OnceLock::new());
     let answer = right.clone();
-    access.ask_for_rights(
-        RightsQuestion { client: client.clone(), zone: zone.clone(), wanted },
-        move |answers| {
-            let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
-            let _ = answer.set(if is_allowed { Verdict::Allow } else { Verdict::Deny });
-        },
-    );
+    access.request_acl(AclRequest { client: client.clone(), zone: zone.clone(), wanted }, move |answers| {
+        let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
+        let _ = answer.set(if is_allowed { Verdict::Allow } else { Verdict::Deny });
+    });
     Some(right)
 }
 

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use crate::status::Denials;
 use crate::status::{ReplicaStatus, StoredSessions};
-use auth::{ClientProfile, Kind, RightAnswer, SlowAnswer};
+use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::{CachedAnswer, Grant};
 use broker::registry::Absence;
 use broker::routes::Destination;
@@ -103,7 +103,7 @@ pub enum ShardMessage {
 pub struct AnsweredRights {
     pub connection: u32,
     pub question: u64,
-    pub answers: Vec<RightAnswer>,
+    pub answers: Vec<AclAnswer>,
 }
 
 /// Clients with the bytes that are kept for them, the largest first, and the bytes of all clients.
@@ -177,7 +177,7 @@ pub enum ShardCommand {
     /// Takes the sources of logins and rights that are in force now.
     RenewSources(Reply<()>),
     /// The answers of new sources about the will of a connected client.
-    WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<RightAnswer> },
+    WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
     /// Replaces the settings of the machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
     /// The clients for which most memory is used.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use auth::{AccessControl, BackEndFigures, UnansweredRights};
+use auth::{AccessControl, BackEndMetrics, UnansweredAcl};
 use serde_json::{Value, json};
 
 use node::control::message::ControlHandle;
@@ -19,7 +19,7 @@ pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
         let before = std::mem::take(&mut active);
         let outages = access_control.back_ends().into_iter().filter_map(outage);
         for (name, details, message) in
-            outages.chain(access_control.unanswered_rights().into_iter().map(unanswered))
+            outages.chain(access_control.unanswered_acls().into_iter().map(unanswered))
         {
             control.activate(&name, details, message);
             active.insert(name);
@@ -32,7 +32,7 @@ pub async fn watch(access_control: Arc<AccessControl>, control: ControlHandle) {
 /// Name, details and message.
 type Alarm = (String, Value, String);
 
-fn outage(BackEndFigures { name, down, .. }: BackEndFigures) -> Option<Alarm> {
+fn outage(BackEndMetrics { name, down, .. }: BackEndMetrics) -> Option<Alarm> {
     let error = down?;
     let message = format!(
         "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. \
@@ -41,7 +41,7 @@ fn outage(BackEndFigures { name, down, .. }: BackEndFigures) -> Option<Alarm> {
     Some((format!("login_back_end_down/{name}"), json!({ "back_end": name, "error": error }), message))
 }
 
-fn unanswered(UnansweredRights { back_end, line, error }: UnansweredRights) -> Alarm {
+fn unanswered(UnansweredAcl { back_end, line, error }: UnansweredAcl) -> Alarm {
     let (key, origin) = (line.key, line.origin.to_string());
     let message = format!(
         "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {back_end} is \

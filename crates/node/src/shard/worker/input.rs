@@ -340,7 +340,7 @@ impl Worker {
         if is_message && !self.effects.lanes.have_room() && self.awaits_lane(at, version, &frame, now) {
             return Next::Wait;
         }
-        if self.sources.asks_about_rights()
+        if self.sources.has_remote_acl()
             && matches!(frame.kind, kind::PUBLISH | kind::SUBSCRIBE)
             && self.awaits_rights(at, version, &frame, now)
         {

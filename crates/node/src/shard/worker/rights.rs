@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use auth::{Authorizer, ClientProfile, RightAnswer, RightsQuestion};
+use auth::{AclAnswer, AclRequest, Authorizer, ClientProfile};
 use broker::access::{Operation, Verdict};
 use mqtt::Frame;
 
@@ -67,7 +67,7 @@ impl Worker {
             let answered = AnsweredRights { connection: at, question, answers };
             home.send(ShardMessage::RightsAnswered(Box::new(answered)));
         };
-        self.shared.access_control.ask_for_rights(asked, done);
+        self.shared.access_control.request_acl(asked, done);
         Some(question)
     }
 
@@ -96,11 +96,11 @@ impl Worker {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
                 self.read_again(at);
             }
-            if !self.sources.asks_about_rights() {
+            if !self.sources.has_remote_acl() {
                 self.shard.set_will_right(ConnId(at), None);
             }
         }
-        let waiting = if self.sources.asks_about_rights() { open } else { Vec::new() };
+        let waiting = if self.sources.has_remote_acl() { open } else { Vec::new() };
         self.stale_wills = StaleWills { round: self.stale_wills.round.wrapping_add(1), waiting };
         (0..WILLS_AT_A_TIME).for_each(|_| self.ask_about_next_will());
     }
@@ -114,7 +114,7 @@ impl Worker {
             let done = move |answers| {
                 home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers })
             };
-            return self.shared.access_control.ask_for_rights(question, done);
+            return self.shared.access_control.request_acl(question, done);
         }
     }
 
@@ -124,7 +124,7 @@ impl Worker {
         at: u32,
         round: u32,
         client: &Arc<ClientProfile>,
-        answers: &[RightAnswer],
+        answers: &[AclAnswer],
     ) {
         if round != self.stale_wills.round {
             return;
@@ -139,7 +139,7 @@ impl Worker {
     }
 
     /// Makes a question. A client that has connected before the back end was loaded gets its profile now.
-    fn rights_question(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<RightsQuestion> {
+    fn rights_question(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<AclRequest> {
         let listener = &self.conns.get(at as usize)?.listener;
         let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
         if !self.asked_clients.contains_key(&at) {
@@ -148,7 +148,7 @@ impl Worker {
             let names = ClientProfile::new(client.client_id, client.username, client.peer);
             self.remember_profile(at, Arc::new(ClientProfile { listener_port, mountpoint, ..names }));
         }
-        Some(RightsQuestion { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })
+        Some(AclRequest { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })
     }
 
     fn read_again(&mut self, at: u32) {
