@@ -23,7 +23,7 @@ backends: broker config platform auth net
 discovery: cluster config platform net
 emqx4: mqtt config auth
 node: mqtt cluster consensus broker store config platform net auth discovery
-observe: mqtt cluster broker config platform net auth node
+observe: mqtt cluster broker store config platform net auth node
 dashboard:
 admin: mqtt cluster broker config platform net auth backends discovery emqx4 dashboard node observe
 server: mqtt cluster consensus broker store config platform net auth backends discovery emqx4 node observe admin

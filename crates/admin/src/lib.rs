@@ -5,14 +5,10 @@
 pub mod api;
 pub mod audit;
 pub mod backups;
-pub mod certificate_alarms;
 pub mod ctl;
 pub mod exports;
 pub mod http;
 pub mod http_ports;
-pub mod opentelemetry;
 pub mod operator;
 pub mod plugins;
-pub mod push_gateway;
-pub mod sys;
 pub mod transfer;

@@ -2,8 +2,8 @@
 //! they are due. `broker` recognises the topics.
 
 pub mod copies;
+pub mod scheduler;
 
-use std::collections::VecDeque;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
@@ -14,15 +14,11 @@ use std::time::Duration;
 use broker::Stamp;
 use broker::delayed::key;
 pub use broker::delayed::{Key, due};
-use broker::replicated::CopyQuery;
 use mqtt::{Epoch, Message, MessageRef};
 use parking_lot::Mutex;
 use store::{Space, Store, StoreError};
 use tokio::sync::{Notify, oneshot};
 
-use crate::settings::LiveSettings;
-use crate::shard::message::{ShardCommand, ShardHandle};
-use auth::{AccessControl, Kind};
 use platform::Clock;
 use platform::disk::{Callback, Change, Disk, Write};
 
@@ -30,15 +26,8 @@ use platform::disk::{Callback, Change, Disk, Write};
 const BATCH_MAX: usize = 256;
 /// Most bytes of a batch, up to one message more.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Bytes of due messages that wait for room in the replicated sessions. Beyond them all delayed messages wait.
-const HELD_BYTES_MAX: usize = 8 << 20;
-/// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
-/// and the peers have to report their subscriptions.
-const SETTLE: Duration = Duration::from_secs(2);
 /// Longest sleep while a message waits: the system clock may be set.
 const SLEEP_MAX: Duration = Duration::from_secs(1);
-/// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
-const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Longest time for which later messages wait until the replicated sessions have a batch.
 pub const LOG_LIMIT: Duration = Duration::from_secs(1);
 
@@ -262,108 +251,6 @@ impl Delayed {
         let _ = removed.await;
         self.count_removed(keys.len() as u64);
     }
-}
-
-/// Publishes the messages when they are due, through that shard, for as long as it is polled. A record is removed after its
-/// message was published: if the node ends in between, the message is published twice, but none is lost.
-pub async fn publish(
-    delayed: Arc<Delayed>,
-    shard: ShardHandle,
-    access_control: Arc<AccessControl>,
-    mut settings: LiveSettings,
-) {
-    tokio::time::sleep(SETTLE).await;
-    // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
-    let mut held: VecDeque<Batch> = VecDeque::new();
-    let mut fence = copies::Fence::default();
-    loop {
-        while let Some(Batch { keys, messages }) = held.front_mut()
-            && let Some(logged) = publish_batch(&shard, messages.clone()).await
-        {
-            remove_when(logged, &delayed, &shard, std::mem::take(keys)).await;
-            held.pop_front();
-        }
-        if held.is_empty() {
-            delayed.wait().await;
-        } else if held.iter().map(Batch::bytes).sum::<usize>() >= HELD_BYTES_MAX {
-            tokio::time::sleep(RETRY_AFTER).await;
-            continue;
-        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
-            continue;
-        }
-        // While the module is off, the messages stay on disk.
-        if settings.wait_for(|settings| settings.modules.delayed).await.is_err() {
-            return;
-        }
-        let reader = Arc::clone(&delayed);
-        // A slow disk must not block this thread, which serves the links to the peers.
-        let taken = tokio::task::spawn_blocking(move || reader.take_due(Clock::epoch())).await;
-        let mut batch = match taken {
-            Ok(Ok(batch)) => batch,
-            Ok(Err(error)) => {
-                tracing::error!(%error, "delayed messages cannot be read, trying again");
-                tokio::time::sleep(RETRY_AFTER).await;
-                continue;
-            }
-            // The runtime is shutting down.
-            Err(_) => return,
-        };
-        if batch.keys.is_empty() {
-            continue;
-        }
-        fence.filter(&mut batch, &shard).await;
-        let Batch { keys, mut messages } = batch;
-        messages.retain(|message| !is_banned(&access_control, message));
-        let mut refused = Vec::new();
-        let logged = loop {
-            let is_behind = !held.is_empty() || !refused.is_empty();
-            let sort = |reply| ShardCommand::SortOutRefused { messages, is_behind, reply };
-            let Ok((for_log, others)) = shard.ask(sort).await else { return };
-            refused.extend(for_log);
-            messages = others;
-            match publish_batch(&shard, messages.clone()).await {
-                Some(logged) => break logged,
-                None => tokio::time::sleep(RETRY_AFTER).await,
-            }
-        };
-        if refused.is_empty() {
-            remove_when(logged, &delayed, &shard, keys).await;
-        } else {
-            held.push_back(Batch { keys, messages: refused });
-        }
-    }
-}
-
-/// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
-async fn remove_when(
-    logged: oneshot::Receiver<()>,
-    delayed: &Arc<Delayed>,
-    shard: &ShardHandle,
-    keys: Vec<Key>,
-) {
-    let (delayed, shard) = (Arc::clone(delayed), shard.clone());
-    let removal = tokio::task::spawn_local(async move {
-        if logged.await.is_ok() {
-            drop(copies::query(&shard, CopyQuery::Remove(keys.clone())));
-            delayed.remove(&keys).await;
-        }
-    });
-    let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
-}
-
-/// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.
-fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
-    let publisher = std::str::from_utf8(message.view().publisher);
-    publisher
-        .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
-}
-
-/// Publishes messages through a shard. Returns `None` if it has no room for them now, or is stopping. The receiver is signalled when
-/// the replicated sessions have the messages.
-async fn publish_batch(shard: &ShardHandle, messages: Vec<Message>) -> Option<oneshot::Receiver<()>> {
-    let logged = shard.ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok()??;
-    // The barrier is answered after the turn that publishes, when its output is on its way.
-    shard.ask(ShardCommand::Barrier).await.ok().map(|()| logged)
 }
 
 #[cfg(test)]

@@ -1,6 +1,9 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
+mod publish;
+
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::Settings;
@@ -15,6 +18,8 @@ use crate::settings::LiveSettings;
 use crate::shard::Shared;
 use crate::shard::message::{Reply, ShardCommand, ShardHandle, home};
 use crate::status::ClusterStatus;
+
+pub use publish::{Busy, Publisher, Receipt};
 
 /// The part of its life that a node is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,6 +43,8 @@ pub struct Node {
     pub problems: Problems,
     phase: RwLock<Phase>,
     settings: watch::Sender<Arc<Settings>>,
+    /// Number of publishers so far.
+    publishers: AtomicUsize,
 }
 
 impl Node {
@@ -56,6 +63,7 @@ impl Node {
             shared,
             drops: Arc::default(),
             problems,
+            publishers: AtomicUsize::new(0),
             phase: RwLock::new(Phase::Starting),
             settings: watch::Sender::new(Arc::new(settings.clone())),
         }
@@ -88,6 +96,17 @@ impl Node {
 
     pub async fn uptime(&self) -> Duration {
         self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
+    }
+
+    /// Returns a new publisher. Publishers take the shards in turn, and shard 0 last, because it also drives the replica.
+    pub fn publisher(&self) -> Publisher {
+        let number = self.publishers.fetch_add(1, Ordering::Relaxed) + 1;
+        Publisher { shard: self.shards[number % self.shards.len()].clone() }
+    }
+
+    /// Returns the publisher for messages about a client: that of its home shard.
+    pub fn publisher_about(&self, client: &str) -> Publisher {
+        Publisher { shard: self.shards[home(client, self.shards.len())].clone() }
     }
 
     /// Queries the home shard of a client id. `None` if the shard is stopping.

@@ -6,6 +6,7 @@ pub mod delayed;
 pub mod doctor;
 pub mod downtime;
 pub mod drop_alarms;
+pub mod expiry;
 pub mod follow;
 mod handle;
 pub mod listener;
@@ -22,4 +23,5 @@ pub mod shard;
 pub mod status;
 pub mod trace;
 
-pub use handle::{Node, Phase};
+pub use handle::{Busy, Node, Phase, Publisher, Receipt};
+pub use shard::message::Admission;

@@ -23,15 +23,14 @@ use tokio::task::{self, spawn_local};
 use crate::stop;
 use admin::api;
 use admin::http_ports::HttpPorts;
-use admin::operator::{Operator, Phase};
+use admin::operator::Operator;
 use admin::plugins::{Plugins, PluginsHandle};
-use admin::sys;
 use auth::Authorizer;
 use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
 use net::tls;
 use net::tls::ocsp;
-use node::control::{self, Control};
+use node::control;
 use node::delayed;
 use node::listeners::Listeners;
 use node::listeners::crl;
@@ -40,6 +39,9 @@ use node::replica::{self, Host, ReplicaMessage, hand_over};
 use node::service_manager;
 use node::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
 use node::shard::{Shared, Unstarted};
+use node::{Node, Phase};
+use observe::metrics::Metrics;
+use observe::sys;
 use platform::disk::DiskThread;
 use platform::log::NOTICE;
 use prepare::PreparedNode;
@@ -129,8 +131,16 @@ impl RunningNode {
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
         let (plugins, plugin_requests) = PluginsHandle::new();
-        let operator =
-            start_operator(settings, &mut control, &shared, &shards, &listeners, &discovery, plugins);
+        let problems = control.alarms().problems();
+        let node = Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), problems));
+        let metrics = Arc::new(Metrics::new(node.clone()));
+        let operator = Arc::new(Operator::new(&node, metrics.clone(), &control, discovery.clone(), plugins));
+        operator.clone().serve_peers(&mut control);
+        sys::publish_alarms(&node, &mut control);
+        sys::publish_presence(&node, &mut control, &settings.broker);
+        if replica::is_wanted(settings) {
+            sys::publish_lost_clients(&node, &mut control);
+        }
         let api = serve_operators(settings, &operator)?;
         let http_ports = HttpPorts::open(operator.clone(), &settings.management.listeners)
             .map(Rc::new)
@@ -149,8 +159,10 @@ impl RunningNode {
         let mut background = vec![
             spawn_local(plugins.run(plugin_requests)),
             spawn_local(observe::alarms::back_ends::watch(shared.access_control.clone(), handle.clone())),
-            spawn_local(admin::push_gateway::run(operator.clone())),
-            spawn_local(sys::publish(operator.clone(), settings.broker.clone(), members_changed)),
+            spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
+            spawn_local(node::expiry::sweep(handle.clone())),
+            spawn_local(operator.clone().record_steps()),
+            spawn_local(sys::publish(node.clone(), metrics.clone(), members_changed)),
             spawn_local(operator.clone().recreate_configured_users(is_alone)),
             spawn_local(operator.clone().keep_traces()),
             spawn_local(operator.clone().keep_measured()),
@@ -175,15 +187,20 @@ impl RunningNode {
                 settings.node.data_dir.clone(),
                 handle.clone(),
             )),
-            spawn_local(admin::certificate_alarms::watch(operator.clone())),
+            spawn_local(observe::alarms::certificates::watch(handle.clone(), {
+                let operator = operator.clone();
+                move || operator.local_certificates()
+            })),
         ];
         if let Some(schedule) = settings.backups {
             let transfer = operator.transfer.clone();
             background.push(spawn_local(admin::backups::make(schedule, transfer, handle.clone())));
         }
-        if let Some(receiver) = &settings.opentelemetry {
-            background.push(spawn_local(admin::opentelemetry::export(operator.clone(), receiver.clone())));
-        }
+        let traced = {
+            let operator = operator.clone();
+            async move || operator.followed_here().await.messages
+        };
+        background.push(spawn_local(observe::opentelemetry::export(node, metrics, traced)));
         if std::process::id() == 1 {
             background.push(spawn_local(reaper::reap_orphans()));
         }
@@ -273,14 +290,8 @@ impl RunningNode {
         self.background.push(spawn_local(opening));
         let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(watching));
-        let Shared { delayed, access_control, clock, .. } = &*self.shared;
-        let publishing = delayed::publish(
-            delayed.clone(),
-            self.shards[0].clone(),
-            access_control.clone(),
-            self.operator.live_settings(),
-        );
-        self.background.push(spawn_local(publishing));
+        let Shared { delayed, clock, .. } = &*self.shared;
+        self.background.push(spawn_local(delayed::scheduler::run(self.operator.node.clone())));
         let keeper = delayed::copies::Keeper {
             delayed: delayed.clone(),
             shard: self.shards[0].clone(),
@@ -379,35 +390,6 @@ fn start_shards(
         threads.push(thread);
     }
     Ok(threads)
-}
-
-/// Creates the part that answers operators and other nodes, and that publishes alarms and clients under `$SYS`.
-fn start_operator(
-    settings: &Settings,
-    control: &mut Control,
-    shared: &Shared,
-    shards: &[ShardHandle],
-    listeners: &Arc<Listeners>,
-    discovery: &Arc<DiscoveryHandle>,
-    plugins: PluginsHandle,
-) -> Arc<Operator> {
-    let operator = Operator::new(
-        settings,
-        control,
-        shared,
-        shards.to_vec(),
-        listeners.clone(),
-        discovery.clone(),
-        plugins,
-    );
-    let operator = Arc::new(operator);
-    operator.clone().serve_peers(control);
-    sys::publish_alarms(&operator, control);
-    sys::publish_presence(&operator, control, &settings.broker);
-    if replica::is_wanted(settings) {
-        sys::publish_lost_clients(&operator, control);
-    }
-    operator
 }
 
 /// Serves the REST API on the control socket in the data directory.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::sync::Arc;
 
+pub use observe::traced_message::{FollowedMessage, FollowedStep};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -61,31 +62,6 @@ pub struct FollowedMessages {
     pub lost_steps: u64,
     /// The oldest first.
     pub messages: Vec<FollowedMessage>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct FollowedMessage {
-    pub id: String,
-    pub topic: String,
-    pub publisher: String,
-    pub qos: u8,
-    /// Bytes of the payload.
-    pub size: usize,
-    pub at: u64,
-    pub steps: Vec<FollowedStep>,
-}
-
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct FollowedStep {
-    /// By the clock of the node.
-    pub at: f64,
-    pub node: String,
-    /// `received`, `allowed`, `denied`, `matched`, `forwarded`, `queued`, `delivered`, `acknowledged`, `dropped`, `expired`,
-    /// `retained` or `no_subscribers`.
-    pub step: String,
-    pub client: Option<String>,
-    /// The step in words.
-    pub text: String,
 }
 
 async fn followed<N: Follow>(node: Arc<N>, _: Request) -> Result<Answer> {

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use super::Node;
 use super::answer::{Answer, Done};
 use super::endpoint::{Endpoint, endpoint_table};
-use super::metrics::Values;
 use super::modules::ModuleList;
 use super::refusal::{Code, Refusal, Result};
 use super::request::{Request, Scope};
+use observe::metrics::Values;
 
 pub(super) fn endpoints<N: Node>() -> Vec<Endpoint<N>> {
     endpoint_table! {

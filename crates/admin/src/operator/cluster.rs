@@ -35,7 +35,7 @@ impl Cluster for Operator {
         };
         match self.run_command(Command::JoinDryRun(name)).await {
             Outcome::WouldJoin(plan) => {
-                let stats = self.local_stats().await;
+                let stats = self.metrics.stats().await;
                 let count = |name: &str| stats.get(name).copied().unwrap_or(0);
                 let backup = self.control.ask(ControlCommand::BackupDir).await.unwrap_or_default();
                 Ok(Some(JoinPlan {
@@ -109,11 +109,6 @@ impl Cluster for Operator {
 }
 
 impl Operator {
-    /// The members of the cluster.
-    pub async fn status(&self) -> ClusterStatus {
-        self.control.ask(ControlCommand::Status).await.unwrap_or_default()
-    }
-
     async fn cluster_id(&self) -> ClusterId {
         self.control.ask(ControlCommand::ClusterId).await.unwrap_or_default()
     }

@@ -10,9 +10,10 @@ use crate::api::alarms::{AlarmJson, Which};
 use crate::api::health::{Health, Impact, Problem, Readiness};
 use serde::Deserialize;
 
+use super::Operator;
 use super::alarms::AlarmsQuestion;
 use super::nodes::NodesQuestion;
-use super::{Operator, Phase};
+use node::Phase;
 use node::alarms::problems::{ROWS, row_of};
 
 /// The name of the problem of a member whose alarms are unknown.
@@ -89,7 +90,7 @@ impl Health for Operator {
 impl Operator {
     /// The reason why this node lets no client in, apart from its problems.
     pub(super) fn why_closed(&self) -> Option<&'static str> {
-        match *self.phase.read() {
+        match self.phase() {
             Phase::Starting => Some("the node starts, and its listeners are not open yet"),
             Phase::Stopping => Some("the node stops"),
             Phase::Running if self.is_closed.load(Ordering::Acquire) => {

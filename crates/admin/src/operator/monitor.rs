@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::Operator;
 use super::ask::Question;
-use super::metrics::Figures;
+use observe::metrics::Snapshot;
 use platform::host;
 
 /// Length of a step.
@@ -111,12 +111,14 @@ impl Operator {
         }
     }
 
-    /// Ends a step, and updates the highest values of the gauges. To be called each [`STEP`].
-    pub async fn end_step(&self) {
-        let figures = self.figures().await;
-        figures.metrics(&mut self.peaks.lock());
-        let processor = host::process_time();
-        self.last_hour.lock().push(&figures, processor, Clock::epoch().0);
+    /// Ends a step each [`STEP`].
+    pub async fn record_steps(self: Arc<Self>) {
+        let mut steps = tokio::time::interval_at(tokio::time::Instant::now() + STEP, STEP);
+        loop {
+            steps.tick().await;
+            let snapshot = self.metrics.sample().await;
+            self.last_hour.lock().push(&snapshot, host::process_time(), Clock::epoch().0);
+        }
     }
 }
 
@@ -145,7 +147,7 @@ impl LastHour {
         LastHour { steps: VecDeque::new(), end: now, totals: Totals::default() }
     }
 
-    fn push(&mut self, figures: &Figures, processor: Duration, now: u64) {
+    fn push(&mut self, figures: &Snapshot, processor: Duration, now: u64) {
         let (stats, traffic) = (&figures.stats, &figures.traffic);
         let counts = [
             stats.messages_received,
@@ -220,8 +222,8 @@ impl LastHour {
 mod tests {
     use super::*;
 
-    fn figures(messages: u64, latency: Duration) -> Figures {
-        let mut figures = Figures::default();
+    fn figures(messages: u64, latency: Duration) -> Snapshot {
+        let mut figures = Snapshot::default();
         (figures.stats.messages_received, figures.traffic.bytes_sent) = (messages, 10 * messages);
         figures.latency.observe(latency, messages);
         figures
@@ -273,7 +275,7 @@ mod tests {
     fn the_ring_has_a_limit_and_takes_a_clock_that_jumps() {
         let mut hour = LastHour::new(0);
         for now in (0..5_000).map(|step| step * STEP_MS).chain([u64::MAX, 5]) {
-            hour.push(&Figures::default(), Duration::ZERO, now);
+            hour.push(&Snapshot::default(), Duration::ZERO, now);
         }
         assert_eq!((hour.steps.len(), hour.end), (STEPS_MAX, 5));
     }

@@ -1,7 +1,5 @@
 //! State, load, gauges and counters of the nodes.
 
-use std::time::Duration;
-
 use crate::api::nodes::{Broker, NodeInfo, NodeMetrics, NodeStats, Nodes, RunningNode, Vm};
 use crate::api::{Result, Scope};
 use platform::Clock;
@@ -11,7 +9,6 @@ use serde_json::{Map, Value, json};
 
 use super::Operator;
 use super::ask::Question;
-use node::control::message::ControlCommand;
 use platform::host;
 use platform::product::{PRODUCT, VERSION};
 
@@ -33,8 +30,8 @@ impl Question for NodesQuestion {
                 broker
             }
             NodesQuestion::Node => json!(node.local_info().await),
-            NodesQuestion::Stats => json!(node.local_stats().await),
-            NodesQuestion::Metrics => json!(node.local_metrics().await),
+            NodesQuestion::Stats => json!(node.metrics.stats().await),
+            NodesQuestion::Metrics => json!(node.metrics.counters().await),
         }
     }
 }
@@ -99,15 +96,10 @@ impl Nodes for Operator {
 }
 
 impl Operator {
-    /// Time since the process started.
-    pub async fn uptime(&self) -> Duration {
-        self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
-    }
-
     async fn local_broker(&self) -> Broker {
         Broker {
             node: self.name.clone(),
-            node_status: format!("{:?}", *self.phase.read()),
+            node_status: format!("{:?}", self.phase()),
             version: VERSION.into(),
             uptime: format::uptime(self.uptime().await),
             sysdescr: PRODUCT.into(),
@@ -117,7 +109,7 @@ impl Operator {
     }
 
     async fn local_info(&self) -> RunningNode {
-        let stats = self.local_stats().await;
+        let stats = self.metrics.stats().await;
         let count = |name: &str| stats.get(name).copied().unwrap_or(0);
         let load = host::load();
         let (used, _) = host::memory();
@@ -125,7 +117,7 @@ impl Operator {
         RunningNode {
             name: self.name.clone(),
             node: self.name.clone(),
-            node_status: format!("{:?}", *self.phase.read()),
+            node_status: format!("{:?}", self.phase()),
             version: VERSION.into(),
             uptime: format::uptime(self.uptime().await),
             otp_release: String::new(),

@@ -9,7 +9,7 @@ use mqtt::{Message, MessageRef, Properties, QoS};
 use platform::Clock;
 
 use super::Operator;
-use node::shard::message::ShardCommand;
+use node::{Admission, Busy};
 
 impl Publishing for Operator {
     async fn publish(&self, messages: Vec<NewMessage>) -> Result<()> {
@@ -24,13 +24,12 @@ impl Publishing for Operator {
             Refusal::new(Code::Unknown, word, text)
         };
         let messages: Vec<Message> = messages.iter().map(message).collect();
-        let published =
-            self.shards[0].ask(|reply| ShardCommand::PublishNew { messages, reply }).await.ok().flatten();
+        let published = self.publisher.publish(messages, Admission::New).await;
         let text = "the node is busy and has published nothing; try again";
-        let logged = published.ok_or_else(|| refused(DropReason::Busy, "busy", text))?;
+        let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
         let text =
             "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
-        if tokio::time::timeout(self.quorum_wait, logged).await == Ok(Ok(())) {
+        if tokio::time::timeout(self.quorum_wait, receipt.confirmed()).await == Ok(true) {
             Ok(())
         } else {
             Err(refused(DropReason::NoQuorum, "no_quorum", text))

@@ -124,6 +124,15 @@ pub type ClientCondition = Arc<dyn Fn(&ClientFacts<'_>) -> bool + Send + Sync>;
 /// Client ids with the numbers of their subscriptions, and the number with which the index goes on.
 pub type IndexPart = (Vec<(Arc<str>, usize)>, Option<u32>);
 
+/// The treatment of a feature's messages by a full queue that refuses publishers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Admission {
+    /// The queue refuses them. Their source still has them.
+    New,
+    /// The queue takes them, as no source would repeat them.
+    Accepted,
+}
+
 /// Limits that an operator sets for one client, until it connects again.
 pub enum NewLimits {
     /// Limits on its input; `None`: those of its listener.
@@ -200,13 +209,10 @@ pub enum ShardCommand {
     Unclaimed { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Publishes a message of the node itself.
     Publish(Message),
-    /// Publishes messages of operators, or delayed ones; `None` if there is no room for them now. The inner receiver is signalled
-    /// when replicated sessions have them. For shard 0.
-    PublishAll { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
-    /// The same for messages that are not acknowledged yet, which a full queue may refuse.
-    PublishNew { messages: Vec<Message>, reply: Reply<Option<oneshot::Receiver<()>>> },
+    /// See [`crate::Publisher::publish`].
+    PublishAll { messages: Vec<Message>, admission: Admission, reply: Reply<Option<oneshot::Receiver<()>>> },
     /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
-    /// for these sessions are. For shard 0.
+    /// for these sessions are.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// The shared groups that have members with replicated sessions. For shard 0.
     ReplicatedGroups(Reply<Vec<Arc<str>>>),

@@ -130,8 +130,9 @@ pub struct Worker {
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, Authenticated>,
     storing: Storing,
-    /// On shard 0: the replica of the sessions, and callers that wait until a batch of this shard is in its log.
+    /// On shard 0: the replica of the sessions.
     host: Option<Box<Host>>,
+    /// Receipts that wait until a batch of this shard is in the Raft log.
     unlogged: VecDeque<(u64, Reply<()>)>,
     stopping: bool,
 }
@@ -336,7 +337,7 @@ impl Worker {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
             }
             ShardMessage::Replica(message) => self.tell_replica(message, now),
-            ShardMessage::Notices(notices) => self.shard.receive_notices(notices, now, &mut self.effects),
+            ShardMessage::Notices(notices) => self.receive_notices(notices, now),
             ShardMessage::RoutesIn(REPLICA_ROUTES) => {
                 self.replica_mut().map_or((), |replica| replica.routes_in())
             }

@@ -13,7 +13,7 @@ use platform::allocator::release_free_memory;
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
+use crate::shard::message::{Admission, CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
 use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
 use crate::shard::traffic::Traffic;
 
@@ -148,9 +148,9 @@ impl Worker {
                 answer(reply, ids.into_iter().filter(|id| !shard.is_claimed(id)).collect())
             }
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
-            ShardCommand::PublishAll { messages, reply } => answer(reply, self.publish_all(&messages)),
-            ShardCommand::PublishNew { messages, reply } => {
-                let is_refused = messages.iter().any(|message| shard.is_refused_by_log(message, fx));
+            ShardCommand::PublishAll { messages, admission, reply } => {
+                let is_refused = admission == Admission::New
+                    && messages.iter().any(|message| shard.is_refused_by_log(message, fx));
                 answer(reply, if is_refused { None } else { self.publish_all(&messages) });
             }
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
@@ -274,6 +274,7 @@ impl Worker {
             && !messages
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
+        self.confirm_receipts();
         let (reply, logged) = has_room.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),

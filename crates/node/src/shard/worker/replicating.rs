@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use crate::status::ReplicaStatus;
 use broker::Ticket;
-use broker::replicated::{Output, Replica};
+use broker::replicated::{Notices, Output, Replica};
 use consensus::{Effect, Event, NodeKey};
 
 use super::*;
@@ -143,10 +143,19 @@ impl Worker {
         // The siblings work while this shard takes its own.
         for (shard, notices) in notices.into_iter().rev() {
             match shard {
-                0 => self.shard.receive_notices(notices, now, &mut self.effects),
+                0 => self.receive_notices(notices, now),
                 _ => self.effects.siblings[shard].sender.send(ShardMessage::Notices(notices)),
             }
         }
+    }
+
+    pub(super) fn receive_notices(&mut self, notices: Notices, now: Now) {
+        self.shard.receive_notices(notices, now, &mut self.effects);
+        self.confirm_receipts();
+    }
+
+    /// Also forgets the receipts whose callers have given up.
+    pub(super) fn confirm_receipts(&mut self) {
         while let Some((_, reply)) =
             self.unlogged.pop_front_if(|(batch, reply)| self.shard.is_logged(*batch) || reply.is_closed())
         {

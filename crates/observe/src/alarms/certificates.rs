@@ -1,13 +1,12 @@
 //! Alarms about certificates that end soon: those of listeners and HTTP ports, and the one for connections between nodes.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
+use net::tls::installation::Certificate;
+use node::control::message::ControlHandle;
 use platform::Clock;
 use serde_json::json;
-
-use crate::operator::Operator;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 /// Days before the end of a certificate at which its alarm is activated, and activated again.
@@ -15,13 +14,12 @@ const WARN_DAYS: [u64; 3] = [30, 7, 0];
 const DAY_MS: u64 = 86_400_000;
 
 /// Activates and deactivates the alarms for as long as it is polled.
-pub async fn watch(operator: Arc<Operator>) {
-    let control = &operator.control;
+pub async fn watch(control: ControlHandle, in_use: impl Fn() -> Vec<Certificate>) {
     // The number of warnings that are due for each certificate.
     let mut known: BTreeMap<String, usize> = BTreeMap::new();
     loop {
         let mut ends: BTreeMap<String, u64> = BTreeMap::new();
-        for certificate in operator.local_certificates() {
+        for certificate in in_use() {
             let end = ends.entry(certificate.listener).or_insert(u64::MAX);
             *end = certificate.not_after.min(*end);
         }

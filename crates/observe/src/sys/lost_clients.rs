@@ -9,10 +9,10 @@ use platform::Clock;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::operator::Operator;
 use node::control::Control;
 use node::replica::{self, ReplicaMessage};
 use node::shard::message::{ShardCommand, home};
+use node::{Admission, Busy, Node};
 
 /// Time for which clients and subscribers can connect again, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
@@ -23,16 +23,16 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const BATCH_MAX: usize = 256;
 
 /// Publishes them from now on, while the module `emqx_mod_presence` is on.
-pub fn publish_lost_clients(operator: &Arc<Operator>, control: &mut Control) {
-    let operator = operator.clone();
-    control.on_lost_clients(Box::new(move |node, ids| {
-        tokio::task::spawn_local(publish(operator.clone(), node, ids));
+pub fn publish_lost_clients(node: &Arc<Node>, control: &mut Control) {
+    let node = node.clone();
+    control.on_lost_clients(Box::new(move |name, ids| {
+        tokio::task::spawn_local(publish(node.clone(), name, ids));
     }));
 }
 
-async fn publish(operator: Arc<Operator>, node: String, ids: Vec<Arc<str>>) -> Option<()> {
-    let qos = operator.settings_in_force().modules.presence_qos.and_then(QoS::from_bits)?;
-    let (shards, lost_at, until) = (&operator.shards, Clock::epoch().0, Instant::now() + LIMIT);
+async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
+    let qos = node.settings().modules.presence_qos.and_then(QoS::from_bits)?;
+    let (shards, lost_at, until) = (&node.shards, Clock::epoch().0, Instant::now() + LIMIT);
     let pause = || (Instant::now() < until).then(|| sleep(RETRY_AFTER));
     sleep(GRACE).await;
     loop {
@@ -43,7 +43,7 @@ async fn publish(operator: Arc<Operator>, node: String, ids: Vec<Arc<str>>) -> O
         }
     }
     let event = |id: &Arc<str>| {
-        let topic = format!("$SYS/brokers/{node}/clients/{id}/disconnected");
+        let topic = format!("$SYS/brokers/{name}/clients/{id}/disconnected");
         let payload = json!({
             "clientid": &**id,
             "username": "undefined",
@@ -63,9 +63,9 @@ async fn publish(operator: Arc<Operator>, node: String, ids: Vec<Arc<str>>) -> O
                 let gone =
                     shard.ask(|reply| ShardCommand::Unclaimed { ids: ids.to_vec(), reply }).await.ok()?;
                 let messages = gone.iter().filter_map(event).collect();
-                match shards[0].ask(|reply| ShardCommand::PublishAll { messages, reply }).await.ok()? {
-                    Some(_) => break,
-                    None => pause()?.await,
+                match node.publisher_about(&ids[0]).publish(messages, Admission::Accepted).await {
+                    Ok(_) => break,
+                    Err(Busy) => pause()?.await,
                 }
             }
         }

@@ -3,115 +3,53 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::durable::{ReplicaStatus, Role};
-use crate::api::metrics::{Kind, Metric, Metrics, Values};
 use auth::BackEndMetrics;
 use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
+use node::alarms::problems::{ROWS, Row};
+use node::control::message::ClusterFigures;
+use node::shard::lanes::LaneFigures;
+use node::shard::traffic::Traffic;
+use node::status::{ReplicaStatus, Role};
 use platform::histogram::{self, Histogram};
 
-use super::Operator;
-use node::alarms::problems::{ROWS, Row};
-use node::control::message::{ClusterFigures, ControlCommand};
-use node::shard::lanes::LaneFigures;
-use node::shard::message::ShardCommand;
-use node::shard::traffic::Traffic;
-use platform::host;
+use super::metric::{Kind, Metric, Values};
 
-/// Figures of the node at one moment, from which the metrics are made.
+/// The state of the node at one moment, from which the metrics are made.
 #[derive(Default)]
-pub(super) struct Figures {
-    pub(super) stats: Stats,
-    pub(super) traffic: Traffic,
-    pub(super) gauges: Gauges,
-    back_ends: Vec<BackEndMetrics>,
-    cluster: ClusterFigures,
-    lanes: LaneFigures,
-    replica: Option<ReplicaStatus>,
-    problems: Vec<&'static Row>,
-    drops: BTreeMap<DropReason, u64>,
-    pub(super) latency: Histogram,
-    disk_syncs: Histogram,
+pub struct Snapshot {
+    pub stats: Stats,
+    pub traffic: Traffic,
+    pub gauges: Gauges,
+    pub(super) back_ends: Vec<BackEndMetrics>,
+    pub(super) cluster: ClusterFigures,
+    pub(super) lanes: LaneFigures,
+    pub(super) replica: Option<ReplicaStatus>,
+    pub(super) problems: Vec<&'static Row>,
+    pub(super) drops: BTreeMap<DropReason, u64>,
+    pub latency: Histogram,
+    pub(super) disk_syncs: Histogram,
     /// Bytes of records that wait for the disk.
-    disk_bytes_waiting: u64,
-    is_disk_failing: bool,
-    retained: u64,
-    delayed: u64,
+    pub(super) disk_bytes_waiting: u64,
+    pub(super) is_disk_failing: bool,
+    pub(super) retained: u64,
+    pub(super) delayed: u64,
     /// Bytes used by the node, and their limit; 0 without a limit.
-    pub(super) memory: (u64, u64),
+    pub memory: (u64, u64),
     /// Share of the processors of the host that was in use since the last look, in percent.
-    processor_percent: f64,
+    pub(super) processor_percent: f64,
     /// Threads of the host that run or wait for a processor.
-    runnable: u64,
+    pub(super) runnable: u64,
     /// Bytes of messages that wait for a thread of the node.
-    inbox_bytes: u64,
+    pub(super) inbox_bytes: u64,
     /// Memory of the host in bytes: all, and the part in use.
-    host_memory: (u64, u64),
+    pub(super) host_memory: (u64, u64),
 }
 
-impl Metrics for Operator {
-    async fn all_metrics(&self) -> Vec<Metric> {
-        let figures = self.figures().await;
-        figures.metrics(&mut self.peaks.lock())
-    }
-}
-
-impl Operator {
-    /// Gauges of this node with their highest values.
-    pub async fn local_stats(&self) -> BTreeMap<String, u64> {
-        self.numbers(Kind::Stat).await
-    }
-
-    /// Counters of this node.
-    pub async fn local_metrics(&self) -> BTreeMap<String, u64> {
-        self.numbers(Kind::Counter).await
-    }
-
-    async fn numbers(&self, kind: Kind) -> BTreeMap<String, u64> {
-        let of_kind = self.all_metrics().await.into_iter().filter(|metric| metric.kind == kind);
-        let numbers = of_kind.filter_map(|metric| match metric.values {
-            Values::One(value) => Some((metric.name.into_owned(), value as u64)),
-            _ => None,
-        });
-        numbers.collect()
-    }
-
-    /// Collects the figures. It waits for the threads of the node, and takes no lock that they need for messages.
-    pub(super) async fn figures(&self) -> Figures {
-        let mut figures = Figures {
-            retained: self.retained_count.load(std::sync::atomic::Ordering::Relaxed),
-            delayed: self.delayed.count(),
-            memory: (self.memory.used(), self.memory.limit().unwrap_or(0)),
-            processor_percent: host::processor_percent(&mut self.processor_time.lock()),
-            runnable: host::runnable(),
-            inbox_bytes: self.shards.iter().map(|shard| shard.sender.bytes_waiting() as u64).sum(),
-            host_memory: host::memory_in_use(),
-            disk_syncs: self.disk.sync_times(),
-            disk_bytes_waiting: self.disk.bytes_waiting() as u64,
-            is_disk_failing: self.disk.is_stuck(),
-            back_ends: self.access_control.back_ends(),
-            problems: self.problems.rows(),
-            drops: self.drops.totals(),
-            ..Figures::default()
-        };
-        let cluster = self.control.ask(ControlCommand::Figures);
-        for shard in self.ask_all(ShardCommand::Figures).await {
-            figures.stats.add(&shard.stats);
-            figures.traffic.add(&shard.traffic);
-            figures.gauges.add(&shard.gauges);
-            figures.lanes.add(&shard.lanes);
-            figures.latency.add(&shard.latency);
-            figures.replica = figures.replica.or(shard.replica);
-        }
-        figures.cluster = cluster.await.unwrap_or_default();
-        figures
-    }
-}
-
-impl Figures {
+impl Snapshot {
     /// Messages that the replicated sessions have refused, or dropped while this node led.
-    pub(super) fn dropped_by_log(&self) -> u64 {
+    pub fn dropped_by_log(&self) -> u64 {
         self.stats.durable_refused + self.replica.as_ref().map_or(0, |replica| replica.dropped)
     }
 
@@ -353,7 +291,7 @@ impl Figures {
         }
     }
 
-    /// Figures of the systems that are asked who may connect and what clients may do.
+    /// Metrics of the systems that are asked who may connect and what clients may do.
     fn add_back_ends(&self, all: &mut Vec<Metric>) {
         type Number = fn(&BackEndMetrics) -> f64;
         let rows: [(&str, Kind, &str, Number); 5] = [
@@ -398,10 +336,10 @@ mod tests {
     const INTRODUCTION: &str = "\
 # Metrics
 
-Generated from `crates/broker/src/stats.rs`, `crates/server/src/shard/traffic.rs` and `crates/server/src/operator/metrics.rs`.
+Generated from `crates/broker/src/stats.rs`, `crates/node/src/shard/traffic.rs` and `crates/observe/src/metrics/snapshot.rs`.
 `make docs` updates this page.
 
-All figures are those of one node, since its start. A metric has the same value everywhere:
+All values are those of one node, since its start. A metric has the same value everywhere:
 
 | type | Prometheus | REST API | `$SYS/brokers/NODE/…` |
 |---|---|---|---|
@@ -418,7 +356,7 @@ All figures are those of one node, since its start. A metric has the same value 
     #[test]
     fn the_reference_page_lists_all_metrics() {
         let mut page = INTRODUCTION.to_owned();
-        for metric in Figures::default().metrics(&mut BTreeMap::new()) {
+        for metric in Snapshot::default().metrics(&mut BTreeMap::new()) {
             let kind = if metric.kind == Kind::Stat { "stat" } else { metric.prometheus_type() };
             let label = match &metric.values {
                 Values::Labelled(label, values) => {
@@ -445,7 +383,7 @@ All figures are those of one node, since its start. A metric has the same value 
 
     #[test]
     fn prometheus_finds_every_metric_of_4_4_under_its_name_and_type_and_each_only_once() {
-        let all = Figures::default().metrics(&mut BTreeMap::new());
+        let all = Snapshot::default().metrics(&mut BTreeMap::new());
         let mut names: Vec<_> = all
             .iter()
             .map(|metric| format!("{} {}", metric.prometheus_name(), metric.prometheus_type()))
@@ -462,10 +400,10 @@ All figures are those of one node, since its start. A metric has the same value 
     #[test]
     fn the_highest_value_stays_when_a_gauge_falls() {
         let mut peaks = BTreeMap::new();
-        let mut figures = Figures { retained: 5, ..Figures::default() };
-        figures.metrics(&mut peaks);
-        figures.retained = 2;
-        let all = figures.metrics(&mut peaks);
+        let mut snapshot = Snapshot { retained: 5, ..Snapshot::default() };
+        snapshot.metrics(&mut peaks);
+        snapshot.retained = 2;
+        let all = snapshot.metrics(&mut peaks);
         let value =
             |name: &str| all.iter().find(|metric| metric.name == name).map(|metric| metric.values.clone());
         assert_eq!(value("retained.count"), Some(Values::One(2.0)));

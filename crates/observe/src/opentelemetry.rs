@@ -7,15 +7,15 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::follow::{FollowedMessage, FollowedStep};
-use crate::api::metrics::{Kind, Metric, Metrics, Values};
-use config::{ClientTls, OpenTelemetry};
+use config::ClientTls;
 use net::http;
-use serde_json::{Value, json};
-
-use crate::operator::Operator;
+use node::Node;
 use node::follow::{CAME_FROM, now_us};
 use platform::product::VERSION;
+use serde_json::{Value, json};
+
+use crate::metrics::{Kind, Metric, Metrics, Values};
+use crate::traced_message::{FollowedMessage, FollowedStep};
 use receiver::{Outcome, Receiver};
 
 /// Shortest pause between two requests, also if the settings have a shorter one.
@@ -33,7 +33,8 @@ const STATUS_ERROR: u8 = 2;
 const CUMULATIVE: u8 = 2;
 
 /// Sends for as long as it is polled. The first failure after a success is logged.
-pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
+pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<FollowedMessage>) {
+    let Some(settings) = node.settings().opentelemetry.clone() else { return };
     let started = nanos(now_us());
     let client = match http::client(settings.endpoint.starts_with("https:"), &ClientTls::default()) {
         Ok(client) => client,
@@ -49,17 +50,17 @@ pub async fn export(operator: Arc<Operator>, settings: OpenTelemetry) {
         let resource = json!({"attributes": [
             attribute("service.name", "flockmq"),
             attribute("service.version", VERSION),
-            attribute("service.instance.id", operator.name.as_str()),
+            attribute("service.instance.id", node.name.as_str()),
         ]});
         let scope = json!({"name": "flockmq", "version": VERSION});
         if settings.metrics && !for_metrics.is_paused() {
-            let metrics = metrics(&operator.all_metrics().await, &started, &nanos(now_us()));
+            let metrics = metrics(&source.all().await, &started, &nanos(now_us()));
             let scoped = json!([{"scope": scope, "metrics": metrics}]);
             let body = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": scoped}]});
             for_metrics.send(&body).await;
         }
         if settings.traces && !for_traces.is_paused() {
-            let messages = operator.followed_here().await.messages;
+            let messages = traced().await;
             let (spans, steps) = new_spans(&messages, &sent, now_us() as f64 / 1_000.0);
             if spans.is_empty() {
                 continue;

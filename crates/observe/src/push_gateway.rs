@@ -3,24 +3,24 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::metrics::{Metrics, exposition};
 use config::value::without_login;
 use config::{ClientTls, PushGateway};
 use net::http;
+use node::Node;
 
-use crate::operator::Operator;
+use crate::metrics::{Metrics, exposition};
 
 /// Shortest pause between two pushes, also if the settings have a shorter one.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// Pushes to the gateway of the settings in force, for as long as it is polled.
-pub async fn run(operator: Arc<Operator>) {
-    let mut settings = operator.live_settings();
+pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
+    let mut settings = node.live_settings();
     loop {
         let gateway = settings.borrow().modules.push_gateway.clone();
         let pushing = async {
             if let Some(gateway) = &gateway {
-                push(operator.clone(), gateway.clone()).await;
+                push(&node.name, &metrics, gateway).await;
             }
             std::future::pending::<()>().await;
         };
@@ -32,8 +32,8 @@ pub async fn run(operator: Arc<Operator>) {
 }
 
 /// Pushes for as long as it is polled. The first failure after a success is logged.
-async fn push(operator: Arc<Operator>, gateway: PushGateway) {
-    let url = url(&gateway.server, &operator.name);
+async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
+    let url = url(&gateway.server, node);
     let shown = without_login(&url).0;
     let client = match http::client(url.starts_with("https:"), &ClientTls::default()) {
         Ok(client) => client,
@@ -44,7 +44,7 @@ async fn push(operator: Arc<Operator>, gateway: PushGateway) {
     timer.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         timer.tick().await;
-        let text = exposition(&operator.all_metrics().await);
+        let text = exposition(&metrics.all().await);
         let sent = client.post(&url).header("content-type", "text/plain").body(text).send().await;
         let fault = match sent {
             Ok(answer) if answer.status().is_success() => None,

@@ -1,0 +1,114 @@
+//! Publishes delayed messages when they are due.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::{AccessControl, Kind};
+use broker::replicated::CopyQuery;
+use mqtt::Message;
+use platform::Clock;
+
+use super::{Batch, Key, LOG_LIMIT, copies};
+use crate::shard::message::ShardCommand;
+use crate::{Admission, Node, Publisher, Receipt};
+
+/// Bytes of due messages that wait for room in the replicated sessions. Beyond them all delayed messages wait.
+const HELD_BYTES_MAX: usize = 8 << 20;
+/// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
+/// and the peers have to report their subscriptions.
+const SETTLE: Duration = Duration::from_secs(2);
+/// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
+const RETRY_AFTER: Duration = Duration::from_millis(100);
+
+/// Runs for as long as it is polled. A record is removed after its message was published: if the node ends in between, the message is
+/// published twice, but none is lost.
+pub async fn run(node: Arc<Node>) {
+    let (delayed, publisher, mut settings) = (&node.shared.delayed, node.publisher(), node.live_settings());
+    tokio::time::sleep(SETTLE).await;
+    // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
+    let mut held: VecDeque<Batch> = VecDeque::new();
+    let mut fence = copies::Fence::default();
+    loop {
+        while let Some(Batch { keys, messages }) = held.front_mut()
+            && let Some(receipt) = publish_batch(&publisher, messages.clone()).await
+        {
+            remove_when(receipt, &node, std::mem::take(keys)).await;
+            held.pop_front();
+        }
+        if held.is_empty() {
+            delayed.wait().await;
+        } else if held.iter().map(Batch::bytes).sum::<usize>() >= HELD_BYTES_MAX {
+            tokio::time::sleep(RETRY_AFTER).await;
+            continue;
+        } else if tokio::time::timeout(RETRY_AFTER, delayed.wait()).await.is_err() {
+            continue;
+        }
+        // While the module is off, the messages stay on disk.
+        if settings.wait_for(|settings| settings.modules.delayed).await.is_err() {
+            return;
+        }
+        let reader = Arc::clone(delayed);
+        // A slow disk must not block this thread, which serves the links to the peers.
+        let taken = tokio::task::spawn_blocking(move || reader.take_due(Clock::epoch())).await;
+        let mut batch = match taken {
+            Ok(Ok(batch)) => batch,
+            Ok(Err(error)) => {
+                tracing::error!(%error, "delayed messages cannot be read, trying again");
+                tokio::time::sleep(RETRY_AFTER).await;
+                continue;
+            }
+            // The runtime is shutting down.
+            Err(_) => return,
+        };
+        if batch.keys.is_empty() {
+            continue;
+        }
+        fence.filter(&mut batch, &node.shards[0]).await;
+        let Batch { keys, mut messages } = batch;
+        messages.retain(|message| !is_banned(&node.shared.access_control, message));
+        let mut refused = Vec::new();
+        let receipt = loop {
+            let is_behind = !held.is_empty() || !refused.is_empty();
+            let sort = |reply| ShardCommand::SortOutRefused { messages, is_behind, reply };
+            let Ok((for_log, others)) = publisher.shard.ask(sort).await else { return };
+            refused.extend(for_log);
+            messages = others;
+            match publish_batch(&publisher, messages.clone()).await {
+                Some(receipt) => break receipt,
+                None => tokio::time::sleep(RETRY_AFTER).await,
+            }
+        };
+        if refused.is_empty() {
+            remove_when(receipt, &node, keys).await;
+        } else {
+            held.push_back(Batch { keys, messages: refused });
+        }
+    }
+}
+
+/// Without a quorum the records stay on disk, and other subscribers get the next messages. The shard limits such batches.
+async fn remove_when(receipt: Receipt, node: &Node, keys: Vec<Key>) {
+    let (delayed, shard) = (node.shared.delayed.clone(), node.shards[0].clone());
+    let removal = tokio::task::spawn_local(async move {
+        if receipt.confirmed().await {
+            drop(copies::query(&shard, CopyQuery::Remove(keys.clone())));
+            delayed.remove(&keys).await;
+        }
+    });
+    let _ = tokio::time::timeout(LOG_LIMIT, removal).await;
+}
+
+/// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.
+fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
+    let publisher = std::str::from_utf8(message.view().publisher);
+    publisher
+        .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
+}
+
+/// Returns `None` if the node is busy, or is stopping.
+async fn publish_batch(publisher: &Publisher, messages: Vec<Message>) -> Option<Receipt> {
+    let receipt = publisher.publish(messages, Admission::Accepted).await.ok()?;
+    // The barrier is answered after the turn that publishes, when its output has been sent.
+    publisher.shard.ask(ShardCommand::Barrier).await.ok().map(|()| receipt)
+}

@@ -1,0 +1,98 @@
+//! Collects the metrics of this node for `$SYS`, the REST API, Prometheus and OpenTelemetry.
+
+mod metric;
+mod snapshot;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use node::Node;
+use node::control::message::ControlCommand;
+use node::shard::message::ShardCommand;
+use parking_lot::Mutex;
+use platform::host::{self, ProcessorTime};
+
+pub use metric::{Kind, Metric, Values, exposition};
+pub use snapshot::Snapshot;
+
+/// The metrics of a node.
+pub struct Metrics {
+    node: Arc<Node>,
+    /// Number of retained messages, for readers without the lock.
+    retained_count: Arc<AtomicU64>,
+    /// Highest value of each gauge since the start.
+    peaks: Mutex<BTreeMap<&'static str, u64>>,
+    /// The times that the processors had worked at the last snapshot.
+    processor_time: Mutex<ProcessorTime>,
+}
+
+impl Metrics {
+    pub fn new(node: Arc<Node>) -> Metrics {
+        let retained_count = node.shared.retained.read().count();
+        Metrics { node, retained_count, peaks: Mutex::default(), processor_time: Mutex::default() }
+    }
+
+    /// All metrics in the order of the reference page.
+    pub async fn all(&self) -> Vec<Metric> {
+        self.collect().await.metrics(&mut self.peaks.lock())
+    }
+
+    /// Takes a snapshot, and updates the highest values of the gauges with it.
+    pub async fn sample(&self) -> Snapshot {
+        let snapshot = self.collect().await;
+        snapshot.metrics(&mut self.peaks.lock());
+        snapshot
+    }
+
+    /// Gauges of this node with their highest values.
+    pub async fn stats(&self) -> BTreeMap<String, u64> {
+        self.numbers(Kind::Stat).await
+    }
+
+    /// Counters of this node.
+    pub async fn counters(&self) -> BTreeMap<String, u64> {
+        self.numbers(Kind::Counter).await
+    }
+
+    async fn numbers(&self, kind: Kind) -> BTreeMap<String, u64> {
+        let of_kind = self.all().await.into_iter().filter(|metric| metric.kind == kind);
+        let numbers = of_kind.filter_map(|metric| match metric.values {
+            Values::One(value) => Some((metric.name.into_owned(), value as u64)),
+            _ => None,
+        });
+        numbers.collect()
+    }
+
+    /// Waits for the threads of the node, and takes no lock that they need for messages.
+    async fn collect(&self) -> Snapshot {
+        let (node, shared) = (&self.node, &self.node.shared);
+        let mut snapshot = Snapshot {
+            retained: self.retained_count.load(Ordering::Relaxed),
+            delayed: shared.delayed.count(),
+            memory: (shared.memory.used(), shared.memory.limit().unwrap_or(0)),
+            processor_percent: host::processor_percent(&mut self.processor_time.lock()),
+            runnable: host::runnable(),
+            inbox_bytes: node.shards.iter().map(|shard| shard.sender.bytes_waiting() as u64).sum(),
+            host_memory: host::memory_in_use(),
+            disk_syncs: shared.disk.sync_times(),
+            disk_bytes_waiting: shared.disk.bytes_waiting() as u64,
+            is_disk_failing: shared.disk.is_stuck(),
+            back_ends: shared.access_control.back_ends(),
+            problems: node.problems.rows(),
+            drops: node.drops.totals(),
+            ..Snapshot::default()
+        };
+        let cluster = node.control.ask(ControlCommand::Figures);
+        for shard in node.ask_all(ShardCommand::Figures).await {
+            snapshot.stats.add(&shard.stats);
+            snapshot.traffic.add(&shard.traffic);
+            snapshot.gauges.add(&shard.gauges);
+            snapshot.lanes.add(&shard.lanes);
+            snapshot.latency.add(&shard.latency);
+            snapshot.replica = snapshot.replica.or(shard.replica);
+        }
+        snapshot.cluster = cluster.await.unwrap_or_default();
+        snapshot
+    }
+}
