@@ -17,7 +17,7 @@ use crate::pending_conn::ConnInfo;
 use crate::retained::Search;
 use crate::routes::{Destination, GroupCount, Interest};
 
-/// Identifies a question of a shard. The driver returns it with the answer.
+/// Identifies a wait of a shard: a request to its driver, or an entry of [`crate::Tickets`]. The driver returns it with the answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
@@ -306,7 +306,7 @@ pub trait Effects {
     }
 
     /// Retains a message, or deletes the retained message of its topic if the payload is empty. If it has to reach the disk
-    /// first, [`crate::Shard::stored`] is called with the ticket. Returns the stamp of the write; `None`: the message is refused.
+    /// first, [`crate::Shard::release`] is called with the ticket. Returns the stamp of the write; `None`: the message is refused.
     fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>);
 
     /// Subscribers here get a message now that a peer has retained with that stamp. The peer's write may come later. Until then
@@ -314,7 +314,7 @@ pub trait Effects {
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
-    /// disk, [`crate::Shard::stored`] is called with the ticket. Returns false if there is no room for it. Called where
+    /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no room for it. Called where
     /// [`crate::Settings::delayed`] is set.
     fn delay(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
         false

@@ -37,6 +37,7 @@ pub mod stats;
 mod subscription;
 mod subscriptions;
 mod targets;
+mod tickets;
 mod timers;
 
 pub use client::ConnId;
@@ -57,3 +58,4 @@ pub use session_log::{LogEntry, StoredSession, StoredSessions};
 pub use settings::Settings;
 pub use shard::{Input, Shard, ShardConfig, assigned_client_id, check_filter};
 pub use subscription::Options;
+pub use tickets::Tickets;

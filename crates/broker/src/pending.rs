@@ -1,12 +1,10 @@
-//! Questions of a shard to its driver that are not answered yet, and the answers that clients wait for meanwhile.
+//! Requests of a shard to its driver that are not answered yet, and the answers that clients wait for meanwhile.
 
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
-use mqtt::Reason;
 use mqtt::packet::RetainHandling;
-use mqtt::session::Session;
 
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
@@ -15,10 +13,6 @@ use crate::subscription::Options;
 /// The next step after an answer of the driver. `serial` is the connection's, see [`crate::client::Client::serial`]: the
 /// client may have a newer one by then.
 pub(crate) enum Pending {
-    /// Acknowledge a PUBLISH when its message is on disk.
-    Store { slot: u32, serial: u64, ticket: mqtt::session::AckTicket, reason: Reason },
-    /// The same while the PUBLISH also waits for the replicated log, which then acknowledges it.
-    StoreAndLog,
     /// Go on with the move of a session into the replicated log.
     Adopt { slot: u32, serial: u64 },
     /// Answer a SUBSCRIBE when the routes are known.
@@ -53,7 +47,7 @@ pub(crate) struct ExclusiveFilter {
     pub(crate) retain_handling: RetainHandling,
 }
 
-/// The open questions of a shard.
+/// The open requests of a shard.
 pub(crate) struct PendingAnswers {
     /// By ticket.
     pending: HashMap<u64, Pending, FixedState>,
@@ -90,28 +84,6 @@ impl PendingAnswers {
         let pending = self.pending.remove(&ticket.0)?;
         self.routes -= u32::from(pending.waits_for_routes());
         Some(pending)
-    }
-
-    /// A client has connected again with the same session. QoS 2 messages of its last connection are answered when they are on
-    /// disk, not when the client repeats them.
-    pub(crate) fn carry_over(&mut self, slot: u32, last: u64, current: u64, session: &mut Session) {
-        if session.awaiting_rel() == 0 {
-            return;
-        }
-        let mut stores = Vec::new();
-        for (number, pending) in &mut self.pending {
-            if let Pending::Store { slot: of, serial, ticket, .. } = pending
-                && (*of, *serial) == (slot, last)
-            {
-                stores.push((*number, serial, ticket));
-            }
-        }
-        stores.sort_unstable_by_key(|(number, ..)| *number);
-        for (_, serial, ticket) in stores {
-            if let Some(next) = session.restore_deferred_ack(*ticket) {
-                (*serial, *ticket) = (current, next);
-            }
-        }
     }
 
     /// Notes that a connection waits for one more SUBACK.

@@ -10,7 +10,8 @@
 //! | [`SharedTargets`] | targets that several publishers share | `dispatch`, `forward`, `burst` |
 //! | [`GroupBacklog`] | messages of shared groups that wait for a member | `regroup` |
 //! | [`Permissions`] | access rules | `access` |
-//! | [`PendingAnswers`] | open questions to the driver, and SUBACKs that wait | `subscribe`, `publish` |
+//! | [`PendingAnswers`] | open requests to the driver, and SUBACKs that wait | `subscribe`, `handoff` |
+//! | [`Tickets`] | the holds that acknowledgements wait for | `publish`, `replicate`, `acknowledge` |
 //! | [`Registry`] | client ids that other nodes claim | `peers` |
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
 //! | [`SessionLog`] | what the log on disk says about sessions | `storing` |
@@ -19,6 +20,7 @@
 
 mod absent;
 mod access;
+mod acknowledge;
 mod admin;
 mod adopt;
 mod attach;
@@ -73,6 +75,7 @@ use crate::settings::Settings;
 use crate::stats::{Gauges, Stats};
 use crate::subscription::Target;
 use crate::subscriptions::Subscriptions;
+use crate::tickets::Tickets;
 
 pub use subscribe::check_filter;
 
@@ -110,6 +113,7 @@ pub struct Shard {
     publications: PublicationMarks,
     dedup: MigrationDedup,
     pending: PendingAnswers,
+    tickets: Tickets,
     /// Clients whose search for retained messages goes on in the next turn.
     searching: Vec<u32>,
     session_log: SessionLog,
@@ -157,6 +161,7 @@ impl Shard {
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),
             pending: PendingAnswers::new(),
+            tickets: Tickets::default(),
             searching: Vec::new(),
             session_log: SessionLog::default(),
             outbox: Outbox::default(),
@@ -345,26 +350,7 @@ impl Shard {
             Some(Pending::Settle { slot, request }) => self.announce_settled(slot, request, fx),
             Some(Pending::Decline { client, request }) => request.refuse(&client, fx),
             Some(Pending::Adopt { slot, serial }) => self.adoption_routed(slot, serial, now),
-            Some(
-                Pending::Store { .. }
-                | Pending::StoreAndLog
-                | Pending::Exclusive(_)
-                | Pending::KeepExclusive { .. },
-            )
-            | None => {}
-        }
-    }
-
-    /// The message of [`Effects::retain`] or [`Effects::delay`] is on disk; with an error in `reason` it is not.
-    pub fn stored(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
-        if let Some(Pending::Store { slot, serial, ticket, reason: routed }) = self.pending.take(ticket)
-            && let Some(conn) = self.clients.still_connected(slot, serial)
-            && let State::Connected { session, .. } = &mut self.clients[slot].state
-        {
-            let reason = if reason.is_error() { reason } else { routed };
-            session.acknowledge(ticket, reason, fx.out(conn));
-            self.resume_reading(slot, conn, fx);
-            self.end_if_closing(slot, conn, None, now, fx);
+            Some(Pending::Exclusive(_) | Pending::KeepExclusive { .. }) | None => {}
         }
     }
 

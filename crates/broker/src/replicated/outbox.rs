@@ -8,7 +8,7 @@ use consensus::Blob;
 use consensus::codec::{self, Raw};
 use mqtt::packet::AckKind;
 use mqtt::session::AckTicket;
-use mqtt::{Message, Now, Reason};
+use mqtt::{Message, Now};
 
 use super::feed::{Feed, Fetches, Reader};
 use super::id_filter::IdFilter;
@@ -76,11 +76,10 @@ pub(crate) struct Wait {
 }
 
 pub(crate) enum Then {
-    /// Answer a PUBLISH, after the disk of this node if there is a ticket.
+    /// Release the hold on the ticket of a PUBLISH.
     Publish {
         ack: AckTicket,
-        reason: Reason,
-        stored: Option<Ticket>,
+        ticket: Ticket,
     },
     /// Take a PUBREC or a PUBREL.
     Ack {

@@ -326,7 +326,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn release(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
+    pub(super) fn release_claim(&mut self, id: &Arc<str>, serial: u64, fx: &mut impl Effects) {
         let Some((last, requests)) = self.outbox.releasing.get_mut(id) else { return };
         requests.drain(..).for_each(|request| request.refuse(id, fx));
         if *last == serial && self.outbox.releasing.remove(id).is_some() && self.clients.find(id).is_none() {

@@ -215,7 +215,7 @@ impl Shard {
             self.report_move(slot, fx);
         }
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
-            self.pending.carry_over(slot, last_serial, serial, session);
+            self.tickets.carry_over(last_serial, serial, session);
             // The last connection may have ended while its exchanges waited for the disk.
             if session.inflight() + session.awaiting_rel() > 0 && self.clients[slot].is_stored {
                 self.store_before_output(slot, fx);

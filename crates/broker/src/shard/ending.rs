@@ -3,6 +3,7 @@
 use mqtt::{MessageRef, Now, Reason};
 
 use super::Shard;
+use super::replicate::forget_unlogged;
 use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
 use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Event, Profile};
@@ -92,7 +93,7 @@ impl Shard {
         self.clients.unbind(conn);
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
-        self.forget_unlogged(slot);
+        forget_unlogged(&mut self.clients[slot], &self.outbox.waits);
         self.remove_will_copy(slot);
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());

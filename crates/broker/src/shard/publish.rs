@@ -13,8 +13,7 @@ use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
 use crate::delayed;
 use crate::drops::DropReason;
-use crate::effects::{Effects, Event, Passing, Pressure, Profile, Step, Ticket, Wait};
-use crate::pending::Pending;
+use crate::effects::{Effects, Event, Pressure, Profile, Step, Ticket, Wait};
 use crate::targets::{RouteCache, Targets};
 
 /// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
@@ -156,7 +155,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let mut cache = self.take_cache();
-        let (stored, retained) =
+        let (ticket, retained) =
             if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
         let burst = self.burst_of(slot, published, message.topic, input, &mut routes.targets, fx);
         let staged = self.outbox.staged_count;
@@ -179,8 +178,8 @@ impl Shard {
             let reason = if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success };
             let may_wait =
                 self.has_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
-            if !may_wait || !self.log_publish(slot, published.ticket, reason, stored, staged, now, fx) {
-                self.answer_publish(slot, conn, published.ticket, reason, stored, fx);
+            if !may_wait || !self.log_publish(slot, published.ticket, reason, ticket, staged, now, fx) {
+                self.answer_publish(slot, conn, published.ticket, reason, ticket, fx);
             }
             if let Some(burst) = &burst
                 && let State::Connected { session, .. } = &self.clients[slot].state
@@ -251,8 +250,11 @@ impl Shard {
             return (None, None);
         }
         self.stats.messages_retained += 1;
-        let ticket = self.pending.ticket();
+        let ticket = self.tickets.hold(None);
         let (wait, stamp) = fx.retain(cache.shared_message(message), ticket);
+        if wait == Wait::Over {
+            self.tickets.cancel(ticket);
+        }
         ((wait == Wait::Later).then_some(ticket), stamp)
     }
 
@@ -279,12 +281,12 @@ impl Shard {
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let staged = self.outbox.staged_count;
-        let (reason, stored) = self.delay(Some(slot), message, fx);
+        let (reason, ticket) = self.delay(Some(slot), message, fx);
         if reason.is_error() {
             self.clients[slot].info.counts.refused();
         }
-        if reason.is_error() || !self.log_publish(slot, ack, reason, stored, staged, now, fx) {
-            self.answer_publish(slot, conn, ack, reason, stored, fx);
+        if reason.is_error() || !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
+            self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
     }
 
@@ -300,9 +302,10 @@ impl Shard {
             self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::InvalidTopic, 1);
             return (Reason::TopicNameInvalid, None);
         };
-        let ticket = self.pending.ticket();
+        let ticket = self.tickets.hold(None);
         let (later, stamp) = (MessageRef { topic, ..*message }, fx.stamp());
         if !fx.delay(&later, due, stamp, ticket) {
+            self.tickets.cancel(ticket);
             self.stats.messages_dropped += 1;
             self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::Delayed, 1);
             return (Reason::QuotaExceeded, None);
@@ -315,31 +318,6 @@ impl Shard {
         }
         // Its subscribers are only looked up when it is published.
         (Reason::Success, Some(ticket))
-    }
-
-    /// Answers a PUBLISH now, or when its message is on disk.
-    fn answer_publish(
-        &mut self,
-        slot: u32,
-        conn: ConnId,
-        ack: AckTicket,
-        reason: Reason,
-        stored: Option<Ticket>,
-        fx: &mut impl Effects,
-    ) {
-        let Some(client) = self.clients.get_mut(slot) else { return };
-        let State::Connected { session, .. } = &mut client.state else { return };
-        match stored {
-            None => session.acknowledge(ack, reason, fx.out(conn)),
-            Some(ticket) => {
-                session.defer_ack(ack);
-                if session.has_pending_acks() {
-                    fx.hold_back(conn, Passing::Messages);
-                }
-                let pending = Pending::Store { slot, serial: client.serial, ticket: ack, reason };
-                self.pending.insert(ticket, pending);
-            }
-        }
     }
 
     /// Counts messages of a client, and their answers.
@@ -402,19 +380,6 @@ impl Shard {
             session.close(Reason::NotAuthorized, fx.out(conn));
         } else {
             session.acknowledge(ack, Reason::NotAuthorized, fx.out(conn));
-        }
-    }
-
-    /// Refuses a message for which there is no room. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client
-    /// sends the message again when it is back [MQTT-4.4.0-1].
-    pub(super) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
-        let client = &mut self.clients[slot];
-        let State::Connected { session, .. } = &mut client.state else { return };
-        if client.info.version.is_v5() {
-            session.acknowledge(ack, Reason::QuotaExceeded, fx.out(conn));
-        } else {
-            session.forget_publish(ack);
-            session.close(Reason::QuotaExceeded, fx.out(conn));
         }
     }
 }

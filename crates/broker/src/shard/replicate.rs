@@ -10,7 +10,7 @@ use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
 use crate::client::{Client, ConnId, State};
 use crate::drops::DropReason;
-use crate::effects::{Cause, Effects, Extent, Passing, Ticket};
+use crate::effects::{Cause, Effects, Extent, Ticket};
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
 use crate::pending::Pending;
@@ -148,7 +148,15 @@ impl Shard {
 
     pub(super) fn expire_waits(&mut self, now: Now, fx: &mut impl Effects) {
         if self.outbox.begins_sweep(now) {
-            for wait in self.outbox.take_overdue(now) {
+            let overdue = self.outbox.take_overdue(now);
+            // The first refusal may end the connection, and these waits are not in the outbox any more.
+            for wait in &overdue {
+                self.clients
+                    .get_mut(wait.slot)
+                    .into_iter()
+                    .for_each(|client| forget_unlogged(client, [wait]));
+            }
+            for wait in overdue {
                 self.refuse_overdue(wait, now, fx);
             }
             self.log_judged_wills(now);
@@ -179,16 +187,13 @@ impl Shard {
     /// Lets the answer to a PUBLISH wait if the log has to know of it, and returns true then. `staged`: the count of the outbox
     /// before the message was dispatched.
     #[inline(never)]
-    #[allow(
-        clippy::too_many_arguments,
-        reason = "a client, its answer, and the two things that this may wait for"
-    )]
+    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
     pub(super) fn log_publish(
         &mut self,
         slot: u32,
         ack: AckTicket,
         reason: Reason,
-        stored: Option<Ticket>,
+        ticket: Option<Ticket>,
         staged: u64,
         now: Now,
         fx: &mut impl Effects,
@@ -213,11 +218,9 @@ impl Shard {
             return true;
         }
         session.defer_ack(ack);
-        fx.hold_back(conn, Passing::Messages);
-        if let Some(ticket) = stored {
-            self.pending.insert(ticket, Pending::StoreAndLog);
-        }
-        self.answer_after_log(slot, Then::Publish { ack, reason, stored }, now, fx);
+        let ticket = self.tickets.hold(ticket);
+        self.await_ticket(slot, conn, ack, reason, ticket, fx);
+        self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
         true
     }
 
@@ -243,22 +246,9 @@ impl Shard {
             self.stats.durable_refused += ack.messages() as u64;
             return self.refuse_publish(slot, conn, ack, fx);
         }
-        fx.hold_back(conn, Passing::Messages);
-        self.answer_after_log(slot, Then::Publish { ack, reason: Reason::Success, stored: None }, now, fx);
-    }
-
-    /// A session in memory must not confirm a QoS 2 message to its next connection that the log may never get.
-    pub(super) fn forget_unlogged(&mut self, slot: u32) {
-        let client = &mut self.clients[slot];
-        let is_kept = client.is_kept_here();
-        let State::Connected { session, .. } = &mut client.state else { return };
-        if is_kept && session.has_pending_acks() && session.awaiting_rel() > 0 {
-            for wait in self.outbox.waits.iter().filter(|wait| wait.serial == client.serial) {
-                if let Then::Publish { ack, .. } = wait.then {
-                    session.forget_publish(ack);
-                }
-            }
-        }
+        let ticket = self.tickets.hold(None);
+        self.await_ticket(slot, conn, ack, Reason::Success, ticket, fx);
+        self.answer_after_log(slot, Then::Publish { ack, ticket }, now, fx);
     }
 
     /// Takes an acknowledgement of a client with a replicated session; with a PUBACK, also those at the start of `rest`. Returns their
@@ -341,7 +331,7 @@ impl Shard {
             (then @ (Then::Suback { .. } | Then::Adopt), _) => {
                 return self.outbox.unrouted.push_back(Wait { then, ..wait });
             }
-            (Then::Release(id), _) => self.release(&id, serial, fx),
+            (Then::Release(id), _) => self.release_claim(&id, serial, fx),
             (Then::Attach, _) if self.outbox.unopened.contains_key(&serial) => {}
             (Then::Attach, _) if !self.has_log() => {
                 self.log_answered(slot, serial, Answer::NoSession, now, fx)
@@ -352,13 +342,7 @@ impl Shard {
                     self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
                 }
             }
-            (Then::Publish { ack, reason, stored }, Some(conn)) => {
-                if let Some(ticket) = stored.filter(|ticket| self.pending.take(*ticket).is_some()) {
-                    self.pending.insert(ticket, Pending::Store { slot, serial, ticket: ack, reason });
-                } else if let State::Connected { session, .. } = &mut self.clients[slot].state {
-                    session.acknowledge(ack, reason, fx.out(conn));
-                }
-            }
+            (Then::Publish { ticket, .. }, _) => _ = self.end_hold(ticket, Reason::Success, fx),
             (Then::Ack { kind, id }, Some(_)) => {
                 self.take_ack(slot, &Ack::new(kind, id, Reason::Success), now, fx)
             }
@@ -403,7 +387,7 @@ impl Shard {
     /// No quorum has confirmed a request in time. It may still do so if the leader has got it.
     fn refuse_overdue(&mut self, Wait { slot, serial, then, .. }: Wait, now: Now, fx: &mut impl Effects) {
         match &then {
-            Then::Release(id) => return self.release(id, serial, fx),
+            Then::Release(id) => return self.release_claim(id, serial, fx),
             Then::Adopt => return self.give_up_adopting(slot, serial, now, fx),
             Then::Attach if self.attaching(slot, serial).is_some() => {
                 self.give_up_attaching(slot, Reason::QuotaExceeded, fx)
@@ -412,7 +396,8 @@ impl Shard {
             Then::Retained => return self.confirm_retained(slot, serial, fx),
             _ => {}
         }
-        if let Then::Publish { ack, .. } = then {
+        if let Then::Publish { ack, ticket } = then {
+            self.tickets.cancel(ticket);
             let client = self.clients.get(slot).filter(|client| client.serial == serial);
             self.drops.add(
                 client.map_or("", |client| &client.id),
@@ -436,20 +421,18 @@ impl Shard {
             _ => self.dismiss(slot, Reason::QuotaExceeded, Cause::NoQuorum, now, fx),
         }
     }
+}
 
-    /// An answer has left, so the client may send more.
-    fn read_on(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
-        let client = &self.clients[slot];
-        if let State::Connected { session, .. } = &client.state
-            && !self.pending.has_suback(client.serial)
-            && !session.has_many_pending_acks()
-        {
-            fx.resume(conn);
-            if session.has_pending_acks() {
-                fx.hold_back(conn, Passing::Messages);
+/// A session in memory must not confirm a QoS 2 message to its next connection that the Raft log may never get.
+pub(super) fn forget_unlogged<'a>(client: &mut Client, waits: impl IntoIterator<Item = &'a Wait>) {
+    let is_kept = client.is_kept_here();
+    let State::Connected { session, .. } = &mut client.state else { return };
+    if is_kept && session.has_pending_acks() && session.awaiting_rel() > 0 {
+        for wait in waits.into_iter().filter(|wait| wait.serial == client.serial) {
+            if let Then::Publish { ack, .. } = wait.then {
+                session.forget_publish(ack);
             }
         }
-        self.end_if_closing(slot, conn, None, now, fx);
     }
 }
 

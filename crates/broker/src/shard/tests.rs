@@ -10,3 +10,4 @@ mod sessions;
 mod sharing;
 mod storing;
 mod subscribing;
+mod tickets;

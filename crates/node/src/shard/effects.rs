@@ -201,10 +201,10 @@ impl ShardEffects {
         goes_to_disk && self.shared.disk.bytes_waiting() >= DISK_BYTES_MAX
     }
 
-    /// Returns a callback that reports a message as stored to this shard.
+    /// Returns a callback that releases the hold of the disk on a ticket.
     fn when_stored(&self, ticket: Ticket) -> Callback {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        Box::new(move || sender.send(ShardMessage::Stored(ticket, mqtt::Reason::Success)))
+        Box::new(move || sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success)))
     }
 
     /// Flushes the output of a connection whose socket is writable again.

@@ -77,12 +77,10 @@ pub enum ShardMessage {
     Exclusive { ticket: Ticket, granted: Vec<bool> },
     /// A client has lost an exclusive filter.
     ExclusiveEnded { ticket: Ticket, filter: Arc<str> },
-    /// A retained or delayed message is on disk.
-    Stored(Ticket, Reason),
-    /// Asks for [`ShardMessage::TurnStored`] once the effects of all earlier frames on sessions are on disk.
-    AwaitStoring { from: usize, turn: u32 },
-    /// Everything that a turn has changed of this shard's sessions, or of a sibling's, is on disk.
-    TurnStored(u32),
+    /// Ends a hold on a ticket of this shard, see [`broker::Shard::release`].
+    Release(Ticket, Reason),
+    /// Asks for [`ShardMessage::Release`] once the effects of all earlier frames on sessions are on disk.
+    AwaitStoring { from: usize, ticket: Ticket },
     /// So many awaited changes of this shard's sessions are on disk.
     ChangesStored(u64),
     /// For the replica of the sessions, which shard 0 drives.

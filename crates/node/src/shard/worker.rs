@@ -352,11 +352,11 @@ impl Worker {
             ShardMessage::ExclusiveEnded { ticket, filter } => {
                 self.shard.exclusive_ended(ticket, &filter, &mut self.effects);
             }
-            ShardMessage::Stored(ticket, reason) => {
-                self.shard.stored(ticket, reason, now, &mut self.effects);
+            ShardMessage::Release(ticket, reason) => {
+                self.shard.release(ticket, reason, now, &mut self.effects);
+                self.end_stored_turns();
             }
-            ShardMessage::AwaitStoring { from, turn } => self.sibling_awaits_storing(from, turn),
-            ShardMessage::TurnStored(turn) => self.turn_stored(turn),
+            ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
             ShardMessage::ChangesStored(changes) => self.changes_stored(changes),
             ShardMessage::LoginChecked { connection, check, answer } => {
                 self.login_checked(connection, check, answer)

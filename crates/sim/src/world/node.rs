@@ -54,7 +54,7 @@ impl World {
                 shard.exclusive_answered(ticket, &granted, now, fx);
             }
             ShardMessage::ExclusiveEnded { ticket, filter } => shard.exclusive_ended(ticket, &filter, fx),
-            ShardMessage::Stored(ticket) => shard.stored(ticket, mqtt::Reason::Success, now, fx),
+            ShardMessage::Stored(ticket) => shard.release(ticket, mqtt::Reason::Success, now, fx),
             ShardMessage::Handoff { from, bytes } => shard.receive_handoff(from, &bytes.0, now, fx),
             ShardMessage::PeerClaim { peer, client, stamp } => {
                 shard.peer_claim(peer, &client.as_str().into(), stamp, now, fx)

@@ -624,7 +624,7 @@ impl Harness {
             }
             while let Some(ticket) = self.machines[from].driver.stored.pop_front() {
                 let m = &mut self.machines[from];
-                m.shard.stored(ticket, Reason::Success, now, &mut m.driver);
+                m.shard.release(ticket, Reason::Success, now, &mut m.driver);
                 moved = true;
             }
             if self.cut {

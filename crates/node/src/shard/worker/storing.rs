@@ -1,10 +1,12 @@
-//! Sessions on disk: what has changed in a turn is written at its end, and answers that promise it wait until it is on disk. A
-//! connection that waits is not read meanwhile, so that all its answers leave in order.
+//! Sessions on the local disk. The changes of a turn are written at its end, and all answers that promise them share one ticket, with
+//! a hold for each shard that writes. The ticket delays whole outputs, as CONNACK, SUBACK and deliveries of QoS 2 are promises too. A
+//! connection that waits is not read, so that its answers leave in order.
 
-use crate::status::StoredSessions;
+use broker::Ticket;
 use broker::stats::Gauges;
 
 use super::*;
+use crate::status::StoredSessions;
 
 /// The connections of this shard that wait for the disk.
 #[derive(Default)]
@@ -16,15 +18,14 @@ pub(super) struct Storing {
     last_turn: u32,
     /// Awaited changes of this shard's sessions that are on disk, see [`broker::Shard::awaited_changes`].
     stored: u64,
-    /// Siblings that wait for this shard, with the number of their turn.
-    siblings: Vec<(usize, u32)>,
+    /// Siblings that wait for this shard, with the ticket of their turn.
+    pub siblings: Vec<(usize, Ticket)>,
 }
 
 struct WaitingTurn {
     number: u32,
     began: Now,
-    /// Shards that have not written everything yet.
-    shards: usize,
+    ticket: Ticket,
     connections: Vec<u32>,
 }
 
@@ -39,36 +40,32 @@ impl Storing {
 }
 
 impl Worker {
-    /// A sibling has sent frames before, and waits until their effect is on disk.
-    pub(super) fn sibling_awaits_storing(&mut self, sibling: usize, turn: u32) {
-        self.storing.siblings.push((sibling, turn));
-    }
-
     /// Sends the frames of this turn to the siblings, and writes what has changed of sessions.
     pub(super) fn store_sessions(&mut self, now: Now) {
         let has_waiting = !self.effects.unstored.is_empty();
         let siblings = if has_waiting { self.effects.siblings_with_frames() } else { Vec::new() };
         self.effects.send_frames();
         self.write_session_log();
-        for (sibling, turn) in std::mem::take(&mut self.storing.siblings) {
-            self.tell_when_stored(sibling, turn);
+        for (sibling, ticket) in std::mem::take(&mut self.storing.siblings) {
+            self.release_when_stored(sibling, ticket);
         }
         if !has_waiting {
             return;
         }
         self.storing.last_turn = self.storing.last_turn % (u32::MAX - 1) + 1;
         let number = self.storing.last_turn;
+        let ticket = self.shard.tickets().hold(None);
         for sibling in &siblings {
-            let message = ShardMessage::AwaitStoring { from: self.number, turn: number };
+            self.shard.tickets().hold(Some(ticket));
+            let message = ShardMessage::AwaitStoring { from: self.number, ticket };
             self.effects.siblings[*sibling].sender.send(message);
         }
-        self.tell_when_stored(self.number, number);
+        self.release_when_stored(self.number, ticket);
         let connections = std::mem::take(&mut self.effects.unstored);
         for at in &connections {
             self.effects.output(ConnId(*at)).stored_after = StoredAfter(number);
         }
-        let shards = 1 + siblings.len();
-        self.storing.turns.push_back(WaitingTurn { number, began: now, shards, connections });
+        self.storing.turns.push_back(WaitingTurn { number, began: now, ticket, connections });
     }
 
     /// Ends connections that have waited too long, as the disk fails or hangs. Their answers are lost, so the clients try again.
@@ -123,17 +120,17 @@ impl Worker {
         }
     }
 
-    /// Tells a shard when everything that clients wait for here is on disk. Mostly nothing is waited for: then it is told at once,
+    /// Releases a hold of a shard when all awaited changes here are on disk. Mostly there are none: then the release is sent at once,
     /// also while the disk fails.
-    fn tell_when_stored(&self, shard: usize, turn: u32) {
+    fn release_when_stored(&self, shard: usize, ticket: Ticket) {
         let (asked, own) = (&self.effects.siblings[shard].sender, &self.effects.siblings[self.number].sender);
         let changes = self.shard.awaited_changes();
         if changes == self.storing.stored {
-            return asked.send(ShardMessage::TurnStored(turn));
+            return asked.send(ShardMessage::Release(ticket, Reason::Success));
         }
         let (asked, own) = (asked.clone(), own.clone());
         self.shared.session_logs.when_stored(Box::new(move || {
-            asked.send(ShardMessage::TurnStored(turn));
+            asked.send(ShardMessage::Release(ticket, Reason::Success));
             own.send(ShardMessage::ChangesStored(changes));
         }));
     }
@@ -143,12 +140,11 @@ impl Worker {
         self.storing.stored = self.storing.stored.max(changes);
     }
 
-    /// A shard has written everything of a turn. Turns end in their order.
-    pub(super) fn turn_stored(&mut self, number: u32) {
-        if let Some(turn) = self.storing.turns.iter_mut().find(|turn| turn.number == number) {
-            turn.shards -= 1;
-        }
-        while let Some(turn) = self.storing.turns.pop_front_if(|turn| turn.shards == 0) {
+    /// Sends the outputs of the turns whose tickets have ended. Turns end in their order, as an output knows only its latest one.
+    pub(super) fn end_stored_turns(&mut self) {
+        while let Some(turn) =
+            self.storing.turns.pop_front_if(|turn| !self.shard.tickets().is_held(turn.ticket))
+        {
             for at in turn.connections {
                 // The connection may be another one by now, which waits for a later turn or for none.
                 let output = self.effects.output(ConnId(at));

@@ -1,0 +1,102 @@
+//! The answer to a PUBLISH: at once, or at the end of its ticket ([`crate::tickets`]).
+
+use mqtt::session::AckTicket;
+use mqtt::{Now, Reason};
+
+use super::Shard;
+use crate::client::{ConnId, State};
+use crate::effects::{Effects, Passing, Ticket};
+use crate::tickets::{DeferredAck, Tickets};
+
+impl Shard {
+    /// The open tickets, for holds of the driver.
+    pub fn tickets(&mut self) -> &mut Tickets {
+        &mut self.tickets
+    }
+
+    /// Ends a hold on a ticket. An error in `reason` refuses the message.
+    pub fn release(&mut self, ticket: Ticket, reason: Reason, now: Now, fx: &mut impl Effects) {
+        if let Some((slot, conn)) = self.end_hold(ticket, reason, fx) {
+            self.read_on(slot, conn, now, fx);
+        }
+    }
+
+    /// Ends a hold, and answers the PUBLISH after the last one. Returns the client if it was answered.
+    #[inline]
+    pub(super) fn end_hold(
+        &mut self,
+        ticket: Ticket,
+        reason: Reason,
+        fx: &mut impl Effects,
+    ) -> Option<(u32, ConnId)> {
+        let DeferredAck { slot, serial, ack, reason } = self.tickets.release(ticket, reason)?;
+        let conn = self.clients.still_connected(slot, serial)?;
+        if reason.is_error() && !self.clients[slot].info.version.is_v5() {
+            self.refuse_publish(slot, conn, ack, fx);
+        } else {
+            self.answer_publish(slot, conn, ack, reason, None, fx);
+        }
+        Some((slot, conn))
+    }
+
+    /// Answers a PUBLISH now, or at the end of its ticket if it has one.
+    pub(super) fn answer_publish(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        reason: Reason,
+        ticket: Option<Ticket>,
+        fx: &mut impl Effects,
+    ) {
+        let Some(client) = self.clients.get_mut(slot) else { return };
+        let State::Connected { session, .. } = &mut client.state else { return };
+        let Some(ticket) = ticket else { return session.acknowledge(ack, reason, fx.out(conn)) };
+        session.defer_ack(ack);
+        if session.has_pending_acks() {
+            self.await_ticket(slot, conn, ack, reason, ticket, fx);
+        }
+    }
+
+    /// Ties an acknowledgement that the session has deferred to its ticket. Answers to other kinds of packets must not overtake it.
+    pub(super) fn await_ticket(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        reason: Reason,
+        ticket: Ticket,
+        fx: &mut impl Effects,
+    ) {
+        self.tickets.defer(ticket, DeferredAck { slot, serial: self.clients[slot].serial, ack, reason });
+        fx.hold_back(conn, Passing::Messages);
+    }
+
+    /// An answer has left, so the client may send more.
+    pub(super) fn read_on(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if let State::Connected { session, .. } = &client.state
+            && !self.pending.has_suback(client.serial)
+            && !session.has_many_pending_acks()
+        {
+            fx.resume(conn);
+            if session.has_pending_acks() {
+                fx.hold_back(conn, Passing::Messages);
+            }
+        }
+        self.end_if_closing(slot, conn, None, now, fx);
+    }
+
+    /// Refuses a message for which there is no capacity. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client
+    /// sends the message again when it is back [MQTT-4.4.0-1].
+    pub(super) fn refuse_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
+        let client = &mut self.clients[slot];
+        let State::Connected { session, .. } = &mut client.state else { return };
+        if client.info.version.is_v5() {
+            session.acknowledge(ack, Reason::QuotaExceeded, fx.out(conn));
+        } else {
+            session.forget_publish(ack);
+            session.close(Reason::QuotaExceeded, fx.out(conn));
+        }
+    }
+}
