@@ -6,10 +6,10 @@ use std::sync::{Arc, OnceLock};
 use cluster::Stamp;
 use config::Zone;
 use mqtt::message::is_forwarded;
-use mqtt::packet::Connect;
+use mqtt::packet::{Connect, OwnedConnect};
 use mqtt::session::{self, ClientCapabilities, Inflight, OutputBuffer, Session, Welcome};
 use mqtt::topic::has_wildcard;
-use mqtt::{Epoch, MessageRef, Now, Properties, Property, QoS, Reason, Version};
+use mqtt::{Epoch, MessageRef, Now, Properties, Property, Reason};
 
 use crate::access::{Grant, Verdict};
 use crate::client::{ConnId, Info, NEVER, Names, Will};
@@ -42,28 +42,8 @@ pub(crate) struct PendingConn {
     pub(crate) conn: ConnId,
     pub(crate) info: ConnInfo,
     pub(crate) clean_start: bool,
-    version: Version,
-    is_bridge: bool,
-    keep_alive: u16,
-    username: Option<Box<str>>,
-    will: Option<NewWill>,
-    /// The properties of the CONNECT as encoded.
-    properties: Box<[u8]>,
-}
-
-/// The will of a CONNECT.
-struct NewWill {
-    /// Without the mountpoint.
-    topic: Box<str>,
-    payload: Box<[u8]>,
-    qos: QoS,
-    retain: bool,
-    /// Seconds.
-    delay: u32,
-    /// Seconds.
-    expiry: Option<u32>,
-    /// The properties that subscribers get, as encoded.
-    properties: Vec<u8>,
+    /// Without client id and password.
+    connect: OwnedConnect,
 }
 
 /// A pending connection that waits for its session.
@@ -100,35 +80,22 @@ pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> 
 
 impl PendingConn {
     pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
-        PendingConn {
-            conn,
-            info,
-            clean_start: connect.clean_start,
-            version: connect.version,
-            is_bridge: connect.bridge,
-            keep_alive: connect.keep_alive,
-            username: connect.username.map(Into::into),
-            will: connect.will.as_ref().map(NewWill::new),
-            properties: connect.properties.raw().into(),
-        }
+        let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
+        PendingConn { conn, info, clean_start: connect.clean_start, connect: kept }
     }
 
     pub(crate) fn username(&self) -> Option<&str> {
-        self.username.as_deref()
+        self.connect.view().username
     }
 
     /// The CONNECT without login and will, for the protocol state.
     fn packet(&self) -> Connect<'_> {
         Connect {
-            version: self.version,
-            clean_start: self.clean_start,
-            keep_alive: self.keep_alive,
             client_id: &self.info.client_id,
             username: None,
             password: None,
             will: None,
-            properties: Properties::trusted(&self.properties),
-            bridge: self.is_bridge,
+            ..self.connect.view()
         }
     }
 
@@ -165,7 +132,7 @@ impl PendingConn {
 
     /// Seconds that the session outlives the connection. In 3.x the zone sets them for all sessions that are not clean.
     pub(crate) fn expiry_secs(&self) -> u32 {
-        if self.version.is_v5() {
+        if self.connect.view().version.is_v5() {
             return self.packet().session_expiry().unwrap_or(0);
         }
         if self.clean_start {
@@ -186,20 +153,21 @@ impl PendingConn {
         };
         let mount = granted.or_else(mount);
         let grant = self.info.grant.clone();
-        let is_some = mount.is_some() || self.username.is_some() || grant.is_some();
-        is_some.then(|| Names { username: self.username.clone(), mount, grant })
+        let is_some = mount.is_some() || self.username().is_some() || grant.is_some();
+        is_some.then(|| Names { username: self.username().map(Into::into), mount, grant })
     }
 
     /// Facts for operators, of a session that begins at `epoch`.
     pub(crate) fn info(&self, epoch: Epoch) -> Info {
+        let Connect { version, bridge, keep_alive, .. } = self.connect.view();
         Info {
-            version: self.version,
-            is_bridge: self.is_bridge,
+            version,
+            is_bridge: bridge,
             peer: self.info.peer.into(),
             listener: Arc::clone(&self.info.listener),
             clean_start: self.clean_start,
             discards_older: self.clean_start,
-            keepalive: self.info.zone.server_keepalive.unwrap_or(self.keep_alive),
+            keepalive: self.info.zone.server_keepalive.unwrap_or(keep_alive),
             created_at: epoch.0,
             connected_at: epoch.0,
             disconnected_at: 0,
@@ -210,23 +178,7 @@ impl PendingConn {
 
     /// The will as a message, with the client's mountpoint before its topic.
     pub(crate) fn will(&self, mount: &str, created: Epoch) -> Option<Will> {
-        let will = self.will.as_ref()?;
-        let message = MessageRef {
-            topic: &format!("{mount}{}", will.topic),
-            payload: &will.payload,
-            properties: Properties::trusted(&will.properties),
-            qos: will.qos,
-            retain: will.retain,
-            created,
-            expiry: will.expiry,
-            publisher: self.info.client_id.as_bytes(),
-        };
-        Some(Will { message: message.to_message(), delay: will.delay, right: self.info.will_right.clone() })
-    }
-}
-
-impl NewWill {
-    fn new(will: &mqtt::packet::Will<'_>) -> NewWill {
+        let will = self.connect.view().will?;
         let mut properties = Vec::new();
         let (mut delay, mut expiry) = (0, None);
         for property in will.properties.iter() {
@@ -237,14 +189,16 @@ impl NewWill {
                 _ => {}
             }
         }
-        NewWill {
-            topic: will.topic.into(),
-            payload: will.payload.into(),
+        let message = MessageRef {
+            topic: &format!("{mount}{}", will.topic),
+            payload: will.payload,
+            properties: Properties::trusted(&properties),
             qos: will.qos,
             retain: will.retain,
-            delay,
+            created,
             expiry,
-            properties,
-        }
+            publisher: self.info.client_id.as_bytes(),
+        };
+        Some(Will { message: message.to_message(), delay, right: self.info.will_right.clone() })
     }
 }

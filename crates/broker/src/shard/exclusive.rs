@@ -31,8 +31,6 @@ impl Shard {
             }
             Some(
                 Pending::Decline { .. }
-                | Pending::Store { .. }
-                | Pending::StoreAndLog
                 | Pending::Adopt { .. }
                 | Pending::Subscribe { .. }
                 | Pending::Settle { .. },

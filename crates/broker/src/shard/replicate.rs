@@ -8,7 +8,7 @@ use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
-use crate::client::{Client, ConnId, State};
+use crate::client::{Client, State};
 use crate::drops::DropReason;
 use crate::effects::{Cause, Effects, Extent, Ticket};
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};

@@ -195,6 +195,65 @@ impl<'a> Connect<'a> {
     }
 }
 
+/// A decoded CONNECT that outlives the read buffer.
+pub struct OwnedConnect {
+    version: Version,
+    clean_start: bool,
+    keep_alive: u16,
+    client_id: Box<str>,
+    username: Option<Box<str>>,
+    password: Option<Box<[u8]>>,
+    will: Option<OwnedWill>,
+    properties: Box<[u8]>,
+    bridge: bool,
+}
+
+struct OwnedWill {
+    topic: Box<str>,
+    payload: Box<[u8]>,
+    qos: QoS,
+    retain: bool,
+    properties: Box<[u8]>,
+}
+
+impl OwnedConnect {
+    /// Copies the fields of a packet.
+    #[inline]
+    pub fn new(connect: &Connect<'_>) -> OwnedConnect {
+        let Connect { version, clean_start, keep_alive, bridge, .. } = *connect;
+        let will = connect.will.map(|Will { topic, payload, qos, retain, properties }| {
+            let (topic, payload, properties) = (topic.into(), payload.into(), properties.raw().into());
+            OwnedWill { topic, payload, qos, retain, properties }
+        });
+        let (username, password) = (connect.username.map(Into::into), connect.password.map(Into::into));
+        let (client_id, properties) = (connect.client_id.into(), connect.properties.raw().into());
+        OwnedConnect {
+            version,
+            clean_start,
+            keep_alive,
+            client_id,
+            username,
+            password,
+            will,
+            properties,
+            bridge,
+        }
+    }
+
+    /// Borrows the fields. Nothing is decoded.
+    #[inline]
+    pub fn view(&self) -> Connect<'_> {
+        let OwnedConnect { version, clean_start, keep_alive, bridge, .. } = *self;
+        let will = self.will.as_ref().map(|OwnedWill { topic, payload, qos, retain, properties }| {
+            let properties = Properties::trusted(properties);
+            Will { topic, payload, qos: *qos, retain: *retain, properties }
+        });
+        let (username, password) = (self.username.as_deref(), self.password.as_deref());
+        let (client_id, properties) = (&*self.client_id, Properties::trusted(&self.properties));
+        Connect { version, clean_start, keep_alive, client_id, username, password, will, properties, bridge }
+    }
+}
+
 /// Checks that a response topic is a valid topic name [MQTT-3.3.2-14].
 pub(super) fn check_response_topic(properties: &Properties<'_>) -> Result<(), Reason> {
     let valid = |p| !matches!(p, Property::ResponseTopic(name) if !topic::valid_name(name, None));

@@ -18,7 +18,7 @@ mod unsubscribe;
 pub use ack::{Ack, AckKind};
 pub use auth::Auth;
 pub use connack::Connack;
-pub use connect::{Connect, ConnectError, Will};
+pub use connect::{Connect, ConnectError, OwnedConnect, Will};
 pub use disconnect::Disconnect;
 pub use publish::{Alias, ForwardedPublish, Publish};
 pub use suback::{Suback, Unsuback};

@@ -1,57 +1,44 @@
 //! Enhanced authentication of MQTT 5.0 (§4.12): a client proves that it knows its password in AUTH packets, by SCRAM.
 
-use std::sync::Arc;
-
 use auth::{AccessControl, Exchange, Mechanism};
 use mqtt::packet::{Auth, Connect};
 use mqtt::session::{OutputBuffer, authenticate};
 use mqtt::{Packet, Properties, Property, Reason, Version, frame_of};
-
-/// Progress of a client that logs in.
-pub enum Progress {
-    /// Its next packet is not complete.
-    Incomplete,
-    /// It has got an AUTH, and has to answer.
-    Asked(Arc<Exchange>),
-    /// It has proved who it is. `length` is that of the AUTH.
-    Proved { data: Vec<u8>, length: usize },
-}
 
 /// Returns the authentication method that a packet names.
 pub fn method<'a>(properties: &Properties<'a>) -> Option<&'a str> {
     properties.find(|p| if let Property::AuthMethod(name) = p { Some(name) } else { None })
 }
 
-/// Takes the next step in the login of a client. `rest` is the input behind its CONNECT, and `limit` the largest packet.
-///
-/// # Errors
-/// The reason for which the client is refused.
-pub fn log_in(
+/// Writes the AUTH that answers a CONNECT with a method. An error is the reason for which the client is refused.
+pub fn challenge(
     connect: &Connect<'_>,
-    rest: &[u8],
-    limit: usize,
-    earlier: Option<&Exchange>,
     access: &AccessControl,
     out: &mut OutputBuffer,
-) -> Result<Progress, Reason> {
+) -> Result<Exchange, Reason> {
     let name = method(&connect.properties).unwrap_or_default();
     let mechanism = Mechanism::parse(name).ok_or(Reason::BadAuthenticationMethod)?;
-    let Some(exchange) = earlier else {
-        let exchange = begin(mechanism, &connect.properties, access, |answer| {
-            authenticate(connect, Reason::ContinueAuthentication, name, answer, out);
-        })?;
-        // A name in the CONNECT must be that of the proof.
-        let is_same = connect.username.is_none_or(|username| username == exchange.username);
-        return if is_same { Ok(Progress::Asked(Arc::new(exchange))) } else { Err(Reason::NotAuthorized) };
-    };
-    let Some(frame) = frame_of(Version::V5, rest, limit).map_err(|error| error.0)? else {
-        return Ok(Progress::Incomplete);
-    };
+    let exchange = begin(mechanism, &connect.properties, access, |answer| {
+        authenticate(connect, Reason::ContinueAuthentication, name, answer, out);
+    })?;
+    // A name in the CONNECT must be that of the proof.
+    let is_same = connect.username.is_none_or(|username| username == exchange.username);
+    if is_same { Ok(exchange) } else { Err(Reason::NotAuthorized) }
+}
+
+/// Checks the client's answer to the challenge, a packet of at most `limit` bytes. Returns the data for the CONNACK and the length
+/// of the packet; `None` if that is incomplete.
+pub fn verify(
+    connect: &Connect<'_>,
+    exchange: &Exchange,
+    bytes: &[u8],
+    limit: usize,
+) -> Result<Option<(Vec<u8>, usize)>, Reason> {
+    let Some(frame) = frame_of(Version::V5, bytes, limit).map_err(|error| error.0)? else { return Ok(None) };
     let Ok(Packet::Auth(auth)) = Packet::decode(Version::V5, &frame) else {
         return Err(Reason::ProtocolError);
     };
-    let data = finish(&auth, name, exchange)?;
-    Ok(Progress::Proved { data, length: frame.length })
+    Ok(Some((finish(&auth, method(&connect.properties).unwrap_or_default(), exchange)?, frame.length)))
 }
 
 /// A client that has logged in with a method, and may authenticate again with the same one.

@@ -1,7 +1,7 @@
 //! A client's connection in a shard: its stream, the bytes of an incomplete packet, and its phase from accept to close.
 
 use std::io::{self, IoSlice};
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use mio::Interest;
@@ -9,11 +9,10 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
 
 use super::coalescing::Activity;
+use super::pending::{PendingConnection, Step};
 use super::rate_limit::RateLimiter;
 use crate::listener::Listener;
-use auth::{Exchange, SlowAnswer};
 use net::stream::Stream;
-use net::tls::identity::Names;
 
 /// Maximum pieces of output in one system call.
 const PIECES_MAX: usize = 64;
@@ -50,16 +49,6 @@ pub struct Conn {
     pub rate_limiter: Option<Box<RateLimiter>>,
 }
 
-/// State of a login check that takes time, such as a password comparison.
-pub enum LoginCheck {
-    /// None has started.
-    None,
-    /// It runs. `id` tells it from checks for earlier connections in the same slot. Dropping the `Arc` cancels it.
-    Running { id: u64, _cancels_on_drop: Arc<()> },
-    /// It has ended with this answer.
-    Done(SlowAnswer),
-}
-
 /// Phase of a connection.
 pub enum Phase {
     /// The client has not logged in yet.
@@ -68,108 +57,6 @@ pub enum Phase {
     Open,
     /// The last output is being sent. Input is discarded.
     Closing { deadline: Now, bytes_left: u32 },
-}
-
-/// Facts about a connection until its client has logged in.
-pub struct PendingConnection {
-    pub step: HandshakeStep,
-    /// The connection is dropped at this time.
-    pub deadline: Now,
-    /// Address of the client, from the socket, the PROXY header or the upgrade request of a WebSocket.
-    pub peer: SocketAddr,
-    /// Client id and user name from the client's certificate.
-    pub names: Option<Arc<Names>>,
-    /// State of the login check.
-    pub check: LoginCheck,
-    /// The client authenticates by AUTH packets, and has to answer.
-    pub exchange: Option<Arc<Exchange>>,
-    /// The CONNECT is complete, and waits to be handled.
-    pub connect_is_complete: bool,
-}
-
-impl PendingConnection {
-    /// Begins with the first step that the stream needs.
-    pub fn new(
-        stream: &mut Stream,
-        listener: &Listener,
-        peer: SocketAddr,
-        names: Option<Arc<Names>>,
-        now: Now,
-    ) -> Box<PendingConnection> {
-        let step = HandshakeStep::first(stream);
-        Box::new(PendingConnection {
-            step,
-            deadline: step.deadline(now, listener),
-            peer,
-            names,
-            check: LoginCheck::None,
-            exchange: None,
-            connect_is_complete: false,
-        })
-    }
-
-    /// Begins a step, with a deadline of its own.
-    pub fn begin(&mut self, step: HandshakeStep, listener: &Listener, now: Now) {
-        self.step = step;
-        self.deadline = step.deadline(now, listener);
-    }
-
-    /// Returns whether a login check is running. Further input waits for its answer.
-    pub fn awaits_login_check(&self) -> bool {
-        matches!(self.check, LoginCheck::Running { .. })
-    }
-}
-
-/// The step that a connection must complete next before its client can log in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HandshakeStep {
-    /// The PROXY header of a load balancer.
-    ProxyHeader,
-    /// The TLS handshake.
-    Tls,
-    /// The CONNECT, and before it the upgrade request if the listener speaks WebSocket.
-    Connect,
-}
-
-impl HandshakeStep {
-    /// Returns the first step of a new stream.
-    pub fn first(stream: &mut Stream) -> HandshakeStep {
-        if matches!(stream, Stream::AwaitingProxy(_)) {
-            HandshakeStep::ProxyHeader
-        } else if stream.is_handshaking() {
-            HandshakeStep::Tls
-        } else {
-            HandshakeStep::Connect
-        }
-    }
-
-    /// Returns the time at which the step has failed.
-    fn deadline(self, now: Now, listener: &Listener) -> Now {
-        let limit = match self {
-            HandshakeStep::ProxyHeader => listener.proxy_timeout.unwrap_or_default(),
-            HandshakeStep::Tls => listener.handshake_timeout,
-            HandshakeStep::Connect => listener.connect_timeout,
-        };
-        now.plus(limit.as_millis() as u64)
-    }
-
-    /// Returns the cause of the disconnect if the deadline passes.
-    pub fn timeout_cause(self) -> &'static str {
-        match self {
-            HandshakeStep::ProxyHeader => "proxy_proto_timeout",
-            HandshakeStep::Tls => "ssl_upgrade_timeout",
-            HandshakeStep::Connect => "idle_timeout",
-        }
-    }
-
-    /// Returns the cause of the disconnect if the input is invalid.
-    pub fn error_cause(self) -> &'static str {
-        match self {
-            HandshakeStep::ProxyHeader => "proxy_proto_error",
-            HandshakeStep::Tls => "ssl_error",
-            HandshakeStep::Connect => "tcp_closed",
-        }
-    }
 }
 
 /// Outcome of a flush.
@@ -189,17 +76,18 @@ impl Conn {
         let needed = self.partial.len() + bytes.len();
         if needed > self.partial.capacity() {
             let doubled = 2 * self.partial.capacity();
-            let most = if self.is_open() { doubled } else { self.listener.connect_bytes_max() };
+            let most = if self.is_open() { doubled } else { self.pending_bytes_max() };
             let room = needed.max(doubled.min(most));
             self.partial.reserve_exact(room - self.partial.len());
         }
         self.partial.extend_from_slice(bytes);
     }
 
-    /// Returns whether the buffered input is exactly one packet.
-    pub fn holds_single_packet(&self) -> bool {
-        let whole = mqtt::frame_of(Version::V31, &self.partial, self.partial.len());
-        whole.is_ok_and(|packet| packet.is_some_and(|packet| packet.length == self.partial.len()))
+    /// The most input that is kept before the login. A CONNECT that is decoded already counts too.
+    pub fn pending_bytes_max(&self) -> usize {
+        let decoded =
+            if let Phase::Pending(pending) = &self.phase { pending.step.decoded_bytes() } else { 0 };
+        self.listener.connect_bytes_max().saturating_sub(decoded)
     }
 
     pub fn is_open(&self) -> bool {
@@ -222,9 +110,9 @@ impl Conn {
     /// handshake. The upgrade request of a WebSocket may name the client's address. Returns whether the TLS handshake has just ended.
     pub fn advance_handshake(&mut self, now: Now) -> bool {
         let Phase::Pending(pending) = &mut self.phase else { return false };
-        let has_tls_begun = pending.step == HandshakeStep::Tls && !self.stream.is_handshaking();
+        let has_tls_begun = matches!(pending.step, Step::Tls) && !self.stream.is_handshaking();
         if has_tls_begun {
-            pending.begin(HandshakeStep::Connect, &self.listener, now);
+            pending.begin(&mut self.stream, &self.listener, now);
             // Names from a PROXY header have priority: the certificate of this TLS connection may be the load balancer's own.
             if pending.names.is_none() {
                 let certificate = self.stream.peer_certificate();

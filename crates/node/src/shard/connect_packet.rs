@@ -1,129 +1,81 @@
 //! The first packet of a connection: decodes the CONNECT, finds the client id and its home shard, and decides whether the client
 //! may log in.
 
-use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure, Zone};
-use mqtt::packet::{Connect, ConnectError, kind};
-use mqtt::session::{ClientCapabilities, OutputBuffer, packet_bytes_max, refuse};
+use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
+use mqtt::session::{OutputBuffer, packet_bytes_max, refuse};
 use mqtt::{Reason, Version, frame_of};
 
 use super::Shared;
-use super::authentication::{self, Progress};
 use super::message::home;
+use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
 use auth::{
-    AccessControl, AclRequest, ClientProfile, Decision, Denial, Exchange, Grant, LoginRequest, SlowAnswer,
-    SlowCheck, Sources,
+    AccessControl, ClientProfile, Decision, Denial, Grant, LoginRequest, AclRequest, SlowCheck, Sources,
 };
 use net::tls::identity::Names;
 
-/// The next step for a connection whose client has not logged in.
-pub enum ConnectOutcome<'a> {
-    /// The CONNECT is incomplete.
-    Incomplete,
-    /// Another shard is the home of the client id.
-    OtherShard(usize),
-    /// The client authenticates by AUTH packets. It has to answer the one in the output.
-    Asked(Arc<Exchange>),
-    /// The login check takes time and has to run on another thread first.
-    Check { capabilities: ClientCapabilities, check: SlowCheck },
-    /// The client may log in.
-    Accepted(Box<AcceptedConnect<'a>>),
-    /// The input is no valid CONNECT. The answer is in the output, if the protocol has one.
-    Invalid(Reason),
-    /// The client may not log in. The answer is in the output.
-    Denied(Box<DeniedClient>),
-}
-
-/// A client that may not log in.
-pub struct DeniedClient {
-    pub reason: Reason,
-    pub client_id: String,
-    pub username: Option<String>,
-}
-
-/// A client that may log in on this shard.
-pub struct AcceptedConnect<'a> {
-    pub connect: Connect<'a>,
-    pub info: ConnInfo,
-    /// Length of the CONNECT.
-    pub length: usize,
-    /// For questions about rights; `None`: no back end is asked about them.
-    pub profile: Option<Arc<ClientProfile>>,
-}
-
-/// The connection that has sent the CONNECT.
-#[derive(Clone)]
-pub struct ConnectSource<'a, 's> {
-    pub listener: &'a Listener,
-    pub peer: SocketAddr,
-    /// Client id and user name from the client's certificate, if the listener uses them.
-    pub names: Option<&'a Names>,
-    /// Answer of an earlier [`ConnectOutcome::Check`].
-    pub earlier: Option<SlowAnswer>,
-    /// State of an earlier [`ConnectOutcome::Asked`].
-    pub exchange: Option<&'a Exchange>,
-    /// The sources of logins and rights of its shard.
-    pub sources: &'s Sources,
+/// A client that is not refused.
+pub enum Admitted {
+    /// It may log in. The profile is for ACL requests to back ends.
+    Now(ConnInfo, Option<Arc<ClientProfile>>),
+    /// The check of its login takes time, and has to run on another thread first.
+    Later(SlowCheck),
 }
 
 /// Largest CONNECT that a listener accepts.
-fn length_max(listener: &Listener) -> usize {
+pub fn length_max(listener: &Listener) -> usize {
     listener.connect_bytes_max().min(packet_bytes_max(&listener.zone))
 }
 
-/// Returns whether the input begins with a complete CONNECT.
-pub fn is_complete(bytes: &[u8], listener: &Listener) -> bool {
-    let is_connect = bytes.first().is_some_and(|first| first >> 4 == kind::CONNECT);
-    is_connect && matches!(frame_of(Version::V31, bytes, length_max(listener)), Ok(Some(_)))
-}
-
-/// Handles the input of a connection until its client has logged in. Answers to refused clients are written to `out`.
-pub fn read<'a>(
-    bytes: &'a [u8],
-    source: ConnectSource<'a, '_>,
+/// Decodes the first packet and finds the client id; `None` if the packet is incomplete. The answer to invalid input is written to
+/// `out`, if the protocol has one.
+pub fn read(
+    bytes: &[u8],
+    names: Option<&Names>,
+    listener: &Listener,
     shard: usize,
     shared: &Shared,
     out: &mut OutputBuffer,
-) -> ConnectOutcome<'a> {
-    let ConnectSource { listener, peer, names, sources, .. } = source;
-    let (mut connect, mut length) = match decode(bytes, length_max(listener), out) {
-        Ok(Some(decoded)) => decoded,
-        Ok(None) => return ConnectOutcome::Incomplete,
-        Err(reason) => return ConnectOutcome::Invalid(reason),
-    };
+) -> Result<Option<Box<Login>>, Reason> {
+    let Some((connect, bytes)) = decode(bytes, length_max(listener), out)? else { return Ok(None) };
     if names.is_some_and(|names| names.unusable) {
         refuse(&connect, Reason::BadUserNameOrPassword, out);
-        return ConnectOutcome::Invalid(Reason::BadUserNameOrPassword);
+        return Err(Reason::BadUserNameOrPassword);
     }
     // Names from the certificate have priority over those in the CONNECT.
-    connect.username = names.and_then(|names| names.username.as_deref()).or(connect.username);
-    let certified = names.and_then(|names| names.client_id.as_deref());
-    let named = if listener.zone.use_username_as_clientid { connect.username } else { None };
-    let client_id = match named.or(certified) {
+    let username = names.and_then(|names| names.username.as_deref());
+    let named = username.or(connect.username).filter(|_| listener.zone.use_username_as_clientid);
+    let client_id = match named.or(names.and_then(|names| names.client_id.as_deref())) {
         None if connect.client_id.is_empty() => assigned_id(shard, shared),
         name => name.unwrap_or(connect.client_id).to_owned(),
     };
+    let (connect, username) = (OwnedConnect::new(&connect), username.map(str::to_owned));
     let home = home(&client_id, shared.shards);
-    if home != shard {
-        return ConnectOutcome::OtherShard(home);
+    Ok(Some(Box::new(Login { connect, bytes, client_id, home, username, proof: None, answer: None })))
+}
+
+/// Checks bans, memory and credentials. Returns the reason if the client is refused. The client id and the proof of an admitted
+/// client move out of `login`.
+pub fn admit(
+    login: &mut Login,
+    pending: &PendingConnection,
+    listener: &Listener,
+    sources: &Sources,
+    shared: &Shared,
+) -> Result<Admitted, Reason> {
+    let earlier = login.answer.take();
+    let (connect, peer, names) = (login.packet(), pending.peer, pending.names.as_deref());
+    if shared.is_closed.load(Ordering::Acquire) {
+        return Err(Reason::ServerUnavailable);
     }
-    let mut proof = None;
-    if authentication::method(&connect.properties).is_some() {
-        let (rest, access) = (&bytes[length..], &shared.access_control);
-        match authentication::log_in(&connect, rest, length_max(listener), source.exchange, access, out) {
-            Ok(Progress::Incomplete) => return ConnectOutcome::Incomplete,
-            Ok(Progress::Asked(exchange)) => return ConnectOutcome::Asked(exchange),
-            Ok(Progress::Proved { data, length: more }) => {
-                connect.username = source.exchange.map(|exchange| &*exchange.username);
-                (length, proof) = (length + more, Some(data.into_boxed_slice()));
-            }
-            Err(reason) => return denied(&connect, reason, client_id, out),
-        }
+    // Another client may come for its queue, which frees memory. Its shard decides.
+    if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
+        return Err(Reason::ServerBusy);
     }
     // A user name in the CONNECT is not proved by a client id in the certificate.
     let is_certified = listener.identity.is_login
@@ -131,7 +83,7 @@ pub fn read<'a>(
             names.username.is_some() || (names.client_id.is_some() && connect.username.is_none())
         });
     let request = LoginRequest {
-        client_id: &client_id,
+        client_id: &login.client_id,
         username: connect.username,
         password: connect.password,
         peer,
@@ -139,16 +91,22 @@ pub fn read<'a>(
         common_name: names.and_then(|names| names.common_name.as_deref()),
         subject: names.and_then(|names| names.subject.as_deref()),
         mountpoint: listener.zone.mountpoint.as_deref(),
-        is_known: proof.is_some() || is_certified,
+        is_known: login.proof.is_some() || is_certified,
         certificate_username: names.and_then(|names| names.username.as_deref()),
         certificate_client_id: names.and_then(|names| names.client_id.as_deref()),
     };
-    let grant = match admit(&request, &connect, listener, source.earlier, sources, shared) {
-        Ok(Admitted::Now(grant)) => grant,
-        Ok(Admitted::Later(check)) => {
-            return ConnectOutcome::Check { capabilities: ClientCapabilities::from(&connect), check };
+    let grant = match sources.decide(&request, &listener.zone, earlier) {
+        Decision::Allow(grant) => grant,
+        Decision::Later(check) => return Ok(Admitted::Later(check)),
+        Decision::Deny(denial) => {
+            return Err(match denial {
+                Denial::Banned => Reason::Banned,
+                Denial::NotAuthorized => Reason::NotAuthorized,
+                Denial::BadUserNameOrPassword => Reason::BadUserNameOrPassword,
+                Denial::ServerUnavailable => Reason::ServerUnavailable,
+                Denial::ServerBusy => Reason::ServerBusy,
+            });
         }
-        Err(reason) => return denied(&connect, reason, client_id, out),
     };
     // The names of a certificate cannot be had later, when a back end is loaded.
     let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
@@ -160,16 +118,16 @@ pub fn read<'a>(
         ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
-        client_id,
         assigned: connect.client_id.is_empty(),
+        client_id: std::mem::take(&mut login.client_id),
         peer,
         listener: listener.id.clone(),
         zone: listener.zone.clone(),
         grant,
-        proof,
+        proof: login.proof.take(),
         will_right,
     };
-    ConnectOutcome::Accepted(Box::new(AcceptedConnect { connect, info, length, profile }))
+    Ok(Admitted::Now(info, profile))
 }
 
 /// Asks back ends whether the will may be published: when that is due, nobody can wait for them. `None`: they do not decide.
@@ -194,17 +152,6 @@ fn ask_about_will(
         let _ = answer.set(if is_allowed { Verdict::Allow } else { Verdict::Deny });
     });
     Some(right)
-}
-
-fn denied<'a>(
-    connect: &Connect<'_>,
-    reason: Reason,
-    client_id: String,
-    out: &mut OutputBuffer,
-) -> ConnectOutcome<'a> {
-    refuse(connect, reason, out);
-    let username = connect.username.map(str::to_owned);
-    ConnectOutcome::Denied(Box::new(DeniedClient { reason, client_id, username }))
 }
 
 /// Decodes a CONNECT and returns it with its length; `None` if it is incomplete. The answer to an invalid one is written to `out`,
@@ -246,43 +193,6 @@ fn decode<'a>(
         }
         error.reason
     })
-}
-
-/// A client that is not refused.
-enum Admitted {
-    /// It may connect, with these facts.
-    Now(Option<Arc<Grant>>),
-    /// Its login takes time.
-    Later(SlowCheck),
-}
-
-/// Checks whether a client may connect now. Returns the reason if it is refused.
-fn admit(
-    request: &LoginRequest<'_>,
-    connect: &Connect<'_>,
-    listener: &Listener,
-    earlier: Option<SlowAnswer>,
-    sources: &Sources,
-    shared: &Shared,
-) -> Result<Admitted, Reason> {
-    if shared.is_closed.load(Ordering::Acquire) {
-        return Err(Reason::ServerUnavailable);
-    }
-    // Another client may come for its queue, which frees memory. Its shard decides.
-    if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
-        return Err(Reason::ServerBusy);
-    }
-    match sources.decide(request, &listener.zone, earlier) {
-        Decision::Allow(grant) => Ok(Admitted::Now(grant)),
-        Decision::Later(check) => Ok(Admitted::Later(check)),
-        Decision::Deny(denial) => Err(match denial {
-            Denial::Banned => Reason::Banned,
-            Denial::NotAuthorized => Reason::NotAuthorized,
-            Denial::BadUserNameOrPassword => Reason::BadUserNameOrPassword,
-            Denial::ServerUnavailable => Reason::ServerUnavailable,
-            Denial::ServerBusy => Reason::ServerBusy,
-        }),
-    }
 }
 
 /// Returns whether the bytes are the beginning of a CONNECT of 5.0.

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 
 use super::history::PastEvent;
 use super::lanes::{LaneBacklog, LaneFigures};
+use super::pending::Login;
 use super::rate_limit::RateLimits;
 use super::traffic::Traffic;
 use crate::follow::Following;
@@ -53,8 +54,10 @@ pub fn answer<T>(reply: Reply<T>, value: T) {
 pub enum ShardMessage {
     /// Accepts clients on this socket.
     Listen(Arc<Listener>, ListenSocket),
-    /// A connection that moves to its home shard, with the bytes that were already read.
+    /// A connection that another thread has accepted.
     Adopt(Box<Adopted>),
+    /// A connection that moves to the home shard of its client id.
+    Move(Box<Adopted>, Box<Login>),
     /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
     HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
     /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
@@ -268,6 +271,7 @@ pub struct Adopted {
     pub peer: SocketAddr,
     /// Client id and user name from the client's certificate.
     pub names: Option<Arc<Names>>,
+    /// Input that was read and is not decoded yet.
     pub bytes: Vec<u8>,
 }
 

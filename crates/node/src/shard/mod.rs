@@ -15,6 +15,7 @@ pub mod lanes;
 mod latency;
 pub mod message;
 mod output;
+mod pending;
 pub mod rate_limit;
 mod ring;
 mod tracer;

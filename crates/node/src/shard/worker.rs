@@ -2,18 +2,15 @@
 //!
 //! # The way of a new connection
 //!
-//! Each step may have to wait for more bytes of the client. [`HandshakeStep`] is the one that is awaited, with its own deadline.
+//! Each step may have to wait for more bytes of the client. [`Step`] is the one that is awaited, with its own deadline.
 //!
 //! 1. Accept, within the limits of the listener: `accept.rs`.
 //! 2. PROXY header, if a load balancer sends one: [`Worker::read_proxy_header`].
 //! 3. TLS handshake, on another thread: [`Worker::hand_off_handshake`]. Then the upgrade request of a WebSocket: inside
 //!    [`net::stream::Stream::read`].
-//! 4. CONNECT. When it is complete, it waits until the inbox is empty: [`Worker::handle_connect`].
-//! 5. Client id: [`Worker::read_connect`] decodes the CONNECT. If another shard is the home of the client id, the connection moves:
-//!    [`Worker::move_home`] here, [`Worker::adopt`] there. Step 4 is repeated.
-//! 6. Check of bans, memory and login. A client that names an authentication method answers an AUTH first. If the login takes time, another thread checks it, and step 4 is repeated with its answer:
-//!    [`Worker::start_login_check`].
-//! 7. Login: [`Worker::log_in`].
+//! 4. CONNECT. It is decoded once, and waits in the queue of logins: [`Worker::read_pending`].
+//! 5. Login: [`Worker::advance_login`]. It may wait for the move to the home shard of the client id, for the client's answer to an
+//!    AUTH, and for a check on another thread. Each of these returns it to the queue with its result.
 //!
 //! `pending_conns.rs` decides when these steps run. QUIC has threads of its own for steps 1 to 3 (`quic.rs`). They hand the connection to a
 //! shard, which adopts it.
@@ -48,7 +45,7 @@ use slab::Slab;
 use super::Shared;
 use super::authentication::Authenticated;
 use super::coalescing::Coalescing;
-use super::conn::{Conn, FlushOutcome, HandshakeStep, LoginCheck, PendingConnection, Phase};
+use super::conn::{Conn, FlushOutcome, Phase};
 use super::disconnects::{self, BadPacket};
 use super::effects::ShardEffects;
 use super::flapping::{Flapping, FlappingPolicy};
@@ -56,6 +53,7 @@ use super::handshakes::{self, Handshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{Adopted, Note, PeerChange, Reply, ShardHandle, ShardMessage};
 use super::output::{InputPause, StoredAfter};
+use super::pending::{Login, PendingConnection, Step};
 use super::rate_limit::{PublishQuota, RateLimiter};
 use super::ring::Ring;
 use crate::listener::Listener;
@@ -101,8 +99,6 @@ pub struct Worker {
     /// Buffer for the frames of peers. Empty between turns.
     received_frames: ReceivedFrames,
     pending_conns: PendingConns,
-    /// The inbox has been emptied since the CONNECT was read that is being handled.
-    inbox_is_drained: bool,
     coalescing: Coalescing,
     ring: Ring,
     /// The thread for TLS handshakes. It starts with the first one.
@@ -182,7 +178,6 @@ impl Worker {
             read_buffer: vec![0; READ_BYTES],
             received_frames: ReceivedFrames::default(),
             pending_conns: PendingConns::default(),
-            inbox_is_drained: false,
             coalescing: Coalescing::default(),
             ring,
             handshakes: None,
@@ -311,6 +306,10 @@ impl Worker {
         match message {
             ShardMessage::Listen(listener, socket) => self.listen(listener, socket),
             ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
+            ShardMessage::Move(conn, login) => {
+                let at = self.insert(*conn, now);
+                self.queue_login(at, login);
+            }
             ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
             ShardMessage::Forwards { from, frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
@@ -546,7 +545,7 @@ impl Worker {
     }
 
     fn time_out(&mut self, at: u32, cause: &'static str) {
-        self.effects.traffic.tls_failures += u64::from(cause == HandshakeStep::Tls.timeout_cause());
+        self.effects.traffic.tls_failures += u64::from(cause == Step::Tls.timeout_cause());
         self.remove(at, cause);
     }
 

@@ -64,7 +64,8 @@ impl Worker {
         let Adopted { mut stream, listener, peer, names, bytes } = adopted;
         let entry = self.conns.vacant_entry();
         let at = entry.key() as u32;
-        let pending = PendingConnection::new(&mut stream, &listener, peer, names, now);
+        let mut pending = Box::new(PendingConnection { step: Step::Connect, deadline: now, peer, names });
+        pending.begin(&mut stream, &listener, now);
         entry.insert(Conn {
             stream,
             partial: bytes,
@@ -121,7 +122,7 @@ impl Worker {
                 if let Some(name) = header.common_name {
                     pending.names = Some(Arc::new(conn.listener.identity.of_common_name(&name)));
                 }
-                pending.begin(HandshakeStep::first(&mut conn.stream), &conn.listener, now);
+                pending.begin(&mut conn.stream, &conn.listener, now);
                 true
             }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
@@ -132,7 +133,7 @@ impl Worker {
                 tracing::debug!(listener = %conn.listener.id, peer = %pending.peer, %error, "a client was refused");
                 // Port scans and health checks connect and close without a byte.
                 let closed = error.kind() == io::ErrorKind::UnexpectedEof;
-                self.remove(at, if closed { "tcp_closed" } else { HandshakeStep::ProxyHeader.error_cause() });
+                self.remove(at, if closed { "tcp_closed" } else { Step::ProxyHeader.error_cause() });
                 false
             }
         }

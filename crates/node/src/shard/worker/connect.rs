@@ -1,82 +1,121 @@
 //! Connections from their first byte of MQTT until the login of their client.
 
+use broker::ConnInfo;
 use mqtt::session::ClientCapabilities;
 
 use super::super::authentication;
-use super::super::connect_packet::{self, AcceptedConnect, ConnectOutcome, ConnectSource, DeniedClient};
+use super::super::connect_packet::{self, Admitted};
 use super::*;
 use crate::control::message::RecordCommand;
 use crate::shard::history::What;
-use auth::{Mechanism, SlowAnswer, SlowCheck};
+use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 
 impl Worker {
-    /// Handles the input of a client that has not logged in. Returns the length of its CONNECT once it has, and otherwise `None`:
-    /// the bytes have to wait, or the connection is gone.
-    pub(super) fn read_connect(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<usize> {
+    /// Decodes the packet that a pending connection waits for. Returns its length; 0 if the bytes wait or the connection has ended.
+    pub(super) fn read_pending(&mut self, at: u32, bytes: &[u8], now: Now) -> usize {
         let conn = &mut self.conns[at as usize];
-        let Phase::Pending(pending) = &mut conn.phase else { return None };
-        if !self.inbox_is_drained && connect_packet::is_complete(bytes, &conn.listener) {
-            // `handle_connect` calls this again.
-            self.pending_conns.connects.push_back(at);
-            pending.connect_is_complete = true;
-            return None;
-        }
-        let mut out = OutputBuffer::default();
-        let listener = conn.listener.clone();
-        let earlier = if let LoginCheck::Done(answer) = &pending.check { Some(answer.clone()) } else { None };
-        let (peer, names, exchange) = (pending.peer, pending.names.clone(), pending.exchange.clone());
-        let source = ConnectSource {
-            listener: &listener,
-            peer,
-            names: names.as_deref(),
-            earlier,
-            exchange: exchange.as_deref(),
-            sources: &self.sources,
+        let bytes_max = conn.pending_bytes_max();
+        let read = match conn.pending().map(|pending| &pending.step) {
+            Some(Step::Connect) => self.read_connect(at, bytes, now),
+            Some(Step::Auth(..)) => self.read_auth(at, bytes, now),
+            _ => return 0,
         };
-        match connect_packet::read(bytes, source, self.number, &self.shared, &mut out) {
-            ConnectOutcome::Incomplete if bytes.len() > listener.connect_bytes_max() => {
-                self.remove(at, "frame_too_large");
-            }
-            ConnectOutcome::Incomplete => {}
-            ConnectOutcome::OtherShard(home) => self.move_home(at, bytes.to_vec(), home),
-            ConnectOutcome::Asked(exchange) => {
-                pending.exchange = Some(exchange);
-                self.effects.output(ConnId(at)).out = out;
-                self.effects.send_output(ConnId(at));
-            }
-            ConnectOutcome::Check { capabilities, check } => {
-                self.start_login_check(at, capabilities, check, now);
-            }
-            ConnectOutcome::Accepted(accepted) => return self.log_in(at, *accepted, bytes, now),
-            ConnectOutcome::Invalid(reason) => {
-                self.trace_connect(at, bytes, None);
-                disconnects::refused_before_login(peer, &listener.id, bytes, reason);
-                self.refuse(at, reason, out, now);
-            }
-            ConnectOutcome::Denied(denied) => {
-                self.trace_connect(at, bytes, Some(&denied.client_id));
-                self.report_denied(&denied, peer);
-                self.refuse(at, denied.reason, out, now);
-            }
+        if let Some((login, length)) = read {
+            self.queue_login(at, login);
+            return length;
         }
-        None
+        if bytes.len() > bytes_max && !self.conns[at as usize].is_closing() {
+            self.remove(at, "frame_too_large");
+        }
+        0
     }
 
-    /// Logs in the client of an accepted CONNECT and returns the length of the packet. A client that reconnects too often is
+    fn read_connect(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<(Box<Login>, usize)> {
+        let Conn { phase: Phase::Pending(pending), listener, .. } = &self.conns[at as usize] else {
+            return None;
+        };
+        let out = &mut self.effects.output(ConnId(at)).out;
+        match connect_packet::read(bytes, pending.names.as_deref(), listener, self.number, &self.shared, out)
+        {
+            Ok(login) => {
+                let length = login.as_ref()?.bytes;
+                Some((login?, length))
+            }
+            Err(reason) => {
+                disconnects::refused_before_login(pending.peer, &listener.id, bytes, reason);
+                self.trace_connect(at, bytes, None);
+                self.close_refused(at, reason, now);
+                None
+            }
+        }
+    }
+
+    fn read_auth(&mut self, at: u32, bytes: &[u8], now: Now) -> Option<(Box<Login>, usize)> {
+        let conn = &mut self.conns[at as usize];
+        let limit = connect_packet::length_max(&conn.listener);
+        let step = &mut conn.pending()?.step;
+        let Step::Auth(login, exchange) = step else { return None };
+        let verified = authentication::verify(&login.packet(), exchange, bytes, limit).transpose()?;
+        let username = std::mem::take(&mut exchange.username);
+        let mut login = step.take_login_if(|_| true)?;
+        let (proof, length) = verified.map_err(|reason| self.deny(at, &login, reason, now)).ok()?;
+        (login.username, login.proof) = (Some(username), Some(proof.into()));
+        Some((login, length))
+    }
+
+    pub(super) fn queue_login(&mut self, at: u32, login: Box<Login>) {
+        if let Some(pending) = self.conns[at as usize].pending() {
+            pending.step = Step::Queued(login);
+            self.pending_conns.logins.push_back(at);
+        }
+    }
+
+    /// Takes a queued login to its next wait, or to its end.
+    pub(super) fn advance_login(&mut self, at: u32, now: Now) {
+        // The slot may belong to another connection by now.
+        let Some(Conn { phase: Phase::Pending(pending), listener, .. }) = self.conns.get_mut(at as usize)
+        else {
+            return;
+        };
+        let Some(mut login) = pending.step.take_login_if(|step| matches!(step, Step::Queued(_))) else {
+            return;
+        };
+        if login.home != self.number {
+            return self.move_home(at, login);
+        }
+        if login.proof.is_none() && authentication::method(&login.connect.view().properties).is_some() {
+            let out = self.effects.out(ConnId(at));
+            return match authentication::challenge(&login.packet(), &self.shared.access_control, out) {
+                Ok(exchange) => pending.step = Step::Auth(login, Box::new(exchange)),
+                Err(reason) => self.deny(at, &login, reason, now),
+            };
+        }
+        match connect_packet::admit(&mut login, pending, listener, &self.sources, &self.shared) {
+            Ok(Admitted::Now(info, profile)) => self.log_in(at, &login, info, profile, now),
+            Ok(Admitted::Later(check)) => self.start_login_check(at, login, check, now),
+            Err(reason) => self.deny(at, &login, reason, now),
+        }
+    }
+
+    /// Gives an admitted client its session, and handles the packets behind its CONNECT. A client that reconnects too often is
     /// refused instead.
-    fn log_in(&mut self, at: u32, accepted: AcceptedConnect<'_>, bytes: &[u8], now: Now) -> Option<usize> {
-        let AcceptedConnect { connect, info, length, profile } = accepted;
-        self.trace_connect(at, bytes, Some(&info.client_id));
+    fn log_in(
+        &mut self,
+        at: u32,
+        login: &Login,
+        info: ConnInfo,
+        profile: Option<Arc<ClientProfile>>,
+        now: Now,
+    ) {
+        let connect = login.packet();
+        self.trace_login(at, login, &info.client_id);
         let conn = &mut self.conns[at as usize];
         if let Some(policy) = conn.listener.flapping
             && self.flapping.is_too_often(&info.client_id, policy, now)
         {
             self.ban_flapping(&info.client_id, policy);
             self.effects.remember(&info.client_id, What::Refused(Reason::Banned), info.peer);
-            let mut out = OutputBuffer::default();
-            refuse(&connect, Reason::Banned, &mut out);
-            self.refuse(at, Reason::Banned, out, now);
-            return None;
+            return self.refuse(at, login, Reason::Banned, now);
         }
         for kind in conn.listener.weak_tls.due(conn.stream.weaknesses(), self.effects.epoch.0) {
             let (clientid, peer) = (&*info.client_id, info.peer);
@@ -109,16 +148,18 @@ impl Worker {
         if is_persistent {
             self.effects.hold_output(ConnId(at));
         }
-        Some(length)
+        self.process_partial(at, now);
     }
 
-    /// Counts and logs a client that may not log in. A failed login is a warning, as it can be an attack or a device that somebody
+    /// Refuses, counts and logs a client that may not log in. A failed login is a warning, as it can be an attack or a device that somebody
     /// misses. Bans and a shortage of memory are known already.
-    fn report_denied(&mut self, denied: &DeniedClient, peer: std::net::SocketAddr) {
-        self.shard.was_denied(denied.reason);
-        let DeniedClient { client_id, username, reason } = denied;
-        self.effects.remember(client_id, What::Refused(*reason), peer);
-        let username = username.as_deref().unwrap_or("undefined");
+    fn deny(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
+        let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
+        let (client_id, username) = (&login.client_id, login.packet().username.unwrap_or("undefined"));
+        self.trace_login(at, login, client_id);
+        self.refuse(at, login, reason, now);
+        self.shard.was_denied(reason);
+        self.effects.remember(client_id, What::Refused(reason), peer);
         if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized) {
             tracing::warn!(clientid = client_id, username, %peer, reason = reason.name(), "a login failed");
         } else {
@@ -127,7 +168,7 @@ impl Worker {
     }
 
     /// Starts a login check that takes time. [`Worker::login_checked`] gets its answer.
-    fn start_login_check(&mut self, at: u32, capabilities: ClientCapabilities, check: SlowCheck, now: Now) {
+    fn start_login_check(&mut self, at: u32, login: Box<Login>, check: SlowCheck, now: Now) {
         self.login_checks += 1;
         let of_back_end = check.is_asked().then(|| self.shared.access_control.back_end_time_limit());
         let limit = CHECK_LIMIT_MS + of_back_end.unwrap_or_default().as_millis() as u64;
@@ -140,37 +181,47 @@ impl Worker {
         let Some(pending) = conn.pending() else { return };
         let (peer, is_wanted) = (pending.peer, Arc::new(()));
         if self.shared.access_control.start_check(check, peer.ip(), Arc::downgrade(&is_wanted), done) {
-            pending.check = LoginCheck::Running { id, _cancels_on_drop: is_wanted };
+            pending.step = Step::Check { login, id, _cancels_on_drop: is_wanted };
             // The time limit for the client's CONNECT no longer applies: the node is taking the time now.
             pending.deadline = now.plus(limit);
         } else {
             disconnects::ended_before_login(peer, &listener.id, "too many passwords wait to be compared");
-            let mut out = OutputBuffer::default();
-            refuse(capabilities, Reason::ServerBusy, &mut out);
-            self.refuse(at, Reason::ServerBusy, out, now);
+            self.refuse(at, &login, Reason::ServerBusy, now);
         }
     }
 
-    /// Stores the answer of a login check, and lets the CONNECT be handled again.
+    /// Queues a login again, with the answer of its check.
     pub(super) fn login_checked(&mut self, at: u32, check: u64, answer: SlowAnswer) {
+        let is_awaited = |step: &Step| matches!(step, Step::Check { id, .. } if *id == check);
         if let Some(conn) = self.conns.get_mut(at as usize)
-            && let Some(pending) = conn.pending()
-            && matches!(pending.check, LoginCheck::Running { id, .. } if id == check)
+            && let Some(mut login) = conn.pending().and_then(|pending| pending.step.take_login_if(is_awaited))
         {
-            pending.check = LoginCheck::Done(answer);
-            pending.connect_is_complete = true;
-            self.pending_conns.connects.push_back(at);
             if conn.input_deferred && !std::mem::replace(&mut conn.in_read_queue, true) {
                 self.read_queue.push(at);
             }
+            login.answer = Some(answer);
+            self.queue_login(at, login);
         }
     }
 
-    /// Sends the answer in `out` and closes a connection whose client has not logged in.
-    fn refuse(&mut self, at: u32, reason: Reason, out: OutputBuffer, now: Now) {
+    fn trace_login(&mut self, at: u32, login: &Login, client_id: &str) {
+        if self.effects.tracer.is_some() {
+            let mut bytes = Vec::new();
+            login.connect.view().encode(&mut bytes);
+            self.trace_connect(at, &bytes, Some(client_id));
+        }
+    }
+
+    fn refuse(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
+        refuse(&login.packet(), reason, self.effects.out(ConnId(at)));
+        self.close_refused(at, reason, now);
+    }
+
+    /// Closes a pending connection once its output is sent.
+    fn close_refused(&mut self, at: u32, reason: Reason, now: Now) {
         let conn = &mut self.conns[at as usize];
         self.effects.traffic.turned_away += u64::from(reason == Reason::ServerBusy);
-        self.effects.output(ConnId(at)).out = out;
+        conn.partial = Vec::new();
         self.effects.refuse(ConnId(at), reason);
         conn.phase = Conn::closing(now.plus(LINGER_MS));
         self.has_deadlines = true;

@@ -151,7 +151,7 @@ impl Worker {
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
         let is_paused =
             pause == InputPause::All || ((pause != InputPause::None || is_held) && conn.input_deferred);
-        let awaits_check = conn.pending().is_some_and(|pending| pending.awaits_login_check());
+        let awaits_check = conn.pending().is_some_and(|pending| matches!(pending.step, Step::Check { .. }));
         if is_paused || (awaits_check && !conn.read_closed) {
             // The machine, or the answer of the check, ends the pause.
             conn.in_read_queue = false;
@@ -175,12 +175,12 @@ impl Worker {
             return false;
         }
         let Some(pending) = conn.pending() else { return true };
-        if pending.connect_is_complete {
+        if let Step::Queued(_) = pending.step {
             // Its input may be complete. A read would find the end of the stream and drop the connection before the login.
             self.read_queue.push(at);
             return false;
         }
-        let is_past_proxy = pending.step != HandshakeStep::ProxyHeader || self.read_proxy_header(at, now);
+        let is_past_proxy = !matches!(pending.step, Step::ProxyHeader) || self.read_proxy_header(at, now);
         is_past_proxy && !self.hand_off_handshake(at)
     }
 
@@ -188,7 +188,7 @@ impl Worker {
     pub(super) fn read_failed(&mut self, at: u32, error: &io::Error, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let Phase::Pending(pending) = &conn.phase else { return self.connection_lost(at, now) };
-        if pending.step == HandshakeStep::Tls {
+        if matches!(pending.step, Step::Tls) {
             self.effects.traffic.tls_failures += 1;
             disconnects::handshake_failed(pending.peer, &conn.listener.id, error);
         }
@@ -213,8 +213,7 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         conn.in_read_queue = false;
         conn.input_deferred = true;
-        let room =
-            conn.listener.connect_bytes_max().saturating_sub(conn.partial.len()).min(self.read_buffer.len());
+        let room = conn.pending_bytes_max().saturating_sub(conn.partial.len()).min(self.read_buffer.len());
         if room == 0 {
             return;
         }
@@ -223,7 +222,7 @@ impl Worker {
                 conn.in_read_queue = true;
                 self.read_queue.push(at);
             }
-            Ok(0) | Err(_) if conn.holds_single_packet() => self.remove(at, "tcp_closed"),
+            Ok(0) | Err(_) if conn.partial.is_empty() => self.remove(at, "tcp_closed"),
             Ok(0) | Err(_) => {}
             Ok(count) => {
                 conn.keep(&self.read_buffer[..count]);
@@ -280,11 +279,7 @@ impl Worker {
             let Some(conn) = self.conns.get_mut(at as usize) else { return bytes.len() };
             match &conn.phase {
                 Phase::Closing { .. } => return bytes.len(),
-                Phase::Pending(pending) if pending.awaits_login_check() => return used,
-                Phase::Pending(_) => match self.read_connect(at, &bytes[used..], now) {
-                    Some(count) => used += count,
-                    None => return used,
-                },
+                Phase::Pending(_) => return self.read_pending(at, bytes, now),
                 Phase::Open => {
                     let packet = match self.next_packet(at, &bytes[used..], now) {
                         Next::Handle(packet) => packet,

@@ -3,14 +3,14 @@
 use super::*;
 
 impl Worker {
-    /// Passes a connection, with the bytes that were read, to the home shard of its client id.
-    pub(super) fn move_home(&mut self, at: u32, bytes: Vec<u8>, home: usize) {
-        if let Some(conn) = self.release(at, bytes) {
-            self.effects.siblings[home].sender.send(ShardMessage::Adopt(conn));
+    /// Passes a connection to the home shard of its client id.
+    pub(super) fn move_home(&mut self, at: u32, login: Box<Login>) {
+        if let Some(conn) = self.release(at) {
+            self.effects.siblings[login.home].sender.send(ShardMessage::Move(conn, login));
         }
     }
 
-    /// Takes over a connection from another shard or from QUIC.
+    /// Takes over a connection that another thread has accepted, as those of QUIC do.
     pub(super) fn adopt(&mut self, adopted: Adopted, now: Now) {
         let at = self.insert(adopted, now);
         self.process_partial(at, now);
@@ -22,7 +22,7 @@ impl Worker {
         let conn = &mut self.conns[at as usize];
         let deadline = conn
             .pending()
-            .filter(|pending| pending.step == HandshakeStep::Tls)
+            .filter(|pending| matches!(pending.step, Step::Tls))
             .map(|pending| pending.deadline);
         let Some(deadline) = deadline.filter(|_| conn.stream.is_handshaking()) else { return false };
         if self.handshakes.is_none() {
@@ -30,7 +30,7 @@ impl Worker {
             self.handshakes = handshakes::start(self.number, own, self.shared.clock.clone()).ok();
         }
         let Some(thread) = self.handshakes.clone() else { return false };
-        if let Some(conn) = self.release(at, Vec::new()) {
+        if let Some(conn) = self.release(at) {
             thread.send(Handshake { conn, deadline });
         }
         true
@@ -40,21 +40,22 @@ impl Worker {
         let at = self.insert(conn, now);
         if let Some(pending) = self.conns[at as usize].pending() {
             // The next read notes the end of this step.
-            pending.step = HandshakeStep::Tls;
+            pending.step = Step::Tls;
         }
         match outcome {
             Ok(true) => {}
             Ok(false) => self.connection_lost(at, now),
             Err(error) if error.kind() == io::ErrorKind::TimedOut => {
-                self.time_out(at, HandshakeStep::Tls.timeout_cause())
+                self.time_out(at, Step::Tls.timeout_cause())
             }
             Err(error) => self.read_failed(at, &error, now),
         }
     }
 
-    /// Takes a connection out of this shard before its login, for another thread. `bytes`: its input so far.
-    fn release(&mut self, at: u32, bytes: Vec<u8>) -> Option<Box<Adopted>> {
-        let Conn { mut stream, listener, phase, watched, .. } = self.conns.remove(at as usize);
+    /// Takes a connection out of this shard before its login, for another thread.
+    fn release(&mut self, at: u32) -> Option<Box<Adopted>> {
+        let Conn { mut stream, listener, phase, watched, partial: bytes, .. } =
+            self.conns.remove(at as usize);
         self.write_blocked.remove(&at);
         if let Phase::Pending(pending) = phase
             && let Some(socket) = stream.socket()

@@ -21,8 +21,8 @@ pub(super) struct PendingConns {
     pub listeners: VecDeque<usize>,
     /// Connections that may have input.
     pub readable: VecDeque<u32>,
-    /// Connections whose CONNECT is complete.
-    pub connects: VecDeque<u32>,
+    /// Connections at [`Step::Queued`].
+    pub logins: VecDeque<u32>,
     /// Connections whose CONNACK has not left. Their outputs stay marked as dirty.
     answered: VecDeque<u32>,
     /// The beginning of the last turn, if that has left them out.
@@ -58,9 +58,9 @@ impl PendingConns {
 
 impl Worker {
     pub(super) fn has_pending_conns(&self) -> bool {
-        let PendingConns { listeners, readable, connects, answered, .. } = &self.pending_conns;
+        let PendingConns { listeners, readable, logins, answered, .. } = &self.pending_conns;
         !listeners.is_empty()
-            || !connects.is_empty()
+            || !logins.is_empty()
             || !answered.is_empty()
             || self.shard.has_unopened()
             || (!readable.is_empty() && self.effects.may_read())
@@ -118,29 +118,18 @@ impl Worker {
                 self.read(at, now);
                 // A complete CONNECT may send the connection to another shard.
                 let pending = self.conns.get_mut(at as usize).and_then(Conn::pending);
-                if !pending.is_some_and(|pending| pending.connect_is_complete) {
+                if !pending.is_some_and(|pending| matches!(pending.step, Step::Queued(_))) {
                     self.watch(at, now);
                 }
             }
-            if let Some(at) = self.pending_conns.connects.pop_front() {
-                self.handle_connect(at, now);
+            if let Some(at) = self.pending_conns.logins.pop_front() {
+                // Another thread may have told this shard something, and only then told the client to connect. The client relies on
+                // that order, but its CONNECT may have been read first.
+                self.receive_messages(now);
+                self.advance_login(at, now);
+                self.watch(at, now);
             }
         }
-    }
-
-    /// Handles a complete CONNECT.
-    ///
-    /// The inbox is emptied before. Another thread may have told this shard something, and the client only then to connect: the
-    /// client relies on it, but its CONNECT may have been read first.
-    fn handle_connect(&mut self, at: u32, now: Now) {
-        self.receive_messages(now);
-        if let Some(pending) = self.conns.get_mut(at as usize).and_then(Conn::pending) {
-            pending.connect_is_complete = false;
-        }
-        self.inbox_is_drained = true;
-        self.process_partial(at, now);
-        self.inbox_is_drained = false;
-        self.watch(at, now);
     }
 }
 
