@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use crate::http_ports::HttpPorts;
 use crate::operator::Operator;
-use node::control::write_atomically;
+use node::atomic_file::write_atomically;
 use node::shard::Shared;
 use table::{Plugin, ROWS};
 

@@ -36,8 +36,9 @@ pub async fn note(data_dir: PathBuf) {
         let (file, Uptime { boot, ms }) = (data_dir.join(FILE), uptime());
         let text = format!("{} {boot} {ms}\n", Clock::epoch().0);
         // If it fails, an older note stands, and less of the next downtime counts.
-        let _ = tokio::task::spawn_blocking(move || crate::control::write_atomically(&file, text.as_bytes()))
-            .await;
+        let _ =
+            tokio::task::spawn_blocking(move || crate::atomic_file::write_atomically(&file, text.as_bytes()))
+                .await;
         tokio::time::sleep(NOTE_EVERY).await;
     }
 }

@@ -1,6 +1,7 @@
 //! A running node: the shard and control threads that drive the state machines, its listeners and its data on disk.
 
 pub mod alarms;
+pub mod atomic_file;
 pub mod control;
 pub mod delayed;
 pub mod doctor;

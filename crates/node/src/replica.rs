@@ -4,20 +4,21 @@
 pub mod hand_over;
 mod imports;
 mod journal;
+mod message;
 mod status;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Batch, CopyAnswer, CopyQuery, Known, Output, Replica, Sessions};
-use broker::routes::Destination;
+use broker::replicated::{Batch, CopyAnswer, CopyQuery, Output, Replica, Sessions};
 use config::{SessionDurability, Settings};
-use consensus::{Bytes, Fork, NodeKey, Now, Recovery, Room, Setup, Standing, Uptime};
+use consensus::{Fork, Now, Recovery, Room, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
-pub use journal::{Job, Journal, Tell, back_up};
+pub use journal::{Job, Journal, back_up};
+pub use message::{Other, ReplicaMessage, Routes, Tell, View};
 pub use status::Alarms;
 
 use crate::pressure::Gauge;
@@ -25,61 +26,6 @@ use crate::shard::message::{Reply, ShardHandle, ShardMessage};
 
 /// See [`Setup::log_bytes`].
 const LOG_BYTES: u64 = 32 << 20;
-
-/// The cluster as the control thread sees it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct View {
-    pub own: NodeKey,
-    pub name: String,
-    pub incarnation: u64,
-    pub others: Vec<Other>,
-}
-
-/// Another node, or a former one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Other {
-    pub key: NodeKey,
-    pub name: String,
-    pub standing: Standing,
-    pub destination: Option<Destination>,
-    /// It runs a version without replicated sessions.
-    pub is_old: bool,
-}
-
-/// Filters, each with the name of a node.
-pub type Routes = Box<dyn Iterator<Item = (Arc<str>, String)> + Send>;
-
-/// A message to the replica.
-pub enum ReplicaMessage {
-    Batch(Batch),
-    View(Box<View>),
-    /// The answers to effects.
-    Synced(u64),
-    WasRead(u64, Vec<Bytes>),
-    CheckpointWritten(u64, bool),
-    /// These two are answered with `None` while the log takes no import. A proposal is answered when it is applied.
-    BeginImport(Reply<Option<Known>>),
-    Import(Vec<u8>, Reply<Option<()>>),
-    ImportProgress(Option<imports::Progress>),
-    ImportDamaged(usize),
-    /// True if no import is left.
-    HasImported(Reply<bool>),
-    /// The node changes its cluster, and takes this part of its sessions along. Answers when the journal is empty.
-    Wipe(Option<Fork>, Reply<()>),
-    /// True once clients may connect.
-    IsReady(Reply<bool>),
-    /// The node is about to stop or leave, or is not any more. True if the others can do without it.
-    SetStopping(bool, Reply<bool>),
-    /// Asks for replicated sessions although the settings do not.
-    Want,
-    IsWantedByOthers(Reply<bool>),
-    /// The node begins a log although its seeds are silent. True if it was waiting for them.
-    Found(Reply<bool>),
-    /// Not answered while the node changes its cluster.
-    Copies(CopyQuery, Reply<CopyAnswer>),
-    /// `None` without a leader.
-    IsLeader(Reply<Option<bool>>),
-}
 
 /// True if some zone replicates its sessions.
 pub fn is_wanted(settings: &Settings) -> bool {
@@ -113,7 +59,7 @@ pub struct Host {
     move_rate: Option<u64>,
     /// Waiting for the proposals of an import.
     pub importers: VecDeque<Reply<Option<()>>>,
-    pub import: Option<imports::Progress>,
+    pub import: Option<message::Progress>,
     /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
     /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,

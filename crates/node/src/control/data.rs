@@ -1,8 +1,8 @@
 //! This node's data on disk: the members' record, retained and delayed messages, and access records; and its backup before a
 //! wipe.
 
-use std::io::{self, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::io;
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use platform::disk::Disk;
 
 use super::state_file::{self, STATE_FILE};
 use super::wire_ids::{ACCESS, RETAINED};
+use crate::atomic_file::write_atomically;
 use crate::delayed::Delayed;
 use crate::retained::RetainedStore;
 use crate::shard::Shared;
@@ -142,20 +143,6 @@ fn make_complete_dir(dir: &Path, fill: impl FnOnce(&Path) -> io::Result<()>) -> 
         // The error of `fill` is the one to report.
         let _ = std::fs::remove_dir_all(dir);
     })
-}
-
-/// Writes a file so that it has either its old or its new content after a power cut.
-pub fn write_atomically(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file =
-        std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    std::fs::rename(&new, path)?;
-    if let Some(dir) = path.parent() {
-        std::fs::File::open(dir)?.sync_all()?;
-    }
-    Ok(())
 }
 
 #[cfg(test)]

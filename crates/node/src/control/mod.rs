@@ -56,7 +56,6 @@ pub use accept::accept;
 pub use access::recheck;
 pub use bus::BusSettings;
 pub use copy_check::refuse_copy;
-pub use data::write_atomically;
 pub use dial::Dialer;
 pub use discoverable::Discoverable;
 pub use state_file::SavedState;

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use platform::Clock;
 
-use super::data::write_atomically;
+use crate::atomic_file::write_atomically;
 
 /// The record and its copy, in the data directory.
 pub const STATE_FILE: &str = "cluster.state";

@@ -11,21 +11,14 @@ use std::{io, thread};
 use consensus::{Blob, Bytes, Effect, Fork};
 use tokio::sync::oneshot;
 
-use super::ReplicaMessage;
-use super::journal::{Tell, new_backup, recover};
+use super::journal::{new_backup, recover};
+use super::message::{Progress, ReplicaMessage, Tell};
 use crate::shard::message::Reply;
 
 const DIR: &str = "replica.import";
 /// Pauses while the log takes no import, and after an error.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
-
-/// Messages of a running import.
-#[derive(Clone, Copy, Debug)]
-pub struct Progress {
-    pub done: u64,
-    pub total: u64,
-}
 
 pub(super) fn set_aside(journal: &Path, Fork { index, address }: Fork) -> io::Result<()> {
     let all = journal.with_file_name(DIR);

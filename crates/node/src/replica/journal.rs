@@ -19,14 +19,12 @@ use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
 
-use super::{ReplicaMessage, imports};
+use super::imports;
+use super::message::Tell;
 use writer::Writer;
 
 const DIR: &str = "replica";
 const _: () = assert!(segments::HEADER_BYTES as u64 == consensus::RECORD_HEADER_BYTES);
-
-/// Sends a message to the replica.
-pub type Tell = Arc<dyn Fn(ReplicaMessage) + Send + Sync>;
 
 pub enum Job {
     Effect(Effect),

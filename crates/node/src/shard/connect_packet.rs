@@ -15,7 +15,7 @@ use super::message::home;
 use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
 use auth::{
-    AccessControl, ClientProfile, Decision, Denial, Grant, LoginRequest, AclRequest, SlowCheck, Sources,
+    AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources,
 };
 use net::tls::identity::Names;
 

@@ -18,14 +18,13 @@ mod output;
 mod pending;
 pub mod rate_limit;
 mod ring;
+mod start;
 mod tracer;
 pub mod traffic;
 mod worker;
 
-use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::thread::JoinHandle;
 
 use broker::routes::Interest;
 use parking_lot::RwLock;
@@ -34,16 +33,13 @@ use platform::Clock;
 use crate::control::message::ControlHandle;
 use crate::delayed::Delayed;
 use crate::pressure::Gauge;
-use crate::replica::Host;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
 use auth::AccessControl;
 use platform::disk::Disk;
 use platform::double_buffer::Reader;
-use platform::inbox::{self};
 
-use message::{ShardHandle, ShardMessage};
-use worker::Worker;
+pub use start::{Unstarted, prepare};
 
 /// State that all shards of a node share.
 pub struct Shared {
@@ -81,41 +77,4 @@ pub struct Shared {
     pub is_closed: Arc<AtomicBool>,
     /// Whether a client in the cluster subscribes to `$SYS` topics about clients. Otherwise events of clients are not reported.
     pub is_sys_wanted: Arc<AtomicBool>,
-}
-
-/// A shard whose thread has not been started. Its siblings need its handle first.
-pub struct Unstarted {
-    poll: mio::Poll,
-    inbox: inbox::Inbox<ShardMessage>,
-    handle: ShardHandle,
-}
-
-/// Prepares a shard.
-pub fn prepare() -> io::Result<Unstarted> {
-    let poll = mio::Poll::new()?;
-    let waker = mio::Waker::new(poll.registry(), worker::WAKE)?;
-    let (sender, inbox) = inbox::inbox(Box::new(waker));
-    Ok(Unstarted { poll, inbox, handle: ShardHandle { sender } })
-}
-
-impl Unstarted {
-    /// Returns the handle for other threads.
-    pub fn handle(&self) -> ShardHandle {
-        self.handle.clone()
-    }
-
-    /// Starts the thread. Shard 0 gets the `host` of the replica.
-    pub fn start(
-        self,
-        number: usize,
-        config: broker::ShardConfig,
-        shared: Arc<Shared>,
-        siblings: Vec<ShardHandle>,
-        host: Option<Box<Host>>,
-    ) -> io::Result<JoinHandle<()>> {
-        std::thread::Builder::new().name(format!("shard-{number}")).spawn(move || {
-            let _whole = platform::abort_on_panic::AbortOnPanic;
-            Worker::new(number, self.poll, self.inbox, config, shared, siblings, host).run();
-        })
-    }
 }

@@ -7,9 +7,9 @@ use std::sync::mpsc::Receiver;
 use consensus::{Checkpoint, Effect};
 use store::segments::{Catalog, NewCheckpoint};
 
+use super::Job;
 use super::writer::gives_up_ballast;
-use super::{Job, Tell};
-use crate::replica::ReplicaMessage;
+use crate::replica::message::{ReplicaMessage, Tell};
 
 pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
     let (mut new, mut next, mut has_failed) = (None, None, false);

@@ -8,8 +8,7 @@ use std::{io, slice, thread};
 use consensus::{Bytes, Effect, Read};
 use store::segments::Catalog;
 
-use super::Tell;
-use crate::replica::ReplicaMessage;
+use crate::replica::message::{ReplicaMessage, Tell};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Attempts after which an error of the medium counts as damage. Other errors, such as too many open files, never do.

@@ -10,8 +10,9 @@ use consensus::{Bytes, Effect, Room};
 use parking_lot::Mutex;
 use store::segments::Segments;
 
-use super::{DIR, DiskState, Job, Tell, checkpoints, reader, spawn, stamp};
-use crate::replica::{ReplicaMessage, imports};
+use super::{DIR, DiskState, Job, checkpoints, reader, spawn, stamp};
+use crate::replica::imports;
+use crate::replica::message::{ReplicaMessage, Tell};
 
 const RETRY_AFTER: Duration = Duration::from_millis(200);
 const LOOK_EVERY: Duration = Duration::from_millis(200);
