@@ -19,14 +19,13 @@ platform: mqtt cluster store config
 net: config platform
 connectors: config platform net
 auth: cluster broker store config platform net connectors
-backends: broker config platform auth net
 discovery: cluster config platform net
 emqx4: mqtt config auth
 node: mqtt cluster consensus broker store config platform net auth discovery
 observe: mqtt cluster broker store config platform net auth node
 dashboard:
-admin: mqtt cluster broker config platform net auth backends discovery emqx4 dashboard node observe
-server: mqtt cluster consensus broker store config platform net auth backends discovery emqx4 node observe admin
+admin: mqtt cluster broker config platform net auth discovery emqx4 dashboard node observe
+server: mqtt cluster consensus broker store config platform net auth discovery emqx4 node observe admin
 sim: mqtt cluster consensus broker
 bench: mqtt cluster broker store config platform server
 '

@@ -51,7 +51,7 @@ mod overload;
 mod plain_http;
 mod plugins;
 mod ports;
-#[path = "../../crates/backends/tests/process/mod.rs"]
+#[path = "../../crates/auth/tests/back_ends/process/mod.rs"]
 mod process;
 mod proxy;
 mod quic;

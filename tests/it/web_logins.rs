@@ -203,7 +203,7 @@ fn a_key_set_that_comes_late_lets_clients_in_and_ends_the_alarm() {
     let lines =
         format!("auth.jwt.jwks = http://127.0.0.1:{port}/keys\nauth.jwt.jwks.refresh_interval = 1s\n");
     fs::write(node.root.join("etc/plugins/emqx_auth_jwt.conf"), lines).expect("written");
-    let made = include_str!("../../crates/backends/tests/web/pyjwt.json");
+    let made = include_str!("../../crates/auth/tests/back_ends/web/pyjwt.json");
     fs::write(node.root.join("keys"), made).expect("written");
     let made: serde_json::Value = serde_json::from_str(made).expect("JSON");
     node.start();

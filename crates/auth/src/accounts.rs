@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Kind;
+use crate::lists::Kind;
 
 /// Kind of account. Each kind logs in on ports of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -22,7 +22,7 @@ impl AccountKind {
     }
 }
 
-/// Rights of an account. A later one includes the earlier ones.
+/// Role of an account. A later one includes the earlier ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
@@ -30,7 +30,7 @@ pub enum Role {
     Viewer,
     /// Also changes what clients do: their sessions, subscriptions and messages, and bans.
     Operator,
-    /// Also changes accounts, users, rights, settings and the cluster.
+    /// Also changes accounts, users, ACL entries, settings and the cluster.
     Administrator,
 }
 

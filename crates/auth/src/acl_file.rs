@@ -4,7 +4,6 @@ use std::path::Path;
 
 use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
 use broker::access::{QoS, Verdict};
-
 use config::erlang_term::{self, Term};
 use config::text_file;
 
@@ -12,7 +11,7 @@ use config::text_file;
 #[derive(Debug, Default)]
 pub struct RuleFile {
     pub rules: Rules,
-    /// For each rule its place and its text: `acl.conf line 12: {deny,all}`.
+    /// For each rule its line and its text: `acl.conf line 12: {deny,all}`.
     pub sources: Vec<String>,
     /// One line for each rule that probably does not mean what its author thinks.
     pub warnings: Vec<String>,

@@ -1,14 +1,25 @@
 //! Back ends: the user's own systems that know who may connect and what clients may do, such as a database.
 
+mod batching;
+mod error_streak;
+pub(crate) mod limiter;
+pub(crate) mod password_hash;
+pub(crate) mod placeholders;
+pub(crate) mod reloading;
+pub(crate) mod rule;
+pub(crate) mod shipped_acl;
+pub(crate) mod superuser;
+pub(crate) mod thread;
+
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::access::{Grant, Operation, Verdict};
+use broker::access::{Grant, Operation, Subject, Verdict};
+use connectors::{Fault, TimeLimits};
 
-use crate::Denial;
-use crate::method::Answer;
+use crate::method::{Answer, Denial};
 
 /// A client as back ends see it. The names are as the client has sent them: they travel as parameters, never as a part of a
 /// query, path, filter or command.
@@ -40,6 +51,12 @@ impl ClientProfile {
         }
     }
 
+    /// Returns the client as rules see it.
+    pub fn as_subject(&self) -> Subject<'_> {
+        let (client_id, username) = (self.client_id.as_str(), self.username.as_deref());
+        Subject { client_id, username, peer: self.peer, no_match: Verdict::Deny, sources: &[], grant: None }
+    }
+
     /// The same client, whatever port it connects from: the answers of back ends are the same then.
     pub(crate) fn at_any_port(self) -> ClientProfile {
         ClientProfile { peer: SocketAddr::new(self.peer.ip(), 0), ..self }
@@ -65,25 +82,6 @@ impl From<LoginAnswer> for Answer {
     }
 }
 
-/// Reason why a question has no useful answer, for the log. It has no secrets in it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// No server answers, or each reports trouble of its own. The back end gets a pause after some of these.
-    NoAnswer(String),
-    /// The server refuses this query for every client, for example as a table is missing. Its other queries may work.
-    BadQuery(String),
-    /// Something is wrong with this answer alone.
-    BadAnswer(String),
-}
-
-impl Fault {
-    /// Returns the reason.
-    pub fn why(&self) -> &str {
-        let (Fault::NoAnswer(why) | Fault::BadQuery(why) | Fault::BadAnswer(why)) = self;
-        why
-    }
-}
-
 /// An answer that takes time.
 pub type Answering<'a, T> = Pin<Box<dyn Future<Output = Result<T, Fault>> + Send + 'a>>;
 
@@ -92,7 +90,7 @@ pub trait BackEnd: Send + Sync {
     /// The name in `auth_order`, such as `mysql`.
     fn name(&self) -> &'static str;
 
-    /// Returns the time that its settings allow for a question. The future is not dropped before, so that the back end's own
+    /// Returns the time that its settings allow for a request. The future is not dropped before, so that the back end's own
     /// limits end first, and close silent connections.
     fn time_limit(&self) -> Duration;
 
@@ -109,19 +107,28 @@ pub trait BackEnd: Send + Sync {
         None
     }
 
-    /// Returns whether the back end is asked about rights.
-    fn knows_rights(&self) -> bool;
+    /// Returns whether the back end is asked about the ACL.
+    fn has_acl(&self) -> bool {
+        false
+    }
 
-    /// Returns false if [`BackEnd::right`] answers for this client without a request to the server.
-    fn looks_up_rights_of(&self, _client: &ClientProfile) -> bool {
+    /// Returns false if [`BackEnd::authorize`] answers for this client without a request to the server.
+    fn looks_up_acl_of(&self, _client: &ClientProfile) -> bool {
         true
     }
 
     /// Returns whether a client may publish to a topic or subscribe a filter; `None`: the next source is asked.
-    fn right<'a>(
+    fn authorize<'a>(
         &'a self,
-        client: &'a ClientProfile,
-        operation: Operation,
-        topic: &'a str,
-    ) -> Answering<'a, Option<Verdict>>;
+        _client: &'a ClientProfile,
+        _operation: Operation,
+        _topic: &'a str,
+    ) -> Answering<'a, Option<Verdict>> {
+        Box::pin(async { Ok(None) })
+    }
+}
+
+/// Returns the time for a new connection and two queries: a login also asks for superusers, and a lost query is repeated.
+pub(crate) fn request_limit(limits: TimeLimits) -> Duration {
+    limits.answer.saturating_mul(2).saturating_add(limits.connect)
 }

@@ -1,13 +1,8 @@
 //! Explains the decisions about a client to operators. The functions that decide for real clients note their steps in a [`Trail`].
 
-use std::sync::Arc;
-
-use broker::access::{Grant, Operation, Subject, Verdict};
-use config::Zone;
+use broker::access::{Subject, Verdict};
 
 use crate::lists::{AclEntry, Ban, Kind};
-use crate::method::Method;
-use crate::{AccessControl, AclRequest, LoginRequest, RightSource};
 
 /// A step of a decision.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,7 +20,7 @@ pub enum Source {
     Ban,
     /// A built-in user.
     User,
-    /// A right that was granted or denied by command.
+    /// An ACL entry that was granted or denied by command.
     AclEntry,
     /// Facts that came with the client's login.
     Login,
@@ -58,7 +53,7 @@ impl Source {
 
 /// Collects the steps of a decision, if anybody wants them.
 #[derive(Default)]
-pub(crate) struct Trail<'a>(Option<&'a mut Vec<Step>>);
+pub(crate) struct Trail<'a>(pub Option<&'a mut Vec<Step>>);
 
 impl Trail<'_> {
     /// Adds a step. Its text is only made on request, as this also runs for each client.
@@ -67,49 +62,6 @@ impl Trail<'_> {
         if let Some(steps) = &mut self.0 {
             steps.push(Step { source, verdict, text: text() });
         }
-    }
-}
-
-impl AccessControl {
-    /// Explains whether a client may connect. The password is taken to be right, and not compared.
-    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<Step> {
-        let mut steps = Vec::new();
-        let request = LoginRequest { password: Some(b""), ..*request };
-        self.sources.load().decide_step_by_step(&request, zone, None, &mut Trail(Some(&mut steps)));
-        steps
-    }
-
-    /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
-    pub async fn explain_acl(self: &Arc<Self>, question: AclRequest, grant: Option<Arc<Grant>>) -> Vec<Step> {
-        let access = self.clone();
-        self.on_its_thread(async move {
-            let mut steps = Vec::new();
-            for (operation, topic) in &question.wanted {
-                let trail = &mut Trail(Some(&mut steps));
-                let who = question.subject(grant.as_deref());
-                access.authorize_fully(&question.client, &who, *operation, topic, trail).await;
-            }
-            steps
-        })
-        .await
-    }
-
-    /// Returns the rule that decides about a right, in words. Back ends are not asked again.
-    pub fn deciding_rule(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> String {
-        if crate::granted(who, operation, topic).is_some() {
-            return grant(who);
-        }
-        let sources = self.sources.load();
-        for source in sources.sources_for(who) {
-            if let RightSource::BackEnd(number) = source {
-                return format!("{} was asked.", sources.back_ends[number].name());
-            }
-            let mut steps = Vec::new();
-            if sources.right_here(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
-                return steps.pop().map(|step| step.text).unwrap_or_default();
-            }
-        }
-        NO_RULE.to_owned()
     }
 }
 
@@ -126,14 +78,14 @@ pub(crate) fn ban(kind: Kind, ban: &Ban) -> String {
     format!("Its {of} is banned by {}{reason}.", ban.by)
 }
 
-pub(crate) fn right(kind: Kind, right: &AclEntry) -> String {
+pub(crate) fn entry(kind: Kind, entry: &AclEntry) -> String {
     let of = match kind {
         Kind::ClientId => "its client id",
         Kind::Username => "its user name",
         Kind::PeerHost | Kind::All => "all clients",
     };
-    let only = if right.only.is_none() { String::new() } else { format!(" ({})", right.only) };
-    format!("A right of {of}, for {}{only}.", right.topic)
+    let only = if entry.only.is_none() { String::new() } else { format!(" ({})", entry.only) };
+    format!("A right of {of}, for {}{only}.", entry.topic)
 }
 
 pub(crate) fn grant(who: &Subject<'_>) -> String {

@@ -1,204 +1,41 @@
-//! Access control of a node: which clients may connect, publish and subscribe.
+//! Authentication and authorization (ACL): which clients may connect, publish and subscribe.
 //!
-//! Bans, users and rights are replicated to all nodes of the cluster. The rules of `acl_file` belong to this node alone.
+//! Bans, users and ACL entries are replicated to all nodes of the cluster. The rules of `acl_file` belong to this node alone.
+#![forbid(unsafe_code)]
 
+mod access_control;
 mod accounts;
 mod acl_file;
-mod asking;
+mod authentication;
+mod authorization;
 mod back_end;
-mod built_in_users;
-mod error_streak;
 mod explain;
-mod gate;
-mod gathering;
 mod lists;
 mod method;
+mod methods;
 pub mod passwords;
 mod restriction;
 mod scram;
-mod shipped_rights;
 mod sources;
 mod store;
 mod traces;
-mod verified;
 mod worker_pool;
 
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
-
-use arc_swap::ArcSwap;
-use config::{Secret, Settings};
-use parking_lot::RwLock;
-
-use asking::Asking;
-use method::Method;
-use sources::{RightSource, granted};
-use worker_pool::WorkerPool;
-
+pub use access_control::{AccessControl, FILE_MODULE, acl_file, check_plugins};
 pub use accounts::{Account, AccountKind, Role};
 pub use acl_file::{RuleFile, read as read_rules};
-pub use asking::AclRequest;
-pub use back_end::{Answering, BackEnd, ClientProfile, Fault, LoginAnswer};
-pub use broker::access::{Answer as AclAnswer, Grant, TokenRights};
+pub use authentication::{Decision, SlowAnswer, SlowCheck};
+pub use authorization::AclRequest;
+pub use back_end::limiter::BackEndMetrics;
+pub use back_end::shipped_acl::UnansweredAcl;
+pub use back_end::{Answering, BackEnd, ClientProfile, LoginAnswer};
+pub use broker::access::{Answer as AclAnswer, Grant};
 pub use explain::{Source, Step};
-pub use gate::BackEndMetrics;
 pub use lists::{AclEntry, Action, Ban, Kind, Lists, User, is_name, watched_topic_key};
-pub use method::{Decision, Denial, LoginRequest, SlowAnswer, SlowCheck};
+pub use method::{Denial, LoginRequest};
+pub use methods::{open_back_end, open_back_ends};
 pub use restriction::Restriction;
 pub use scram::{Exchange, Mechanism, ScramKeys};
-pub use shipped_rights::UnansweredAcl;
 pub use sources::{Authorizer, Sources};
 pub use store::{AccessStore, Snapshot};
 pub use traces::ClusterTrace;
-
-/// The module of EMQ X 4.4 that applies the rules of `acl_file`.
-pub const FILE_MODULE: &str = "emqx_mod_acl_internal";
-
-/// Plugins of EMQ X 4.4 whose servers or scripts may decide who connects, besides those called `emqx_auth_…`.
-const HOOK_PLUGINS: &[&str] = &["emqx_exhook", "emqx_lua_hook"];
-
-/// The access control of a node, shared by all shards.
-pub struct AccessControl {
-    sources: ArcSwap<Sources>,
-    lists: Arc<RwLock<Lists>>,
-    /// Threads for login methods that take time.
-    workers: WorkerPool,
-    /// Starts with the first back end.
-    asking: OnceLock<Asking>,
-    /// The secret that the nodes of the cluster share.
-    cookie: Secret,
-}
-
-impl AccessControl {
-    /// Reads the rules of `acl_file`, if the settings name one. `store` holds the bans, users and rights of the cluster.
-    ///
-    /// # Errors
-    /// A text for the operator: the file cannot be read, or contains a line that is not a rule. Or a plugin is missing, see
-    /// [`check_plugins`].
-    pub fn open(
-        settings: &Settings,
-        store: &AccessStore,
-        back_ends: Vec<Arc<dyn BackEnd>>,
-    ) -> Result<AccessControl, String> {
-        check_plugins(settings)?;
-        let none = Sources { lists: store.lists(), version: store.version(), ..Sources::default() };
-        let access = AccessControl::new(none, settings.node.cookie.clone());
-        access.install(access.prepare_rules(settings)?);
-        access.install(access.prepare_back_ends(settings, back_ends)?);
-        Ok(access)
-    }
-
-    fn new(sources: Sources, cookie: Secret) -> AccessControl {
-        AccessControl {
-            lists: sources.lists.clone(),
-            sources: ArcSwap::from_pointee(sources),
-            workers: WorkerPool::default(),
-            asking: OnceLock::new(),
-            cookie,
-        }
-    }
-
-    /// Returns the sources with `acl_file` read again. Nothing changes before [`AccessControl::install`].
-    ///
-    /// # Errors
-    /// The file cannot be read, or contains a line that is not a rule.
-    pub fn prepare_rules(&self, settings: &Settings) -> Result<Sources, String> {
-        let rules = acl_file(settings).as_deref().map(read_and_warn).transpose()?.unwrap_or_default();
-        let current = self.sources();
-        Ok(current.next(settings, Arc::new(rules), current.back_ends.clone()))
-    }
-
-    /// Returns the sources with the back ends of the settings. Back ends that are not in `opened` keep their connections. Nothing
-    /// changes before [`AccessControl::install`].
-    ///
-    /// # Errors
-    /// The thread for back ends cannot start.
-    pub fn prepare_back_ends(
-        &self,
-        settings: &Settings,
-        opened: Vec<Arc<dyn BackEnd>>,
-    ) -> Result<Sources, String> {
-        let current = self.sources();
-        let mut all = Vec::new();
-        for source in &settings.back_ends.all {
-            match opened.iter().find(|new| new.name() == source.name) {
-                Some(new) => {
-                    let trial = |line| {
-                        shipped_rights::Trial::new(
-                            new,
-                            line,
-                            &settings.node.data_dir,
-                            current.version.clone(),
-                        )
-                    };
-                    all.push(self.asking()?.open(new.clone(), source.shipped_rights().and_then(trial)));
-                }
-                None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
-            }
-        }
-        Ok(current.next(settings, current.rules.clone(), all))
-    }
-
-    fn asking(&self) -> Result<&Asking, String> {
-        match self.asking.get() {
-            Some(asking) => Ok(asking),
-            None => Asking::start().map(|started| self.asking.get_or_init(|| started)),
-        }
-    }
-
-    /// Puts sources in force. Each shard has a reference of its own, and has to be told afterwards.
-    pub fn install(&self, sources: Sources) {
-        self.sources.store(Arc::new(sources));
-    }
-
-    /// Returns the sources that are in force.
-    pub fn sources(&self) -> Arc<Sources> {
-        self.sources.load_full()
-    }
-
-    /// Takes the first message of a client that logs in by SCRAM, and returns the answer. `None`: the message is invalid.
-    pub fn begin_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<(Exchange, String)> {
-        Exchange::begin(mechanism, message, |name| {
-            let known = self.lists().user(Kind::Username, name).and_then(|user| user.scram.clone());
-            known
-                .filter(|_| self.sources.load().has_built_in)
-                .unwrap_or_else(|| ScramKeys::stand_in(name, self.cookie.reveal()))
-        })
-    }
-
-    /// Returns the bans, users and rights. Changes wait until the guard is dropped.
-    pub fn lists(&self) -> parking_lot::RwLockReadGuard<'_, Lists> {
-        self.lists.read()
-    }
-}
-
-/// Checks that no plugin is switched on that decides who may connect and that this version does not have.
-///
-/// # Errors
-/// A text for the operator with the names of the plugins.
-pub fn check_plugins(settings: &Settings) -> Result<(), String> {
-    let decides = |name: &&String| name.starts_with("emqx_auth_") || HOOK_PLUGINS.contains(&name.as_str());
-    let missing: Vec<&str> = settings.modules.absent.iter().filter(decides).map(String::as_str).collect();
-    if missing.is_empty() {
-        return Ok(());
-    }
-    let list = settings.values.entry("plugins.loaded_file").map_or("data/loaded_plugins", |(path, _)| path);
-    let (names, are) = (missing.join(", "), if missing.len() == 1 { "is" } else { "are" });
-    Err(format!(
-        "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \
-         the variable EMQX_LOADED_PLUGINS. `emqx_ctl users` and `allow_anonymous` decide who may connect"
-    ))
-}
-
-/// Returns the path of `acl_file`, or `None` if it is not set or [`FILE_MODULE`] is off.
-pub fn acl_file(settings: &Settings) -> Option<PathBuf> {
-    settings.access.acl_file.clone().filter(|_| settings.modules.acl_internal)
-}
-
-fn read_and_warn(file: &Path) -> Result<RuleFile, String> {
-    let mut file = acl_file::read(file)?;
-    for warning in std::mem::take(&mut file.warnings) {
-        tracing::warn!("{warning}");
-    }
-    Ok(file)
-}

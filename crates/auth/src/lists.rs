@@ -1,4 +1,4 @@
-//! Bans, users and rights, which every node of the cluster holds, and their records.
+//! Bans, users and ACL entries, which every node of the cluster holds, and their records.
 //!
 //! The key of a record is a list of words separated by NUL; its value is JSON.
 
@@ -10,12 +10,12 @@ use broker::access::{Operation, Subject, Verdict};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::accounts::{ACCOUNT, Account, AccountKind};
-use super::restriction::Restriction;
-use super::scram::ScramKeys;
-use super::traces::{ClusterTrace, TRACE};
+use crate::accounts::{ACCOUNT, Account, AccountKind};
+use crate::restriction::Restriction;
+use crate::scram::ScramKeys;
+use crate::traces::{ClusterTrace, TRACE};
 
-/// Kind of name that a ban, a user or a right belongs to.
+/// Kind of name that a ban, a user or an ACL entry belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
@@ -66,7 +66,7 @@ pub struct User {
     pub created_at: u64,
 }
 
-/// Operation that a right allows or denies.
+/// Operation that an ACL entry allows or denies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum Action {
@@ -105,7 +105,7 @@ impl From<Action> for Operations {
     }
 }
 
-/// A right given by command: it allows or denies an operation.
+/// An ACL entry given by command: it allows or denies an operation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AclEntry {
     pub topic: String,
@@ -113,7 +113,7 @@ pub struct AclEntry {
     pub allow: bool,
     #[serde(flatten)]
     pub only: Restriction,
-    /// Milliseconds since 1970. Of the rights that match, the newest decides.
+    /// Milliseconds since 1970. Of the ACL entries that match, the newest decides.
     pub created_at: u64,
 }
 
@@ -160,13 +160,13 @@ impl<T> ByName<T> {
     }
 }
 
-/// Bans, users, rights, and the accounts and traces of operators.
+/// Bans, users, ACL entries, and the accounts and traces of operators.
 #[derive(Default)]
 pub struct Lists {
     accounts: ByName<Account>,
     bans: ByName<Ban>,
     users: ByName<User>,
-    rights: ByName<Vec<AclEntry>>,
+    acl: ByName<Vec<AclEntry>>,
     traces: BTreeMap<String, ClusterTrace>,
     watched_topics: BTreeSet<String>,
 }
@@ -205,12 +205,12 @@ impl Lists {
         by_id.into_iter().chain(by_name).map(|user| user.hash.clone()).collect()
     }
 
-    /// True if any right applies to this client, for any topic.
-    pub fn has_rights_for(&self, who: &Subject<'_>) -> bool {
-        !self.rights.0.is_empty() && self.rights_of(who).next().is_some()
+    /// True if any ACL entry applies to this client, for any topic.
+    pub fn has_acl_for(&self, who: &Subject<'_>) -> bool {
+        !self.acl.0.is_empty() && self.acl_of(who).next().is_some()
     }
 
-    /// Returns the first right that matches, and the kind of its holder: first those of the client id, then of the user name, then
+    /// Returns the first ACL entry that matches, and the kind of its holder: first those of the client id, then of the user name, then
     /// of all clients.
     pub fn first<'a>(
         &'a self,
@@ -218,20 +218,20 @@ impl Lists {
         operation: Operation,
         topic: &str,
     ) -> Option<(Kind, &'a AclEntry)> {
-        let fits = |(_, right): &(Kind, &AclEntry)| {
-            Operations::from(right.action).include(operation)
-                && right.only.conditions().hold(operation)
-                && covers(&right.topic, topic, who, right.verdict())
+        let fits = |(_, entry): &(Kind, &AclEntry)| {
+            Operations::from(entry.action).include(operation)
+                && entry.only.conditions().hold(operation)
+                && covers(&entry.topic, topic, who, entry.verdict())
         };
-        self.rights_of(who).find(fits)
+        self.acl_of(who).find(fits)
     }
 
-    fn rights_of<'a>(&'a self, who: &Subject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
-        let by_id = self.rights.get(Kind::ClientId, who.client_id);
-        let by_name = who.username.and_then(|name| self.rights.get(Kind::Username, name));
+    fn acl_of<'a>(&'a self, who: &Subject<'a>) -> impl Iterator<Item = (Kind, &'a AclEntry)> {
+        let by_id = self.acl.get(Kind::ClientId, who.client_id);
+        let by_name = who.username.and_then(|name| self.acl.get(Kind::Username, name));
         let by_kind =
-            [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.rights.get(Kind::All, ""))];
-        by_kind.into_iter().flat_map(|(kind, rights)| rights.into_iter().flatten().map(move |r| (kind, r)))
+            [(Kind::ClientId, by_id), (Kind::Username, by_name), (Kind::All, self.acl.get(Kind::All, ""))];
+        by_kind.into_iter().flat_map(|(kind, entries)| entries.into_iter().flatten().map(move |r| (kind, r)))
     }
 
     /// Returns the bans that are in force at `now` (seconds since 1970).
@@ -248,8 +248,8 @@ impl Lists {
 
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
-        let rights = self.rights.all().into_iter().map(|(_, _, rights)| rights.len()).sum::<usize>();
-        self.accounts.len() + self.bans.len() + self.users.len() + rights
+        let entries = self.acl.all().into_iter().map(|(_, _, entries)| entries.len()).sum::<usize>();
+        self.accounts.len() + self.bans.len() + self.users.len() + entries
     }
 
     /// Returns the account of that name.
@@ -287,19 +287,19 @@ impl Lists {
         self.users.all()
     }
 
-    /// Returns the rights of one holder, the newest first.
+    /// Returns the ACL entries of one holder, the newest first.
     pub fn acl_of_holder(&self, kind: Kind, name: &str) -> &[AclEntry] {
-        self.rights.get(kind, name).map_or(&[], Vec::as_slice)
+        self.acl.get(kind, name).map_or(&[], Vec::as_slice)
     }
 
-    /// Returns all rights, sorted by holder; those of one holder from the newest.
+    /// Returns all ACL entries, sorted by holder; those of one holder from the newest.
     pub fn acl(&self) -> Vec<(Kind, &str, &AclEntry)> {
-        let each = |(kind, name, rights): (Kind, _, _)| {
-            let rights: &Vec<AclEntry> = rights;
+        let each = |(kind, name, entries): (Kind, _, _)| {
+            let entries: &Vec<AclEntry> = entries;
             let name: &str = name;
-            rights.iter().map(move |right| (kind, name, right)).collect::<Vec<_>>()
+            entries.iter().map(move |entry| (kind, name, entry)).collect::<Vec<_>>()
         };
-        self.rights.all().into_iter().flat_map(each).collect()
+        self.acl.all().into_iter().flat_map(each).collect()
     }
 
     /// Applies a changed record; `None` as the value: it was removed. Records that this version does not know have no effect.
@@ -337,13 +337,13 @@ impl Lists {
                 self.users.set(kind, name, read(value));
                 None
             }
-            (RIGHT, _) => {
-                let is_same = |right: &AclEntry| right.has_key(rest);
-                let mut rights = self.rights.get(kind, name).cloned().unwrap_or_default();
-                rights.retain(|right| !is_same(right));
-                rights.extend(read::<AclEntry>(value).filter(is_same));
+            (ACL_ENTRY, _) => {
+                let is_same = |entry: &AclEntry| entry.has_key(rest);
+                let mut entries = self.acl.get(kind, name).cloned().unwrap_or_default();
+                entries.retain(|entry| !is_same(entry));
+                entries.extend(read::<AclEntry>(value).filter(is_same));
                 // Every node has the same order, in whatever order the records arrive.
-                rights.sort_by(|a, b| {
+                entries.sort_by(|a, b| {
                     (b.created_at, &b.topic, b.action, &b.only).cmp(&(
                         a.created_at,
                         &a.topic,
@@ -351,8 +351,8 @@ impl Lists {
                         &a.only,
                     ))
                 });
-                self.rights.set(kind, name, Some(rights).filter(|rights| !rights.is_empty()));
-                Some(Change::Rights)
+                self.acl.set(kind, name, Some(entries).filter(|entries| !entries.is_empty()));
+                Some(Change::Acl)
             }
             _ => None,
         }
@@ -365,7 +365,7 @@ pub(super) enum Change {
     /// Clients of that name must be disconnected.
     Banned(Kind, String),
     /// The permissions of all clients must be checked again.
-    Rights,
+    Acl,
 }
 
 fn read<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {
@@ -374,7 +374,7 @@ fn read<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {
 
 const BAN: &str = "ban";
 const USER: &str = "user";
-const RIGHT: &str = "right";
+const ACL_ENTRY: &str = "right";
 const WATCHED: &str = "watched";
 
 fn key(record: &str, kind: Kind, name: &str) -> Vec<u8> {
@@ -410,9 +410,9 @@ impl AclEntry {
     }
 
     /// Returns the record key of this right of a holder. Publishing and subscribing have separate records, so one can change alone.
-    /// A restriction is one more word: a version without restrictions skips the record, and does not take it for the whole right.
+    /// A restriction is one more word: a version without restrictions skips the record, and does not take it for the whole ACL entry.
     pub fn key(&self, kind: Kind, name: &str) -> Vec<u8> {
-        let (holder, only) = (key(RIGHT, kind, name), self.only.to_string());
+        let (holder, only) = (key(ACL_ENTRY, kind, name), self.only.to_string());
         let words = [&holder[..], self.topic.as_bytes(), self.action.word().as_bytes(), only.as_bytes()];
         words[..if only.is_empty() { 3 } else { 4 }].join(&0u8)
     }
@@ -438,13 +438,13 @@ pub fn is_name(name: &str) -> bool {
 mod tests {
     use super::*;
 
-    fn right(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
+    fn entry(topic: &str, action: Action, allow: bool, created_at: u64) -> AclEntry {
         AclEntry { topic: topic.into(), action, allow, only: Restriction::default(), created_at }
     }
 
     #[test]
-    fn only_a_restricted_right_has_a_record_that_older_versions_skip() {
-        let whole = right("t", Action::Pub, true, 1);
+    fn only_a_restricted_acl_entry_has_a_record_that_older_versions_skip() {
+        let whole = entry("t", Action::Pub, true, 1);
         assert_eq!(whole.key(Kind::All, ""), b"right\0all\0\0t\0pub");
         let json = r#"{"topic":"t","action":"pub","allow":true,"created_at":1}"#;
         assert_eq!(serde_json::to_string(&whole).expect("JSON"), json);
@@ -489,7 +489,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_matching_right_of_the_client_itself_decides_before_those_of_all() {
+    fn the_newest_matching_acl_entry_of_the_client_itself_decides_before_those_of_all() {
         let mut lists = Lists::default();
         let both = Action::PubSub;
         for (kind, name, topic, allow, at) in [
@@ -497,40 +497,40 @@ mod tests {
             (Kind::Username, "joe", "a/#", true, 1),
             (Kind::Username, "joe", "a/b", false, 2),
         ] {
-            let right = right(topic, both, allow, at);
-            put(&mut lists, &right.key(kind, name), &right);
+            let entry = entry(topic, both, allow, at);
+            put(&mut lists, &entry.key(kind, name), &entry);
         }
         let joe = who("c", Some("joe"));
         let first = |who: &Subject<'_>, topic| {
-            lists.first(who, Operation::SUBSCRIBE, topic).map(|(kind, right)| (kind, right.allow))
+            lists.first(who, Operation::SUBSCRIBE, topic).map(|(kind, entry)| (kind, entry.allow))
         };
         assert_eq!(first(&joe, "a/c"), Some((Kind::Username, true)));
         assert_eq!(first(&joe, "a/b"), Some((Kind::Username, false)));
         assert_eq!(first(&who("c", None), "a/c"), Some((Kind::All, false)));
-        assert!(lists.has_rights_for(&joe));
-        lists.apply(&right("#", both, false, 3).key(Kind::All, ""), None);
-        assert!(!lists.has_rights_for(&who("c", None)));
+        assert!(lists.has_acl_for(&joe));
+        lists.apply(&entry("#", both, false, 3).key(Kind::All, ""), None);
+        assert!(!lists.has_acl_for(&who("c", None)));
     }
 
     #[test]
-    fn rights_with_the_same_time_have_the_same_order_on_every_node() {
+    fn acl_entries_with_the_same_time_have_the_same_order_on_every_node() {
         let record = |topic: &str, action, allow| {
-            let right = right(topic, action, allow, 1);
-            (right.key(Kind::All, ""), right)
+            let entry = entry(topic, action, allow, 1);
+            (entry.key(Kind::All, ""), entry)
         };
-        let mut rights = [
+        let mut entries = [
             record("a/#", Action::Pub, true),
             record("a/b", Action::Pub, false),
             record("a/b", Action::Sub, true),
         ];
         let mut decided = || {
             let mut lists = Lists::default();
-            for (key, right) in &rights {
-                put(&mut lists, key, right);
+            for (key, entry) in &entries {
+                put(&mut lists, key, entry);
             }
-            rights.reverse();
+            entries.reverse();
             [Operation::PUBLISH, Operation::SUBSCRIBE]
-                .map(|operation| lists.first(&who("c", None), operation, "a/b").map(|(_, right)| right.allow))
+                .map(|operation| lists.first(&who("c", None), operation, "a/b").map(|(_, entry)| entry.allow))
         };
         assert_eq!(decided(), [Some(false), Some(true)]);
         assert_eq!(decided(), [Some(false), Some(true)]);

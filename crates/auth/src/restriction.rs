@@ -1,4 +1,4 @@
-//! The QoS and the retain flag that a right is for, as users write them: in JSON as EMQX 5 has it, and in words for `emqx_ctl`.
+//! The QoS and the retain flag that an ACL entry is for, as users write them: in JSON as EMQX 5 has it, and in words for `emqx_ctl`.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -12,10 +12,10 @@ use serde_json::Value;
 /// The default restricts nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct Restriction {
-    /// The right is for these levels of QoS only.
+    /// The ACL entry is for these levels of QoS only.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub qos: BTreeSet<u8>,
-    /// The right to publish is for messages with this retain flag only.
+    /// For publishing, the entry is for messages with this retain flag only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retain: Option<bool>,
 }

@@ -203,9 +203,9 @@ impl Exchange {
             return None;
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(a, b)| a ^ b).collect();
-        let is_right = is_equal(&self.mechanism.hash(&client_key), &self.stored);
+        let is_valid = is_equal(&self.mechanism.hash(&client_key), &self.stored);
         let answer = self.mechanism.mac(&self.server, about.as_bytes());
-        is_right.then(|| format!("v={}", BASE64_STANDARD.encode(answer)))
+        is_valid.then(|| format!("v={}", BASE64_STANDARD.encode(answer)))
     }
 }
 

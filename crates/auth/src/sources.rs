@@ -1,4 +1,4 @@
-//! The sources of logins and rights that are in force. A change of a plugin replaces them as a whole (ADR 0029).
+//! The sources of authentication and ACL that are in force. A change of a plugin replaces them as a whole (ADR 0029).
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -8,26 +8,27 @@ use config::Settings;
 use parking_lot::RwLock;
 use platform::Clock;
 
-use crate::asking::OpenBackEnd;
-use crate::built_in_users::BuiltInUsers;
+use crate::acl_file::RuleFile;
+use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, Source, Trail};
+use crate::lists::Lists;
 use crate::method::Method;
-use crate::{Lists, RuleFile};
+use crate::methods::built_in::BuiltInUsers;
 
-/// An immutable snapshot of the login methods and the sources of rights.
+/// An immutable snapshot of the login methods and the ACL sources.
 #[derive(Default)]
 pub struct Sources {
     /// Counts the replacements. A login that began with earlier sources begins again.
     pub(crate) generation: u32,
     pub(crate) lists: Arc<RwLock<Lists>>,
-    /// Changes with every change of the rights in `lists`.
+    /// Changes with every change of the ACL entries in `lists`.
     pub(crate) version: Arc<AtomicU32>,
     pub(crate) rules: Arc<RuleFile>,
     pub(crate) back_ends: Vec<Arc<OpenBackEnd>>,
     pub(crate) methods: Vec<Arc<dyn Method>>,
-    /// The sources of rights with their names in `acl_order`, in the order in which they are asked.
-    pub(crate) right_sources: Vec<(&'static str, RightSource)>,
-    /// True if a back end is among the sources of rights.
+    /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
+    pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
+    /// True if a back end is among the ACL sources.
     pub(crate) has_remote_acl: bool,
     /// True if the plugin `emqx_auth_mnesia` is on.
     pub(crate) has_built_in: bool,
@@ -35,10 +36,10 @@ pub struct Sources {
     pub(crate) refuses_on_error: bool,
 }
 
-/// A source of rights to publish and subscribe.
+/// An ACL source to publish and subscribe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum RightSource {
-    /// Rights that were granted or denied by command.
+pub(crate) enum AclSource {
+    /// ACL entries that were granted or denied by command.
     BuiltIn,
     /// The rules of `acl_file`.
     File,
@@ -54,38 +55,38 @@ impl Sources {
         rules: Arc<RuleFile>,
         back_ends: Vec<Arc<OpenBackEnd>>,
     ) -> Sources {
-        let (mut methods, mut right_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
+        let (mut methods, mut acl_sources) = (Vec::<Arc<dyn Method>>::new(), Vec::new());
         let has_built_in = settings.modules.plugins.is_on("emqx_auth_mnesia");
         if has_built_in {
             methods.push(Arc::new(BuiltInUsers::new(self.lists.clone())));
-            right_sources.push(("mnesia", RightSource::BuiltIn));
+            acl_sources.push(("mnesia", AclSource::BuiltIn));
         }
         for (number, open) in back_ends.iter().enumerate() {
             methods.push(open.clone());
-            if open.knows_rights() {
-                right_sources.push((open.name(), RightSource::BackEnd(number)));
+            if open.has_acl() {
+                acl_sources.push((open.name(), AclSource::BackEnd(number)));
             }
         }
-        right_sources.push(("file", RightSource::File));
-        let place =
+        acl_sources.push(("file", AclSource::File));
+        let index =
             |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
-        methods.sort_by_key(|method| place(&settings.back_ends.auth_order, method.name()));
-        right_sources.sort_by_key(|(name, _)| place(&settings.back_ends.acl_order, name));
+        methods.sort_by_key(|method| index(&settings.back_ends.auth_order, method.name()));
+        acl_sources.sort_by_key(|(name, _)| index(&settings.back_ends.acl_order, name));
         Sources {
             generation: self.generation.wrapping_add(1),
             lists: self.lists.clone(),
             version: self.version.clone(),
-            has_remote_acl: back_ends.iter().any(|open| open.knows_rights()),
+            has_remote_acl: back_ends.iter().any(|open| open.has_acl()),
             rules,
             back_ends,
             methods,
-            right_sources,
+            acl_sources,
             has_built_in,
             refuses_on_error: settings.back_ends.refuses_on_error,
         }
     }
 
-    /// Returns whether back ends are asked about rights.
+    /// Returns whether back ends are asked about the ACL.
     #[inline]
     pub fn has_remote_acl(&self) -> bool {
         self.has_remote_acl
@@ -93,41 +94,41 @@ impl Sources {
 
     /// Decides whether a client may publish or subscribe, by the sources that this node has itself.
     fn authorize(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> Verdict {
-        let answer = |source| self.right_here(source, who, operation, topic, &mut Trail::default());
+        let answer = |source| self.local_verdict(source, who, operation, topic, &mut Trail::default());
         granted(who, operation, topic)
             .or_else(|| self.sources_for(who).find_map(answer))
             .unwrap_or(who.no_match)
     }
 
-    /// Returns the sources that are asked about the rights of a client, in their order.
-    pub(crate) fn sources_for<'a>(&'a self, who: &'a Subject<'_>) -> impl Iterator<Item = RightSource> + 'a {
-        let of_name = |name: &String| self.right_sources.iter().find(|(known, _)| known == name);
+    /// Returns the sources that are asked about the ACL of a client, in their order.
+    pub(crate) fn sources_for<'a>(&'a self, who: &'a Subject<'_>) -> impl Iterator<Item = AclSource> + 'a {
+        let of_name = |name: &String| self.acl_sources.iter().find(|(known, _)| known == name);
         let named = who.sources.iter().filter_map(of_name);
-        let all = self.right_sources.iter().filter(|_| who.sources.is_empty());
+        let all = self.acl_sources.iter().filter(|_| who.sources.is_empty());
         named.chain(all).map(|(_, source)| *source)
     }
 
-    /// Asks one source of rights. Back ends have no answer here.
-    pub(crate) fn right_here(
+    /// Asks one ACL source. Back ends have no answer here.
+    pub(crate) fn local_verdict(
         &self,
-        source: RightSource,
+        source: AclSource,
         who: &Subject<'_>,
         operation: Operation,
         topic: &str,
         trail: &mut Trail<'_>,
     ) -> Option<Verdict> {
         match source {
-            RightSource::BuiltIn => {
+            AclSource::BuiltIn => {
                 let lists = self.lists.read();
-                let Some((kind, right)) = lists.first(who, operation, topic) else {
+                let Some((kind, entry)) = lists.first(who, operation, topic) else {
                     let text = || "No right that was granted or denied by command applies.".into();
                     trail.note(Source::AclEntry, None, text);
                     return None;
                 };
-                trail.note(Source::AclEntry, Some(right.verdict()), || explain::right(kind, right));
-                Some(right.verdict())
+                trail.note(Source::AclEntry, Some(entry.verdict()), || explain::entry(kind, entry));
+                Some(entry.verdict())
             }
-            RightSource::File => {
+            AclSource::File => {
                 let file = &self.rules;
                 let Some((number, rule)) = file.rules.first(who, operation, topic) else {
                     trail.note(Source::AclFile, None, || "No rule of acl.conf applies.".into());
@@ -136,12 +137,12 @@ impl Sources {
                 trail.note(Source::AclFile, Some(rule.verdict), || file.sources[number].clone());
                 Some(rule.verdict)
             }
-            RightSource::BackEnd(_) => None,
+            AclSource::BackEnd(_) => None,
         }
     }
 }
 
-/// Answers a shard's questions about publishing and subscribing. The shard gets new sources by a command, so they never change in the
+/// Answers a shard's requests about publishing and subscribing. The shard gets new sources by a command, so they never change in the
 /// middle of a packet.
 pub struct Authorizer(pub Arc<Sources>);
 
@@ -155,14 +156,14 @@ impl Access for Authorizer {
             return Some(Verdict::Allow);
         }
         let depends = |source| match source {
-            RightSource::BackEnd(_) => true,
-            RightSource::BuiltIn => self.0.lists.read().has_rights_for(who),
-            RightSource::File => false,
+            AclSource::BackEnd(_) => true,
+            AclSource::BuiltIn => self.0.lists.read().has_acl_for(who),
+            AclSource::File => false,
         };
         if who.grant.is_some_and(|grant| grant.rights.is_some()) || self.0.sources_for(who).any(depends) {
             return None;
         }
-        if !self.0.sources_for(who).any(|source| source == RightSource::File) {
+        if !self.0.sources_for(who).any(|source| source == AclSource::File) {
             return Some(who.no_match);
         }
         self.0.rules.rules.always(who, operation)
@@ -176,12 +177,12 @@ impl Access for Authorizer {
         if !self.0.has_remote_acl || granted(who, operation, topic).is_some() {
             return false;
         }
-        let decides = |source: &RightSource| {
-            matches!(source, RightSource::BackEnd(_))
-                || self.0.right_here(*source, who, operation, topic, &mut Trail::default()).is_some()
+        let decides = |source: &AclSource| {
+            matches!(source, AclSource::BackEnd(_))
+                || self.0.local_verdict(*source, who, operation, topic, &mut Trail::default()).is_some()
         };
         let first = self.0.sources_for(who).find(decides);
-        matches!(first, Some(RightSource::BackEnd(_)))
+        matches!(first, Some(AclSource::BackEnd(_)))
     }
 }
 

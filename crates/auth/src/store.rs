@@ -1,4 +1,4 @@
-//! The replicated map of access records (bans, users, rights), in memory and on disk. Only the control thread writes it.
+//! The replicated map of access records (bans, users, ACL entries), in memory and on disk. Only the control thread writes it.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -9,11 +9,11 @@ use broker::retained::Removed;
 use cluster::replica::{Buckets, Origin, Stamp};
 use cluster::{Records, VisitRecords};
 use parking_lot::RwLock;
-use store::{Space, Store, StoreError};
-
-use super::lists::{Change, Kind, Lists};
 use platform::Clock;
 use platform::disk::{self, Disk, Write};
+use store::{Space, Store, StoreError};
+
+use crate::lists::{Change, Kind, Lists};
 
 /// Stamp of the last write, and the value; `None`: the record was removed.
 type Record = (Stamp, Option<Bytes>);
@@ -21,7 +21,7 @@ type Record = (Stamp, Option<Bytes>);
 /// A key or a value.
 type Bytes = Arc<[u8]>;
 
-/// The bans, users, rights and accounts at one moment. It shares the records, so making it copies none.
+/// The bans, users, ACL entries and accounts at one moment. It shares the records, so making it copies none.
 pub struct Snapshot(Vec<(Bytes, Bytes)>);
 
 impl Snapshot {
@@ -45,8 +45,8 @@ pub struct AccessStore {
     version: Arc<AtomicU32>,
     /// New bans since the last [`AccessStore::take_banned`].
     banned: Vec<(Kind, String)>,
-    /// True if rights have changed since the last [`AccessStore::take_acl_changed`].
-    rights_changed: bool,
+    /// True if ACL entries have changed since the last [`AccessStore::take_acl_changed`].
+    acl_changed: bool,
     disk: Disk,
     space: Space,
     clock: Arc<Clock>,
@@ -68,7 +68,7 @@ impl AccessStore {
             lists: Arc::default(),
             version: Arc::default(),
             banned: Vec::new(),
-            rights_changed: false,
+            acl_changed: false,
             disk,
             space,
             clock,
@@ -82,7 +82,7 @@ impl AccessStore {
             seen(stamp);
         }
         this.banned.clear();
-        this.rights_changed = false;
+        this.acl_changed = false;
         Ok(this)
     }
 
@@ -102,9 +102,9 @@ impl AccessStore {
         self.banned.drain(..).filter(|(kind, who)| lists.is_banned_as(*kind, who, now)).collect()
     }
 
-    /// True if rights have changed since the last call.
+    /// True if ACL entries have changed since the last call.
     pub fn take_acl_changed(&mut self) -> bool {
-        std::mem::take(&mut self.rights_changed)
+        std::mem::take(&mut self.acl_changed)
     }
 
     /// Writes or removes a record with the lowest stamp above its present one, so that a later write by another node wins.
@@ -135,7 +135,7 @@ impl AccessStore {
         self.buckets = Buckets::default();
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
-        self.rights_changed = true;
+        self.acl_changed = true;
     }
 
     /// Returns all records as they are now.
@@ -169,7 +169,7 @@ impl AccessStore {
         }
         match self.lists.write().apply(key, value) {
             Some(Change::Banned(kind, who)) => self.banned.push((kind, who)),
-            Some(Change::Rights) => self.rights_changed = true,
+            Some(Change::Acl) => self.acl_changed = true,
             None => {}
         }
         self.version.fetch_add(1, Ordering::Release);

@@ -131,7 +131,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_take_turns_and_ended_connections_take_no_room() {
+    fn addresses_take_turns_and_ended_connections_take_no_space() {
         let open = Arc::new(());
         let job = |address: &str, connection: &Arc<()>| Job {
             address: address.parse().expect("an address"),

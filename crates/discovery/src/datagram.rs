@@ -146,10 +146,10 @@ mod tests {
         for cut in 0..ping.len() {
             assert!(own.decode(&ping[..cut]).is_err(), "{cut}");
         }
-        for place in 0..ping.len() {
+        for index in 0..ping.len() {
             let mut changed = ping.clone();
-            changed[place] ^= 0x40;
-            assert!(own.decode(&changed).is_err(), "{place}");
+            changed[index] ^= 0x40;
+            assert!(own.decode(&changed).is_err(), "{index}");
         }
         // A datagram of EMQ X itself.
         assert_eq!(own.decode(b"\x83h\x04d\0\x04pingd\0\x0eemqx@127.0.0.1"), Err(Rejected::Malformed));

@@ -4,12 +4,11 @@
 
 use std::time::Duration;
 
+use config::DnsRecords;
 use hickory_resolver::TokioResolver;
 use hickory_resolver::config::ResolveHosts;
 use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-
-use config::DnsRecords;
 
 /// Time limit for one answer of one server.
 const ANSWER_LIMIT: Duration = Duration::from_secs(2);

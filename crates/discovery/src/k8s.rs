@@ -11,13 +11,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use reqwest::StatusCode;
+use config::value::without_login;
+use config::{AddressType, ClientTls};
+use hyper::StatusCode;
+use net::http;
 use serde_json::Value;
 
 use super::DiscoveryHandle;
-use config::value::without_login;
-use config::{AddressType, ClientTls};
-use net::http;
 
 /// Directory with the pod's credentials for the API server. Kubernetes renews the token in it from time to time.
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
@@ -191,7 +191,7 @@ impl Server {
         };
         let answer = self.get(&path, LIST_LIMIT).await.map_err(Failure::Other)?;
         let status = answer.status();
-        let bytes = http::body(answer).await.map_err(Failure::Other)?;
+        let bytes = answer.body(http::BODY_BYTES_MAX).await.map_err(Failure::Other)?;
         let document: Option<Value> = serde_json::from_slice(&bytes).ok();
         if !status.is_success() {
             let words = document.as_ref().and_then(|d| d["message"].as_str()).unwrap_or_default();
@@ -248,7 +248,7 @@ impl Server {
                     Ok(Some(bytes)) => lines.extend_from_slice(&bytes),
                     // The time of this watch is over.
                     Ok(None) => break,
-                    Err(error) => return http::explain(&error),
+                    Err(error) => return error,
                 }
                 while let Some(end) = lines.iter().position(|byte| *byte == b'\n') {
                     let line: Vec<u8> = lines.drain(..=end).collect();
@@ -277,20 +277,20 @@ impl Server {
         }
     }
 
-    async fn get(&self, path: &str, limit: Duration) -> Result<reqwest::Response, String> {
+    async fn get(&self, path: &str, limit: Duration) -> Result<http::Response, String> {
         let authorities = Path::new(ACCOUNT).join("ca.crt");
         let files =
             ClientTls { cacertfile: authorities.exists().then_some(authorities), ..ClientTls::default() };
-        let client = http::client(self.url.starts_with("https"), &files)?;
+        let client = http::Client::new(&self.url, &files)?;
         let url = format!("{}{path}", self.url);
-        let mut request = client.get(url).timeout(limit).header("accept", "application/json");
+        let mut request = client.get(&url).timeout(limit).header("accept", "application/json");
         // Read the token for each request, because Kubernetes renews it.
         if let Ok(token) = std::fs::read_to_string(Path::new(ACCOUNT).join("token")) {
-            request = request.bearer_auth(token.replace(['\n', '\r'], ""));
+            request = request.header("authorization", &format!("Bearer {}", token.replace(['\n', '\r'], "")));
         }
         // The long limit of a watch is for its body, not for the connection.
         let answer = tokio::time::timeout(LIST_LIMIT, request.send()).await;
-        answer.map_err(|_| "no answer in time")?.map_err(|e| http::explain(&e))
+        answer.map_err(|_| "no answer in time")?
     }
 }
 

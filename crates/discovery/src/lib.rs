@@ -20,11 +20,11 @@ use std::time::{Duration, Instant};
 
 use cluster::discovery::{Candidate, Decision, decide, decide_for_vacancy};
 use cluster::{Cause, NodeName, Outcome};
+use config::{Cluster, Discovery, ProtoDist};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::JoinSet;
 
-use config::{Cluster, Discovery, ProtoDist};
 use dns::Dns;
 use etcd::Etcd;
 use k8s::K8s;
@@ -198,7 +198,7 @@ struct Discoverer<N> {
     handle: Arc<DiscoveryHandle>,
     /// Signals the end of the first round.
     first_round: Option<oneshot::Sender<()>>,
-    /// Last messages in the log. The same message is not logged again in every round.
+    /// Last messages in the log file. The same message is not logged again in every round.
     logged: String,
     logged_alone: Option<AloneReason>,
     logged_failure: Option<(NodeName, Cause)>,

@@ -1,5 +1,6 @@
 //! Transports without MQTT: sockets, TLS in both directions, WebSocket, the PROXY protocol and the HTTP client.
 
+pub mod dial;
 pub mod http;
 pub mod listen;
 pub mod proxy;

@@ -12,13 +12,12 @@ use std::path::{Path, PathBuf};
 
 use mio::event::Source;
 use mio::{Interest, Registry, Token};
-use socket2::{Domain, Protocol, SockAddr, Socket, Type};
-
 use platform::host::for_client;
+use socket2::{Domain, Protocol, SockAddr, Socket, Type};
 
 /// Mode of a Unix socket: the user of the node and its group may connect.
 const UNIX_MODE: u32 = 0o660;
-/// Maximum length of a Unix socket's path. It leaves room for the suffix of the temporary name.
+/// Maximum length of a Unix socket's path. It leaves space for the suffix of the temporary name.
 const UNIX_PATH_BYTES_MAX: usize = 103;
 
 /// Time after which a silent connection is accepted: the shortest that the kernel offers.

@@ -1,21 +1,32 @@
-//! TLS of clients, and of links between nodes on non-blocking sockets.
+//! TLS in both directions.
+//!
+//! | connections | configuration | I/O |
+//! |---|---|---|
+//! | from MQTT clients | `listener` | `inbound` |
+//! | between nodes | `endpoint` | `link` |
+//! | to databases and web services | `outbound` | `outbound` |
 
-pub mod certificates;
-pub mod client;
+mod certificates;
 pub mod client_auth;
-pub mod ffi;
-pub mod files;
+mod endpoint;
+mod error;
+mod ffi;
 pub mod identity;
+pub(crate) mod inbound;
 pub mod installation;
-pub mod link;
+pub(crate) mod link;
 pub mod listener;
 pub mod ocsp;
 mod openssl_config;
+pub mod outbound;
+pub mod pem;
 pub mod psk;
 mod rustls_config;
 mod rustls_verifier;
+mod server_auth;
 mod suites;
 pub mod watch;
 pub mod weak;
 
-pub use crate::tls::files::{TlsError, TlsFiles, client, install_provider, server};
+pub use endpoint::{TlsFiles, client, install_provider, provider, server};
+pub use error::TlsError;

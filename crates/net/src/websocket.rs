@@ -137,7 +137,7 @@ impl WebStream {
         socket.set_config(|config| {
             config.max_message_size = Some(message_bytes_max);
             config.max_frame_size = Some(message_bytes_max);
-            // Room for one message, and for answers to pings that the client has not taken.
+            // Capacity for one message, and for answers to pings that the client has not taken.
             config.max_write_buffer_size = 2 * WEB_WRITE_BYTES;
         });
     }
@@ -272,8 +272,8 @@ impl WebStream {
         let most = pieces.iter().map(|p| p.len()).sum::<usize>().min(WEB_WRITE_BYTES);
         let mut message = Vec::with_capacity(most);
         for piece in pieces {
-            let room = most - message.len();
-            message.extend_from_slice(&piece[..piece.len().min(room)]);
+            let space = most - message.len();
+            message.extend_from_slice(&piece[..piece.len().min(space)]);
         }
         let bytes = message.len();
         match socket.write(Message::Binary(message.into())).map_err(into_io) {

@@ -8,7 +8,7 @@ use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, ServerConfig, ServerConnection};
 
 use crate::socket::Socket;
-use crate::tls::client::ClientTls;
+use crate::tls::inbound::InboundTls;
 use crate::tls::link::LinkTls;
 use crate::tls::listener::StreamTls;
 
@@ -16,7 +16,7 @@ use crate::tls::listener::StreamTls;
 pub enum Wire {
     Plain(Socket),
     /// TLS with a client.
-    Client(Box<ClientTls>),
+    Client(Box<InboundTls>),
     /// TLS between nodes.
     Link(Box<LinkTls>),
 }
@@ -29,7 +29,7 @@ impl Wire {
 
     /// Creates the server side of TLS with a client. Reads perform the handshake.
     pub fn client(socket: Socket, config: Arc<StreamTls>) -> Wire {
-        Wire::Client(Box::new(ClientTls::accept(socket, config)))
+        Wire::Client(Box::new(InboundTls::accept(socket, config)))
     }
 
     /// Creates the server side of a link.

@@ -36,7 +36,7 @@ const CUMULATIVE: u8 = 2;
 pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<FollowedMessage>) {
     let Some(settings) = node.settings().opentelemetry.clone() else { return };
     let started = nanos(now_us());
-    let client = match http::client(settings.endpoint.starts_with("https:"), &ClientTls::default()) {
+    let client = match http::Client::new(&settings.endpoint, &ClientTls::default()) {
         Ok(client) => client,
         Err(why) => return tracing::error!(why, "nothing can be sent to the receiver of OpenTelemetry"),
     };

@@ -35,7 +35,7 @@ pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
 async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
     let url = url(&gateway.server, node);
     let shown = without_login(&url).0;
-    let client = match http::client(url.starts_with("https:"), &ClientTls::default()) {
+    let client = match http::Client::new(&url, &ClientTls::default()) {
         Ok(client) => client,
         Err(why) => return tracing::error!(url = shown, why, "metrics cannot be pushed"),
     };
@@ -46,11 +46,7 @@ async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
         timer.tick().await;
         let text = exposition(&metrics.all().await);
         let sent = client.post(&url).header("content-type", "text/plain").body(text).send().await;
-        let fault = match sent {
-            Ok(answer) if answer.status().is_success() => None,
-            Ok(answer) => Some(format!("the answer is {}", answer.status())),
-            Err(error) => Some(http::explain(&error)),
-        };
+        let fault = sent.and_then(http::Response::successful).err();
         let is_new = fault.is_some() != std::mem::replace(&mut has_failed, fault.is_some());
         match fault {
             Some(why) if is_new => {

@@ -12,6 +12,7 @@ const NICE: i32 = 10;
 const SLICE: Duration = Duration::from_micros(150);
 
 thread_local! {
+    static HAS_ENTERED: Cell<bool> = const { Cell::new(false) };
     /// The time of the first step since this thread has slept or has offered its processor.
     static BUSY_SINCE: Cell<Option<Instant>> = const { Cell::new(None) };
 }
@@ -19,6 +20,7 @@ thread_local! {
 /// Makes the calling thread such a thread. If the system refuses, it runs as before.
 #[allow(unsafe_code, reason = "no safe library has this system call")]
 pub fn enter() {
+    HAS_ENTERED.set(true);
     // A batch thread that wakes up interrupts no other. An offer costs the rest of the slice, so that has to be short. Linux before 6.12 ignores its length.
     let attributes = libc::sched_attr {
         size: size_of::<libc::sched_attr>() as u32,
@@ -52,12 +54,14 @@ pub fn give_way() {
     }
 }
 
-/// Runs a task of such a thread. Each poll is a step.
+/// Runs a task. On such a thread each poll is a step.
 pub fn in_steps<T>(task: impl Future<Output = T>) -> impl Future<Output = T> {
     // An `async fn` would hold the task twice.
     let mut task = Box::pin(task);
     std::future::poll_fn(move |context| {
-        give_way();
+        if HAS_ENTERED.get() {
+            give_way();
+        }
         task.as_mut().poll(context)
     })
 }

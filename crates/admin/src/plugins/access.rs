@@ -12,7 +12,7 @@ use node::shard::message::ShardCommand;
 pub(super) fn back_end<'a>(node: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
-    let opened = own.map(backends::open_source).collect::<Result<_, _>>()?;
+    let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
     let sources = node.shared.access_control.prepare_back_ends(&change.after, opened)?;
     Ok(Box::pin(install(node, sources)))
 }

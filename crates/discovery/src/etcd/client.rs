@@ -3,14 +3,14 @@
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
+use config::{ClientTls, Secret};
+use hyper::{Method, StatusCode};
+use net::http;
 use prost::Message;
-use reqwest::{Method, StatusCode};
 use serde_json::Value;
 
 use super::grpc::{self, Failure};
 use super::messages::{Empty, Login, Range, Token};
-use config::{ClientTls, Secret};
-use net::http;
 
 /// Time limit for a request to one server, with the connection. The next server is asked after it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -177,8 +177,8 @@ impl Client {
         body: &Body<'_>,
     ) -> Result<(StatusCode, Value), String> {
         // Create a new client for each request: the certificate files may have changed.
-        let client = http::client(server.starts_with("https"), &self.ssl)?;
-        let mut request = client.request(method.clone(), format!("{server}{path}")).timeout(ANSWER_LIMIT);
+        let client = http::Client::new(server, &self.ssl)?;
+        let mut request = client.request(method.clone(), &format!("{server}{path}")).timeout(ANSWER_LIMIT);
         match body {
             Body::None => {}
             Body::Form(fields) => {
@@ -189,11 +189,11 @@ impl Client {
             }
         }
         if let Some((name, password)) = self.login.as_ref().filter(|_| path.starts_with("/v2/")) {
-            request = request.basic_auth(name, Some(password.reveal()));
+            request = request.basic_auth(name, password.reveal());
         }
-        let answer = request.send().await.map_err(|e| http::explain(&e))?;
+        let answer = request.send().await?;
         let status = answer.status();
-        let bytes = http::body(answer).await?;
+        let bytes = answer.body(http::BODY_BYTES_MAX).await?;
         Ok((status, serde_json::from_slice(&bytes).unwrap_or(Value::Null)))
     }
 }

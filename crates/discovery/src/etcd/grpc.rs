@@ -1,20 +1,19 @@
 //! Unary gRPC calls, each on its own connection. HTTP/2 is from hyper, the message format from prost.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use config::ClientTls;
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderMap, TE};
 use hyper::{Method, Request, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use prost::Message;
-use rustls::pki_types::ServerName;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
-
-use config::ClientTls;
+use net::dial::{self, AsyncStream};
 use net::http;
+use net::tls::outbound::OutboundTls;
+use prost::Message;
+use tokio::time::timeout;
 
 /// Default port of etcd.
 const PORT: u16 = 2379;
@@ -41,9 +40,9 @@ pub(super) async fn call<A: Message + Default>(
 ) -> Result<A, Failure> {
     let exchange = async {
         let uri: Uri = format!("{server}/{method}").parse().map_err(|_| unreached("it is no address"))?;
-        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']).to_owned();
+        let host = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let port = uri.port_u16().unwrap_or(PORT);
-        let tcp = TcpStream::connect((host.as_str(), port)).await.map_err(|why| unreached(&why))?;
+        let tcp = dial::connect(host, port, 0).await.map_err(Failure::Unreached)?;
         let mut request = Request::builder().method(Method::POST).uri(&uri);
         request = request.header(CONTENT_TYPE, "application/grpc").header(TE, "trailers");
         if let Some(token) = token {
@@ -51,13 +50,12 @@ pub(super) async fn call<A: Message + Default>(
         }
         let request = request.body(Full::new(frame(message))).map_err(|why| unreached(&why))?;
         if uri.scheme_str() != Some("https") {
-            return send(tcp, request).await;
+            return send(Box::new(tcp), request).await;
         }
-        let mut config = http::tls(ssl).map_err(|why| unreached(&why))?.as_ref().clone();
-        config.alpn_protocols = vec![b"h2".to_vec()];
-        let name = ServerName::try_from(host).map_err(|why| unreached(&why))?;
-        let tls = tokio_rustls::TlsConnector::from(std::sync::Arc::new(config)).connect(name, tcp);
-        send(tls.await.map_err(|why| unreached(&why))?, request).await
+        let mut tls = OutboundTls::strict(ssl).map_err(Failure::Unreached)?;
+        Arc::make_mut(&mut tls.config).alpn_protocols = vec![b"h2".to_vec()];
+        let name = tls.server_name(host).map_err(Failure::Unreached)?;
+        send(tls.connect(name, tcp).await.map_err(Failure::Unreached)?, request).await
     };
     let answer = timeout(limit, exchange).await.map_err(|_| unreached("no answer in time"))??;
     let message = answer.get(PREFIX_BYTES..).ok_or_else(|| unreached("the answer is empty"))?;
@@ -65,10 +63,7 @@ pub(super) async fn call<A: Message + Default>(
 }
 
 /// Sends the request, and returns the answer with its prefix.
-async fn send(
-    io: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    request: Request<Full<Bytes>>,
-) -> Result<Bytes, Failure> {
+async fn send(io: Box<dyn AsyncStream>, request: Request<Full<Bytes>>) -> Result<Bytes, Failure> {
     let (mut sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(io))
             .await
@@ -79,7 +74,7 @@ async fn send(
     // A refusal without a body has its status in the headers.
     let early = status(answer.headers());
     let http_status = answer.status();
-    let body = Limited::new(answer.into_body(), http::ANSWER_BYTES_MAX).collect();
+    let body = Limited::new(answer.into_body(), http::BODY_BYTES_MAX).collect();
     let body = body.await.map_err(|why| unreached(&why))?;
     match early.or_else(|| body.trailers().and_then(status)) {
         Some((0, _)) => Ok(body.to_bytes()),

@@ -14,8 +14,9 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
 
-use client::Client;
 use config::{ClientTls, EtcdVersion, Secret};
+
+use client::Client;
 
 /// Time after which the lock of a crashed node ends.
 const LOCK_TTL: Duration = Duration::from_secs(30);

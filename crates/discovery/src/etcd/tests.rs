@@ -56,7 +56,6 @@ async fn respond<F: Future<Output = Answer>>(
 }
 
 async fn listen() -> (tokio::net::TcpListener, String) {
-    net::tls::files::install_provider();
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
     (listener, url)

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 
+use config::text_file;
 use openssl::error::ErrorStack;
 use openssl::pkey::{Id, PKey, Private};
 use openssl::provider::Provider;
 use openssl::x509::{X509, X509KeyUsage, X509VerifyResult};
 
-use super::{TlsError, ffi};
-use config::text_file;
+use super::error::TlsError;
+use super::ffi;
 
 /// A certificate of a listener with its chain and key. The certificate itself comes first in the chain.
 #[derive(Clone, Debug)]
@@ -85,11 +86,11 @@ fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
     let text = read_pem(path)?;
     let mut is_encrypted = false;
     let mut read = || {
-        PKey::private_key_from_pem_callback(text.as_bytes(), |room| {
+        PKey::private_key_from_pem_callback(text.as_bytes(), |buffer| {
             is_encrypted = true;
             let password = password.unwrap_or_default().as_bytes();
-            let Some(room) = room.get_mut(..password.len()) else { return Ok(0) };
-            room.copy_from_slice(password);
+            let Some(buffer) = buffer.get_mut(..password.len()) else { return Ok(0) };
+            buffer.copy_from_slice(password);
             Ok(password.len())
         })
     };

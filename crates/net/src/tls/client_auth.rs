@@ -20,8 +20,9 @@ use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::certificates::{chain, complete, reason};
+use super::error::TlsError;
+use super::ffi;
 use super::weak::Weaknesses;
-use super::{TlsError, ffi};
 
 /// Rules for client certificates.
 #[derive(Clone, Debug, Default)]

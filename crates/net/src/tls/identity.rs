@@ -4,13 +4,12 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use config::CertPart;
 use md5::{Digest, Md5};
 use x509_parser::nom::Parser;
 use x509_parser::prelude::{
     AttributeTypeAndValue, RelativeDistinguishedName, X509CertificateParser, X509Name,
 };
-
-use config::CertPart;
 
 /// Maximum length of a user name or client id in MQTT.
 const NAME_BYTES_MAX: usize = u16::MAX as usize;

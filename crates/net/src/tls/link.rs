@@ -69,7 +69,7 @@ impl LinkTls {
 
     pub fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
         // The socket reports that it is writable only after it has refused something. If it takes everything that TLS held, there
-        // is room again, but no event will follow: try once more.
+        // is space again, but no event will follow: try once more.
         for _ in 0..2 {
             let taken = self.tls.writer().write_vectored(pieces)?;
             let is_through = self.push()?;

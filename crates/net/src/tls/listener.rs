@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use config::{Psk, Secret};
 use openssl::ssl::SslContext;
 use openssl::x509::{X509, X509Ref};
 use parking_lot::Mutex;
@@ -11,10 +12,10 @@ use tokio::sync::watch;
 
 use super::certificates::{ServerCertificate, chain};
 use super::client_auth::{ClientAuth, Verifier};
+use super::error::TlsError;
 use super::psk::Keys;
 use super::suites::Suites;
-use super::{TlsError, openssl_config, rustls_config};
-use config::{Psk, Secret};
+use super::{openssl_config, rustls_config};
 
 /// The application protocol (ALPN) that a QUIC client must name.
 const QUIC_ALPN: &str = "mqtt";

@@ -3,6 +3,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use config::ClientTls;
+use config::value::without_login;
 use openssl::asn1::{Asn1GeneralizedTimeRef, Asn1Time};
 use openssl::error::ErrorStack;
 use openssl::hash::MessageDigest;
@@ -12,12 +14,10 @@ use openssl::x509::store::X509StoreBuilder;
 use openssl::x509::verify::X509VerifyFlags;
 use openssl::x509::{X509, X509VerifyResult};
 
+use super::certificates::{chain, reason};
+use super::ffi;
+use super::listener::OcspStapling;
 use crate::http;
-use crate::tls::certificates::{chain, reason};
-use crate::tls::ffi;
-use crate::tls::listener::OcspStapling;
-use config::ClientTls;
-use config::value::without_login;
 
 /// Maximum time until a failed fetch is repeated.
 const RETRY_MAX: Duration = Duration::from_secs(60);
@@ -53,14 +53,11 @@ async fn fetch(stapling: &OcspStapling, certificate: Option<X509>) -> Result<Dur
         .ok_or_else(|| format!("{} is not the issuer of the certificate", stapling.issuer.display()))?;
     let query = Query { certificate, issuer };
     let request = query.request().map_err(|why| reason(&why))?;
-    let client = http::client(stapling.url.starts_with("https:"), &ClientTls::default())?;
+    let client = http::Client::new(&stapling.url, &ClientTls::default())?;
     let post =
         client.post(&stapling.url).header("content-type", "application/ocsp-request").timeout(stapling.limit);
-    let answer = post.body(request).send().await.map_err(|why| http::explain(&why))?;
-    if !answer.status().is_success() {
-        return Err(format!("the answer is {}", answer.status()));
-    }
-    let response = http::body(answer).await?;
+    let answer = post.body(request).send().await?;
+    let response = answer.successful()?.body(http::BODY_BYTES_MAX).await?;
     let lifetime = query.check(&response)?;
     stapling.staple.keep(query.certificate, response, SystemTime::now() + lifetime);
     Ok(lifetime)

@@ -10,10 +10,11 @@ use openssl::ssl::{
 
 use super::certificates::{ServerCertificate, reason};
 use super::client_auth::Verifier;
+use super::error::TlsError;
+use super::ffi;
 use super::listener::{Files, ListenerTls, SESSIONS_MAX};
 use super::psk::Keys;
 use super::suites::Suites;
-use super::{TlsError, ffi};
 
 /// Signature schemes (RFC 8446 §4.2.3), in order of preference. The library's own list lacks SHA-1 at any security level.
 const STRONG_SIGNATURES: &str = "ecdsa_secp256r1_sha256:ed25519:rsa_pss_rsae_sha256:rsa_pkcs1_sha256:\
@@ -94,8 +95,8 @@ impl Parts<'_> {
             verify(context, verifier.clone())?;
         }
         if let Some(keys) = self.keys.clone() {
-            context.set_psk_server_callback(move |_, identity, room| {
-                Ok(identity.map_or(0, |identity| keys.key(identity, room)))
+            context.set_psk_server_callback(move |_, identity, buffer| {
+                Ok(identity.map_or(0, |identity| keys.key(identity, buffer)))
             });
         }
         if let Some(stapled) = &tls.stapled {

@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::path::Path;
 
-use super::TlsError;
 use config::Psk;
 use config::text_file;
+
+use super::error::TlsError;
 
 /// Maximum length of a key.
 const KEY_BYTES_MAX: usize = 256;
@@ -15,7 +16,7 @@ pub struct Keys(HashMap<Vec<u8>, Vec<u8>>);
 
 impl Keys {
     /// Reads lines of the form `IDENTITY:KEY`. The key is the text itself, as in EMQ X: `1234` has four bytes. If the file is
-    /// missing, there are no keys, and the log has a warning.
+    /// missing, there are no keys, and the log file has a warning.
     pub fn read(psk: &Psk) -> Result<Keys, TlsError> {
         if !psk.is_loaded {
             return Ok(Keys(HashMap::new()));
@@ -54,11 +55,11 @@ impl Keys {
         Ok(Keys(keys))
     }
 
-    /// Copies the key of an identity into `room` and returns its length; 0 if there is none.
-    pub fn key(&self, identity: &[u8], room: &mut [u8]) -> usize {
+    /// Copies the key of an identity into `buffer` and returns its length; 0 if there is none.
+    pub fn key(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
         let Some(key) = self.0.get(identity) else { return 0 };
-        let Some(room) = room.get_mut(..key.len()) else { return 0 };
-        room.copy_from_slice(key);
+        let Some(buffer) = buffer.get_mut(..key.len()) else { return 0 };
+        buffer.copy_from_slice(key);
         key.len()
     }
 }
@@ -71,12 +72,12 @@ mod tests {
     fn lines_consist_of_an_identity_and_a_key() {
         let parse = |text, delimiter| Keys::parse(text, delimiter, Path::new("psk.txt"));
         let keys = parse("# keys\npump 1:1234\r\n\n\nvalve:a:b\n", ":").expect("good lines");
-        let mut room = [0; KEY_BYTES_MAX];
-        assert_eq!((keys.key(b"pump 1", &mut room), &room[..4]), (4, b"1234".as_slice()));
-        assert_eq!((keys.key(b"valve", &mut room), &room[..3]), (3, b"a:b".as_slice()));
-        assert_eq!(keys.key(b"pump", &mut room), 0);
+        let mut buffer = [0; KEY_BYTES_MAX];
+        assert_eq!((keys.key(b"pump 1", &mut buffer), &buffer[..4]), (4, b"1234".as_slice()));
+        assert_eq!((keys.key(b"valve", &mut buffer), &buffer[..3]), (3, b"a:b".as_slice()));
+        assert_eq!(keys.key(b"pump", &mut buffer), 0);
         assert_eq!(keys.key(b"valve", &mut [0; 2]), 0);
-        assert_eq!(parse("a=b", "=").expect("another delimiter").key(b"a", &mut room), 1);
+        assert_eq!(parse("a=b", "=").expect("another delimiter").key(b"a", &mut buffer), 1);
         let long = format!("x:{}", "k".repeat(KEY_BYTES_MAX + 1));
         for (text, cause) in
             [("a:1\nb", "line 2: no \":\""), ("a:", "line 1: the key is empty"), (&long, "longer")]

@@ -10,10 +10,11 @@ use rustls::sign::CertifiedKey;
 use rustls::{ServerConfig, SupportedCipherSuite, Tls12CipherSuite};
 
 use super::certificates::{ServerCertificate, reason};
+use super::error::TlsError;
+use super::ffi;
 use super::listener::{Files, ListenerTls, SESSIONS_MAX, Staple};
 use super::rustls_verifier::ClientVerifier;
 use super::suites::Suites;
-use super::{TlsError, ffi};
 
 /// The cipher suites of rustls. TLS 1.2 cannot change its keys, so rustls would disconnect a busy subscriber after 2²⁴ records.
 /// That limit is lifted; OpenSSL has none.

@@ -19,7 +19,7 @@ use rustls::{
 
 use super::client_auth::Verifier;
 
-/// The places where a signature scheme is allowed, from the most to the fewest.
+/// The allowed uses of a signature scheme, from the most to the fewest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Age {
     Current,

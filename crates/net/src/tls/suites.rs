@@ -3,8 +3,8 @@
 use openssl::ssl::{SslContext, SslContextBuilder, SslMethod, SslVersion};
 use rustls::{SupportedCipherSuite, SupportedProtocolVersion};
 
-use super::TlsError;
 use super::certificates::reason;
+use super::error::TlsError;
 use super::listener::ListenerTls;
 
 /// All versions, the newest first.

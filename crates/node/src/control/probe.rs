@@ -195,7 +195,7 @@ async fn first_bytes(address: SocketAddr, greeting: &[u8]) -> Option<[u8; 8]> {
 /// Returns the ClientHello of a TLS connection.
 fn tls_hello() -> Option<Vec<u8>> {
     let no_authorities = rustls::RootCertStore::empty();
-    let config = rustls::ClientConfig::builder_with_provider(net::tls::files::provider())
+    let config = rustls::ClientConfig::builder_with_provider(net::tls::provider())
         .with_safe_default_protocol_versions()
         .ok()?
         .with_root_certificates(no_authorities)

@@ -45,12 +45,9 @@ pub async fn refresh(listeners: Arc<Listeners>, pace: RevocationPace, mut is_com
 }
 
 async fn download(url: &str, limit: Duration) -> Result<Vec<u8>, String> {
-    let client = http::client(url.starts_with("https:"), &ClientTls::default())?;
-    let answer = client.get(url).timeout(limit).send().await.map_err(|why| http::explain(&why))?;
-    if !answer.status().is_success() {
-        return Err(format!("the answer is {}", answer.status()));
-    }
-    let bytes = http::body_up_to(answer, LIST_BYTES_MAX).await?;
+    let client = http::Client::new(url, &ClientTls::default())?;
+    let answer = client.get(url).timeout(limit).send().await?;
+    let bytes = answer.successful()?.body(LIST_BYTES_MAX).await?;
     // Parsing a long list must not block the control thread.
     let checked = tokio::task::spawn_blocking(move || parse_lists(&bytes).map(|_| bytes)).await;
     checked.ok().flatten().ok_or_else(|| "what comes is no revocation list".into())

@@ -88,12 +88,12 @@ impl<'a> Receiver<'a> {
             Ok(answer) => answer,
             Err(error) => {
                 self.pause(None);
-                return (Outcome::Retry, http::explain(&error));
+                return (Outcome::Retry, error);
             }
         };
         let why = format!("the answer is {}", answer.status());
         if answer.status().is_success() {
-            let body = http::body_up_to(answer, ANSWER_BYTES_MAX).await.unwrap_or_default();
+            let body = answer.body(ANSWER_BYTES_MAX).await.unwrap_or_default();
             partial_success(&body).map_or((Outcome::Accepted, why), |why| (Outcome::Partial, why))
         } else if RETRYABLE.contains(&answer.status().as_u16()) {
             self.pause(

@@ -27,7 +27,7 @@ pub fn examine(settings: &Settings) -> Result<Findings, String> {
         wrong.push(format!("TLS between nodes cannot be used: {why}"));
     }
     wrong.extend(auth::check_plugins(settings).err());
-    wrong.extend(backends::open(settings).err());
+    wrong.extend(auth::open_back_ends(settings).err());
     let mut warnings = Vec::new();
     match auth::acl_file(settings).map(|file| auth::read_rules(&file)) {
         None => {}

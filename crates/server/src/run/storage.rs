@@ -48,7 +48,7 @@ impl Storage {
         let access = AccessStore::open(&store, disk.disk(), clock.clone(), |stamp| stamps.push(stamp));
         let access = access.map_err(unreadable)?;
         let access_control = Arc::new(
-            AccessControl::open(settings, &access, backends::open(settings).map_err(StartError)?)
+            AccessControl::open(settings, &access, auth::open_back_ends(settings).map_err(StartError)?)
                 .map_err(StartError)?,
         );
         let alarms = Alarms::open(&store, disk.disk(), settings.alarms).map_err(unreadable)?;

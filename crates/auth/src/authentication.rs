@@ -1,0 +1,408 @@
+//! Decides whether a client may connect.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Weak};
+
+use broker::access::{Grant, Verdict};
+use config::{Anonymous, Zone};
+use platform::Clock;
+
+use crate::access_control::AccessControl;
+use crate::explain::{self, Source, Step, Trail};
+use crate::method::{Answer, Callback, Check, Denial, LoginRequest, Method, Work};
+use crate::methods::built_in::compare;
+use crate::sources::Sources;
+use crate::worker_pool::Job;
+
+/// Result of [`Sources::decide`].
+pub enum Decision {
+    Allow(Option<Arc<Grant>>),
+    Deny(Denial),
+    /// The answer takes time: pass the check to [`AccessControl::start_check`].
+    Later(SlowCheck),
+}
+
+/// A check that has to run outside the shard threads.
+pub struct SlowCheck {
+    /// The generation of the sources that `index` refers to.
+    generation: u32,
+    /// The index of its method in the zone's order.
+    index: usize,
+    work: Work,
+    /// Name of the user's own system that is asked.
+    asked: Option<&'static str>,
+    /// The last failure of an earlier method, if it counts.
+    failure: Option<String>,
+}
+
+/// Answer of a [`SlowCheck`], for the next call of [`Sources::decide`].
+#[derive(Clone, Debug)]
+pub struct SlowAnswer {
+    generation: u32,
+    /// The answer is that of a back end, not of a comparison with built-in hashes.
+    is_asked: bool,
+    index: usize,
+    answer: Answer,
+    failure: Option<String>,
+}
+
+impl SlowCheck {
+    /// Returns whether one of the user's own systems is asked, which has its own time limits.
+    pub fn is_asked(&self) -> bool {
+        self.asked.is_some()
+    }
+}
+
+impl AccessControl {
+    /// Explains whether a client may connect. The password is taken to be right, and not compared.
+    pub fn explain_login(&self, request: &LoginRequest<'_>, zone: &Zone) -> Vec<Step> {
+        let mut steps = Vec::new();
+        let request = LoginRequest { password: Some(b""), ..*request };
+        self.sources.load().decide_step_by_step(&request, zone, None, &mut Trail(Some(&mut steps)));
+        steps
+    }
+
+    /// Starts a slow check for a client at `address`. `done` gets the answer on another thread, unless `is_wanted` has been
+    /// dropped by then. Returns `false`, and never calls `done`, if too many checks wait already.
+    pub fn start_check(
+        &self,
+        check: SlowCheck,
+        address: IpAddr,
+        is_wanted: Weak<()>,
+        done: impl FnOnce(SlowAnswer) + Send + 'static,
+    ) -> bool {
+        let SlowCheck { generation, index, work, asked, failure } = check;
+        let is_asked = asked.is_some();
+        let callback: Callback =
+            Box::new(move |answer| done(SlowAnswer { generation, is_asked, index, answer, failure }));
+        if is_asked {
+            work(callback);
+            return true;
+        }
+        self.workers.start(Job { address, is_wanted, run: Box::new(move || work(callback)) })
+    }
+}
+
+impl Sources {
+    /// Decides whether a client may connect. After a slow check, call this again with its answer.
+    pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
+        self.decide_step_by_step(request, zone, earlier, &mut Trail::default())
+    }
+
+    pub(crate) fn decide_step_by_step(
+        &self,
+        request: &LoginRequest<'_>,
+        zone: &Zone,
+        earlier: Option<SlowAnswer>,
+        trail: &mut Trail<'_>,
+    ) -> Decision {
+        let LoginRequest { client_id, username, password, peer, .. } = *request;
+        let now_secs = Clock::epoch().0 / 1_000;
+        if zone.enable_ban
+            && let Some((kind, ban)) = self.lists.read().ban_of(client_id, username, peer.ip(), now_secs)
+        {
+            trail.note(Source::Ban, Some(Verdict::Deny), || explain::ban(kind, ban));
+            return Decision::Deny(Denial::Banned);
+        }
+        trail.note(Source::Ban, None, || {
+            (if zone.enable_ban { "No ban applies." } else { "enable_ban is off in this zone." }).into()
+        });
+        if request.is_known {
+            trail.note(Source::User, Some(Verdict::Allow), || "It has proved who it is.".into());
+            return Decision::Allow(None);
+        }
+        let allow_unknown = zone.allow_anonymous == Anonymous::Allow;
+        if zone.bypass_auth_plugins {
+            let text = || "bypass_auth_plugins is on in this zone, so allow_anonymous alone decides.".into();
+            let verdict = if allow_unknown { Verdict::Allow } else { Verdict::Deny };
+            trail.note(Source::Zone, Some(verdict), text);
+            return if allow_unknown { Decision::Allow(None) } else { Decision::Deny(Denial::NotAuthorized) };
+        }
+        if username.is_none() && zone.allow_anonymous == Anonymous::QuickDeny {
+            let text = || "allow_anonymous = false_quick_deny refuses clients without a user name.".into();
+            trail.note(Source::Zone, Some(Verdict::Deny), text);
+            return Decision::Deny(Denial::NotAuthorized);
+        }
+        // An answer by a secret or server that was replaced meanwhile must not let a client in.
+        let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
+        let is_compared =
+            matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
+        match self.ask_methods(request, zone, earlier) {
+            Err(check) => {
+                let text = || match check.asked {
+                    Some(name) => format!("{name} is asked, and lets it in if its password is right."),
+                    None => "It has a password here, and gets in if it sends the right one.".into(),
+                };
+                trail.note(Source::User, Some(Verdict::Allow), text);
+                Decision::Later(check)
+            }
+            Ok(Answer::Allow(grant)) => {
+                trail.note(Source::User, Some(Verdict::Allow), || "A login method lets it in.".into());
+                Decision::Allow(grant)
+            }
+            Ok(Answer::Failed(why)) => {
+                let text =
+                    || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
+                trail.note(Source::User, Some(Verdict::Deny), text);
+                Decision::Deny(Denial::ServerUnavailable)
+            }
+            Ok(Answer::Unknown) if allow_unknown => {
+                trail.note(Source::User, None, explain::no_user);
+                let text = || "allow_anonymous lets in clients that have no password here.".into();
+                trail.note(Source::Zone, Some(Verdict::Allow), text);
+                Decision::Allow(None)
+            }
+            // From here on, neither the reason nor the time of the answer may tell whether such a user exists.
+            Ok(Answer::Deny(Denial::BadUserNameOrPassword) | Answer::Unknown)
+                if password.is_none() && !allow_unknown =>
+            {
+                Decision::Deny(Denial::NotAuthorized)
+            }
+            Ok(Answer::Deny(reason)) => {
+                trail.note(Source::User, Some(Verdict::Deny), || "A login method refuses it.".into());
+                match reason {
+                    Denial::BadUserNameOrPassword | Denial::NotAuthorized if self.asks_back_end(zone) => {
+                        if is_compared {
+                            Decision::Deny(Denial::NotAuthorized)
+                        } else {
+                            self.refuse(request, zone)
+                        }
+                    }
+                    reason => Decision::Deny(reason),
+                }
+            }
+            Ok(Answer::Unknown) => {
+                trail.note(Source::User, None, explain::no_user);
+                let text = || "allow_anonymous is off: clients that have no password here stay out.".into();
+                trail.note(Source::Zone, Some(Verdict::Deny), text);
+                if self.asks_back_end(zone) { self.refuse(request, zone) } else { self.stand_in(request) }
+            }
+        }
+    }
+
+    fn asks_back_end(&self, zone: &Zone) -> bool {
+        self.methods_for(zone).any(|method| method.is_back_end())
+    }
+
+    /// Refuses an unknown name or a wrong password in a zone with back ends, by the code that most of them have in 4.4. Where there
+    /// are built-in users too, it takes as long as a wrong password of theirs.
+    fn refuse(&self, request: &LoginRequest<'_>, zone: &Zone) -> Decision {
+        let has_users =
+            self.methods_for(zone).any(|method| !method.is_back_end()) && self.lists.read().has_users();
+        if has_users && request.password.is_some() && zone.allow_anonymous != Anonymous::Allow {
+            return self.stand_in(request);
+        }
+        Decision::Deny(Denial::NotAuthorized)
+    }
+
+    /// Compares the password with a hash that nothing matches.
+    fn stand_in(&self, request: &LoginRequest<'_>) -> Decision {
+        let (generation, index, work) = (self.generation, self.methods.len(), compare(Vec::new(), request));
+        Decision::Later(SlowCheck { generation, index, work, asked: None, failure: None })
+    }
+
+    /// Asks the methods in order until one knows the client. A method that takes time ends the walk with `Err`; the walk
+    /// continues behind it when its answer is there. If none knows the client, a method that has failed decides.
+    fn ask_methods(
+        &self,
+        request: &LoginRequest<'_>,
+        zone: &Zone,
+        earlier: Option<SlowAnswer>,
+    ) -> Result<Answer, SlowCheck> {
+        let counted = |why: String| Some(why).filter(|_| self.refuses_on_error);
+        let (next, mut failure) = match earlier {
+            None => (0, None),
+            Some(SlowAnswer { index, answer: Answer::Unknown, failure, .. }) => (index + 1, failure),
+            Some(SlowAnswer { index, answer: Answer::Failed(why), failure, .. }) => {
+                (index + 1, counted(why).or(failure))
+            }
+            Some(SlowAnswer { answer, .. }) => return Ok(answer),
+        };
+        for (index, method) in self.methods_for(zone).enumerate().skip(next) {
+            let (work, asked) = match method.check(request) {
+                Check::Done(Answer::Unknown) => continue,
+                Check::Done(Answer::Failed(why)) => {
+                    failure = counted(why).or(failure);
+                    continue;
+                }
+                Check::Done(answer) => return Ok(answer),
+                Check::Slow(work) => (work, None),
+                Check::Asked(work) => (work, Some(method.name())),
+            };
+            return Err(SlowCheck { generation: self.generation, index, work, asked, failure });
+        }
+        Ok(failure.map_or(Answer::Unknown, Answer::Failed))
+    }
+
+    /// Returns the methods that are asked about the clients of a zone, in their order.
+    fn methods_for<'a>(&'a self, zone: &'a Zone) -> impl Iterator<Item = &'a dyn Method> {
+        let of_name = |name: &String| self.methods.iter().find(|method| method.name() == name);
+        let named = zone.auth_sources.iter().filter_map(of_name);
+        let all = self.methods.iter().filter(|_| zone.auth_sources.is_empty());
+        named.chain(all).map(|method| &**method)
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use std::sync::{Arc, mpsc};
+    use std::time::Duration;
+
+    use super::*;
+
+    type FixedAnswer = fn() -> Check;
+
+    /// A method with a fixed answer.
+    struct Fixed(FixedAnswer);
+
+    impl Method for Fixed {
+        fn name(&self) -> &'static str {
+            "fixed"
+        }
+
+        fn check(&self, _: &LoginRequest<'_>) -> Check {
+            (self.0)()
+        }
+    }
+
+    fn access(answers: &[FixedAnswer]) -> Sources {
+        let method = |answer: &FixedAnswer| -> Arc<dyn Method> { Arc::new(Fixed(*answer)) };
+        Sources {
+            methods: answers.iter().map(method).collect(),
+            refuses_on_error: true,
+            ..Sources::default()
+        }
+    }
+
+    pub fn request(password: Option<&[u8]>) -> LoginRequest<'_> {
+        LoginRequest {
+            client_id: "c",
+            username: Some("u"),
+            password,
+            peer: ([127, 0, 0, 1], 1).into(),
+            listener_port: 1883,
+            common_name: None,
+            subject: None,
+            mountpoint: None,
+            is_known: false,
+            certificate_username: None,
+            certificate_client_id: None,
+        }
+    }
+
+    fn zone(allow_anonymous: Anonymous) -> Zone {
+        Zone { allow_anonymous, ..Zone::default() }
+    }
+
+    /// Decides with all slow checks done. Returns their number too.
+    fn decide(sources: &Sources, request: &LoginRequest<'_>, zone: &Zone) -> (Result<(), Denial>, usize) {
+        let access = AccessControl::new(Sources::default(), config::Secret::default());
+        let (mut earlier, mut slow) = (None, 0);
+        loop {
+            match sources.decide(request, zone, earlier) {
+                Decision::Allow(_) => return (Ok(()), slow),
+                Decision::Deny(reason) => return (Err(reason), slow),
+                Decision::Later(check) => {
+                    let (connection, (sender, answer)) = (Arc::new(()), mpsc::channel());
+                    let done = move |answer| sender.send(answer).expect("the test waits");
+                    assert!(access.start_check(check, request.peer.ip(), Arc::downgrade(&connection), done));
+                    earlier = Some(answer.recv_timeout(Duration::from_secs(30)).expect("an answer"));
+                    slow += 1;
+                }
+            }
+        }
+    }
+
+    fn unknown() -> Check {
+        Check::Done(Answer::Unknown)
+    }
+
+    fn unknown_later() -> Check {
+        Check::Slow(Box::new(|callback| callback(Answer::Unknown)))
+    }
+
+    fn allow() -> Check {
+        Check::Done(Answer::Allow(None))
+    }
+
+    fn allow_later() -> Check {
+        Check::Slow(Box::new(|callback| drop(std::thread::spawn(|| callback(Answer::Allow(None))))))
+    }
+
+    fn failed() -> Check {
+        Check::Asked(Box::new(|callback| callback(Answer::Failed("down".into()))))
+    }
+
+    fn deny() -> Check {
+        Check::Done(Answer::Deny(Denial::BadUserNameOrPassword))
+    }
+
+    #[test]
+    fn the_first_method_that_knows_the_client_decides() {
+        let rows: [(&[FixedAnswer], Result<(), Denial>, usize); 5] = [
+            (&[unknown, allow, deny], Ok(()), 0),
+            (&[unknown, deny, allow], Err(Denial::BadUserNameOrPassword), 0),
+            (&[unknown_later, unknown, allow_later, deny], Ok(()), 2),
+            (&[unknown_later, deny, allow], Err(Denial::BadUserNameOrPassword), 1),
+            (&[allow_later, deny], Ok(()), 1),
+        ];
+        for (number, (methods, decision, slow)) in rows.into_iter().enumerate() {
+            let request = request(Some(b"x"));
+            assert_eq!(
+                decide(&access(methods), &request, &zone(Anonymous::Deny)),
+                (decision, slow),
+                "row {number}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_answer_of_replaced_sources_does_not_count() {
+        let earlier = SlowAnswer {
+            generation: 0,
+            is_asked: true,
+            index: 0,
+            answer: Answer::Allow(None),
+            failure: None,
+        };
+        let replaced = Sources { generation: 1, ..access(&[deny]) };
+        let decision = replaced.decide(&request(Some(b"x")), &zone(Anonymous::Deny), Some(earlier));
+        assert!(matches!(decision, Decision::Deny(_)));
+    }
+
+    #[test]
+    fn unknown_clients_connect_only_where_anonymous_clients_may() {
+        let none_knows = access(&[unknown, unknown_later]);
+        for password in [None, Some(b"x".as_slice())] {
+            assert_eq!(decide(&none_knows, &request(password), &zone(Anonymous::Allow)), (Ok(()), 1));
+        }
+        let refused = (Err(Denial::BadUserNameOrPassword), 2);
+        assert_eq!(
+            decide(&none_knows, &request(Some(b"x")), &zone(Anonymous::Deny)),
+            refused,
+            "a stand-in is compared"
+        );
+    }
+
+    #[test]
+    fn a_method_that_fails_refuses_clients_that_no_other_knows() {
+        let unavailable = (Err(Denial::ServerUnavailable), 1);
+        for anonymous in [Anonymous::Allow, Anonymous::Deny] {
+            let request = request(Some(b"x"));
+            assert_eq!(decide(&access(&[failed, unknown]), &request, &zone(anonymous)), unavailable);
+            assert_eq!(decide(&access(&[failed, allow]), &request, &zone(anonymous)), (Ok(()), 1));
+            let mut ignoring = access(&[failed, unknown_later]);
+            ignoring.refuses_on_error = false;
+            let admitted = decide(&ignoring, &request, &zone(anonymous)).0.is_ok();
+            assert_eq!(admitted, anonymous == Anonymous::Allow);
+        }
+    }
+
+    #[test]
+    fn without_a_password_the_reason_does_not_tell_whether_the_user_exists() {
+        let refused = (Err(Denial::NotAuthorized), 0);
+        for method in [unknown, deny] {
+            assert_eq!(decide(&access(&[method]), &request(None), &zone(Anonymous::Deny)), refused);
+        }
+    }
+}

@@ -1,0 +1,348 @@
+//! ACL decisions that need a back end, and their explanation. `sources.rs` has the decisions that a shard takes itself.
+
+use std::sync::Arc;
+
+use broker::access::{Answer as AclAnswer, Grant, Operation, Subject, Verdict};
+use config::Zone;
+use platform::background::in_steps;
+
+use crate::access_control::AccessControl;
+use crate::back_end::ClientProfile;
+use crate::explain::{self, Source, Step, Trail};
+use crate::method::Method;
+use crate::sources::{AclSource, granted};
+
+/// Operations of a client that back ends are to be asked about.
+pub struct AclRequest {
+    pub client: Arc<ClientProfile>,
+    pub zone: Arc<Zone>,
+    pub wanted: Vec<(Operation, String)>,
+}
+
+impl AclRequest {
+    /// Returns the client as rules see it.
+    fn subject<'a>(&'a self, grant: Option<&'a Grant>) -> Subject<'a> {
+        Subject {
+            client_id: &self.client.client_id,
+            username: self.client.username.as_deref(),
+            peer: self.client.peer,
+            no_match: self.zone.acl_nomatch,
+            sources: &self.zone.acl_sources,
+            grant,
+        }
+    }
+}
+
+impl AccessControl {
+    /// Authorizes operations. `done` gets the answers on another thread.
+    pub fn request_acl(
+        self: &Arc<Self>,
+        request: AclRequest,
+        done: impl FnOnce(Vec<AclAnswer>) + Send + 'static,
+    ) {
+        let Some(thread) = self.thread.get() else { return done(Vec::new()) };
+        let access = self.clone();
+        thread.runtime.spawn(in_steps(async move {
+            let mut answers = Vec::with_capacity(request.wanted.len());
+            for (operation, topic) in &request.wanted {
+                let (who, trail) = (request.subject(None), &mut Trail::default());
+                let (verdict, has_failed) =
+                    access.authorize_fully(&request.client, &who, *operation, topic, trail).await;
+                let (operation, topic) = (*operation, topic.clone());
+                answers.push(AclAnswer { operation, topic, verdict, may_be_cached: !has_failed });
+            }
+            done(answers);
+        }));
+    }
+
+    /// Asks all ACL sources in their order, back ends too. Returns the verdict, and whether it comes from the failure of a
+    /// back end.
+    async fn authorize_fully(
+        &self,
+        client: &ClientProfile,
+        who: &Subject<'_>,
+        operation: Operation,
+        topic: &str,
+        trail: &mut Trail<'_>,
+    ) -> (Verdict, bool) {
+        if let Some(verdict) = granted(who, operation, topic) {
+            trail.note(Source::Login, Some(verdict), || explain::grant(who));
+            return (verdict, false);
+        }
+        let sources = self.sources();
+        for source in sources.sources_for(who) {
+            let AclSource::BackEnd(number) = source else {
+                if let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) {
+                    return (verdict, false);
+                }
+                continue;
+            };
+            let back_end = &sources.back_ends[number];
+            let name = back_end.name();
+            match back_end.authorize(client, operation, topic).await {
+                Ok(verdict) => {
+                    trail.note(Source::BackEnd(name), verdict, || match verdict {
+                        Some(Verdict::Allow) => format!("{name} allows it."),
+                        Some(Verdict::Deny) => format!("{name} denies it."),
+                        None => match back_end.unanswered() {
+                            Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
+                            None => format!("{name} has no rule for it."),
+                        },
+                    });
+                    if let Some(verdict) = verdict {
+                        return (verdict, false);
+                    }
+                }
+                Err(fault) => {
+                    let verdict = sources.refuses_on_error.then_some(Verdict::Deny);
+                    trail.note(Source::BackEnd(name), verdict, || {
+                        format!("{name} has failed: {}.", fault.why())
+                    });
+                    if let Some(verdict) = verdict {
+                        return (verdict, true);
+                    }
+                }
+            }
+        }
+        trail.note(Source::NoMatch, Some(who.no_match), || explain::NO_RULE.into());
+        (who.no_match, false)
+    }
+
+    /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
+    pub async fn explain_acl(self: &Arc<Self>, request: AclRequest, grant: Option<Arc<Grant>>) -> Vec<Step> {
+        let access = self.clone();
+        let task = async move {
+            let mut steps = Vec::new();
+            for (operation, topic) in &request.wanted {
+                let trail = &mut Trail(Some(&mut steps));
+                let who = request.subject(grant.as_deref());
+                access.authorize_fully(&request.client, &who, *operation, topic, trail).await;
+            }
+            steps
+        };
+        // The connections of back ends belong to the runtime of their thread.
+        match self.thread.get() {
+            Some(thread) => thread.runtime.spawn(task).await.unwrap_or_default(),
+            None => task.await,
+        }
+    }
+
+    /// Returns the rule that decides about an operation, in words. Back ends are not asked again.
+    pub fn deciding_rule(&self, who: &Subject<'_>, operation: Operation, topic: &str) -> String {
+        if granted(who, operation, topic).is_some() {
+            return explain::grant(who);
+        }
+        let sources = self.sources.load();
+        for source in sources.sources_for(who) {
+            if let AclSource::BackEnd(number) = source {
+                return format!("{} was asked.", sources.back_ends[number].name());
+            }
+            let mut steps = Vec::new();
+            if sources.local_verdict(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
+                return steps.pop().map(|step| step.text).unwrap_or_default();
+            }
+        }
+        explain::NO_RULE.to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use broker::access::Access;
+    use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, Topics};
+    use connectors::Fault;
+    use tokio::runtime::Builder;
+
+    use super::*;
+    use crate::Authorizer;
+    use crate::authentication::tests::request;
+    use crate::back_end::limiter::Limiter;
+    use crate::back_end::thread::BackEndThread;
+    use crate::back_end::{Answering, BackEnd, LoginAnswer};
+    use crate::method::{Check, LoginRequest};
+
+    /// ACL entries by topic; a topic that is missing is a fault.
+    struct Table {
+        verdicts: BTreeMap<&'static str, Option<Verdict>>,
+        asked: AtomicUsize,
+    }
+
+    impl BackEnd for Table {
+        fn name(&self) -> &'static str {
+            "table"
+        }
+
+        fn time_limit(&self) -> Duration {
+            Duration::ZERO
+        }
+
+        fn login<'a>(&'a self, _: &'a ClientProfile, _: Option<&'a [u8]>) -> Answering<'a, LoginAnswer> {
+            Box::pin(async {
+                self.asked.fetch_add(1, Ordering::Relaxed);
+                tokio::task::yield_now().await;
+                Ok(LoginAnswer::Unknown)
+            })
+        }
+
+        fn has_acl(&self) -> bool {
+            true
+        }
+
+        fn authorize<'a>(
+            &'a self,
+            _: &'a ClientProfile,
+            _: Operation,
+            topic: &'a str,
+        ) -> Answering<'a, Option<Verdict>> {
+            Box::pin(async move {
+                self.asked.fetch_add(1, Ordering::Relaxed);
+                self.verdicts.get(topic).copied().ok_or_else(|| Fault::NoAnswer("no such row".into()))
+            })
+        }
+    }
+
+    fn client() -> ClientProfile {
+        ClientProfile::new("c".into(), None, ([127, 0, 0, 1], 1).into())
+    }
+
+    fn table() -> Arc<Table> {
+        let verdicts = [("yes", Some(Verdict::Allow)), ("no", Some(Verdict::Deny)), ("unknown", None)];
+        Arc::new(Table { verdicts: verdicts.into(), asked: AtomicUsize::new(0) })
+    }
+
+    fn access(table: Arc<Table>, refuses_on_error: bool) -> Arc<AccessControl> {
+        let access = AccessControl::new(crate::Sources::default(), config::Secret::default());
+        access.install(crate::Sources {
+            acl_sources: vec![
+                ("mnesia", AclSource::BuiltIn),
+                ("table", AclSource::BackEnd(0)),
+                ("file", AclSource::File),
+            ],
+            back_ends: vec![access.thread().expect("a thread").open(table, None)],
+            has_remote_acl: true,
+            refuses_on_error,
+            ..crate::Sources::default()
+        });
+        Arc::new(access)
+    }
+
+    #[test]
+    fn a_back_end_decides_about_acl_entries_and_its_failure_denies_them_for_once() {
+        for (refuses, failed) in [(true, (Verdict::Deny, false)), (false, (Verdict::Allow, true))] {
+            let access = access(table(), refuses);
+            let who = Subject {
+                client_id: "c",
+                username: None,
+                peer: client().peer,
+                no_match: Verdict::Allow,
+                sources: &[],
+                grant: None,
+            };
+            assert!(Authorizer(access.sources()).needs_back_end(&who, Operation::PUBLISH, "yes"));
+            let wanted =
+                ["yes", "no", "unknown", "missing"].map(|topic| (Operation::PUBLISH, topic.to_owned()));
+            let request = AclRequest {
+                client: Arc::new(client()),
+                zone: Arc::new(Zone { acl_nomatch: Verdict::Allow, ..Zone::default() }),
+                wanted: wanted.into(),
+            };
+            let (sender, answers) = mpsc::channel();
+            access.request_acl(request, move |answers| sender.send(answers).expect("the test waits"));
+            let answers = answers.recv_timeout(Duration::from_secs(30)).expect("answers");
+            let answers: Vec<_> = answers.into_iter().map(|a| (a.verdict, a.may_be_cached)).collect();
+            assert_eq!(
+                answers,
+                [(Verdict::Allow, true), (Verdict::Deny, true), (Verdict::Allow, true), failed]
+            );
+            assert_eq!(access.back_ends()[0].errors, 1);
+        }
+    }
+
+    #[test]
+    fn a_superuser_and_the_acl_entries_of_a_token_need_no_back_end() {
+        let access = Authorizer(access(table(), true).sources());
+        let acl = |filter: &str| {
+            let rule = Rule {
+                verdict: Verdict::Allow,
+                clients: ClientMatcher::All,
+                operations: Operations::Publish,
+                conditions: Conditions::default(),
+                topics: vec![Topics::parse(filter)],
+            };
+            Some(broker::access::TokenRights { rules: Rules(Arc::new([rule])), expires_at: None })
+        };
+        for (grant, topic, expected) in [
+            (Grant { is_superuser: true, ..Grant::default() }, "no", Verdict::Allow),
+            (Grant { rights: acl("a/%c"), ..Grant::default() }, "a/c", Verdict::Allow),
+            (Grant { rights: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
+        ] {
+            let grant = Some(&grant);
+            let who = Subject {
+                client_id: "c",
+                username: None,
+                peer: client().peer,
+                no_match: Verdict::Allow,
+                sources: &[],
+                grant,
+            };
+            assert!(!access.needs_back_end(&who, Operation::PUBLISH, topic));
+            assert_eq!(access.ask(&who, Operation::PUBLISH, topic), expected, "{topic}");
+        }
+    }
+
+    #[test]
+    fn each_of_many_logins_at_once_gets_its_answer_and_so_does_a_later_one() {
+        let table = table();
+        let open = BackEndThread::start().expect("a thread").open(table.clone(), None);
+        let (sender, answers) = mpsc::channel();
+        for numbers in [0..2_000, 2_000..2_001] {
+            for number in numbers.clone() {
+                let (sender, client_id) = (sender.clone(), &format!("{number}"));
+                let Check::Asked(work) = open.check(&LoginRequest { client_id, ..request(None) }) else {
+                    panic!("the back end is asked")
+                };
+                work(Box::new(move |_| sender.send(number).expect("the test waits")));
+            }
+            let answer = |_| answers.recv_timeout(Duration::from_secs(30)).expect("an answer");
+            let mut answered: Vec<u32> = numbers.clone().map(answer).collect();
+            answered.sort_unstable();
+            assert!(answered.into_iter().eq(numbers));
+        }
+        assert_eq!(table.asked.load(Ordering::Relaxed), 2_001);
+    }
+
+    #[test]
+    fn equal_requests_are_asked_once_and_a_failing_back_end_gets_a_pause() {
+        let runtime = Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let table = table();
+        let limiter = Arc::new(Limiter::new(table.clone()));
+        runtime.block_on(async {
+            let logins: Vec<_> = (0..20)
+                .map(|_| {
+                    let limiter = limiter.clone();
+                    tokio::spawn(async move { limiter.login(client(), Some(b"x".into())).await })
+                })
+                .collect();
+            for login in logins {
+                assert_eq!(login.await.expect("no panic"), Ok(LoginAnswer::Unknown));
+            }
+            assert_eq!(table.asked.load(Ordering::Relaxed), 1);
+            for _ in 0..20 {
+                assert!(limiter.authorize(&client(), Operation::PUBLISH, "missing").await.is_err());
+            }
+            assert_eq!(table.asked.load(Ordering::Relaxed), 1 + 5, "then it has a pause");
+            assert_eq!(limiter.metrics().down.as_deref(), Some("no such row"));
+            let began = tokio::time::Instant::now();
+            while limiter.authorize(&client(), Operation::PUBLISH, "yes").await.is_err() {
+                assert!(began.elapsed() < Duration::from_secs(30), "it is asked again");
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+            assert_eq!(limiter.metrics().down, None);
+        });
+    }
+}

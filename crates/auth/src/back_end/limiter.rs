@@ -1,0 +1,236 @@
+//! Limits the time and number of the requests to a back end, merges equal ones, and applies the circuit breaker.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use broker::access::{Operation, Verdict};
+use connectors::{CircuitBreaker, Fault};
+use foldhash::fast::RandomState;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, oneshot};
+use tokio::time::Instant;
+
+use super::error_streak::ErrorStreak;
+use super::{BackEnd, ClientProfile, LoginAnswer};
+use crate::method::{Answer, Denial};
+
+/// Requests that a back end gets at a time. The others wait.
+const AT_A_TIME: usize = 512;
+/// Requests that may wait, besides those that are asked. A client of a later one is told that the server is busy.
+const WAITING_MAX: usize = 50_000;
+/// Longest wait until a request is sent. Clients give up soon after.
+const WAIT_LIMIT: Duration = Duration::from_secs(15);
+/// Least time for an answer, which includes the wait for a free connection and for a slow hash. See [`BackEnd::time_limit`].
+const ANSWER_LIMIT_MIN: Duration = Duration::from_secs(15);
+
+/// A back end behind its limiter.
+pub(crate) struct Limiter {
+    pub back_end: Arc<dyn BackEnd>,
+    free: Semaphore,
+    breaker: Mutex<CircuitBreaker>,
+    login_errors: Mutex<ErrorStreak>,
+    acl_errors: Mutex<ErrorStreak>,
+    logins: Mutex<InFlight<LoginKey, LoginAnswer>>,
+    acl_requests: Mutex<InFlight<AclKey, Option<Verdict>>>,
+    metrics: Metrics,
+}
+
+type LoginKey = (ClientProfile, Option<Vec<u8>>);
+type AclKey = (ClientProfile, Operation, String);
+
+/// Requests in flight, each with those who wait for the same answer.
+type InFlight<Request, T> = HashMap<Arc<Request>, Vec<oneshot::Sender<Result<T, Fault>>>, RandomState>;
+
+#[derive(Default)]
+struct Metrics {
+    requests: AtomicU64,
+    errors: AtomicU64,
+    microseconds: AtomicU64,
+}
+
+/// Metrics of a back end, for metrics and alarms.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BackEndMetrics {
+    pub name: &'static str,
+    /// Requests that were answered or have failed.
+    pub requests: u64,
+    pub errors: u64,
+    /// Time that its answers have taken.
+    pub microseconds: u64,
+    pub in_flight: u64,
+    /// The last error, while the back end does not answer, or fails for all clients.
+    pub down: Option<String>,
+}
+
+impl Limiter {
+    pub fn new(back_end: Arc<dyn BackEnd>) -> Limiter {
+        Limiter {
+            back_end,
+            free: Semaphore::new(AT_A_TIME),
+            breaker: Mutex::default(),
+            login_errors: Mutex::default(),
+            acl_errors: Mutex::default(),
+            logins: Mutex::default(),
+            acl_requests: Mutex::default(),
+            metrics: Metrics::default(),
+        }
+    }
+
+    /// See [`BackEnd::login_at_once`]. Only a request that goes the usual way ends a pause or an alarm.
+    pub fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+        let answer = self.back_end.login_at_once(client, password)?;
+        self.breaker.try_lock().filter(|breaker| !breaker.is_open()).map(drop)?;
+        self.login_errors.try_lock()?.is_empty().then_some(())?;
+        self.metrics.requests.fetch_add(1, Ordering::Relaxed);
+        Some(answer)
+    }
+
+    pub async fn login(
+        &self,
+        client: ClientProfile,
+        password: Option<Vec<u8>>,
+    ) -> Result<LoginAnswer, Fault> {
+        let request = Arc::new((client.at_any_port(), password));
+        let (client, password) = &*request;
+        let answer =
+            self.ask_once(&self.logins, &request, || self.back_end.login(client, password.as_deref())).await;
+        let is_undecided =
+            matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
+        let undecided = is_undecided.then(|| Fault::BadAnswer("it says neither yes nor no to logins".into()));
+        self.login_errors.lock().note(client, answer.as_ref().err().or(undecided.as_ref()));
+        answer
+    }
+
+    pub async fn authorize(
+        &self,
+        client: &ClientProfile,
+        operation: Operation,
+        topic: &str,
+    ) -> Result<Option<Verdict>, Fault> {
+        let request = Arc::new((client.clone().at_any_port(), operation, topic.to_owned()));
+        let answer = self
+            .ask_once(&self.acl_requests, &request, || self.back_end.authorize(client, operation, topic))
+            .await;
+        self.acl_errors.lock().note(client, answer.as_ref().err());
+        answer
+    }
+
+    /// Returns the time after which each request has its answer or its error.
+    pub fn time_limit(&self) -> Duration {
+        self.answer_limit().saturating_add(WAIT_LIMIT)
+    }
+
+    fn answer_limit(&self) -> Duration {
+        self.back_end.time_limit().max(ANSWER_LIMIT_MIN)
+    }
+
+    pub fn metrics(&self) -> BackEndMetrics {
+        let breaker = self.breaker.lock();
+        let Metrics { requests, errors, microseconds } = &self.metrics;
+        BackEndMetrics {
+            name: self.back_end.name(),
+            requests: requests.load(Ordering::Relaxed),
+            errors: errors.load(Ordering::Relaxed),
+            microseconds: microseconds.load(Ordering::Relaxed),
+            in_flight: (self.logins.lock().len() + self.acl_requests.lock().len()) as u64,
+            down: breaker
+                .is_open()
+                .then(|| breaker.last_error().to_owned())
+                .or_else(|| self.login_errors.lock().alarm())
+                .or_else(|| self.acl_errors.lock().alarm()),
+        }
+    }
+
+    /// Sends a request, or waits for the answer if the same one is in flight.
+    async fn ask_once<Request: Hash + Eq, T: Clone, Asking>(
+        &self,
+        in_flight: &Mutex<InFlight<Request, T>>,
+        request: &Arc<Request>,
+        ask: impl FnOnce() -> Asking,
+    ) -> Result<T, Fault>
+    where
+        Asking: Future<Output = Result<T, Fault>>,
+    {
+        let answer = {
+            let mut in_flight = in_flight.lock();
+            let count = in_flight.len();
+            match in_flight.get_mut(request) {
+                Some(waiting) => {
+                    let (sender, answer) = oneshot::channel();
+                    waiting.push(sender);
+                    Some(answer)
+                }
+                None if count >= WAITING_MAX => {
+                    return Err(Fault::NoAnswer("too many questions wait for it".into()));
+                }
+                None => {
+                    in_flight.insert(request.clone(), Vec::new());
+                    None
+                }
+            }
+        };
+        if let Some(answer) = answer {
+            return answer.await.unwrap_or_else(|_| Err(Fault::NoAnswer("the question was dropped".into())));
+        }
+        let answer = self.ask(ask).await;
+        for waiting in in_flight.lock().remove(request).unwrap_or_default() {
+            let _ = waiting.send(answer.clone());
+        }
+        answer
+    }
+
+    async fn ask<T, Asking>(&self, ask: impl FnOnce() -> Asking) -> Result<T, Fault>
+    where
+        Asking: Future<Output = Result<T, Fault>>,
+    {
+        let Ok(_turn) = tokio::time::timeout(WAIT_LIMIT, self.free.acquire()).await else {
+            return Err(Fault::NoAnswer("it answers too slowly for so many questions".into()));
+        };
+        let limit = self.answer_limit();
+        self.breaker.lock().admit()?;
+        let began = Instant::now();
+        let answer = match tokio::time::timeout(limit, ask()).await {
+            Ok(answer) => answer,
+            Err(_) => Err(Fault::NoAnswer(format!("no answer within {} s", limit.as_secs()))),
+        };
+        self.metrics.requests.fetch_add(1, Ordering::Relaxed);
+        self.metrics.microseconds.fetch_add(began.elapsed().as_micros() as u64, Ordering::Relaxed);
+        self.note(answer.as_ref().err());
+        answer
+    }
+
+    fn note(&self, error: Option<&Fault>) {
+        let mut breaker = self.breaker.lock();
+        if let Some(error) = error {
+            self.metrics.errors.fetch_add(1, Ordering::Relaxed);
+            if error.why() != breaker.last_error() {
+                let (back_end, error) = (self.back_end.name(), error.why());
+                tracing::warn!(back_end, error, "a question about a client has failed");
+            }
+        }
+        let was_open = breaker.is_open();
+        breaker.record(error);
+        if was_open && !breaker.is_open() {
+            tracing::info!(back_end = self.back_end.name(), "a back end for logins answers again");
+            self.login_errors.lock().clear();
+            self.acl_errors.lock().clear();
+        }
+    }
+}
+
+/// A login that a shard hands to the thread for back ends.
+pub(super) struct Login {
+    pub limiter: Arc<Limiter>,
+    pub client: ClientProfile,
+    pub password: Option<Vec<u8>>,
+}
+
+impl Login {
+    pub async fn run(self) -> Answer {
+        let answer = self.limiter.login(self.client, self.password).await;
+        answer.map_or_else(|fault| Answer::Failed(fault.why().to_owned()), Answer::from)
+    }
+}

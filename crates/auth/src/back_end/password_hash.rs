@@ -1,0 +1,274 @@
+//! Password hashes in the user's own systems, as `auth.NAME.password_hash` of EMQ X 4.4 names them.
+
+use std::sync::LazyLock;
+
+use bcrypt::HashParts;
+use connectors::Fault;
+use tokio::sync::Semaphore;
+
+use crate::passwords::{LegacyHash, PASSWORD_BYTES_MAX, hex, is_equal};
+
+/// Highest accepted cost of a bcrypt hash. One more doubles the time; 15 takes some seconds.
+const BCRYPT_COST_MAX: u32 = 15;
+/// Characters of the version, the cost and the salt at the beginning of a bcrypt hash.
+const BCRYPT_SALT_CHARS: usize = 29;
+/// Longest accepted key of pbkdf2, in bytes.
+const KEY_BYTES_MAX: usize = 1_024;
+
+/// Slow hashes that are computed at the same time. Half of the cores stay free for the shards.
+static SLOW: LazyLock<Semaphore> = LazyLock::new(|| {
+    Semaphore::new(std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(2)))
+});
+
+/// The way in which a system hashes passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PasswordHash {
+    Digest(LegacyHash, Salt),
+    /// The hash contains its salt. If `has_salt`, a column of its own has the salt too.
+    Bcrypt {
+        has_salt: bool,
+    },
+    Pbkdf2 {
+        mac: Mac,
+        rounds: u32,
+        key_bytes: usize,
+    },
+}
+
+/// Position of the salt in the text that is hashed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Salt {
+    None,
+    Before,
+    After,
+}
+
+/// Hash function in the message authentication code of pbkdf2.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mac {
+    Md4,
+    Md5,
+    Ripemd160,
+    Sha,
+    Sha224,
+    Sha256,
+    Sha384,
+    Sha512,
+}
+
+impl PasswordHash {
+    /// Reads a setting of 4.4, such as `sha256` or `salt,md5`.
+    ///
+    /// # Errors
+    /// A text for the operator, to be put behind the name of the setting.
+    pub fn parse(setting: &str) -> Result<PasswordHash, String> {
+        let words: Vec<&str> = setting.split(',').map(str::trim).collect();
+        let digest = |word: &str, salt| LegacyHash::parse(word).map(|hash| PasswordHash::Digest(hash, salt));
+        let parsed = match *words {
+            ["bcrypt"] => Some(PasswordHash::Bcrypt { has_salt: false }),
+            ["salt", "bcrypt"] | ["bcrypt", "salt"] => Some(PasswordHash::Bcrypt { has_salt: true }),
+            ["pbkdf2", mac, rounds, bytes] => pbkdf2(mac, rounds, bytes),
+            [word] => digest(word, Salt::None),
+            ["salt", word] => digest(word, Salt::Before),
+            [word, "salt"] => digest(word, Salt::After),
+            _ => None,
+        };
+        parsed.ok_or_else(|| {
+            format!(
+                "{setting} is no password hash; use plain, md5, sha, sha256, sha512 or bcrypt, each also with a salt \
+                 (salt,sha256 or sha256,salt), or pbkdf2,MAC,ROUNDS,BYTES such as pbkdf2,sha256,1000,20"
+            )
+        })
+    }
+
+    /// Returns whether a stored hash was made from this password. A client without a password has never the right one.
+    ///
+    /// bcrypt and pbkdf2 take milliseconds on purpose: they run on other threads, as many at a time as half of the cores. Needs a
+    /// tokio runtime.
+    ///
+    /// # Errors
+    /// The setting needs a salt that the system has not sent, or the hash takes too long to compute.
+    pub async fn matches(
+        self,
+        stored: &[u8],
+        salt: Option<&[u8]>,
+        password: Option<&[u8]>,
+    ) -> Result<bool, Fault> {
+        let Some(password) = password.filter(|password| password.len() <= PASSWORD_BYTES_MAX) else {
+            return Ok(false);
+        };
+        let needs_salt =
+            !matches!(self, PasswordHash::Digest(_, Salt::None) | PasswordHash::Bcrypt { has_salt: false });
+        let salt = match salt {
+            // 4.4 refuses such clients too: the query and the setting do not belong together.
+            Some(_) if !needs_salt => return Ok(false),
+            None if needs_salt => {
+                return Err(Fault::BadAnswer("password_hash needs a salt, but the answer has none".into()));
+            }
+            salt => salt.unwrap_or_default(),
+        };
+        match self {
+            PasswordHash::Digest(hash, position) => {
+                let digest = match position {
+                    Salt::None => hash.digest(password),
+                    Salt::Before => hash.digest(&[salt, password].concat()),
+                    Salt::After => hash.digest(&[password, salt].concat()),
+                };
+                Ok(is_equal(&digest, stored))
+            }
+            PasswordHash::Bcrypt { has_salt } => {
+                let has_its_salt = salt.len() == BCRYPT_SALT_CHARS && stored.starts_with(salt);
+                let stored = str::from_utf8(stored).unwrap_or_default();
+                let Some(parts) = stored.parse::<HashParts>().ok().filter(|_| has_its_salt || !has_salt)
+                else {
+                    return Ok(false);
+                };
+                if parts.get_cost() > BCRYPT_COST_MAX {
+                    return Err(Fault::BadAnswer(format!(
+                        "a bcrypt hash has the cost {}; at most {BCRYPT_COST_MAX} is accepted",
+                        parts.get_cost()
+                    )));
+                }
+                let (stored, password) = (stored.to_owned(), password.to_owned());
+                slow(move || bcrypt::verify(password, &stored).unwrap_or(false)).await
+            }
+            PasswordHash::Pbkdf2 { mac, rounds, key_bytes } => {
+                if stored.len() != 2 * key_bytes {
+                    return Ok(false);
+                }
+                let (stored, salt, password) = (stored.to_owned(), salt.to_owned(), password.to_owned());
+                slow(move || {
+                    let mut key = vec![0; key_bytes];
+                    mac.derive(&password, &salt, rounds, &mut key);
+                    is_equal(hex(&key).as_bytes(), &stored)
+                })
+                .await
+            }
+        }
+    }
+}
+
+fn pbkdf2(mac: &str, rounds: &str, bytes: &str) -> Option<PasswordHash> {
+    let mac = match mac {
+        "md4" => Mac::Md4,
+        "md5" => Mac::Md5,
+        "ripemd160" => Mac::Ripemd160,
+        "sha" => Mac::Sha,
+        "sha224" => Mac::Sha224,
+        "sha256" => Mac::Sha256,
+        "sha384" => Mac::Sha384,
+        "sha512" => Mac::Sha512,
+        _ => return None,
+    };
+    let rounds = rounds.parse().ok().filter(|rounds| *rounds > 0)?;
+    let key_bytes = bytes.parse().ok().filter(|bytes| (1..=KEY_BYTES_MAX).contains(bytes))?;
+    Some(PasswordHash::Pbkdf2 { mac, rounds, key_bytes })
+}
+
+impl Mac {
+    fn derive(self, password: &[u8], salt: &[u8], rounds: u32, key: &mut [u8]) {
+        let derive = match self {
+            Mac::Md4 => pbkdf2::pbkdf2_hmac::<md4::Md4>,
+            Mac::Md5 => pbkdf2::pbkdf2_hmac::<md5::Md5>,
+            Mac::Ripemd160 => pbkdf2::pbkdf2_hmac::<ripemd::Ripemd160>,
+            Mac::Sha => pbkdf2::pbkdf2_hmac::<sha1::Sha1>,
+            Mac::Sha224 => pbkdf2::pbkdf2_hmac::<sha2::Sha224>,
+            Mac::Sha256 => pbkdf2::pbkdf2_hmac::<sha2::Sha256>,
+            Mac::Sha384 => pbkdf2::pbkdf2_hmac::<sha2::Sha384>,
+            Mac::Sha512 => pbkdf2::pbkdf2_hmac::<sha2::Sha512>,
+        };
+        derive(password, salt, rounds, key);
+    }
+}
+
+/// Computes a slow hash on another thread, when it is its turn.
+async fn slow(compute: impl FnOnce() -> bool + Send + 'static) -> Result<bool, Fault> {
+    let failed = || Fault::BadAnswer("a password hash could not be computed".into());
+    let turn = SLOW.acquire().await.map_err(|_| failed())?;
+    let work = move || {
+        // Ends with the work, also if nobody waits for it any more.
+        let _turn = turn;
+        compute()
+    };
+    tokio::task::spawn_blocking(work).await.map_err(|_| failed())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn matches(setting: &str, stored: &str, salt: Option<&str>, password: &str) -> Option<bool> {
+        let hash = PasswordHash::parse(setting).expect("a hash");
+        let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
+        runtime
+            .block_on(hash.matches(stored.as_bytes(), salt.map(str::as_bytes), Some(password.as_bytes())))
+            .ok()
+    }
+
+    #[test]
+    fn passwords_match_hashes_that_other_programs_have_made() {
+        let bcrypt = "$2a$06$m0CrhHm10qJ3lXRY.5zDGO3rS2KdeeWLuGmsfGlMfOxih58VYVfxe";
+        let sha256 = "5d5b09f6dcb2d53a5fffc60c4ac0d55fabdf556069d6631545f42aa6e3500f2e";
+        let key = "cdedb5281bb2f801565a1122b2563515";
+        let athena = Some("ATHENA.MIT.EDUraeburn");
+        for (setting, stored, salt, password) in [
+            ("plain", "p, w", None, "p, w"),
+            ("md5", "1bc29b36f623ba82aaf6724fd3b16718", None, "md5"),
+            ("sha", "d8f4590320e1343a915b6394170650a8f35d6926", None, "sha"),
+            ("sha256", sha256, None, "sha256"),
+            ("salt,sha256", sha256, Some("sha"), "256"),
+            ("sha256, salt", sha256, Some("256"), "sha"),
+            ("salt,plain", "saltpw", Some("salt"), "pw"),
+            ("bcrypt", bcrypt, None, "a"),
+            ("bcrypt", &bcrypt.replace("2a", "2y"), None, "a"),
+            ("salt,bcrypt", bcrypt, Some(&bcrypt[..29]), "a"),
+            ("pbkdf2,sha,1,16", key, athena, "password"),
+        ] {
+            assert_eq!(matches(setting, stored, salt, password), Some(true), "{setting}");
+            assert_eq!(matches(setting, stored, salt, "other"), Some(false), "{setting}");
+            assert_eq!(matches(setting, stored, salt, ""), Some(false), "{setting}");
+            assert_eq!(matches(setting, "", salt, ""), Some(setting == "plain"), "{setting}");
+        }
+        assert_eq!(matches("sha256", &sha256.to_uppercase(), None, "sha256"), Some(false));
+        assert_eq!(matches("sha256", sha256, Some("x"), "sha256"), Some(false));
+        assert_eq!(matches("salt,bcrypt", bcrypt, Some("$2a$06$"), "a"), Some(false));
+        assert_eq!(matches("salt,sha256", sha256, None, "sha256"), None);
+        assert_eq!(matches("bcrypt", &bcrypt.replace("$06$", "$31$"), None, "a"), None);
+    }
+
+    #[test]
+    fn pbkdf2_works_with_each_mac() {
+        for (mac, key) in [
+            ("md5", "042407b552be345ad6eee2cf2f7ed01dd9662d8f"),
+            ("ripemd160", "768dcc27b7bfdef794a1ff9d935090fcf598555e"),
+            ("sha", "ea6c014dc72d6f8ccd1ed92ace1d41f0d8de8957"),
+            ("sha224", "93200ffa96c5776d38fa10abdf8f5bfc0054b971"),
+            ("sha256", "ae4d0c95af6b46d32d0adff928f06dd02a303f8e"),
+            ("sha384", "54f775c6d790f21930459162fc535dbf04a93918"),
+            ("sha512", "e1d9c16aa681708a45f5c7c4e215ceb66e011a2e"),
+        ] {
+            let setting = format!("pbkdf2,{mac},2,20");
+            assert_eq!(matches(&setting, key, Some("salt"), "password"), Some(true), "{mac}");
+        }
+        assert!(PasswordHash::parse("pbkdf2,md4,2,20").is_ok());
+    }
+
+    #[test]
+    fn words_that_are_no_hash_are_refused() {
+        for setting in
+            ["", "sha-256", "salt", "salt,salt", "salt,sha256,salt", "pbkdf2,sha256", "pbkdf2,sha3,1,20"]
+        {
+            assert!(PasswordHash::parse(setting).expect_err("no hash").contains(setting));
+        }
+        assert!(PasswordHash::parse("pbkdf2,sha,0,20").is_err());
+        assert!(PasswordHash::parse("pbkdf2,sha,1,0").is_err());
+    }
+
+    #[tokio::test]
+    async fn a_client_without_a_password_is_refused() {
+        for setting in ["plain", "sha256", "salt,sha256", "bcrypt", "pbkdf2,sha,1,16"] {
+            let hash = PasswordHash::parse(setting).expect("a hash");
+            assert_eq!(hash.matches(b"", None, None).await, Ok(false), "{setting}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Placeholders for the names of a client.
+
+use broker::access::Verdict;
+use broker::access::rules::covers;
+
+use super::ClientProfile;
+
+/// Fills `%u`, `%c`, `%C` and `%d` in. A name that the client does not have leaves its placeholder.
+pub fn fill(text: &str, client: &ClientProfile) -> String {
+    fill_with(text, |placeholder| name(placeholder, client))
+}
+
+/// Returns the name of a client for a placeholder.
+pub fn name(placeholder: char, client: &ClientProfile) -> Option<&str> {
+    match placeholder {
+        'u' => client.username.as_deref(),
+        'c' => Some(&client.client_id),
+        'C' => client.common_name.as_deref(),
+        'd' => client.subject.as_deref(),
+        _ => None,
+    }
+}
+
+fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
+    let mut parts = text.split('%');
+    let mut filled = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let mut rest = part.chars();
+        match rest.next().and_then(&name) {
+            Some(name) => filled.extend([name, rest.as_str()]),
+            None => filled.extend(["%", part]),
+        }
+    }
+    filled
+}
+
+/// Returns whether a filter that a client may use covers a topic or a filter. Unlike those of other rules, its placeholders may be
+/// a part of a level, as in `dev-%c/#`. Names with wildcards or of several levels get nothing by them.
+pub fn allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
+    let client = client.as_subject();
+    let is_part = |level: &str| {
+        (level.contains("%u") || level.contains("%c")) && !["%u", "%c", "%cida", "%cna"].contains(&level)
+    };
+    if !filter.split('/').any(is_part) {
+        return covers(filter, topic, &client, Verdict::Allow);
+    }
+    let names = |placeholder| match placeholder {
+        'u' => client.username,
+        'c' => Some(client.client_id),
+        _ => None,
+    };
+    if [names('u'), names('c')].into_iter().flatten().any(|name| name.contains(['/', '+', '#', '%'])) {
+        return false;
+    }
+    let level = |level: &str| if is_part(level) { fill_with(level, names) } else { level.to_owned() };
+    let filled = filter.split('/').map(level).collect::<Vec<_>>().join("/");
+    filled.starts_with('$') == filter.starts_with('$') && covers(&filled, topic, &client, Verdict::Allow)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn client(client_id: &str, username: Option<&str>) -> ClientProfile {
+        ClientProfile {
+            client_id: client_id.into(),
+            username: username.map(str::to_owned),
+            peer: "127.0.0.1:1".parse().unwrap(),
+            listener_port: 1883,
+            common_name: None,
+            subject: Some("CN=ü".into()),
+            mountpoint: None,
+        }
+    }
+
+    #[test]
+    fn names_are_filled_in_once() {
+        let client = client("%u", Some("ä b"));
+        assert_eq!(fill("%u:%c:%d:%C:%x:%", &client), "ä b:%u:CN=ü:%C:%x:%");
+        assert_eq!(fill("", &client), "");
+    }
+
+    #[test]
+    fn names_in_a_part_of_a_level_give_no_more_than_that_level() {
+        let allows = |filter, id, topic| allows(filter, topic, &client(id, Some("$S")));
+        assert!(allows("dev-%c/#", "d1", "dev-d1/x"));
+        assert!(!allows("dev-%c/#", "d1", "dev-d2/x"));
+        assert!(!allows("dev-%c", "a/b", "dev-a/b"));
+        assert!(!allows("%c%u", "+", "x"));
+        assert!(!allows("x%c/%c", "+", "x+/1"));
+        assert!(!allows("%uYS/#", "d1", "$SYS/x"));
+        assert!(allows("a/%uYS/#", "d1", "a/$SYS/x"));
+        assert!(allows("home/%c", "d1", "home/d1"));
+    }
+}

@@ -1,0 +1,165 @@
+//! Opens a back end anew when a file that its settings name has changed: a password, another secret, a key, a certificate.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::access::{Operation, Verdict};
+use config::BackEndSource;
+use parking_lot::Mutex;
+use platform::file_versions::FileVersions;
+use tokio::time::Instant;
+
+use super::{Answering, BackEnd, ClientProfile, LoginAnswer};
+use crate::methods;
+
+/// Shortest time between two looks at the files.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// A back end whose settings name files. It looks at them when it is asked.
+pub struct Reloading {
+    name: &'static str,
+    /// A copy, as shards read it and must not wait for the lock.
+    time_limit: Duration,
+    source: BackEndSource,
+    state: Mutex<State>,
+}
+
+struct State {
+    open: Arc<dyn BackEnd>,
+    /// The files as they were before `open` or its failed successor has read them.
+    versions: FileVersions,
+    looked_at: Instant,
+}
+
+impl Reloading {
+    /// # Errors
+    /// A text for the operator: the back end cannot be opened.
+    pub fn new(source: BackEndSource) -> Result<Reloading, String> {
+        let (versions, looked_at) = (FileVersions::of(&source.files), Instant::now());
+        let open = methods::open(&source)?;
+        let (name, time_limit) = (open.name(), open.time_limit());
+        Ok(Reloading { name, time_limit, source, state: Mutex::new(State { open, versions, looked_at }) })
+    }
+
+    /// Returns the back end for the next request. Requests in flight keep the one that they have.
+    fn current(&self) -> Arc<dyn BackEnd> {
+        let mut state = self.state.lock();
+        if state.looked_at.elapsed() >= PAUSE {
+            state.looked_at = Instant::now();
+            let versions = FileVersions::of(&self.source.files);
+            if versions != state.versions {
+                state.versions = versions;
+                match methods::open(&self.source) {
+                    Ok(open) => {
+                        state.open = open;
+                        tracing::info!(back_end = self.name, "changed files of a back end count now");
+                    }
+                    Err(error) => tracing::warn!(
+                        back_end = self.name,
+                        error,
+                        "a changed file of a back end cannot be used, and the old one stays in use"
+                    ),
+                }
+            }
+        }
+        state.open.clone()
+    }
+}
+
+impl BackEnd for Reloading {
+    fn name(&self) -> &'static str {
+        self.name
+    }
+
+    fn time_limit(&self) -> Duration {
+        self.time_limit
+    }
+
+    fn login<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        password: Option<&'a [u8]>,
+    ) -> Answering<'a, LoginAnswer> {
+        let open = self.current();
+        Box::pin(async move { open.login(client, password).await })
+    }
+
+    /// A shard must not wait for files, so the request that looks at them goes the usual way.
+    fn login_at_once(&self, client: &ClientProfile, password: Option<&[u8]>) -> Option<LoginAnswer> {
+        let open = self.state.try_lock().filter(|state| state.looked_at.elapsed() < PAUSE)?.open.clone();
+        open.login_at_once(client, password)
+    }
+
+    fn looks_up_acl_of(&self, client: &ClientProfile) -> bool {
+        self.state.lock().open.looks_up_acl_of(client)
+    }
+
+    fn has_acl(&self) -> bool {
+        self.state.lock().open.has_acl()
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        operation: Operation,
+        topic: &'a str,
+    ) -> Answering<'a, Option<Verdict>> {
+        let open = self.current();
+        Box::pin(async move { open.authorize(client, operation, topic).await })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Lets the next request look at the files, and returns whether it gets another back end.
+    fn is_another(back_end: &Reloading) -> bool {
+        let before = back_end.state.lock().open.clone();
+        back_end.state.lock().looked_at -= PAUSE;
+        !Arc::ptr_eq(&before, &back_end.current())
+    }
+
+    #[test]
+    fn a_changed_file_counts_unless_it_cannot_be_used() {
+        let root = tempfile::tempdir().expect("a directory");
+        let write = |path: &str, text: &[u8]| {
+            let path = root.path().join(path);
+            fs::create_dir_all(path.parent().expect("a parent")).expect("creates a directory");
+            fs::write(path, text).expect("writes a file");
+        };
+        let key = || {
+            let key = openssl::rsa::Rsa::generate(2048).expect("a key");
+            key.public_key_to_pem().expect("its public part")
+        };
+        write("etc/emqx.conf", b"");
+        write("data/loaded_plugins", b"{emqx_auth_jwt, true}.\n");
+        write(
+            "etc/plugins/emqx_auth_jwt.conf",
+            b"auth.jwt.secret = file://secret\nauth.jwt.pubkey = key.pem\n",
+        );
+        write("secret", b"one");
+        write("key.pem", &key());
+        let settings = config::load(root.path(), &config::Environment::default()).expect("valid settings");
+        let [source] = settings.back_ends.all.as_slice() else { panic!("one back end") };
+        assert_eq!(source.files, ["key.pem", "secret"].map(|file| root.path().join(file)));
+        let back_end = Reloading::new(source.clone()).expect("it opens");
+        assert!(!is_another(&back_end), "nothing has changed");
+        for (file, text, expected) in [
+            ("secret", b"two".to_vec(), true),
+            ("secret", Vec::new(), false),
+            ("key.pem", b"half a key".to_vec(), false),
+            ("key.pem", key(), false),
+            ("secret", b"three".to_vec(), true),
+            ("key.pem", key(), true),
+        ] {
+            write(file, &text);
+            assert_eq!(is_another(&back_end), expected, "{file}");
+            assert!(!is_another(&back_end), "one look for each change");
+        }
+        fs::remove_file(root.path().join("secret")).expect("removes it");
+        assert!(!is_another(&back_end));
+    }
+}

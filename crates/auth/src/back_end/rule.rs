@@ -1,0 +1,73 @@
+//! Rules in the JSON of EMQX 5, as tokens, documents and directories may have them:
+//! `{"permission": "allow", "action": "publish", "topic": "a/#", "qos": [1], "retain": false}`.
+
+use broker::access::rules::{ClientMatcher, Operations, Rule, Rules, Topics};
+use broker::access::{Operation, Verdict};
+use connectors::Fault;
+use serde_json::Value;
+
+use super::ClientProfile;
+use crate::restriction::Restriction;
+
+/// Reads rules, of which the first one that fits decides.
+///
+/// # Errors
+/// A rule has no sense. As it may deny the operation, the others do not count either.
+pub fn rules(list: &[Value]) -> Result<Rules, String> {
+    list.iter().map(rule).collect::<Result<_, _>>().map(Rules)
+}
+
+/// Reads rules and asks them.
+pub fn decide(
+    list: &[Value],
+    client: &ClientProfile,
+    operation: Operation,
+    topic: &str,
+) -> Result<Option<Verdict>, Fault> {
+    let rules = rules(list).map_err(|why| Fault::BadAnswer(format!("a rule cannot be used: {why}")))?;
+    Ok(rules.first(&client.as_subject(), operation, topic).map(|(_, rule)| rule.verdict))
+}
+
+/// Reads the field `action`.
+pub fn operations(action: &Value) -> Result<Operations, String> {
+    match action.as_str() {
+        Some("publish") => Ok(Operations::Publish),
+        Some("subscribe") => Ok(Operations::Subscribe),
+        Some("all") => Ok(Operations::Both),
+        _ => Err(format!("action is {action}, not publish, subscribe or all")),
+    }
+}
+
+fn rule(rule: &Value) -> Result<Rule, String> {
+    let verdict = match rule["permission"].as_str() {
+        Some("allow") => Verdict::Allow,
+        Some("deny") => Verdict::Deny,
+        _ => return Err(format!("permission is {}, not allow or deny", rule["permission"])),
+    };
+    let topics = match rule.get("topics").unwrap_or(&rule["topic"]) {
+        Value::Array(list) => list,
+        one => std::slice::from_ref(one),
+    };
+    Ok(Rule {
+        verdict,
+        clients: ClientMatcher::All,
+        operations: operations(&rule["action"])?,
+        conditions: Restriction::of_fields(rule)?.conditions(),
+        topics: topics.iter().map(filter).collect::<Result<_, _>>()?,
+    })
+}
+
+/// Other placeholders of EMQX 5 are refused: as plain text they would keep a rule from denying anything.
+fn filter(topic: &Value) -> Result<Topics, String> {
+    let text = topic.as_str().ok_or_else(|| format!("topic is {topic}, not a topic filter"))?;
+    let Topics::Filter(filter) = Topics::parse(text) else { return Ok(Topics::parse(text)) };
+    let levels = filter.split('/').map(|level| match level {
+        "${clientid}" => Ok("%c"),
+        "${username}" => Ok("%u"),
+        _ if level.contains("${") => {
+            Err(format!("{topic} may have ${{clientid}} and ${{username}} only, as whole levels"))
+        }
+        _ => Ok(level),
+    });
+    Ok(Topics::Filter(levels.collect::<Result<Vec<_>, _>>()?.join("/")))
+}

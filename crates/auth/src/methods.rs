@@ -1,0 +1,56 @@
+//! The methods of authentication and ACL. A new one is a file that implements [`BackEnd`], and a row in `open`.
+
+pub(crate) mod built_in;
+mod http;
+mod jwt;
+mod ldap;
+#[cfg(feature = "mongo")]
+mod mongo;
+mod redis;
+mod sql;
+
+use std::sync::Arc;
+
+use config::{BackEndSettings, BackEndSource, Settings};
+use connectors::mysql::Mysql;
+use connectors::pgsql::Postgresql;
+
+use crate::back_end::BackEnd;
+use crate::back_end::reloading::Reloading;
+
+/// Opens the back ends that are switched on, in the order of `data/loaded_plugins`. They connect when they are asked first.
+///
+/// # Errors
+/// A text for the operator: the settings of a back end are incomplete or contradict each other.
+pub fn open_back_ends(settings: &Settings) -> Result<Vec<Arc<dyn BackEnd>>, String> {
+    settings.back_ends.all.iter().map(open_back_end).collect()
+}
+
+/// Opens one back end.
+///
+/// # Errors
+/// As for [`open_back_ends`].
+pub fn open_back_end(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
+    if source.files.is_empty() {
+        return open(source);
+    }
+    Ok(Arc::new(Reloading::new(source.clone())?))
+}
+
+/// Opens a back end with what its files hold now.
+pub(crate) fn open(source: &BackEndSource) -> Result<Arc<dyn BackEnd>, String> {
+    Ok(match &source.settings().map_err(|problems| problems.to_string())? {
+        BackEndSettings::Http(settings) => Arc::new(http::WebService::new(settings)?),
+        BackEndSettings::Jwt(settings) => Arc::new(jwt::Tokens::new(settings)?),
+        BackEndSettings::Ldap(settings) => Arc::new(ldap::Ldap::new(settings)?),
+        #[cfg(not(feature = "mongo"))]
+        BackEndSettings::Mongo(_) => {
+            return Err("this build has no driver for MongoDB; that of `make release` has".into());
+        }
+        #[cfg(feature = "mongo")]
+        BackEndSettings::Mongo(settings) => Arc::new(mongo::Mongo::new(settings)?),
+        BackEndSettings::Mysql(settings) => Arc::new(sql::Sql::<Mysql>::new(settings)?),
+        BackEndSettings::Pgsql(settings) => Arc::new(sql::Sql::<Postgresql>::new(settings)?),
+        BackEndSettings::Redis(settings) => Arc::new(redis::Redis::new(settings)?),
+    })
+}

@@ -1,0 +1,346 @@
+//! Authentication and ACL by a web service (`emqx_auth_http` of 4.4).
+
+use std::borrow::Cow;
+use std::fmt::Write;
+use std::time::Duration;
+
+use broker::access::{Grant, Operation, Verdict};
+use config::{HttpBackEnd, HttpRequest};
+use connectors::http::{Answer, Client};
+use connectors::{Fault, TimeLimits};
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{CONTENT_TYPE, HOST, HeaderMap, HeaderName, HeaderValue};
+use hyper::{Method, Request, StatusCode, Uri};
+use net::http::BODY_BYTES_MAX;
+use serde_json::Value;
+
+use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit};
+use crate::method::Denial;
+
+const FORM: &str = "application/x-www-form-urlencoded";
+const JSON: &str = "application/json";
+/// Placeholders that a parameter may have as its whole value.
+const PLACEHOLDERS: [&str; 13] =
+    ["%u", "%c", "%P", "%a", "%r", "%p", "%C", "%d", "%m", "%A", "%t", "%Q", "%R"];
+
+/// A web service that knows clients.
+pub struct WebService {
+    login: Option<Endpoint>,
+    superuser: Option<Endpoint>,
+    acl: Option<Endpoint>,
+    limits: TimeLimits,
+}
+
+impl WebService {
+    /// Reads the certificate files. The service is asked for the first time when a client connects.
+    ///
+    /// # Errors
+    /// The setting or file that cannot be used, and the reason.
+    pub fn new(settings: &HttpBackEnd) -> Result<WebService, String> {
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.timeout };
+        let open = |request: &Option<HttpRequest>| {
+            let open = |request: &HttpRequest| {
+                Endpoint::new(request, settings, limits).map_err(|why| format!("{}: {why}", request.key))
+            };
+            request.as_ref().map(open).transpose()
+        };
+        Ok(WebService {
+            login: open(&settings.login)?,
+            superuser: open(&settings.superuser)?,
+            acl: open(&settings.right)?,
+            limits,
+        })
+    }
+
+    async fn ask_login(&self, facts: &Facts<'_>) -> Result<LoginAnswer, Fault> {
+        let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
+        let Some((status, body)) = endpoint.ask(facts).await? else {
+            return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
+        };
+        let denial = match status.as_u16() {
+            200 if body == "ignore" => return Ok(LoginAnswer::Unknown),
+            // Without its mountpoint the client would reach the topics of others.
+            200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
+                let why =
+                    format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
+                return Err(Fault::BadAnswer(why));
+            }
+            200 => {
+                let mountpoint = mountpoint(&body);
+                // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
+                if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
+                    tracing::warn!(
+                        url = endpoint.shown,
+                        mountpoint = mountpoint.as_deref(),
+                        "a mountpoint with wildcards is refused"
+                    );
+                    return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
+                }
+                let is_superuser = self.is_superuser(facts).await;
+                return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..Grant::default() }));
+            }
+            400 | 401 => Denial::BadUserNameOrPassword,
+            403 => Denial::NotAuthorized,
+            429 => Denial::Banned,
+            502 | 503 => return Err(endpoint.is_out_of_order(status)),
+            504 => Denial::ServerBusy,
+            // Not a fault of the service: a client with an odd name must not cause a pause.
+            _ => {
+                tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
+                Denial::ServerUnavailable
+            }
+        };
+        Ok(LoginAnswer::Deny(denial))
+    }
+
+    /// Without an answer the client is none.
+    async fn is_superuser(&self, facts: &Facts<'_>) -> bool {
+        let Some(endpoint) = &self.superuser else { return false };
+        match endpoint.ask(facts).await {
+            Ok(answer) => answer.is_some_and(|(status, _)| status == StatusCode::OK),
+            Err(fault) => {
+                tracing::warn!(
+                    why = fault.why(),
+                    "a client is not a superuser, as the service cannot be asked"
+                );
+                false
+            }
+        }
+    }
+
+    async fn ask_acl(&self, facts: &Facts<'_>) -> Result<Option<Verdict>, Fault> {
+        let Some(endpoint) = &self.acl else { return Ok(None) };
+        let Some((status, body)) = endpoint.ask(facts).await? else { return Ok(Some(Verdict::Deny)) };
+        match status.as_u16() {
+            200 if body == "ignore" => Ok(None),
+            200 => Ok(Some(Verdict::Allow)),
+            502..=504 => Err(endpoint.is_out_of_order(status)),
+            _ => Ok(Some(Verdict::Deny)),
+        }
+    }
+}
+
+impl BackEnd for WebService {
+    fn name(&self) -> &'static str {
+        "http"
+    }
+
+    fn time_limit(&self) -> Duration {
+        request_limit(self.limits)
+    }
+
+    fn login<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        password: Option<&'a [u8]>,
+    ) -> Answering<'a, LoginAnswer> {
+        Box::pin(async move { self.ask_login(&Facts { client, password, acl: None }).await })
+    }
+
+    fn has_acl(&self) -> bool {
+        self.acl.is_some()
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        operation: Operation,
+        topic: &'a str,
+    ) -> Answering<'a, Option<Verdict>> {
+        let facts = Facts { client, password: None, acl: Some((operation, topic)) };
+        Box::pin(async move { self.ask_acl(&facts).await })
+    }
+}
+
+/// Returns the mountpoint in a JSON object. A body without one is of no interest.
+fn mountpoint(body: &[u8]) -> Option<String> {
+    let object = Some(body).filter(|body| body.contains(&b'{'))?;
+    let object: Value = serde_json::from_slice(object).ok()?;
+    object.get("mountpoint")?.as_str().map(str::to_owned)
+}
+
+/// A URL of the service, with its headers and parameters.
+struct Endpoint {
+    /// The URL without a login and a query, for messages.
+    shown: String,
+    /// Path and query.
+    target: Uri,
+    is_post: bool,
+    is_json: bool,
+    headers: HeaderMap,
+    params: Vec<(String, Param)>,
+    service: Client,
+}
+
+/// Value of a parameter.
+enum Param {
+    Fixed(String),
+    /// The letter of a placeholder.
+    Placeholder(u8),
+}
+
+impl Endpoint {
+    fn new(request: &HttpRequest, settings: &HttpBackEnd, limits: TimeLimits) -> Result<Endpoint, String> {
+        let url: Uri = request.url.reveal().parse().map_err(|why| format!("is not a valid URL: {why}"))?;
+        let host = url.host().filter(|host| !host.is_empty()).ok_or("has no host")?;
+        let (scheme, path) = (url.scheme_str().unwrap_or_default(), url.path());
+        let usual = if scheme == "https" { 443 } else { 80 };
+        let port = url.port_u16().filter(|port| *port != usual);
+        let host = port.map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"));
+        let mut headers = HeaderMap::new();
+        headers.insert(HOST, HeaderValue::from_str(&host).map_err(|why| why.to_string())?);
+        if request.is_post {
+            headers.insert(CONTENT_TYPE, HeaderValue::from_static(FORM));
+        }
+        for (name, value) in &request.headers {
+            let header =
+                HeaderName::from_bytes(name.as_bytes()).map_err(|why| format!("header {name}: {why}"))?;
+            let value =
+                HeaderValue::from_str(value.reveal()).map_err(|why| format!("header {name}: {why}"))?;
+            headers.insert(header, value);
+        }
+        let content_type = headers.get(CONTENT_TYPE).map_or(&[][..], HeaderValue::as_bytes);
+        let param = |value: &str| match PLACEHOLDERS.contains(&value) {
+            true => Param::Placeholder(value.as_bytes()[1]),
+            false => Param::Fixed(value.to_owned()),
+        };
+        let target = url.path_and_query().map_or("/", |target| target.as_str());
+        Ok(Endpoint {
+            shown: format!("{scheme}://{host}{path}"),
+            target: target.parse().map_err(|why| format!("is not a valid URL: {why}"))?,
+            is_post: request.is_post,
+            is_json: content_type.starts_with(JSON.as_bytes()),
+            headers,
+            params: request
+                .params
+                .iter()
+                .map(|(name, value)| (name.clone(), param(value.reveal())))
+                .collect(),
+            service: Client::new(&url, &settings.tls, limits, settings.pool_size)?,
+        })
+    }
+
+    /// Sends the request. Returns `None` if it has a password that JSON cannot express, so that it cannot be the right one.
+    async fn ask(&self, facts: &Facts<'_>) -> Result<Option<Answer>, Fault> {
+        let params = if self.is_json { self.json(facts) } else { Some(self.form(facts)) };
+        let Some(params) = params else { return Ok(None) };
+        let (method, target, body) = if self.is_post {
+            (Method::POST, self.target.clone(), Bytes::from(params))
+        } else {
+            // A URL with a query gets a second `?`, as in 4.4.
+            let target = Uri::try_from(format!("{}?{params}", self.target));
+            // Only a very long topic or password makes it invalid.
+            let Ok(target) = target else { return Ok(None) };
+            (Method::GET, target, Bytes::new())
+        };
+        let request = || {
+            let mut request = Request::new(Full::new(body.clone()));
+            *request.method_mut() = method.clone();
+            *request.uri_mut() = target.clone();
+            *request.headers_mut() = self.headers.clone();
+            request
+        };
+        let answer = self.service.send(request).await;
+        answer.map(Some).map_err(|why| Fault::NoAnswer(format!("{} {why}", self.shown)))
+    }
+
+    fn form(&self, facts: &Facts<'_>) -> String {
+        let mut text = String::with_capacity(256);
+        for (name, param) in &self.params {
+            if !text.is_empty() {
+                text.push('&');
+            }
+            encode(name.as_bytes(), &mut text);
+            text.push('=');
+            encode(&facts.value(param), &mut text);
+        }
+        text
+    }
+
+    /// Returns an object of texts in the order of the parameters, or `None` if one of them is not a text.
+    fn json(&self, facts: &Facts<'_>) -> Option<String> {
+        let mut text = String::with_capacity(256);
+        for (name, param) in &self.params {
+            let value = facts.value(param);
+            let value = std::str::from_utf8(&value).ok()?;
+            let start = if text.is_empty() { '{' } else { ',' };
+            let _ = write!(text, "{start}{}:{}", Value::from(name.as_str()), Value::from(value));
+        }
+        text.push_str(if text.is_empty() { "{}" } else { "}" });
+        Some(text)
+    }
+
+    fn is_out_of_order(&self, status: StatusCode) -> Fault {
+        Fault::NoAnswer(format!("{} answered {status}", self.shown))
+    }
+}
+
+/// Appends a text in the encoding of forms.
+fn encode(bytes: &[u8], text: &mut String) {
+    for byte in bytes {
+        match byte {
+            b'0'..=b'9' | b'A'..=b'Z' | b'a'..=b'z' | b'-' | b'.' | b'_' => text.push(char::from(*byte)),
+            b' ' => text.push('+'),
+            _ => {
+                const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
+                let [high, low] = [byte >> 4, byte & 15].map(|half| char::from(DIGITS[usize::from(half)]));
+                text.extend(['%', high, low]);
+            }
+        }
+    }
+}
+
+/// The facts about a client that parameters may name.
+struct Facts<'a> {
+    client: &'a ClientProfile,
+    password: Option<&'a [u8]>,
+    /// `None`: it is about a login.
+    acl: Option<(Operation, &'a str)>,
+}
+
+impl Facts<'_> {
+    /// Returns the value of a parameter. Services compare with the texts `undefined` and `null` of missing values.
+    fn value<'a>(&'a self, param: &'a Param) -> Cow<'a, [u8]> {
+        let client = self.client;
+        let text = |value: Option<&'a str>, missing: &'static str| value.unwrap_or(missing).as_bytes().into();
+        let placeholder = match param {
+            Param::Fixed(value) => return value.as_bytes().into(),
+            Param::Placeholder(letter) => letter,
+        };
+        match placeholder {
+            b'u' => text(client.username.as_deref(), "undefined"),
+            b'c' => client.client_id.as_bytes().into(),
+            b'P' if self.acl.is_some() => b"null".into(),
+            b'P' => self.password.unwrap_or(b"undefined").into(),
+            b'a' => client.peer.ip().to_canonical().to_string().into_bytes().into(),
+            b'r' => b"mqtt".into(),
+            b'p' => client.listener_port.to_string().into_bytes().into(),
+            b'C' => text(client.common_name.as_deref(), "null"),
+            b'd' => text(client.subject.as_deref(), "null"),
+            b'm' => text(client.mountpoint.as_deref(), "undefined"),
+            b'A' => text(self.acl.map(|(operation, _)| access(operation)), "null"),
+            b'Q' => text(self.acl.map(|(operation, _)| qos(operation)), "null"),
+            b'R' => text(self.acl.map(|(operation, _)| retain(operation)), "null"),
+            _ => text(self.acl.map(|(_, topic)| topic), "null"),
+        }
+    }
+}
+
+fn qos(operation: Operation) -> &'static str {
+    ["0", "1", "2"][operation.qos() as usize]
+}
+
+fn retain(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Publish { retain: true, .. } => "1",
+        _ => "0",
+    }
+}
+
+fn access(operation: Operation) -> &'static str {
+    match operation {
+        Operation::Subscribe { .. } => "1",
+        Operation::Publish { .. } => "2",
+    }
+}

@@ -1,0 +1,172 @@
+//! A key set (JWKS) by URL. It is fetched when the first token names a key, then at an interval, and when a token names an unknown key.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{ClientTls, Secret};
+use net::http::Client;
+use parking_lot::Mutex;
+use serde_json::Value;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::jwk;
+use super::keys::Key;
+
+/// Longest key set.
+const BYTES_MAX: usize = 1 << 20;
+/// Shortest time between a fetch and the next one that a token causes. Tokens with made-up keys cause no more.
+const PAUSE: Duration = Duration::from_secs(5);
+
+/// Keys by their ids.
+type Keys = HashMap<String, Arc<[Key]>>;
+
+pub struct KeySet {
+    source: Arc<Source>,
+    interval: Duration,
+    /// The task that fetches the set at the interval, since the first request. It ends with this object.
+    renewal: Mutex<JoinSet<()>>,
+}
+
+/// Result of the search for a key.
+pub enum Lookup {
+    Found(Arc<[Key]>),
+    /// The set has no such key.
+    Unknown,
+    /// The known keys do not include it, and newer ones cannot be fetched.
+    NotRenewed,
+    /// There are no keys yet, for this reason.
+    NeverFetched(String),
+}
+
+struct Source {
+    url: Secret,
+    /// The URL without a login and a query, for messages.
+    shown: String,
+    client: Client,
+    timeout: Duration,
+    /// Ids and problems of the keys in the last set. Each is logged once.
+    problems: Mutex<BTreeSet<(String, String)>>,
+    /// `None` until the first success.
+    keys: Mutex<Option<Arc<Keys>>>,
+    /// Time and outcome of the last fetch. It is locked during a fetch, so that there is one at a time.
+    last: tokio::sync::Mutex<Option<(Instant, Result<(), String>)>>,
+}
+
+impl KeySet {
+    /// # Errors
+    /// The certificates of the system's authorities cannot be read.
+    pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
+        let text = url.reveal();
+        let client = Client::new(text, &ClientTls::default());
+        let (shown, _) = config::value::without_login(text);
+        let source = Source {
+            url: url.clone(),
+            shown: shown.split('?').next().unwrap_or_default().to_owned(),
+            client: client.map_err(|why| format!("auth.jwt.jwks: {why}"))?,
+            timeout,
+            problems: Mutex::default(),
+            keys: Mutex::default(),
+            last: tokio::sync::Mutex::default(),
+        };
+        Ok(KeySet { source: Arc::new(source), interval, renewal: Mutex::default() })
+    }
+
+    /// Finds the keys with this id. An unknown one is worth a fetch, if the last one is some seconds old.
+    pub async fn find(&self, id: &str) -> Lookup {
+        self.start_renewal();
+        if let Some(keys) = self.source.get(id) {
+            return Lookup::Found(keys);
+        }
+        let outcome = self.source.fetch(PAUSE).await;
+        match (self.source.get(id), outcome) {
+            (Some(keys), _) => Lookup::Found(keys),
+            (None, Ok(())) => Lookup::Unknown,
+            (None, Err(_)) if self.source.keys.lock().is_some() => Lookup::NotRenewed,
+            (None, Err(why)) => Lookup::NeverFetched(why),
+        }
+    }
+
+    /// Returns the keys with this id, if they were fetched.
+    pub fn known(&self, id: &str) -> Option<Arc<[Key]>> {
+        self.source.get(id)
+    }
+
+    fn start_renewal(&self) {
+        let mut renewal = self.renewal.lock();
+        if renewal.is_empty() {
+            let (source, interval) = (self.source.clone(), self.interval);
+            renewal.spawn(async move {
+                loop {
+                    tokio::time::sleep(interval).await;
+                    let _ = source.fetch(Duration::ZERO).await;
+                }
+            });
+        }
+    }
+}
+
+impl Source {
+    fn get(&self, id: &str) -> Option<Arc<[Key]>> {
+        self.keys.lock().as_ref()?.get(id).cloned()
+    }
+
+    /// Fetches the set, unless that was tried less than `pause` ago. Returns the outcome of the last fetch.
+    async fn fetch(&self, pause: Duration) -> Result<(), String> {
+        let mut last = self.last.lock().await;
+        if let Some((at, outcome)) = &*last
+            && at.elapsed() < pause
+        {
+            return outcome.clone();
+        }
+        let outcome = match self.download().await {
+            Ok(keys) => {
+                *self.keys.lock() = Some(Arc::new(keys));
+                Ok(())
+            }
+            Err(why) => {
+                let why = format!("the key set {} cannot be fetched: {why}", self.shown);
+                tracing::warn!("{why}. Known keys stay in use");
+                Err(why)
+            }
+        };
+        *last = Some((Instant::now(), outcome.clone()));
+        outcome
+    }
+
+    async fn download(&self) -> Result<Keys, String> {
+        let answer = self.client.get(self.url.reveal()).timeout(self.timeout).send().await?;
+        let body = answer.successful()?.body(BYTES_MAX).await?;
+        let set: Value = serde_json::from_slice(&body).map_err(|_| "the answer is no JSON")?;
+        let entries = set.get("keys").and_then(Value::as_array).ok_or("the answer has no list `keys`")?;
+        Ok(self.read(entries))
+    }
+
+    /// Reads the entries of a set, and logs new problems with them.
+    fn read(&self, entries: &[Value]) -> Keys {
+        let mut keys: HashMap<String, Vec<Key>> = HashMap::new();
+        let mut problems = BTreeSet::new();
+        for entry in entries {
+            // Keys without an id are never used, as in 4.4.
+            let Some(id) = entry["kid"].as_str() else {
+                problems.insert((String::new(), "it is not used: it has no kid".to_owned()));
+                continue;
+            };
+            let found = jwk::keys(entry).unwrap_or_else(|why| {
+                problems.insert((id.to_owned(), format!("it is not used: {why}")));
+                Vec::new()
+            });
+            if found.iter().any(Key::is_weak) {
+                problems.insert((id.to_owned(), "it has less than 2,048 bits and should be replaced".into()));
+            }
+            keys.entry(id.to_owned()).or_default().extend(found);
+        }
+        let mut logged = self.problems.lock();
+        for (kid, problem) in problems.difference(&logged) {
+            tracing::warn!(url = self.shown, kid, problem, "a key of the key set has a problem");
+        }
+        *logged = problems;
+        keys.into_iter().map(|(id, keys)| (id, keys.into())).collect()
+    }
+}

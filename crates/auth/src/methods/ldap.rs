@@ -1,0 +1,210 @@
+//! LDAP: a directory with an entry for each client, which has its password hash and its ACL.
+
+mod stored_password;
+
+use std::time::Duration;
+
+use broker::access::rules::covers;
+use broker::access::{Grant, Operation, Verdict};
+use config::{LdapBackEnd, LdapFilter};
+use connectors::ldap::{Binds, Found, SearchEntry, Searches, dn_escape, ldap_escape, parse_filter};
+use connectors::{Fault, Server, TimeLimits};
+use serde_json::Value;
+
+use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit, rule};
+use crate::method::Denial;
+
+const USER: &str = "${user}";
+/// The attribute with rules of EMQX 5. A directory whose schema lacks it leaves it out (RFC 4511, 4.5.1.8).
+const RULES: &str = "mqttAclRule";
+/// A filter that no entry matches.
+const NOTHING: &str = "(!(objectClass=*))";
+
+pub struct Ldap {
+    searches: Searches,
+    limits: TimeLimits,
+    /// `bind_as_user` is on.
+    binds: Option<Binds>,
+    base_dn: String,
+    filters: Vec<LdapFilter>,
+    password_attribute: String,
+}
+
+impl Ldap {
+    /// # Errors
+    /// A text for the operator: a file for TLS cannot be used, or the key of a filter is no attribute.
+    pub fn new(settings: &LdapBackEnd) -> Result<Ldap, String> {
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.timeout };
+        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits)
+            .map_err(|why| format!("auth.ldap: {why}"))?;
+        let fixed = |text: &str| {
+            text.replace("${username_attr}", &settings.username_attribute)
+                .replace("${device_dn}", &settings.device_dn)
+        };
+        let filter = |filter: &LdapFilter| LdapFilter {
+            key: fixed(&filter.key),
+            value: fixed(&filter.value),
+            ..*filter
+        };
+        let filters: Vec<_> = settings.filters.iter().map(filter).collect();
+        if let Some(wrong) = filters.iter().find(|filter| !is_attribute(&filter.key.replace(USER, "a"))) {
+            return Err(format!(
+                "auth.ldap.filters: the key {:?} is not the name of an attribute",
+                wrong.key
+            ));
+        }
+        Ok(Ldap {
+            searches: Searches::new(&servers, &settings.bind_dn, &settings.bind_password),
+            limits,
+            binds: settings.bind_as_user.then(|| Binds::new(&servers, settings.pool)),
+            base_dn: fixed(&settings.base_dn),
+            filters,
+            password_attribute: settings.password_attribute.clone(),
+        })
+    }
+
+    /// Searches the entry of a user.
+    async fn entry(&self, username: &str, attributes: &[&str]) -> Result<Option<SearchEntry>, Fault> {
+        let (base, filter) = (self.base_dn.replace(USER, &dn_escape(username)), self.filter(username));
+        match self.searches.find(&base, &filter, attributes).await? {
+            Found::Nothing => Ok(None),
+            Found::One(entry) => Ok(Some(entry)),
+            Found::Several => Err(Fault::BadAnswer(format!(
+                "the directory has more than one entry for the user {username:?}"
+            ))),
+        }
+    }
+
+    /// Joins the conditions from left to right.
+    fn filter(&self, username: &str) -> String {
+        let equal = |filter: &LdapFilter| {
+            let key = filter.key.replace(USER, username);
+            // Names of attributes have no escapes, so other characters of a user name would become syntax of the filter.
+            let is_plain = || username.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+            if filter.key.contains(USER) && !(is_plain() && is_attribute(&key)) {
+                return NOTHING.to_owned();
+            }
+            format!("({key}={})", ldap_escape(filter.value.replace(USER, username)))
+        };
+        let mut filters = self.filters.iter();
+        let first = filters.next().map(equal).unwrap_or_default();
+        filters.fold(first, |before, next| {
+            let operator = if next.is_alternative { '|' } else { '&' };
+            format!("({operator}{before}{})", equal(next))
+        })
+    }
+}
+
+fn is_attribute(key: &str) -> bool {
+    parse_filter(format!("({key}=a)")).is_ok()
+}
+
+/// Returns the rules of an entry. Each value has one, or a list.
+fn rules(entry: &SearchEntry) -> Result<Vec<Value>, Fault> {
+    let mut rules = Vec::new();
+    for value in values(entry, RULES) {
+        match serde_json::from_slice(value) {
+            Ok(Value::Array(list)) => rules.extend(list),
+            Ok(one) => rules.push(one),
+            Err(why) => return Err(Fault::BadAnswer(format!("{RULES} of {:?} is no JSON: {why}", entry.dn))),
+        }
+    }
+    Ok(rules)
+}
+
+/// A client without a user name has no entry.
+fn username(client: &ClientProfile) -> Option<&str> {
+    client.username.as_deref().filter(|name| !name.is_empty())
+}
+
+/// Returns the values of an attribute, whose name may have any case.
+fn values<'a>(entry: &'a SearchEntry, attribute: &str) -> Vec<&'a [u8]> {
+    let is_it = |name: &String| name.eq_ignore_ascii_case(attribute);
+    let texts = entry.attrs.iter().filter(|(name, _)| is_it(name)).flat_map(|(_, values)| values);
+    // `ldap3` keeps the values apart if one of them is not UTF-8.
+    let others = entry.bin_attrs.iter().filter(|(name, _)| is_it(name)).flat_map(|(_, values)| values);
+    texts.map(String::as_bytes).chain(others.map(Vec::as_slice)).collect()
+}
+
+impl BackEnd for Ldap {
+    fn name(&self) -> &'static str {
+        "ldap"
+    }
+
+    fn time_limit(&self) -> Duration {
+        request_limit(self.limits)
+    }
+
+    fn login<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        password: Option<&'a [u8]>,
+    ) -> Answering<'a, LoginAnswer> {
+        Box::pin(async move {
+            let Some(username) = username(client) else { return Ok(LoginAnswer::Unknown) };
+            let attributes = ["isEnabled", &self.password_attribute];
+            let needed = if self.binds.is_some() { &attributes[..1] } else { &attributes };
+            let Some(entry) = self.entry(username, needed).await? else {
+                return Ok(LoginAnswer::Unknown);
+            };
+            if values(&entry, "isEnabled").iter().any(|value| value.eq_ignore_ascii_case(b"FALSE")) {
+                return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
+            }
+            // A bind with an empty password succeeds for everybody: it is an anonymous one (RFC 4513, 5.1.2).
+            let Some(password) = password.filter(|password| !password.is_empty()) else {
+                return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
+            };
+            let (is_correct, denial) =
+                match (&self.binds, values(&entry, &self.password_attribute).as_slice()) {
+                    (Some(binds), _) => (binds.accepts(&entry.dn, password).await?, Denial::NotAuthorized),
+                    (None, []) => return Ok(LoginAnswer::Unknown),
+                    (None, stored) => {
+                        let of_entry = |fault: Fault| {
+                            Fault::BadAnswer(format!(
+                                "{} of {:?}: {}",
+                                self.password_attribute,
+                                entry.dn,
+                                fault.why()
+                            ))
+                        };
+                        (
+                            stored_password::any_matches(stored, password).await.map_err(of_entry)?,
+                            Denial::BadUserNameOrPassword,
+                        )
+                    }
+                };
+            Ok(if is_correct { LoginAnswer::Allow(Grant::default()) } else { LoginAnswer::Deny(denial) })
+        })
+    }
+
+    fn has_acl(&self) -> bool {
+        true
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        operation: Operation,
+        topic: &'a str,
+    ) -> Answering<'a, Option<Verdict>> {
+        Box::pin(async move {
+            let Some(username) = username(client) else { return Ok(None) };
+            let attributes = match operation {
+                Operation::Publish { .. } => ["mqttPublishTopic", "mqttPubSubTopic"],
+                Operation::Subscribe { .. } => ["mqttSubscriptionTopic", "mqttPubSubTopic"],
+            };
+            let wanted = [&attributes[..], &[RULES]].concat();
+            let Some(entry) = self.entry(username, &wanted).await? else { return Ok(None) };
+            let who = client.as_subject();
+            let mut filters = attributes.iter().flat_map(|attribute| values(&entry, attribute));
+            let is_allowed = filters.any(|filter| {
+                std::str::from_utf8(filter).is_ok_and(|filter| covers(filter, topic, &who, Verdict::Allow))
+            });
+            if is_allowed {
+                Ok(Some(Verdict::Allow))
+            } else {
+                rule::decide(&rules(&entry)?, client, operation, topic)
+            }
+        })
+    }
+}

@@ -1,0 +1,171 @@
+//! Redis: commands that return the password hash, the superuser flag and the ACL of a client.
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use broker::access::{Grant, Operation, Verdict};
+use config::{RedisBackEnd, RedisCommands};
+use connectors::redis::{Client, Options, Value};
+use connectors::{Fault, Server, TimeLimits};
+
+use crate::back_end::password_hash::PasswordHash;
+use crate::back_end::placeholders::{allows, fill};
+use crate::back_end::superuser::SuperuserErrors;
+use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit, rule};
+use crate::method::Denial;
+use crate::restriction::Restriction;
+
+pub struct Redis {
+    redis: Client,
+    commands: RedisCommands,
+    password_hash: PasswordHash,
+    limits: TimeLimits,
+    superuser_errors: SuperuserErrors,
+}
+
+impl Redis {
+    /// # Errors
+    /// A text for the operator: a file for TLS cannot be used, or the password hash is unknown.
+    pub fn new(settings: &RedisBackEnd) -> Result<Redis, String> {
+        let of = |why| format!("auth.redis: {why}");
+        let limits = TimeLimits { connect: settings.connect_timeout, answer: settings.answer_limit };
+        let servers = Server::all(&settings.addresses, settings.tls.as_ref(), limits).map_err(of)?;
+        let (username, password) = (settings.username.as_deref(), settings.password.as_ref());
+        let options = Options { servers: &settings.servers, database: settings.database, username, password };
+        Ok(Redis {
+            limits,
+            superuser_errors: SuperuserErrors::default(),
+            redis: Client::new(&servers, &options),
+            commands: settings.commands.clone(),
+            password_hash: PasswordHash::parse(&settings.password_hash).map_err(of)?,
+        })
+    }
+
+    /// Runs a command, whose words may have placeholders.
+    async fn run(&self, words: &[String], client: &ClientProfile) -> Result<Value, Fault> {
+        let words: Vec<String> = words.iter().map(|word| fill(word, client)).collect();
+        self.redis.run(&words).await
+    }
+}
+
+/// Returns whether an ACL entry includes an operation. It is a number as in 4.4, or as in EMQX 5 an action or JSON with one.
+fn includes(access: &str, operation: Operation) -> Result<bool, String> {
+    let access = access.trim();
+    if let Ok(number) = access.parse::<i64>() {
+        return Ok(number == 3 || number == if operation.is_publish() { 2 } else { 1 });
+    }
+    if !access.starts_with('{') {
+        let operations = rule::operations(&access.into());
+        let wrong = |_| format!("it is {access:?}, not 1, 2, 3, subscribe, publish, all or JSON");
+        return Ok(operations.map_err(wrong)?.include(operation));
+    }
+    let entry = serde_json::from_str(access).map_err(|why| format!("it is no JSON: {why}"))?;
+    let conditions = Restriction::of_fields(&entry)?.conditions();
+    Ok(rule::operations(&entry["action"])?.include(operation) && conditions.hold(operation))
+}
+
+/// Returns whether an answer is `1`, as a text or a number.
+fn is_one(answer: &Value) -> bool {
+    *answer == Value::Int(1) || matches!(answer, Value::BulkString(text) if text == b"1")
+}
+
+fn bytes(element: &Value) -> Option<&[u8]> {
+    match element {
+        Value::BulkString(bytes) => Some(bytes),
+        Value::SimpleString(text) => Some(text.as_bytes()),
+        _ => None,
+    }
+}
+
+/// Returns an element of the answer to `acl_cmd`. Scripts may return numbers.
+fn text(element: &Value) -> Result<Cow<'_, str>, Fault> {
+    let text = match element {
+        Value::Int(number) => Some(number.to_string().into()),
+        other => bytes(other).map(String::from_utf8_lossy),
+    };
+    text.ok_or_else(|| Fault::BadAnswer("an element of the answer to acl_cmd is no string".into()))
+}
+
+impl BackEnd for Redis {
+    fn name(&self) -> &'static str {
+        "redis"
+    }
+
+    fn time_limit(&self) -> Duration {
+        request_limit(self.limits)
+    }
+
+    fn login<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        password: Option<&'a [u8]>,
+    ) -> Answering<'a, LoginAnswer> {
+        Box::pin(async move {
+            let Some(command) = &self.commands.auth else { return Ok(LoginAnswer::Unknown) };
+            let answer = match self.run(command, client).await? {
+                Value::Array(answer) => answer,
+                single => vec![single],
+            };
+            let (stored, salt) = match answer.as_slice() {
+                [] | [Value::Nil, ..] => return Ok(LoginAnswer::Unknown),
+                [stored] | [stored, Value::Nil, ..] => (stored, None),
+                [stored, salt, ..] => (stored, Some(salt)),
+            };
+            let wrong = |what| Fault::BadAnswer(format!("the {what} in the answer to auth_cmd is no string"));
+            let stored = bytes(stored).ok_or_else(|| wrong("password"))?;
+            let salt = salt.map(|salt| bytes(salt).ok_or_else(|| wrong("salt"))).transpose()?;
+            if !self.password_hash.matches(stored, salt, password).await? {
+                return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
+            }
+            let is_superuser = match &self.commands.superuser {
+                Some(command) => match self.run(command, client).await {
+                    Ok(answer) => is_one(&answer),
+                    Err(fault) => self.superuser_errors.tolerate(self.name(), fault)?,
+                },
+                None => false,
+            };
+            Ok(LoginAnswer::Allow(Grant { is_superuser, ..Grant::default() }))
+        })
+    }
+
+    fn has_acl(&self) -> bool {
+        self.commands.acl.is_some()
+    }
+
+    fn authorize<'a>(
+        &'a self,
+        client: &'a ClientProfile,
+        operation: Operation,
+        topic: &'a str,
+    ) -> Answering<'a, Option<Verdict>> {
+        Box::pin(async move {
+            let Some(command) = &self.commands.acl else { return Ok(None) };
+            let Value::Array(entries) = self.run(command, client).await? else {
+                return Err(Fault::BadAnswer(
+                    "the answer to acl_cmd is no list of filters and numbers".into(),
+                ));
+            };
+            let mut is_allowed = false;
+            let (pairs, rest) = entries.as_chunks::<2>();
+            if !rest.is_empty() {
+                return Err(Fault::BadAnswer("the answer to acl_cmd has a filter without a number".into()));
+            }
+            for [filter, access] in pairs {
+                // Topics are UTF-8, so other filters allow nothing.
+                if bytes(filter).is_some_and(|filter| str::from_utf8(filter).is_err()) {
+                    continue;
+                }
+                let (filter, access) = (text(filter)?, text(access)?);
+                let includes = includes(&access, operation).map_err(|why| {
+                    Fault::BadAnswer(format!("the right for {filter:?} cannot be used: {why}"))
+                })?;
+                is_allowed |= includes && allows(&filter, topic, client);
+            }
+            Ok(match (pairs, is_allowed) {
+                ([], _) => None,
+                (_, true) => Some(Verdict::Allow),
+                (_, false) => Some(Verdict::Deny),
+            })
+        })
+    }
+}

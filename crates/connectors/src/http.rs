@@ -1,0 +1,88 @@
+//! A web service, with a limited number of connections and without redirects.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use config::BackEndTls;
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::{Request, StatusCode, Uri};
+use net::http::{BODY_BYTES_MAX, ConnectError, Connection, Pool, explain};
+use net::tls::outbound::OutboundTls;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+use crate::server::TimeLimits;
+
+/// Longest wait for the body of a refusal. It is read only to keep the connection.
+const DRAIN_LIMIT: Duration = Duration::from_millis(100);
+
+pub struct Client {
+    pool: Pool,
+    /// Index of the address of the host that new connections try first. A failure moves it on.
+    first_address: AtomicUsize,
+    limits: TimeLimits,
+    /// One permit for each request that may be in flight.
+    permits: Semaphore,
+}
+
+/// Status of an answer, and with 200 its body, which is incomplete if it is longer than [`BODY_BYTES_MAX`].
+pub type Answer = (StatusCode, Bytes);
+
+impl Client {
+    /// Prepares up to `size` connections to the server of `url`, which has a host.
+    ///
+    /// # Errors
+    /// A certificate file that cannot be used, or a name that no certificate can have.
+    pub fn new(url: &Uri, tls: &BackEndTls, limits: TimeLimits, size: usize) -> Result<Client, String> {
+        let pool = Pool::new(url, || OutboundTls::lenient(tls))?;
+        let permits = Semaphore::new(size.min(Semaphore::MAX_PERMITS));
+        Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits })
+    }
+
+    /// Sends a request and returns the answer. The time limit begins when a connection is free: a slow service answers one
+    /// request after the other, and has not failed.
+    ///
+    /// # Errors
+    /// The reason why there is none.
+    pub async fn send(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
+        let _permit = self.permits.acquire().await;
+        let first_address = self.first_address.load(Ordering::Relaxed);
+        let answer = timeout(self.limits.answer, self.send_on_any(request)).await;
+        let answer =
+            answer.unwrap_or_else(|_| Err(format!("gave no answer within {:?}", self.limits.answer)));
+        if answer.is_err() {
+            // The name may have another address by now, or several.
+            self.pool.close_idle();
+            self.first_address.fetch_max(first_address + 1, Ordering::Relaxed);
+        }
+        answer
+    }
+
+    async fn send_on_any(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
+        // The server may close a connection while the request is in flight. Then a new one gets it.
+        if let Some(idle) = self.pool.take_idle()
+            && let Ok(answer) = exchange(idle, request()).await
+        {
+            return Ok(answer);
+        }
+        let limit = self.limits.connect;
+        // The box keeps the large state of a TLS handshake out of the future of each request.
+        let connecting = Box::pin(self.pool.connect(self.first_address.load(Ordering::Relaxed)));
+        match timeout(limit, connecting).await.map_err(|_| format!("took no connection within {limit:?}"))? {
+            Ok(new) => exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}")),
+            Err(ConnectError::Tcp(why)) => Err(format!("cannot be reached: {why}")),
+            Err(ConnectError::Tls(why)) => Err(format!("TLS failed: {why}")),
+        }
+    }
+}
+
+async fn exchange(connection: Connection, request: Request<Full<Bytes>>) -> Result<Answer, String> {
+    let response = connection.send(request).await.map_err(|why| explain(&why))?;
+    let status = response.status();
+    if status == StatusCode::OK {
+        return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into()));
+    }
+    let _ = timeout(DRAIN_LIMIT, response.body_prefix(BODY_BYTES_MAX)).await;
+    Ok((status, Bytes::new()))
+}

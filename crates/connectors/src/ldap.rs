@@ -1,0 +1,187 @@
+//! Connections to a directory, on which the crate `ldap3` speaks the protocol.
+
+mod codes;
+
+use config::Secret;
+use ldap3::{DerefAliases, Ldap, LdapConnAsync, LdapConnSettings, LdapError, LdapResult, Scope};
+use ldap3::{SearchOptions, StdStream};
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+
+use crate::failover::Failover;
+use crate::fault::Fault;
+use crate::multiplexed::{Connection, Multiplexed, Open};
+use crate::server::Server;
+use codes::{
+    INSUFFICIENT_ACCESS_RIGHTS, NO_SUCH_OBJECT, OF_ACCOUNT, OF_SERVER, REFERRAL, SIZE_LIMIT_EXCEEDED,
+    SUCCESS, UNWILLING_TO_PERFORM,
+};
+
+pub use ldap3::{SearchEntry, dn_escape, ldap_escape, parse_filter};
+
+/// Most entries that a search asks for: a second one shows that the first is not unique.
+const ENTRIES_MAX: i32 = 2;
+
+/// The connections for searches: one to each server, bound to one account.
+pub struct Searches(Failover<Multiplexed<Directory>>);
+
+/// Result of the search for a unique entry.
+pub enum Found {
+    Nothing,
+    One(SearchEntry),
+    Several,
+}
+
+impl Searches {
+    pub fn new(servers: &[Server], dn: &str, password: &Secret) -> Searches {
+        let directory = |server| Directory { server, account: Some((dn.to_owned(), password.clone())) };
+        Searches(Failover::new(servers, |server| Multiplexed::new(server.limits, directory(server))))
+    }
+
+    pub async fn find(&self, base: &str, filter: &str, attributes: &[&str]) -> Result<Found, Fault> {
+        let found = self.0.ask(|server| server.ask(|handle| search(handle, base, filter, attributes))).await;
+        let (mut entries, end) = found.map_err(no_answer)?;
+        let refusal = || format!("the directory refuses the search: {}", result(&end));
+        match end.rc {
+            NO_SUCH_OBJECT => Ok(Found::Nothing),
+            SUCCESS if entries.len() <= 1 => Ok(entries.pop().map_or(Found::Nothing, Found::One)),
+            SUCCESS | SIZE_LIMIT_EXCEEDED => Ok(Found::Several),
+            REFERRAL | INSUFFICIENT_ACCESS_RIGHTS => Err(Fault::BadQuery(refusal())),
+            _ => Err(Fault::BadAnswer(refusal())),
+        }
+    }
+}
+
+/// Opens connections to a server.
+struct Directory {
+    server: Server,
+    /// Name and password of the account that uses the connections.
+    account: Option<(String, Secret)>,
+}
+
+impl Open for Directory {
+    type Handle = Ldap;
+
+    async fn open(&self) -> Result<Connection<Ldap>, String> {
+        let socket = self.server.connect().await?.into_std().map_err(|why| why.to_string())?;
+        let settings = LdapConnSettings::new().set_std_stream(StdStream::Tcp(socket));
+        // Only the name for the TLS handshake is taken from the URL.
+        let (settings, url) = match &self.server.tls {
+            None => (settings, "ldap://server".to_owned()),
+            Some(tls) => {
+                let name = tls.server_name(&self.server.address.host)?;
+                (settings.set_config(tls.config.clone()), format!("ldaps://{}", name.to_str()))
+            }
+        };
+        let opened = LdapConnAsync::with_settings(settings, &url).await;
+        let (driver, mut handle) = opened.map_err(|why| reason(&why))?;
+        let connection = Connection::new(handle.clone(), async { _ = driver.drive().await });
+        if let Some((dn, password)) = &self.account {
+            let bound = handle.simple_bind(dn, password.reveal()).await.map_err(|why| reason(&why))?;
+            if bound.rc != 0 {
+                return Err(format!("bind_dn {dn:?} is refused: {}", result(&bound)));
+            }
+        }
+        Ok(connection)
+    }
+}
+
+/// Searches in the whole tree below `base`.
+///
+/// # Errors
+/// The connection is lost, or the server cannot serve.
+async fn search(
+    mut handle: Ldap,
+    base: &str,
+    filter: &str,
+    attributes: &[&str],
+) -> Result<(Vec<SearchEntry>, LdapResult), String> {
+    let options = SearchOptions::new().deref(DerefAliases::Always).sizelimit(ENTRIES_MAX);
+    let found = handle.with_search_options(options).search(base, Scope::Subtree, filter, attributes).await;
+    let found = found.map_err(|why| reason(&why))?;
+    if OF_SERVER.contains(&found.1.rc) || found.1.rc == UNWILLING_TO_PERFORM {
+        return Err(result(&found.1));
+    }
+    let entries = found.0.into_iter().filter(|entry| !entry.is_ref() && !entry.is_intermediate());
+    Ok((entries.map(SearchEntry::construct).collect(), found.1))
+}
+
+/// Connections for binds with changing accounts. No other request may be in flight during a bind (RFC 4511, 4.2.1), and it changes the privileges
+/// of its connection.
+pub struct Binds {
+    free: Semaphore,
+    servers: Failover<BindPool>,
+}
+
+/// The connections for binds to one server.
+struct BindPool {
+    directory: Directory,
+    idle: Mutex<Vec<Connection<Ldap>>>,
+}
+
+impl Binds {
+    pub fn new(servers: &[Server], connections_max: usize) -> Binds {
+        let pool =
+            |server| BindPool { directory: Directory { server, account: None }, idle: Mutex::default() };
+        Binds { free: Semaphore::new(connections_max.max(1)), servers: Failover::new(servers, pool) }
+    }
+
+    /// Returns whether the directory accepts a bind with a name and a password.
+    pub async fn accepts(&self, dn: &str, password: &[u8]) -> Result<bool, Fault> {
+        let Ok(password) = str::from_utf8(password) else { return Ok(false) };
+        let _turn = self.free.acquire().await;
+        let answer = self.servers.ask(|pool| pool.bind(dn, password)).await.map_err(no_answer)?;
+        match answer.rc {
+            SUCCESS => Ok(true),
+            code if OF_ACCOUNT.contains(&code) => Ok(false),
+            _ => {
+                Err(Fault::BadAnswer(format!("the directory cannot check the password: {}", result(&answer))))
+            }
+        }
+    }
+}
+
+impl BindPool {
+    async fn bind(&self, dn: &str, password: &str) -> Result<LdapResult, String> {
+        let limits = self.directory.server.limits;
+        loop {
+            let idle = self.idle.lock().pop();
+            let is_new = idle.is_none();
+            // If this future is dropped, nobody reads the answer, and the connection closes.
+            let mut connection = match idle {
+                Some(connection) => connection,
+                None => limits.connecting(self.directory.open()).await?,
+            };
+            match limits.answering(connection.handle.simple_bind(dn, password)).await {
+                Ok(Ok(answer)) if OF_SERVER.contains(&answer.rc) => return Err(result(&answer)),
+                Ok(Ok(answer)) => {
+                    self.idle.lock().push(connection);
+                    return Ok(answer);
+                }
+                Ok(Err(why)) if is_new => return Err(reason(&why)),
+                Err(why) if is_new => return Err(why),
+                // The other connections are from before the loss, too.
+                _ => self.idle.lock().clear(),
+            }
+        }
+    }
+}
+
+/// Returns the code and the text of a result.
+fn result(result: &LdapResult) -> String {
+    format!("result {} {}", result.rc, result.text).trim_end().to_owned()
+}
+
+fn reason(error: &LdapError) -> String {
+    match error {
+        LdapError::Io { source } => source.to_string(),
+        LdapError::ResultRecv { .. } | LdapError::OpSend { .. } | LdapError::EndOfStream => {
+            "the connection is lost".into()
+        }
+        error => error.to_string(),
+    }
+}
+
+fn no_answer(why: String) -> Fault {
+    Fault::NoAnswer(format!("the directory does not answer: {why}"))
+}

@@ -1,0 +1,22 @@
+//! Clients of databases, directories and web services: connections, pools, time limits, failover and the classes of errors.
+//!
+//! A client connects at its first request, on the runtime of its caller. This crate does not know the purpose of a request.
+#![forbid(unsafe_code)]
+
+mod circuit_breaker;
+mod failover;
+mod fault;
+pub mod http;
+pub mod ldap;
+#[cfg(feature = "mongo")]
+pub mod mongo;
+mod multiplexed;
+pub mod mysql;
+pub mod pgsql;
+pub mod redis;
+mod server;
+pub mod sql;
+
+pub use circuit_breaker::CircuitBreaker;
+pub use fault::Fault;
+pub use server::{Server, TimeLimits};

@@ -1,0 +1,71 @@
+//! The settings for TLS in the form that the driver takes.
+
+use std::fs::File;
+use std::io::Write;
+use std::os::fd::AsRawFd;
+use std::path::Path;
+
+use config::BackEndTls;
+use mongodb::options::{Tls, TlsOptions};
+use net::tls::TlsError;
+use net::tls::pem::certificates;
+use openssl::pkey::PKey;
+use rustix::fs::{MemfdFlags, memfd_create};
+
+pub struct DriverTls {
+    options: TlsOptions,
+    /// The driver wants the path of one file with certificate and key. This one is in memory, so that no copy of the key is on a disk.
+    identity: Option<File>,
+}
+
+impl DriverTls {
+    /// Checks the files now. The driver reads them later, and invalid ones must not replace those that are in use.
+    ///
+    /// # Errors
+    /// A file cannot be used, or the driver cannot do this.
+    pub fn new(settings: &BackEndTls) -> Result<DriverTls, String> {
+        let name = settings.server_name_indication.as_deref();
+        if settings.verify && name.is_some_and(|name| name != "disable") {
+            return Err("ssl.server_name_indication can only be disable".into());
+        }
+        if let Some(file) = &settings.cacertfile {
+            certificates(file)?;
+        }
+        let identity = match (&settings.certfile, &settings.keyfile) {
+            (Some(certfile), keyfile) => Some(identity(certfile, keyfile.as_ref().unwrap_or(certfile))?),
+            (None, Some(_)) => return Err("ssl.keyfile needs ssl.certfile".into()),
+            (None, None) => None,
+        };
+        let mut options = TlsOptions::default();
+        options.allow_invalid_certificates = Some(!settings.verify);
+        options.allow_invalid_hostnames = Some(!settings.verify || name.is_some());
+        options.ca_file_path.clone_from(&settings.cacertfile);
+        Ok(DriverTls { options, identity })
+    }
+
+    /// Returns options that are valid as long as this exists.
+    pub fn options(&self) -> Tls {
+        let mut options = self.options.clone();
+        options.cert_key_file_path =
+            self.identity.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+        Tls::Enabled(options)
+    }
+}
+
+fn identity(certfile: &Path, keyfile: &Path) -> Result<File, TlsError> {
+    let chain = certificates(certfile)?;
+    let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
+    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::file(keyfile, why))?;
+    if !chain[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
+        return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
+    }
+    let join = || -> std::io::Result<File> {
+        let mut file = File::from(memfd_create("mongo-identity", MemfdFlags::CLOEXEC)?);
+        file.write_all(&key.private_key_to_pem_pkcs8()?)?;
+        for certificate in &chain {
+            file.write_all(&certificate.to_pem()?)?;
+        }
+        Ok(file)
+    };
+    join().map_err(|why| TlsError::file(keyfile, why))
+}

@@ -1,0 +1,226 @@
+//! MySQL and MariaDB: the connection to the server and its prepared statements.
+//!
+//! The protocol: <https://dev.mysql.com/doc/dev/mysql-server/latest/PAGE_PROTOCOL.html>. Libraries for it bring their own TLS, which
+//! refuses the certificates that the server itself creates.
+
+mod handshake;
+mod packet;
+
+use net::dial::AsyncStream;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+
+use crate::server::Server;
+use crate::sql::{Account, Connection, Database, Failure, ROW_BYTES_MAX, ROWS_MAX, Table};
+use packet::{Column, Packet, has_more_results, is_end, put_bytes};
+
+const PREPARE: u8 = 0x16;
+const EXECUTE: u8 = 0x17;
+/// Type of all parameters: text.
+const TEXT: [u8; 2] = [253, 0];
+
+/// Errors after which another connection may answer: the server ends or has ended this one, or has forgotten the statement.
+const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
+/// Trouble of the server: damaged tables, a lack of disk, memory or connections, a Galera node that is not ready, time-outs, an
+/// exhausted or expired account, a ProxySQL without servers.
+const OF_SERVER: [u16; 20] = [
+    144, 145, 1021, 1030, 1037, 1040, 1041, 1047, 1114, 1135, 1194, 1195, 1203, 1205, 1226, 1317, 1820, 1969,
+    3024, 9001,
+];
+/// Errors that a query has with any parameters: its syntax, or a missing table, column, procedure or privilege.
+const OF_QUERY: [u16; 13] = [1044, 1046, 1049, 1054, 1064, 1142, 1143, 1146, 1305, 1318, 1356, 1370, 1449];
+/// Errors of texts that the character set of a column does not have.
+const UNKNOWN_CHARACTERS: [u16; 7] = [1267, 1270, 1271, 1366, 1977, 3854, 3988];
+
+pub struct Mysql;
+
+impl Database for Mysql {
+    type Connection = OpenConnection;
+
+    fn parameter(_: usize) -> String {
+        "?".into()
+    }
+
+    async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
+        let stream = handshake::open(server, account).await?;
+        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), is_idle: true })
+    }
+}
+
+pub struct OpenConnection {
+    stream: BufReader<Box<dyn AsyncStream>>,
+    /// Prepared queries with their numbers. The settings limit their number.
+    statements: Vec<(String, u32)>,
+    /// All answers were read to their ends.
+    is_idle: bool,
+}
+
+/// An error of the server, or a broken connection.
+enum Trouble {
+    Server(u16, String),
+    Broken(String),
+    /// The answer cannot be used. The rest of it was not read.
+    Useless(String),
+}
+
+impl Connection for OpenConnection {
+    async fn look_up(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Failure> {
+        let answer = self.run_with_any_names(query, parameters).await;
+        self.is_idle = matches!(answer, Ok(_) | Err(Trouble::Server(..)));
+        answer.map_err(|trouble| match trouble {
+            Trouble::Server(code, why) if LOST.contains(&code) => Failure::Lost(why),
+            Trouble::Server(code, why) if OF_SERVER.contains(&code) => Failure::Server(why),
+            Trouble::Server(code, why) if OF_QUERY.contains(&code) => Failure::Query(why),
+            Trouble::Server(_, why) | Trouble::Useless(why) => Failure::Data(why),
+            Trouble::Broken(why) => Failure::Lost(why),
+        })
+    }
+
+    fn is_usable(&self) -> bool {
+        self.is_idle
+    }
+}
+
+impl OpenConnection {
+    /// Runs a query, and again with NULL for a name that a column cannot hold. Such a name fits no row, but rows for the other
+    /// names still count.
+    async fn run_with_any_names(
+        &mut self,
+        query: &str,
+        parameters: &[Option<&str>],
+    ) -> Result<Table, Trouble> {
+        let answer = self.run(query, parameters).await;
+        if !matches!(&answer, Err(Trouble::Server(code, _)) if UNKNOWN_CHARACTERS.contains(code)) {
+            return answer;
+        }
+        // The error does not say which name it means, so it stands if several may be the cause.
+        let mut suspects = parameters.iter().flatten().filter(|name| !name.is_ascii());
+        if suspects.next().is_none_or(|first| suspects.any(|other| other != first)) {
+            return answer;
+        }
+        let storable: Vec<_> = parameters.iter().map(|name| name.filter(|name| name.is_ascii())).collect();
+        self.run(query, &storable).await
+    }
+
+    async fn run(&mut self, query: &str, parameters: &[Option<&str>]) -> Result<Table, Trouble> {
+        let known = self.statements.iter().find(|(text, _)| text == query);
+        let statement = match known {
+            Some((_, statement)) => *statement,
+            None => self.prepare(query, parameters.len()).await?,
+        };
+        let mut command = vec![EXECUTE];
+        command.extend_from_slice(&statement.to_le_bytes());
+        // No cursor, once.
+        command.extend_from_slice(&[0, 1, 0, 0, 0]);
+        if !parameters.is_empty() {
+            let mut nulls = vec![0; parameters.len().div_ceil(8)];
+            for (number, _) in parameters.iter().enumerate().filter(|(_, value)| value.is_none()) {
+                nulls[number / 8] |= 1 << (number % 8);
+            }
+            command.extend_from_slice(&nulls);
+            // The types follow.
+            command.push(1);
+            command.extend(parameters.iter().flat_map(|_| TEXT));
+            parameters.iter().flatten().for_each(|value| put_bytes(&mut command, value.as_bytes()));
+        }
+        self.send(&command).await?;
+        // A procedure has a result for each of its queries, and a last one without a table.
+        let mut table = Table::default();
+        while has_more_results(&self.result(&mut table).await?).ok_or_else(malformed)? {}
+        Ok(table)
+    }
+
+    /// Adds the next result to the table, and returns the packet that ends it.
+    async fn result(&mut self, table: &mut Table) -> Result<Vec<u8>, Trouble> {
+        let answer = self.answer().await?;
+        let count = Packet(&answer).number().ok_or_else(malformed)?;
+        if count == 0 {
+            return Ok(answer);
+        }
+        let columns = self.columns(count).await?;
+        let is_first = table.columns.is_empty();
+        loop {
+            let row = self.answer().await?;
+            if is_end(&row) {
+                if is_first {
+                    table.columns = columns.into_iter().map(|column| column.name).collect();
+                }
+                return Ok(row);
+            }
+            if table.rows.len() + table.later_rows.len() == ROWS_MAX {
+                return Err(Trouble::Useless(format!("a query returns more than {ROWS_MAX} rows")));
+            }
+            let rows = if is_first { &mut table.rows } else { &mut table.later_rows };
+            rows.push(Packet(&row).row(&columns).map_err(Trouble::Useless)?);
+        }
+    }
+
+    /// Prepares a query and returns its number.
+    async fn prepare(&mut self, query: &str, parameters: usize) -> Result<u32, Trouble> {
+        self.send(&[&[PREPARE], query.as_bytes()].concat()).await?;
+        let answer = self.answer().await?;
+        let mut packet = Packet(&answer);
+        let mut numbers = || {
+            packet.take(1)?;
+            Some((packet.u32()?, packet.u16()?, packet.u16()?))
+        };
+        let (statement, columns, placeholders) = numbers().ok_or_else(malformed)?;
+        self.columns(placeholders.into()).await?;
+        self.columns(columns.into()).await?;
+        if usize::from(placeholders) != parameters {
+            return Err(Trouble::Useless("a query has a question mark of its own, outside of quotes".into()));
+        }
+        self.statements.push((query.to_owned(), statement));
+        Ok(statement)
+    }
+
+    /// Reads the definitions of columns, and the packet that ends them.
+    async fn columns(&mut self, count: u64) -> Result<Vec<Column>, Trouble> {
+        let mut columns = Vec::new();
+        for _ in 0..count {
+            let packet = self.answer().await?;
+            columns.push(Packet(&packet).column().ok_or_else(malformed)?);
+        }
+        if count > 0 && !is_end(&self.answer().await?) {
+            return Err(malformed());
+        }
+        Ok(columns)
+    }
+
+    async fn send(&mut self, command: &[u8]) -> Result<(), Trouble> {
+        let packet = packet::frame(0, command);
+        let written = async {
+            self.stream.write_all(&packet).await?;
+            self.stream.flush().await
+        };
+        written.await.map_err(|why| Trouble::Broken(why.to_string()))
+    }
+
+    /// Reads a packet that is not an error.
+    async fn answer(&mut self) -> Result<Vec<u8>, Trouble> {
+        let packet = read_packet(&mut self.stream).await.map_err(Trouble::Broken)?;
+        let (_, packet) =
+            packet.ok_or_else(|| Trouble::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")))?;
+        match packet::error(&packet) {
+            Some((code, why)) => Err(Trouble::Server(code, why)),
+            None => Ok(packet),
+        }
+    }
+}
+
+fn malformed() -> Trouble {
+    Trouble::Broken("the server sends something else than the protocol of MySQL".into())
+}
+
+/// Reads a packet and its number; `None`: it is too long.
+async fn read_packet(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<(u8, Vec<u8>)>, String> {
+    let mut header = [0; 4];
+    stream.read_exact(&mut header).await.map_err(|why| why.to_string())?;
+    let [a, b, c, number] = header;
+    let length = u32::from_le_bytes([a, b, c, 0]) as usize;
+    if length > ROW_BYTES_MAX {
+        return Ok(None);
+    }
+    let mut packet = vec![0; length];
+    stream.read_exact(&mut packet).await.map_err(|why| why.to_string())?;
+    Ok(Some((number, packet)))
+}

@@ -1,0 +1,196 @@
+//! Login of the node at the server.
+
+use config::Secret;
+use net::dial::AsyncStream;
+use openssl::encrypt::Encrypter;
+use openssl::pkey::PKey;
+use openssl::rsa::Padding;
+use sha1::{Digest, Sha1};
+use sha2::Sha256;
+use tokio::io::AsyncWriteExt;
+
+use super::packet::{Packet, error, frame, put_bytes};
+use super::read_packet;
+use crate::server::Server;
+use crate::sql::Account;
+
+/// Capabilities: long passwords, a database, the protocol since 4.1 with its logins, transactions, several results (which
+/// procedures have) of plain and of prepared statements, named login methods.
+const CAPABILITIES: u32 = 0x1 | 0x8 | 0x200 | 0x2000 | 0x8000 | 0x2_0000 | 0x4_0000 | 0x8_0000;
+const TLS: u32 = 0x800;
+const PACKET_BYTES_MAX: u32 = 1 << 24;
+/// `utf8mb4_general_ci`.
+const CHARACTER_SET: u8 = 45;
+/// Length of the random bytes that the server sends.
+const NONCE_BYTES: usize = 20;
+const OTHER_PROTOCOL: &str = "the server does not speak the protocol of MySQL";
+
+/// The first packet of a server.
+struct Greeting {
+    capabilities: u32,
+    nonce: Vec<u8>,
+    method: String,
+}
+
+/// Connects and logs in.
+pub async fn open(server: &Server, account: &Account) -> Result<Box<dyn AsyncStream>, String> {
+    let mut socket = server.connect().await?;
+    let has_tls = server.tls.is_some();
+    let (_, packet) = read_packet(&mut socket).await?.ok_or(OTHER_PROTOCOL)?;
+    if let Some((_, why)) = error(&packet) {
+        return Err(why);
+    }
+    let greeting = greeting(&packet).ok_or(OTHER_PROTOCOL)?;
+    if has_tls && greeting.capabilities & TLS == 0 {
+        return Err("the server does not support TLS".into());
+    }
+    let capabilities = if has_tls { CAPABILITIES | TLS } else { CAPABILITIES };
+    let mut answer = Vec::new();
+    answer.extend_from_slice(&capabilities.to_le_bytes());
+    answer.extend_from_slice(&PACKET_BYTES_MAX.to_le_bytes());
+    answer.push(CHARACTER_SET);
+    answer.resize(32, 0);
+    let mut number = 1;
+    if has_tls {
+        // The beginning of the answer alone asks for TLS.
+        socket.write_all(&frame(number, &answer)).await.map_err(|why| why.to_string())?;
+        number += 1;
+    }
+    let mut stream = server.encrypt(socket).await?;
+    let password = account.password.as_ref().map_or("", Secret::reveal);
+    answer.extend_from_slice(account.username.as_bytes());
+    answer.push(0);
+    put_bytes(&mut answer, &proof(&greeting.method, password, &greeting.nonce, has_tls).unwrap_or_default());
+    answer.extend_from_slice(account.database.as_bytes());
+    answer.push(0);
+    answer.extend_from_slice(greeting.method.as_bytes());
+    answer.push(0);
+    write(&mut stream, number, &answer).await?;
+    finish(&mut stream, greeting, password, has_tls).await?;
+    Ok(stream)
+}
+
+fn greeting(packet: &[u8]) -> Option<Greeting> {
+    let mut rest = Packet(packet);
+    if rest.u8()? != 10 {
+        return None;
+    }
+    let _version = rest.until_zero();
+    let _connection = rest.u32()?;
+    let first = rest.take(8)?;
+    rest.take(1)?;
+    let low = rest.u16()?;
+    // Character set and status.
+    rest.take(3)?;
+    let high = rest.u16()?;
+    // Length of the nonce, and reserved bytes.
+    rest.take(11)?;
+    let second = rest.take(NONCE_BYTES - first.len())?;
+    rest.take(1)?;
+    Some(Greeting {
+        capabilities: u32::from(high) << 16 | u32::from(low),
+        nonce: [first, second].concat(),
+        method: String::from_utf8_lossy(rest.until_zero()).into_owned(),
+    })
+}
+
+/// Answers the server until it accepts the login.
+async fn finish(
+    stream: &mut Box<dyn AsyncStream>,
+    Greeting { mut nonce, .. }: Greeting,
+    password: &str,
+    is_encrypted: bool,
+) -> Result<(), String> {
+    loop {
+        let (number, packet) = read_packet(stream).await?.ok_or(OTHER_PROTOCOL)?;
+        if let Some((_, why)) = error(&packet) {
+            return Err(why);
+        }
+        let answer = match packet.as_slice() {
+            [0, ..] => return Ok(()),
+            // The account has another method.
+            [0xfe, rest @ ..] => {
+                let mut rest = Packet(rest);
+                let method = String::from_utf8_lossy(rest.until_zero()).into_owned();
+                nonce = rest.until_zero().to_vec();
+                proof(&method, password, &nonce, is_encrypted).ok_or_else(|| {
+                    format!("the account of the node has the unknown login method {method:?}")
+                })?
+            }
+            // The server remembers the password: it accepts the login next.
+            [1, 3] => continue,
+            // It does not, and needs the password itself.
+            [1, 4] if is_encrypted => [password.as_bytes(), &[0]].concat(),
+            // Without TLS the password is encrypted with the key that this asks for.
+            [1, 4] => vec![2],
+            [1, key @ ..] => encrypt(password, &nonce, key).ok_or("the server sends an unusable key")?,
+            _ => return Err(OTHER_PROTOCOL.into()),
+        };
+        write(stream, number.wrapping_add(1), &answer).await?;
+    }
+}
+
+async fn write(stream: &mut Box<dyn AsyncStream>, number: u8, content: &[u8]) -> Result<(), String> {
+    let written = async {
+        stream.write_all(&frame(number, content)).await?;
+        stream.flush().await
+    };
+    written.await.map_err(|why| why.to_string())
+}
+
+/// Returns the proof that the node knows the password; `None` for an unknown method.
+fn proof(method: &str, password: &str, nonce: &[u8], is_encrypted: bool) -> Option<Vec<u8>> {
+    let xor = |a: &[u8], b: &[u8]| a.iter().zip(b).map(|(a, b)| a ^ b).collect();
+    match method {
+        "mysql_native_password" | "caching_sha2_password" if password.is_empty() => Some(Vec::new()),
+        "mysql_native_password" => {
+            let hash = Sha1::digest(password);
+            let key = Sha1::new().chain_update(nonce).chain_update(Sha1::digest(hash)).finalize();
+            Some(xor(&hash, &key))
+        }
+        "caching_sha2_password" => {
+            let hash = Sha256::digest(password);
+            let key = Sha256::new().chain_update(Sha256::digest(hash)).chain_update(nonce).finalize();
+            Some(xor(&hash, &key))
+        }
+        // Asks for the key of the server, unless TLS hides the password or there is none.
+        "sha256_password" if !is_encrypted && !password.is_empty() => Some(vec![1]),
+        "sha256_password" => Some([password.as_bytes(), &[0]].concat()),
+        _ => None,
+    }
+}
+
+/// Encrypts the password with the public key of the server.
+fn encrypt(password: &str, nonce: &[u8], key: &[u8]) -> Option<Vec<u8>> {
+    let key = PKey::public_key_from_pem(key).ok()?;
+    let mut encrypter = Encrypter::new(&key).ok()?;
+    encrypter.set_rsa_padding(Padding::PKCS1_OAEP).ok()?;
+    let masked: Vec<u8> =
+        password.bytes().chain([0]).zip(nonce.iter().cycle()).map(|(byte, mask)| byte ^ mask).collect();
+    let mut encrypted = vec![0; encrypter.encrypt_len(&masked).ok()?];
+    let length = encrypter.encrypt(&masked, &mut encrypted).ok()?;
+    encrypted.truncate(length);
+    Some(encrypted)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hex(bytes: &[u8]) -> String {
+        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    /// The expected bytes are PyMySQL's.
+    #[test]
+    fn proofs_are_those_of_other_clients() {
+        let nonce: Vec<u8> = (1..=20).collect();
+        for (method, expected) in [
+            ("mysql_native_password", "b32bb3a583e1340c0a1108d58b1be49781ad8c2f"),
+            ("caching_sha2_password", "746ebe205d56a0707acb3e796e834e0dd7b1d61743b26bd5202c7a623230c7c9"),
+        ] {
+            let proof = proof(method, "secret", &nonce, false).expect("a known method");
+            assert_eq!(hex(&proof), expected, "{method}");
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Login of the node at the server.
+
+use bytes::BytesMut;
+use config::Secret;
+use postgres_protocol::authentication::md5_hash;
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::message::backend::Message;
+use postgres_protocol::message::frontend;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::wire::{Trouble, Wire};
+use crate::server::Server;
+use crate::sql::Account;
+
+/// Connects and logs in.
+pub async fn open(server: &Server, account: &Account) -> Result<Wire, Trouble> {
+    let mut socket = server.connect().await.map_err(Trouble::Broken)?;
+    if server.tls.is_some() {
+        let mut request = BytesMut::new();
+        frontend::ssl_request(&mut request);
+        socket.write_all(&request).await?;
+        // In 4.4 the passwords would travel in clear text then.
+        if socket.read_u8().await? != b'S' {
+            return Err(Trouble::Broken("the server does not support TLS".into()));
+        }
+    }
+    let mut wire = Wire::new(server.encrypt(socket).await.map_err(Trouble::Broken)?);
+    let user = account.username.as_str();
+    let database = if account.database.is_empty() { user } else { &account.database };
+    let parameters = [
+        ("user", user),
+        ("database", database),
+        ("client_encoding", "UTF8"),
+        ("application_name", "flockmq"),
+    ];
+    frontend::startup_message(parameters, &mut wire.output)?;
+    let password = || {
+        let password = account.password.as_ref().map(Secret::reveal).map(str::as_bytes);
+        password.ok_or_else(|| Trouble::Broken("the server needs auth.pgsql.password".into()))
+    };
+    loop {
+        match wire.next().await? {
+            Message::AuthenticationCleartextPassword => {
+                frontend::password_message(password()?, &mut wire.output)?
+            }
+            Message::AuthenticationMd5Password(request) => {
+                let hash = md5_hash(user.as_bytes(), password()?, request.salt());
+                frontend::password_message(hash.as_bytes(), &mut wire.output)?;
+            }
+            Message::AuthenticationSasl(_) => scram(&mut wire, password()?).await?,
+            Message::AuthenticationOk | Message::BackendKeyData(_) => {}
+            Message::ReadyForQuery(_) => return Ok(wire),
+            _ => return Err(Trouble::Broken("the account of the node has an unknown login method".into())),
+        }
+    }
+}
+
+async fn scram(wire: &mut Wire, password: &[u8]) -> Result<(), Trouble> {
+    let mut scram = ScramSha256::new(password, ChannelBinding::unsupported());
+    frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut wire.output)?;
+    let Message::AuthenticationSaslContinue(challenge) = wire.next().await? else {
+        return Err(Trouble::malformed());
+    };
+    scram.update(challenge.data())?;
+    frontend::sasl_response(scram.message(), &mut wire.output)?;
+    let Message::AuthenticationSaslFinal(proof) = wire.next().await? else {
+        return Err(Trouble::malformed());
+    };
+    Ok(scram.finish(proof.data())?)
+}

@@ -1,0 +1,332 @@
+//! The servers of a Redis installation: one, one that sentinels name, or a cluster.
+//!
+//! The crate `redis` speaks the protocol. The connections are opened here, as its TLS refuses the certificates that guides create
+//! (see `net/src/tls/server_auth.rs`) and always expects the name of the server's address. So its client for clusters cannot be used either.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use config::{RedisServers, Secret, ServerAddress};
+use parking_lot::Mutex;
+use redis::aio::MultiplexedConnection;
+use redis::{AsyncConnectionConfig, Cmd, ErrorKind, RedisConnectionInfo, RedisError, RedisResult};
+use redis::{ServerErrorKind, cmd, pipe};
+
+use crate::failover::Failover;
+use crate::fault::Fault;
+use crate::multiplexed::{Connection, Multiplexed, Open};
+use crate::server::Server;
+
+pub use redis::Value;
+
+/// Nodes of a cluster that one command may go to, besides those in the settings.
+const NODES_MAX: usize = 8;
+const SLOTS: u16 = 16_384;
+/// Codes of errors that concern the server, whatever the key is.
+const SERVER_ERRORS: [&str; 9] =
+    ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
+
+pub struct Options<'a> {
+    pub servers: &'a RedisServers,
+    pub database: u32,
+    pub username: Option<&'a str>,
+    pub password: Option<&'a Secret>,
+}
+
+pub struct Client(Topology);
+
+enum Topology {
+    /// One server at a time, also if sentinels name it.
+    One(Failover<Multiplexed<Opener>>),
+    Cluster(Box<Cluster>),
+}
+
+impl Client {
+    pub fn new(servers: &[Server], options: &Options<'_>) -> Client {
+        // A cluster has no other databases.
+        let database = if *options.servers == RedisServers::Cluster { 0 } else { options.database };
+        let mut login = RedisConnectionInfo::default().set_skip_set_lib_name().set_db(database.into());
+        if let Some(username) = options.username {
+            login = login.set_username(username);
+        }
+        let sentinel_name = match options.servers {
+            RedisServers::Sentinel(name) => Some(name.clone()),
+            _ => None,
+        };
+        let opener = |server| Opener {
+            server,
+            sentinel_name: sentinel_name.clone(),
+            login: login.clone(),
+            password: options.password.cloned(),
+        };
+        Client(match (options.servers, servers.first()) {
+            (RedisServers::Cluster, Some(first)) => Topology::Cluster(Box::new(Cluster {
+                template: opener(first.clone()),
+                seeds: servers.iter().map(|server| server.address.clone()).collect(),
+                nodes: Mutex::default(),
+            })),
+            _ => Topology::One(Failover::new(servers, |server| {
+                Multiplexed::new(server.limits, opener(server))
+            })),
+        })
+    }
+
+    /// Runs a command, which has at least one word.
+    pub async fn run(&self, words: &[String]) -> Result<Value, Fault> {
+        let mut command = Cmd::new();
+        command.arg(words);
+        // If another argument is the key, the nodes of a cluster correct this.
+        let key = words.get(1).map_or("", String::as_str);
+        let answer = match &self.0 {
+            Topology::One(servers) => {
+                servers.ask(|server| server.ask(|handle| answer(handle, &command))).await
+            }
+            Topology::Cluster(cluster) => cluster.run(&command, key).await,
+        };
+        match answer {
+            Ok(Ok(answer)) => Ok(answer),
+            Ok(Err(why)) if concerns_all_keys(&why) => {
+                Err(Fault::BadQuery(format!("Redis refuses {}: {}", words[0], reason(&why))))
+            }
+            Ok(Err(why)) => {
+                Err(Fault::BadAnswer(format!("Redis refuses {} {key:.100}: {}", words[0], reason(&why))))
+            }
+            Err(why) => Err(Fault::NoAnswer(format!("Redis does not answer: {why}"))),
+        }
+    }
+}
+
+/// Opens connections to a server.
+#[derive(Clone)]
+struct Opener {
+    server: Server,
+    /// The server is a sentinel, which knows the master of this name.
+    sentinel_name: Option<String>,
+    /// Without the password.
+    login: RedisConnectionInfo,
+    password: Option<Secret>,
+}
+
+impl Open for Opener {
+    type Handle = MultiplexedConnection;
+
+    async fn open(&self) -> Result<Connection<MultiplexedConnection>, String> {
+        match &self.sentinel_name {
+            None => self.open_one(&self.server.address, &self.login()).await,
+            Some(name) => self.open_master(&self.server.address, name).await,
+        }
+    }
+}
+
+impl Opener {
+    fn login(&self) -> RedisConnectionInfo {
+        match &self.password {
+            Some(password) => self.login.clone().set_password(password.reveal()),
+            None => self.login.clone(),
+        }
+    }
+
+    async fn open_one(
+        &self,
+        address: &ServerAddress,
+        login: &RedisConnectionInfo,
+    ) -> Result<Connection<MultiplexedConnection>, String> {
+        let server = Server { address: address.clone(), ..self.server.clone() };
+        let stream = server.encrypt(server.connect().await?).await?;
+        // `Multiplexed` has the time limits.
+        let config = AsyncConnectionConfig::new().set_response_timeout(None);
+        let opened = MultiplexedConnection::new_with_config(login, stream, config).await;
+        let (handle, driver) = opened.map_err(|why| reason(&why))?;
+        Ok(Connection::new(handle, driver))
+    }
+
+    /// Asks a sentinel for the master. One that has missed a failover names the former master.
+    async fn open_master(
+        &self,
+        sentinel: &ServerAddress,
+        name: &str,
+    ) -> Result<Connection<MultiplexedConnection>, String> {
+        // The password is not for sentinels.
+        let asked = self.open_one(sentinel, &RedisConnectionInfo::default().set_skip_set_lib_name()).await?;
+        let request = cmd("SENTINEL").arg("GET-MASTER-ADDR-BY-NAME").arg(name).clone();
+        let master: Option<(String, u16)> =
+            request.query_async(&mut asked.handle.clone()).await.map_err(|why| reason(&why))?;
+        let (host, port) =
+            master.ok_or_else(|| format!("this sentinel does not know the master {name:?}"))?;
+        let address = ServerAddress { host, port };
+        let master =
+            self.open_one(&address, &self.login()).await.map_err(|why| format!("{address}: {why}"))?;
+        let role: RedisResult<Vec<Value>> = cmd("ROLE").query_async(&mut master.handle.clone()).await;
+        let role = role.map_err(|why| format!("{address}: {}", reason(&why)))?;
+        if role.first() != Some(&Value::BulkString(b"master".into())) {
+            return Err(format!("{address} is not the master"));
+        }
+        Ok(master)
+    }
+}
+
+/// A cluster: each key has a slot, and each slot a node. A node that does not have a slot names the one that has it.
+struct Cluster {
+    /// A node from the settings.
+    template: Opener,
+    /// The nodes in the settings.
+    seeds: Vec<ServerAddress>,
+    nodes: Mutex<Nodes>,
+}
+
+#[derive(Default)]
+struct Nodes {
+    open: HashMap<ServerAddress, Arc<Multiplexed<Opener>>>,
+    of_slots: HashMap<u16, ServerAddress>,
+    /// This node is asked first about unknown slots, as the first seed may be silent or no member any more.
+    last_answered: Option<ServerAddress>,
+}
+
+impl Cluster {
+    async fn run(&self, command: &Cmd, key: &str) -> Result<RedisResult<Value>, String> {
+        let slot = slot(key);
+        let mut next = self.nodes.lock().of_slots.get(&slot).cloned();
+        let (mut tried, mut reasons) = (Vec::new(), Vec::new());
+        for _ in 0..NODES_MAX + self.seeds.len() {
+            let Some(address) = next.take().or_else(|| self.other_than(&tried)) else { break };
+            let error = match self.node(&address).ask(|handle| answer(handle, command)).await {
+                Ok(Err(error)) => error,
+                Ok(answer) => {
+                    let mut nodes = self.nodes.lock();
+                    nodes.of_slots.insert(slot, address.clone());
+                    nodes.last_answered = Some(address);
+                    return Ok(answer);
+                }
+                Err(why) => {
+                    self.forget(&address);
+                    reasons.push(format!("{address}: {why}"));
+                    tried.push(address);
+                    continue;
+                }
+            };
+            let Some(named) = error.redirect_node().and_then(|(named, _)| named_by(&address, named)) else {
+                return Ok(Err(error));
+            };
+            if error.kind() == ErrorKind::Server(ServerErrorKind::Ask) {
+                // The key is migrating to this node.
+                let answer = self.node(&named).ask(|handle| answer_to_asking(handle, command)).await;
+                return answer.map_err(|why| format!("{named}: {why}"));
+            }
+            // The other nodes need some time to notice that one has failed.
+            next = Some(named).filter(|named| !tried.contains(named));
+            tried.push(address);
+        }
+        Err(if reasons.is_empty() {
+            "no node of the cluster has this key".into()
+        } else {
+            reasons.join("; ")
+        })
+    }
+
+    /// Returns a node that may know where a key is.
+    fn other_than(&self, tried: &[ServerAddress]) -> Option<ServerAddress> {
+        let nodes = self.nodes.lock();
+        let mut all = nodes.last_answered.iter().chain(&self.seeds).chain(nodes.open.keys());
+        all.find(|address| !tried.contains(address)).cloned()
+    }
+
+    fn node(&self, address: &ServerAddress) -> Arc<Multiplexed<Opener>> {
+        let mut nodes = self.nodes.lock();
+        let open = || {
+            let mut opener = self.template.clone();
+            opener.server.address = address.clone();
+            Arc::new(Multiplexed::new(opener.server.limits, opener))
+        };
+        nodes.open.entry(address.clone()).or_insert_with(open).clone()
+    }
+
+    fn forget(&self, address: &ServerAddress) {
+        let mut nodes = self.nodes.lock();
+        nodes.open.remove(address);
+        nodes.last_answered.take_if(|node| node == address);
+        nodes.of_slots.retain(|_, node| node != address);
+    }
+}
+
+/// Returns the address that a node has named. Without a host it is that of the node itself.
+fn named_by(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = if host.is_empty() { &node.host } else { host };
+    Some(ServerAddress { host: host.to_owned(), port: port.parse().ok()? })
+}
+
+/// Returns the slot of a key: the CRC16 of its part in braces, or of all of it.
+fn slot(key: &str) -> u16 {
+    let braced = key.split_once('{').and_then(|(_, rest)| rest.split_once('}')).map(|(tag, _)| tag);
+    let tag = braced.filter(|tag| !tag.is_empty()).unwrap_or(key);
+    let crc = tag.bytes().fold(0_u16, |crc, byte| {
+        let mixed = crc ^ (u16::from(byte) << 8);
+        (0..8).fold(mixed, |crc, _| if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 })
+    });
+    crc % SLOTS
+}
+
+/// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost, or the server cannot serve.
+async fn answer(mut handle: MultiplexedConnection, command: &Cmd) -> Result<RedisResult<Value>, String> {
+    is_answer(command.query_async(&mut handle).await)
+}
+
+/// Does the same on a node that takes the key over.
+async fn answer_to_asking(
+    mut handle: MultiplexedConnection,
+    command: &Cmd,
+) -> Result<RedisResult<Value>, String> {
+    let both = pipe().cmd("ASKING").ignore().add_command(command.clone()).clone();
+    is_answer(both.query_async(&mut handle).await.map(|(answer,)| answer))
+}
+
+fn is_answer(answer: RedisResult<Value>) -> Result<RedisResult<Value>, String> {
+    match answer {
+        // Errors of servers have a code.
+        Err(why) if why.code().is_none_or(|code| SERVER_ERRORS.contains(&code)) => Err(reason(&why)),
+        Err(why) if why.detail().is_some_and(|text| text.starts_with("max number of clients")) => {
+            Err(reason(&why))
+        }
+        answer => Ok(answer),
+    }
+}
+
+/// Returns whether an error is caused by the settings, not by one key.
+fn concerns_all_keys(error: &RedisError) -> bool {
+    let detail = error.detail().unwrap_or_default();
+    match error.code() {
+        Some("MOVED" | "NOSCRIPT") => true,
+        Some("NOPERM") => detail.contains("to run the"),
+        _ => ["unknown command", "wrong number of arguments"].iter().any(|start| detail.starts_with(start)),
+    }
+}
+
+/// Returns the text of an error. The arguments of an unknown command may be a password.
+fn reason(error: &RedisError) -> String {
+    let text = match (error.code(), error.detail()) {
+        (Some(code), Some(detail)) => format!("{code} {detail}"),
+        _ => error.to_string(),
+    };
+    text.split(", with args").next().unwrap_or_default().chars().take(200).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_the_slots_of_the_specification() {
+        assert_eq!(slot("123456789"), 0x31C3 % SLOTS);
+        assert_eq!(slot("{user1000}.following"), slot("user1000"));
+        assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
+        assert_eq!(slot("foo{}{bar}"), 8363);
+    }
+
+    #[test]
+    fn nodes_name_others() {
+        let node = |host: &str, port| ServerAddress { host: host.into(), port };
+        assert_eq!(named_by(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
+        assert_eq!(named_by(&node("h", 1), ":7000"), Some(node("h", 7000)));
+        assert_eq!(named_by(&node("h", 1), "x"), None);
+    }
+}

@@ -1,0 +1,72 @@
+//! The parts that the clients of all SQL databases share.
+
+mod pool;
+mod value;
+
+use config::Secret;
+
+use crate::server::Server;
+
+pub use pool::Pool;
+pub use value::Value;
+
+/// Most rows of an answer.
+pub(crate) const ROWS_MAX: usize = 10_000;
+/// Longest row of an answer.
+pub(crate) const ROW_BYTES_MAX: usize = 1 << 20;
+
+/// The account of the node in a database.
+pub struct Account {
+    pub database: String,
+    pub username: String,
+    pub password: Option<Secret>,
+}
+
+/// A kind of database.
+pub trait Database: Send + Sync + 'static {
+    type Connection: Connection;
+
+    /// Returns the text that stands for a parameter of a query. The first has the number 1.
+    fn parameter(number: usize) -> String;
+
+    /// Connects and logs in.
+    fn connect(
+        server: &Server,
+        account: &Account,
+    ) -> impl Future<Output = Result<Self::Connection, String>> + Send;
+}
+
+/// A connection to a database. It closes when this is dropped.
+pub trait Connection: Send {
+    /// Runs a query that only reads: it may run several times, and a parameter that its column cannot hold counts as NULL.
+    fn look_up(
+        &mut self,
+        query: &str,
+        parameters: &[Option<&str>],
+    ) -> impl Future<Output = Result<Table, Failure>> + Send;
+
+    /// Returns whether its last answer was read to the end.
+    fn is_usable(&self) -> bool;
+}
+
+/// Reason why a query has no answer.
+#[derive(Debug)]
+pub enum Failure {
+    /// The query fails with these parameters, or its answer cannot be used.
+    Data(String),
+    /// The query fails with any parameters.
+    Query(String),
+    /// The connection has ended. Another one may answer.
+    Lost(String),
+    /// The server is silent or in trouble. Another one may answer.
+    Server(String),
+}
+
+/// Answer of a database.
+#[derive(Debug, Default)]
+pub struct Table {
+    pub columns: Vec<String>,
+    pub rows: Vec<Vec<Value>>,
+    /// Rows of the further results of a procedure.
+    pub later_rows: Vec<Vec<Value>>,
+}

@@ -1,0 +1,310 @@
+//! TLS with a client on a non-blocking socket. The ClientHello decides which library serves it (docs/dev/adr/0028). The libraries
+//! only turn bytes into bytes; the socket and the buffers are here, and an idle client has no buffer.
+
+mod by_openssl;
+mod by_rustls;
+mod hello;
+
+use std::cell::RefCell;
+use std::io::{self, IoSlice, Read, Write};
+use std::os::fd::{AsRawFd, RawFd};
+use std::sync::Arc;
+
+use super::listener::StreamTls;
+use super::weak::Weaknesses;
+use crate::socket::Socket;
+use crate::wire::retry;
+use by_openssl::OpensslEngine;
+use by_rustls::RustlsEngine;
+use hello::Hello;
+
+/// Maximum length of plain text in one record.
+const RECORD_BYTES: usize = 16 << 10;
+/// Least and most bytes that one read asks of the socket.
+const READ_BYTES: (usize, usize) = (4 << 10, 64 << 10);
+/// Limit for a client that provokes alerts and does not read them. A flight of the handshake is shorter.
+const UNSENT_BYTES_MAX: usize = 256 << 10;
+
+thread_local! {
+    static INPUT: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BYTES.1]);
+    /// The plain text of one record, joined from several pieces.
+    static RECORD: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+    /// Records for the socket.
+    static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+pub struct InboundTls {
+    socket: Socket,
+    state: State,
+    /// Plain text that did not fit into the buffer of the last read.
+    unread: Vec<u8>,
+    /// Encrypted bytes that the socket has not taken: at most one record, or one flight of the handshake.
+    unsent: Vec<u8>,
+    /// The last read has taken all input of the socket, so an event announces any more.
+    is_drained: bool,
+    /// The end of the input, which a read reports after the plain text before it.
+    end: Option<io::Result<()>>,
+}
+
+enum State {
+    /// The first record is not complete.
+    Greeting {
+        config: Arc<StreamTls>,
+        received: Vec<u8>,
+    },
+    Served(Box<dyn Engine>),
+}
+
+/// The server side of a connection in one of the libraries. Records for the client are appended to `output`.
+trait Engine: Send + Sync {
+    /// Takes all of `input`. Returns false if the client has ended the stream. Not to be called again after that, or after an error.
+    fn receive(
+        &mut self,
+        input: &mut [u8],
+        text: &mut PlainText<'_>,
+        output: &mut Vec<u8>,
+    ) -> io::Result<bool>;
+    fn send(&mut self, text: &[u8], output: &mut Vec<u8>) -> io::Result<()>;
+    /// Sends close_notify.
+    fn close(&mut self, output: &mut Vec<u8>);
+    fn is_handshaking(&self) -> bool;
+    fn is_below_1_2(&self) -> bool;
+    fn peer_certificate(&self) -> Option<Vec<u8>>;
+}
+
+/// The destination of decrypted bytes: the buffer of a read, and behind it an overflow.
+struct PlainText<'a> {
+    buffer: &'a mut [u8],
+    count: usize,
+    overflow: Vec<u8>,
+}
+
+impl InboundTls {
+    pub fn accept(socket: Socket, config: Arc<StreamTls>) -> InboundTls {
+        let state = State::Greeting { config, received: Vec::new() };
+        InboundTls { socket, state, unread: Vec::new(), unsent: Vec::new(), is_drained: false, end: None }
+    }
+
+    pub fn socket(&mut self) -> &mut Socket {
+        &mut self.socket
+    }
+
+    fn engine(&self) -> Option<&dyn Engine> {
+        let State::Served(engine) = &self.state else { return None };
+        Some(&**engine)
+    }
+
+    pub fn is_handshaking(&self) -> bool {
+        self.engine().is_none_or(Engine::is_handshaking)
+    }
+
+    /// Returns the client's certificate as DER; `None` if there is none.
+    pub fn peer_certificate(&self) -> Option<Vec<u8>> {
+        self.engine()?.peer_certificate()
+    }
+
+    /// Returns the outdated parts of the client's TLS.
+    pub fn weaknesses(&self) -> Weaknesses {
+        let of_certificate = self.peer_certificate().map(|der| Weaknesses::of_certificate(&der));
+        Weaknesses {
+            version: self.engine().is_some_and(Engine::is_below_1_2),
+            ..of_certificate.unwrap_or_default()
+        }
+    }
+
+    pub fn has_unsent(&self) -> bool {
+        !self.unsent.is_empty()
+    }
+
+    pub fn may_hold_more(&self) -> bool {
+        !self.is_drained || !self.unread.is_empty() || self.end.is_some()
+    }
+
+    /// Reads like [`crate::wire::Wire::read_within`]. Returns 0 if the client has ended the stream.
+    pub fn read_within(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
+        if !self.unread.is_empty() {
+            let count = buffer.len().min(self.unread.len());
+            buffer[..count].copy_from_slice(&self.unread[..count]);
+            self.unread = self.unread.split_off(count);
+            return Ok(count);
+        }
+        for _ in 0..empty_reads_max {
+            if self.has_ended()? {
+                return Ok(0);
+            }
+            if let count @ 1.. = self.receive(buffer)? {
+                return Ok(count);
+            }
+        }
+        Err(io::ErrorKind::Interrupted.into())
+    }
+
+    /// See [`crate::stream::Stream::shake_hands`].
+    pub fn shake_hands(&mut self) -> io::Result<bool> {
+        while self.is_handshaking() {
+            if self.has_ended()? {
+                return Ok(false);
+            }
+            self.receive(&mut [])?;
+        }
+        Ok(true)
+    }
+
+    /// Returns whether the input has ended. An error that has ended it is returned once.
+    fn has_ended(&mut self) -> io::Result<bool> {
+        self.end.as_mut().map_or(Ok(false), |end| std::mem::replace(end, Ok(())).map(|()| true))
+    }
+
+    /// Reads the socket once, and returns the length of the plain text in `buffer`.
+    fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        // The socket reports that it is writable only after it has refused something, so unsent bytes must be offered to it. A
+        // broken socket fails the read too, after its last input.
+        let _ = self.push();
+        INPUT.with_borrow_mut(|input| {
+            let input = &mut input[..buffer.len().clamp(READ_BYTES.0, READ_BYTES.1)];
+            let count = retry(|| self.socket.read(input))?;
+            self.is_drained = count < input.len();
+            if count == 0 {
+                // Packets have their own length, so an end without close_notify cannot truncate one unnoticed.
+                self.end = Some(Ok(()));
+                return Ok(0);
+            }
+            let mut text = PlainText { buffer, count: 0, overflow: std::mem::take(&mut self.unread) };
+            let (outcome, _) =
+                self.transmit(|state, output| state.receive(&mut input[..count], &mut text, output));
+            self.unread = text.overflow;
+            self.end = match outcome {
+                Ok(true) if self.unsent.len() > UNSENT_BYTES_MAX => {
+                    Some(Err(invalid("the client does not read")))
+                }
+                Ok(true) => None,
+                outcome => Some(outcome.map(drop)),
+            };
+            Ok(text.count)
+        })
+    }
+
+    pub fn write_vectored(&mut self, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
+        if !self.push()? || self.is_handshaking() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        RECORD.with_borrow_mut(|record| {
+            let mut taken = 0;
+            while !self.has_unsent() {
+                fill_record(pieces, taken, record);
+                if record.is_empty() {
+                    break;
+                }
+                let (encrypted, written) = self.transmit(|state, output| match state {
+                    State::Served(engine) => engine.send(record, output),
+                    State::Greeting { .. } => Err(io::ErrorKind::NotConnected.into()),
+                });
+                encrypted.and(written)?;
+                taken += record.len();
+            }
+            Ok(taken)
+        })
+    }
+
+    pub fn finish(&mut self) {
+        let _ = self.push();
+        let _ = self.transmit(|state, output| {
+            if let State::Served(engine) = state {
+                engine.close(output);
+            }
+        });
+    }
+
+    /// Runs a step, and sends or keeps its records. Returns the results of both.
+    fn transmit<T>(&mut self, step: impl FnOnce(&mut State, &mut Vec<u8>) -> T) -> (T, io::Result<()>) {
+        OUTPUT.with_borrow_mut(|output| {
+            output.clear();
+            let outcome = step(&mut self.state, output);
+            let sent = if self.has_unsent() { Ok(0) } else { write_some(&mut self.socket, output) };
+            (outcome, sent.map(|sent| self.unsent.extend_from_slice(&output[sent..])))
+        })
+    }
+
+    /// Sends unsent bytes. Returns true if none are left.
+    pub fn push(&mut self) -> io::Result<bool> {
+        if let sent @ 1.. = write_some(&mut self.socket, &self.unsent)? {
+            self.unsent = self.unsent.split_off(sent);
+        }
+        Ok(self.unsent.is_empty())
+    }
+}
+
+impl State {
+    fn receive(
+        &mut self,
+        input: &mut [u8],
+        text: &mut PlainText<'_>,
+        output: &mut Vec<u8>,
+    ) -> io::Result<bool> {
+        let (config, received) = match self {
+            State::Served(engine) => return engine.receive(input, text, output),
+            State::Greeting { config, received } => (config, received),
+        };
+        received.extend_from_slice(input);
+        match (Hello::of(received), &config.rustls) {
+            (Hello::Incomplete, _) => return Ok(true),
+            (Hello::Ordinary, Some(config)) => {
+                // Only rustls knows all that it refuses. The client has seen nothing yet, so OpenSSL can still take over.
+                let mut engine = RustlsEngine::new(config.clone())?;
+                if let Ok(is_open) = engine.receive(&mut received.clone(), text, output) {
+                    *self = State::Served(Box::new(engine));
+                    return Ok(is_open);
+                }
+                output.clear();
+            }
+            (Hello::Ordinary | Hello::Special, _) => {}
+        }
+        let mut engine = OpensslEngine::new(&config.openssl)?;
+        let outcome = engine.receive(received, text, output);
+        *self = State::Served(Box::new(engine));
+        outcome
+    }
+}
+
+impl PlainText<'_> {
+    fn append(&mut self, text: &[u8]) {
+        let (fitting, rest) = text.split_at(text.len().min(self.buffer.len() - self.count));
+        self.buffer[self.count..][..fitting.len()].copy_from_slice(fitting);
+        self.count += fitting.len();
+        self.overflow.extend_from_slice(rest);
+    }
+}
+
+/// Fills `record` with the bytes of `pieces` after the first `skip`.
+fn fill_record(pieces: &[IoSlice<'_>], mut skip: usize, record: &mut Vec<u8>) {
+    record.clear();
+    for piece in pieces {
+        let rest = piece.get(skip..).unwrap_or_default();
+        skip = skip.saturating_sub(piece.len());
+        let space = RECORD_BYTES - record.len();
+        record.extend_from_slice(&rest[..rest.len().min(space)]);
+    }
+}
+
+/// Writes until the socket refuses more, and returns the number of bytes.
+fn write_some(socket: &mut Socket, bytes: &[u8]) -> io::Result<usize> {
+    let mut sent = 0;
+    while sent < bytes.len() {
+        match retry(|| socket.write(&bytes[sent..])) {
+            Ok(count) => sent += count,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(sent)
+}
+
+fn invalid(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, cause)
+}
+
+impl AsRawFd for InboundTls {
+    fn as_raw_fd(&self) -> RawFd {
+        self.socket.as_raw_fd()
+    }
+}

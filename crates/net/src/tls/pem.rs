@@ -1,0 +1,99 @@
+//! PEM files of links, HTTP ports and outgoing connections. Listeners accept more formats, see `certificates.rs`.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use openssl::x509::X509;
+use parking_lot::Mutex;
+use rustls::RootCertStore;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+
+use super::error::TlsError;
+
+/// Reads the certificates of a file for OpenSSL.
+///
+/// # Errors
+/// The file cannot be read, or has no certificate.
+pub fn certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
+    let text = std::fs::read(path).map_err(|e| TlsError::file(path, e))?;
+    not_empty(path, X509::stack_from_pem(&text).map_err(|e| TlsError::file(path, e))?)
+}
+
+fn not_empty<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {
+    if certificates.is_empty() {
+        Err(TlsError::file(path, "it holds no certificate"))
+    } else {
+        Ok(certificates)
+    }
+}
+
+pub(super) fn chain(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    not_empty(path, chain_or_empty(path)?)
+}
+
+pub(super) fn chain_or_empty(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    CertificateDer::pem_file_iter(path).and_then(Iterator::collect).map_err(|e| TlsError::file(path, e))
+}
+
+pub(super) fn key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    PrivateKeyDer::from_pem_file(path).map_err(|e| TlsError::file(path, e))
+}
+
+/// Reads the authorities in a file. Certificates that cannot be used are skipped: bundles of operating systems contain some.
+pub(super) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
+    let (mut roots, mut unusable) = (RootCertStore::empty(), Vec::new());
+    for certificate in CertificateDer::pem_file_iter(path).map_err(|e| TlsError::file(path, e))? {
+        let added = match certificate {
+            Ok(certificate) => roots.add(certificate).map_err(|e| e.to_string()),
+            Err(error @ rustls::pki_types::pem::Error::Io(_)) => return Err(TlsError::file(path, error)),
+            Err(error) => Err(error.to_string()),
+        };
+        unusable.extend(added.err());
+    }
+    if roots.is_empty() {
+        let cause = unusable.pop().unwrap_or_else(|| "it holds no certificate".into());
+        return Err(TlsError::File { path: path.to_owned(), cause });
+    }
+    if let Some(cause) = unusable.first()
+        && LOGGED.lock().insert(path.to_owned())
+    {
+        tracing::warn!(file = %path.display(), count = unusable.len(), %cause, "authorities that cannot be used are left out");
+    }
+    Ok(roots)
+}
+
+/// Files whose unusable authorities have been logged. The files are read for every query, but the warning appears once.
+static LOGGED: Mutex<BTreeSet<PathBuf>> = Mutex::new(BTreeSet::new());
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn authority() -> String {
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let params = rcgen::CertificateParams::new(Vec::new()).expect("parameters");
+        params.self_signed(&key).expect("a certificate").pem()
+    }
+
+    #[test]
+    fn unusable_authorities_in_a_bundle_are_skipped() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("bundle.crt");
+        let count = |text: &str| {
+            std::fs::write(&path, text).expect("writes");
+            roots(&path).map(|roots| roots.len()).ok()
+        };
+        let (one, other) = (authority(), authority());
+        let block = |body: &str| format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
+        let cut = &one[..one.len() / 2];
+        for bad in
+            [block("!!!"), block("MAMCAQE="), block(""), "# a comment\n".into(), other.replace("CERT", "OLD")]
+        {
+            assert_eq!(count(&format!("{one}{bad}{other}")), Some(2), "{bad}");
+            assert_eq!(count(&bad), None, "{bad}");
+        }
+        assert_eq!(count(&format!("{one}{cut}")), Some(1));
+        assert_eq!(count(""), None);
+    }
+}

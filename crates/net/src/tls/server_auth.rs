@@ -1,0 +1,159 @@
+//! Verifies the certificates of databases and web services.
+//!
+//! OpenSSL checks the certificates, not `webpki`: the guides of many servers create certificates without a subject
+//! alternative name, of version 1, or signed by themselves, and `webpki` refuses all of these.
+
+use std::path::Path;
+
+use openssl::error::ErrorStack;
+use openssl::nid::Nid;
+use openssl::stack::Stack;
+use openssl::x509::store::{X509Store, X509StoreBuilder};
+use openssl::x509::verify::{X509VerifyFlags, X509VerifyParam};
+use openssl::x509::{X509, X509PurposeId, X509Ref, X509StoreContext};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::verify_server_name;
+use rustls::crypto::{WebPkiSupportedAlgorithms, aws_lc_rs};
+use rustls::pki_types::{
+    CertificateDer, ServerName, SignatureVerificationAlgorithm, SubjectPublicKeyInfoDer, UnixTime,
+};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, SignatureScheme};
+use x509_parser::prelude::{FromDer, X509Certificate};
+
+use super::error::TlsError;
+use super::pem;
+
+/// Checks of a server's certificate.
+pub(super) struct Checks {
+    authorities: X509Store,
+    /// `server_name_indication = disable` is off: the certificate must have the server's name.
+    name: bool,
+}
+
+/// Verifies servers. Without `checks` any certificate is accepted, but the server must have its private key.
+pub(super) struct Verifier {
+    checks: Option<Checks>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    pub fn new(checks: Option<Checks>) -> Verifier {
+        Verifier { checks, algorithms: aws_lc_rs::default_provider().signature_verification_algorithms }
+    }
+}
+
+impl std::fmt::Debug for Verifier {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Verifier").field("verifies", &self.checks.is_some()).finish_non_exhaustive()
+    }
+}
+
+impl Checks {
+    pub fn new(cacertfile: &Path, name: bool) -> Result<Checks, TlsError> {
+        let authorities =
+            store(pem::certificates(cacertfile)?).map_err(|why| TlsError::file(cacertfile, why))?;
+        Ok(Checks { authorities, name })
+    }
+
+    fn run(&self, own: &X509, others: Vec<X509>) -> Result<(), String> {
+        let reason = |why: ErrorStack| why.to_string();
+        let mut chain = Stack::new().map_err(reason)?;
+        for other in others {
+            chain.push(other).map_err(reason)?;
+        }
+        let mut context = X509StoreContext::new().map_err(reason)?;
+        let outcome = context.init(&self.authorities, own, &chain, |context| {
+            Ok(if context.verify_cert()? { Ok(()) } else { Err(context.error().error_string().to_owned()) })
+        });
+        outcome.map_err(reason)?
+    }
+}
+
+fn store(authorities: Vec<X509>) -> Result<X509Store, ErrorStack> {
+    let mut store = X509StoreBuilder::new()?;
+    for authority in authorities {
+        store.add_cert(authority)?;
+    }
+    let mut param = X509VerifyParam::new()?;
+    // Every certificate of the file is trusted, not only roots: it may be the server's own.
+    param.set_flags(X509VerifyFlags::PARTIAL_CHAIN | X509VerifyFlags::TRUSTED_FIRST)?;
+    // A device with a certificate of the same authority must not pass for the server.
+    param.set_purpose(X509PurposeId::SSL_SERVER)?;
+    store.set_param(&param)?;
+    Ok(store.build())
+}
+
+/// Checks the name of a certificate. One without alternative names has it as its common name.
+fn check_name(der: &CertificateDer<'_>, certificate: &X509Ref, name: &ServerName<'_>) -> Result<(), Error> {
+    if certificate.subject_alt_names().is_some() {
+        return verify_server_name(&ParsedCertificate::try_from(der)?, name);
+    }
+    let name = name.to_str();
+    let mut common_names = certificate.subject_name().entries_by_nid(Nid::COMMONNAME);
+    let is_named = common_names.any(|entry| entry.data().as_slice().eq_ignore_ascii_case(name.as_bytes()));
+    if is_named { Ok(()) } else { Err(Error::InvalidCertificate(CertificateError::NotValidForName)) }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        _now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let Some(checks) = &self.checks else { return Ok(ServerCertVerified::assertion()) };
+        let parse = |der: &CertificateDer<'_>| {
+            X509::from_der(der).map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))
+        };
+        let others = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
+        let own = parse(end_entity)?;
+        checks
+            .run(&own, others)
+            .map_err(|why| Error::General(format!("the server's certificate is refused: {why}")))?;
+        if checks.name {
+            check_name(end_entity, &own, server_name)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let (_, certificate) = parse(cert)?;
+        let key = &certificate.public_key().subject_public_key.data;
+        let of_scheme = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+        let is_valid = |algorithm: &&&dyn SignatureVerificationAlgorithm| {
+            algorithm.verify_signature(key, message, dss.signature()).is_ok()
+        };
+        of_scheme
+            .flat_map(|(_, algorithms)| *algorithms)
+            .find(is_valid)
+            .map(|_| HandshakeSignatureValid::assertion())
+            .ok_or(Error::InvalidCertificate(CertificateError::BadSignature))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        cert: &CertificateDer<'_>,
+        dss: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let (_, certificate) = parse(cert)?;
+        let key = SubjectPublicKeyInfoDer::from(certificate.public_key().raw);
+        rustls::crypto::verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+fn parse<'a>(der: &'a CertificateDer<'_>) -> Result<(&'a [u8], X509Certificate<'a>), Error> {
+    X509Certificate::from_der(der).map_err(|_| Error::InvalidCertificate(CertificateError::BadEncoding))
+}
