@@ -1,14 +1,20 @@
-//! Administration of a node: the REST API, and `emqx_ctl`, which is a client of it.
+//! Administration of a node: the REST API, its HTTP servers, and `emqx_ctl`, which is a client of it.
 //!
-//! This crate does not know how a node works. The server implements [`api::Node`], and the API asks only that.
+//! `api/` has the endpoints by topic, `rest/` their building blocks, and `state.rs` the data that they share. [`Service`] starts it all.
 
-pub mod api;
-pub mod audit;
-pub mod backups;
+mod access;
+mod api;
+mod audit;
 pub mod ctl;
-pub mod exports;
-pub mod http;
-pub mod http_ports;
-pub mod operator;
-pub mod plugins;
-pub mod transfer;
+mod http;
+mod load_history;
+mod plugins;
+mod rest;
+mod service;
+mod state;
+#[cfg(test)]
+mod tests;
+mod traces;
+mod transfer;
+
+pub use service::Service;

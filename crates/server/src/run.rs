@@ -10,7 +10,6 @@ mod settings;
 mod sockets;
 mod storage;
 
-use std::rc::Rc;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,10 +20,6 @@ use tokio::sync::oneshot;
 use tokio::task::{self, spawn_local};
 
 use crate::stop;
-use admin::api;
-use admin::http_ports::HttpPorts;
-use admin::operator::Operator;
-use admin::plugins::{Plugins, PluginsHandle};
 use auth::Authorizer;
 use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
@@ -52,8 +47,6 @@ use node::settings::broker_settings;
 
 /// Time for clients to take their last bytes when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(4);
-/// Time for the requests of operators that are under way when the node stops.
-const API_LIMIT: Duration = Duration::from_secs(1);
 
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
@@ -90,14 +83,13 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
 /// A node whose threads and tasks run.
 struct RunningNode {
     shared: Arc<Shared>,
-    operator: Arc<Operator>,
+    node: Arc<Node>,
     listeners: Arc<Listeners>,
     shards: Vec<ShardHandle>,
     shard_threads: Vec<thread::JoinHandle<()>>,
     disk: DiskThread,
     control: StoppableTask,
-    api: StoppableTask,
-    http_ports: Rc<HttpPorts>,
+    admin: admin::Service,
     accepting_peers: task::JoinHandle<()>,
     discovering: Option<DiscoveryTask>,
     /// Tasks that may be cut off at any point.
@@ -130,43 +122,29 @@ impl RunningNode {
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
-        let (plugins, plugin_requests) = PluginsHandle::new();
         let problems = control.alarms().problems();
         let node = Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), problems));
         let metrics = Arc::new(Metrics::new(node.clone()));
-        let operator = Arc::new(Operator::new(&node, metrics.clone(), &control, discovery.clone(), plugins));
-        operator.clone().serve_peers(&mut control);
+        let admin = admin::Service::start(&node, metrics.clone(), discovery.clone(), &mut control)?;
         sys::publish_alarms(&node, &mut control);
         sys::publish_presence(&node, &mut control, &settings.broker);
         if replica::is_wanted(settings) {
             sys::publish_lost_clients(&node, &mut control);
         }
-        let api = serve_operators(settings, &operator)?;
-        let http_ports = HttpPorts::open(operator.clone(), &settings.management.listeners)
-            .map(Rc::new)
-            .map_err(|e| StartError(format!("The thread of the HTTP ports cannot start: {e}")))?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
             // epmd frees the name when this connection ends: so it stays open until the process ends.
             spawn_local(registration.keep());
         }
-        let (members_changed, is_alone) = (control.members_changed(), control.is_alone());
+        let members_changed = control.members_changed();
         let control = StoppableTask::start(|stopped| control.run(inbox, bell, stopped));
 
         let (memory, handle) = (&shared.memory, &shared.control);
-        let plugins =
-            Plugins { operator: operator.clone(), shared: shared.clone(), http_ports: http_ports.clone() };
         let mut background = vec![
-            spawn_local(plugins.run(plugin_requests)),
             spawn_local(observe::alarms::back_ends::watch(shared.access_control.clone(), handle.clone())),
             spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
             spawn_local(node::expiry::sweep(handle.clone())),
-            spawn_local(operator.clone().record_steps()),
             spawn_local(sys::publish(node.clone(), metrics.clone(), members_changed)),
-            spawn_local(operator.clone().recreate_configured_users(is_alone)),
-            spawn_local(operator.clone().keep_traces()),
-            spawn_local(operator.clone().keep_measured()),
-            spawn_local(operator.clone().copy_peer_hours()),
             spawn_local(node::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
             spawn_local(observe::alarms::disk::watch(
                 store,
@@ -174,7 +152,7 @@ impl RunningNode {
                 settings.node.data_dir.clone(),
                 handle.clone(),
             )),
-            spawn_local(node::drop_alarms::watch(operator.drops.clone(), shards.clone(), handle.clone())),
+            spawn_local(node::drop_alarms::watch(node.drops.clone(), shards.clone(), handle.clone())),
             spawn_local(observe::alarms::connections::watch(
                 settings,
                 listeners.clone(),
@@ -187,20 +165,8 @@ impl RunningNode {
                 settings.node.data_dir.clone(),
                 handle.clone(),
             )),
-            spawn_local(observe::alarms::certificates::watch(handle.clone(), {
-                let operator = operator.clone();
-                move || operator.local_certificates()
-            })),
+            spawn_local(observe::opentelemetry::export(node.clone(), metrics, admin.traced_messages())),
         ];
-        if let Some(schedule) = settings.backups {
-            let transfer = operator.transfer.clone();
-            background.push(spawn_local(admin::backups::make(schedule, transfer, handle.clone())));
-        }
-        let traced = {
-            let operator = operator.clone();
-            async move || operator.followed_here().await.messages
-        };
-        background.push(spawn_local(observe::opentelemetry::export(node, metrics, traced)));
         if std::process::id() == 1 {
             background.push(spawn_local(reaper::reap_orphans()));
         }
@@ -211,14 +177,13 @@ impl RunningNode {
         let (discovering, first_round) = discovering.unzip();
         let node = RunningNode {
             shared,
-            operator,
+            node,
             listeners,
             shards,
             shard_threads,
             disk,
             control,
-            api,
-            http_ports,
+            admin,
             accepting_peers,
             discovering,
             background,
@@ -245,7 +210,7 @@ impl RunningNode {
         }
         self.restore_sessions(settings, stored_sessions).await;
         replica::until(&self.shards, ReplicaMessage::IsReady).await;
-        self.operator.create_configured_users(&settings.access.users).await;
+        self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
         crl::fetch(&self.listeners, settings.revocation).await
     }
@@ -276,7 +241,7 @@ impl RunningNode {
 
     /// Opens the listeners.
     async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
-        let status = self.operator.status().await;
+        let status = self.node.status().await;
         let listeners = &self.listeners;
         self.background.push(spawn_local(crl::refresh(listeners.clone(), settings.revocation, has_all_crls)));
         for how in listeners.ocsp_staplings() {
@@ -291,19 +256,15 @@ impl RunningNode {
         let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
         self.background.push(spawn_local(watching));
         let Shared { delayed, clock, .. } = &*self.shared;
-        self.background.push(spawn_local(delayed::scheduler::run(self.operator.node.clone())));
+        self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
         let keeper = delayed::copies::Keeper {
             delayed: delayed.clone(),
             shard: self.shards[0].clone(),
             clock: clock.clone(),
         };
-        self.background.push(spawn_local(keeper.run(self.operator.live_settings())));
-        if let Some(file) = settings.management.bootstrap_apps_file.clone() {
-            let operator = self.operator.clone();
-            let creating = async move { operator.create_configured_applications(&file).await };
-            self.background.push(spawn_local(creating));
-        }
-        self.operator.set_phase(Phase::Running);
+        self.background.push(spawn_local(keeper.run(self.node.live_settings())));
+        self.admin.create_configured_applications();
+        self.node.set_phase(Phase::Running);
         announce::announce(settings, listeners, &status);
         ready.ready();
         tracing::info!(shards = self.shards.len(), "the node serves");
@@ -312,15 +273,16 @@ impl RunningNode {
     }
 
     /// Stops the node: first discovery, then the clients, the cluster, and the disk last.
-    async fn stop(self, settings: &Settings) {
+    async fn stop(mut self, settings: &Settings) {
         let began = tokio::time::Instant::now();
         tracing::warn!(target: NOTICE, "the node stops");
-        self.operator.set_phase(Phase::Stopping);
+        self.node.set_phase(Phase::Stopping);
         service_manager::stopping();
         stop::waits_for("discovery to take back the entry of this node");
         if let Some(discovering) = self.discovering {
             discovering.stop().await;
         }
+        self.admin.abort_tasks();
         for task in self.background {
             task.abort();
         }
@@ -335,7 +297,7 @@ impl RunningNode {
         drain(&self.shards).await;
         self.listeners.end_quic().await;
         self.listeners.remove_socket_files();
-        node::drop_alarms::report_last(&self.operator.drops, &self.shards, &self.operator.control).await;
+        node::drop_alarms::report_last(&self.node.drops, &self.shards, &self.node.control).await;
         let has_heirs = self.shared.delayed.has_copies
             && self.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
         if !has_heirs && let count @ 1.. = self.shared.delayed.count() {
@@ -349,9 +311,7 @@ impl RunningNode {
         stop::waits_for("the other members to be told");
         let _ = self.control.stop.send(());
         let _ = self.control.task.await;
-        let _ = self.api.stop.send(());
-        let _ = tokio::time::timeout(API_LIMIT, self.api.task).await;
-        drop(self.http_ports);
+        self.admin.stop().await;
 
         stop::waits_for("the disk");
         for shard in &self.shards {
@@ -390,19 +350,6 @@ fn start_shards(
         threads.push(thread);
     }
     Ok(threads)
-}
-
-/// Serves the REST API on the control socket in the data directory.
-fn serve_operators(settings: &Settings, operator: &Arc<Operator>) -> Result<StoppableTask, StartError> {
-    let socket = api::bind(&settings.node.data_dir).map_err(|e| {
-        StartError(format!("The control socket in {}: {e}", settings.node.data_dir.display()))
-    })?;
-    let router = api::router(operator.clone());
-    Ok(StoppableTask::start(|stopped| {
-        api::serve(socket, router, async {
-            let _ = stopped.await;
-        })
-    }))
 }
 
 /// Accepts connections of other nodes.

@@ -1,63 +1,29 @@
 //! Accounts of operators: the applications of the HTTP API and the users of the dashboard.
 
-use std::future::Future;
-use std::sync::Arc;
-
 use auth::{Account, AccountKind, Role, passwords};
 use emqx4::lenient;
 use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::OrNothing;
-use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
+use crate::access::accounts::valid_name;
+use crate::rest::refusal::blocking;
+use crate::rest::schema::OrNothing;
+use crate::rest::{Answer, Done, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Accounts>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/apps" applications, "Lists the applications that may use the HTTP API." -> Vec<Application>;
-        GET "/api/v4/apps/{appid}" application, "Returns one application." -> OrNothing<Application>;
-        POST "/api/v4/apps" add_application, "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator)." (ApplicationJson) -> NewSecret;
-        PUT "/api/v4/apps/{appid}" update_application, "Changes an application. Fields: name, desc, status, expired, role, secret." (ApplicationJson) -> Done;
-        DELETE "/api/v4/apps/{appid}" delete_application, "Removes an application." -> Done;
-        GET "/api/v4/users" users, "Lists the users of the dashboard." -> Vec<User>;
-        POST "/api/v4/users" add_user, "Adds a user of the dashboard. Fields: username, password, tags, role." (UserJson) -> Done;
-        PUT "/api/v4/users/{username}" update_user, "Changes a user of the dashboard. Fields: tags, role." (UserJson) -> Done;
-        DELETE "/api/v4/users/{username}" delete_user, "Removes a user of the dashboard." -> Done;
-        PUT "/api/v4/change_pwd/{username}" change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd." (PasswordJson) -> Done;
-    }
-}
-
-/// Accounts are the same on all nodes of the cluster.
-pub trait Accounts: Send + Sync + 'static {
-    /// The accounts of a kind, sorted by name.
-    fn accounts(&self, kind: AccountKind) -> Vec<(String, Account)>;
-
-    /// The account of that name. The account from the configuration counts as long as no other has its name.
-    fn account(&self, kind: AccountKind, name: &str) -> Option<Account>;
-
-    /// Writes an account, or removes it.
-    fn write_account(
-        &self,
-        kind: AccountKind,
-        name: &str,
-        account: Option<Account>,
-    ) -> impl Future<Output = Result<()>> + Send;
-
-    /// Replaces a hash that EMQ X 4.4 has made by a better one of the same password. An account of the configuration keeps its hash.
-    fn renew_hash(
-        &self,
-        kind: AccountKind,
-        name: &str,
-        hash: &str,
-        password: &str,
-    ) -> impl Future<Output = ()> + Send;
-
-    /// The secret of new applications that name none.
-    fn application_secret(&self) -> Option<String>;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/apps" applications, "Lists the applications that may use the HTTP API." -> Vec<Application>;
+    GET "/api/v4/apps/{appid}" application, "Returns one application." -> OrNothing<Application>;
+    POST "/api/v4/apps" add_application, "Adds an application and returns its secret. Fields: app_id, name, secret, desc, status, expired, role (viewer, operator, administrator)." (ApplicationJson) -> NewSecret;
+    PUT "/api/v4/apps/{appid}" update_application, "Changes an application. Fields: name, desc, status, expired, role, secret." (ApplicationJson) -> Done;
+    DELETE "/api/v4/apps/{appid}" delete_application, "Removes an application." -> Done;
+    GET "/api/v4/users" users, "Lists the users of the dashboard." -> Vec<User>;
+    POST "/api/v4/users" add_user, "Adds a user of the dashboard. Fields: username, password, tags, role." (UserJson) -> Done;
+    PUT "/api/v4/users/{username}" update_user, "Changes a user of the dashboard. Fields: tags, role." (UserJson) -> Done;
+    DELETE "/api/v4/users/{username}" delete_user, "Removes a user of the dashboard." -> Done;
+    PUT "/api/v4/change_pwd/{username}" change_password, "Changes the password of a user of the dashboard. Fields: old_pwd, new_pwd." (PasswordJson) -> Done;
+};
 
 /// `GET /apps`. Nobody can read its secret.
 #[derive(Serialize, JsonSchema)]
@@ -144,27 +110,27 @@ fn end(expired: &Value) -> Result<Option<u64>> {
         .ok_or_else(|| Refusal::bad_parameter("expired must be seconds since 1970"))
 }
 
-async fn applications<N: Accounts>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let all = node.accounts(AccountKind::Application);
+async fn applications(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = admin.accounts.list(AccountKind::Application);
     Answer::data(&all.iter().map(|(id, account)| Application::new(id, account)).collect::<Vec<_>>())
 }
 
-async fn application<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn application(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("appid");
-    match node.account(AccountKind::Application, &id) {
+    match admin.accounts.find(AccountKind::Application, &id) {
         Some(account) => Answer::data(&Application::new(&id, &account)),
         None => Answer::data(&json!({})),
     }
 }
 
-async fn add_application<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn add_application(admin: &Admin, request: Request) -> Result<Answer> {
     let json: ApplicationJson = request.body()?;
     let id = valid_name(json.app_id.as_deref().unwrap_or_default())?.to_owned();
-    if node.accounts(AccountKind::Application).iter().any(|(name, _)| *name == id) {
+    if admin.accounts.list(AccountKind::Application).iter().any(|(name, _)| *name == id) {
         return Err(Refusal::classic("already_existed"));
     }
     let given = json.secret.filter(|secret| !secret.is_empty());
-    let secret = given.or_else(|| node.application_secret()).unwrap_or_else(random_secret);
+    let secret = given.or_else(|| admin.accounts.application_secret()).unwrap_or_else(random_secret);
     let account = Account {
         hash: hash(&secret).await?,
         role: json.role.unwrap_or(Role::Administrator),
@@ -173,13 +139,13 @@ async fn add_application<N: Accounts>(node: Arc<N>, request: Request) -> Result<
         enabled: json.status.unwrap_or(true),
         expires_at: end(&json.expired)?,
     };
-    node.write_account(AccountKind::Application, &id, Some(account)).await?;
+    admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::data(&NewSecret { secret })
 }
 
-async fn update_application<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn update_application(admin: &Admin, request: Request) -> Result<Answer> {
     let (id, json) = (request.path_part("appid"), request.body::<ApplicationJson>()?);
-    let Some(before) = node.account(AccountKind::Application, &id) else {
+    let Some(before) = admin.accounts.find(AccountKind::Application, &id) else {
         return Err(Refusal::classic("not_found"));
     };
     let hash = match &json.secret {
@@ -195,29 +161,29 @@ async fn update_application<N: Accounts>(node: Arc<N>, request: Request) -> Resu
         enabled: json.status.unwrap_or(false),
         expires_at: end(&json.expired)?,
     };
-    node.write_account(AccountKind::Application, &id, Some(account)).await?;
+    admin.accounts.write(AccountKind::Application, &id, Some(account)).await?;
     Answer::ok()
 }
 
-async fn delete_application<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
-    node.write_account(AccountKind::Application, &request.path_part("appid"), None).await?;
+async fn delete_application(admin: &Admin, request: Request) -> Result<Answer> {
+    admin.accounts.write(AccountKind::Application, &request.path_part("appid"), None).await?;
     Answer::ok()
 }
 
-async fn users<N: Accounts>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let all = node.accounts(AccountKind::User);
+async fn users(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = admin.accounts.list(AccountKind::User);
     let user = |(username, Account { description: tags, role, .. })| User { username, tags, role };
     Answer::data(&all.into_iter().map(user).collect::<Vec<_>>())
 }
 
-async fn add_user<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn add_user(admin: &Admin, request: Request) -> Result<Answer> {
     let json: UserJson = request.body()?;
     let (Some(name), Some(password)) = (json.username, json.password) else {
         return Err(Refusal::classic("Username or password undefined"));
     };
     let name = valid_name(&name)?;
     valid_password(&password)?;
-    if node.accounts(AccountKind::User).iter().any(|(known, _)| known == name) {
+    if admin.accounts.list(AccountKind::User).iter().any(|(known, _)| known == name) {
         return Err(Refusal::classic("Username Already Exist"));
     }
     let account = Account {
@@ -228,35 +194,35 @@ async fn add_user<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer>
         enabled: true,
         expires_at: None,
     };
-    node.write_account(AccountKind::User, name, Some(account)).await?;
+    admin.accounts.write(AccountKind::User, name, Some(account)).await?;
     Answer::ok()
 }
 
-async fn update_user<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn update_user(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<UserJson>()?);
-    let Some(before) = node.account(AccountKind::User, &name) else {
+    let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
         return Err(Refusal::classic("Username Not Found"));
     };
     let account = Account { description: json.tags, role: json.role.unwrap_or(before.role), ..before };
-    node.write_account(AccountKind::User, &name, Some(account)).await?;
+    admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
     Answer::ok()
 }
 
-async fn delete_user<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn delete_user(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("username");
     if name == "admin" && request.is_classic() {
         return Err(Refusal::classic("Cannot delete admin"));
     }
-    if !node.accounts(AccountKind::User).iter().any(|(known, _)| *known == name) {
+    if !admin.accounts.list(AccountKind::User).iter().any(|(known, _)| *known == name) {
         return Err(Refusal::classic("Username Not Found"));
     }
-    node.write_account(AccountKind::User, &name, None).await?;
+    admin.accounts.write(AccountKind::User, &name, None).await?;
     Answer::ok()
 }
 
-async fn change_password<N: Accounts>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn change_password(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, json) = (request.path_part("username"), request.body::<PasswordJson>()?);
-    let Some(before) = node.account(AccountKind::User, &name) else {
+    let Some(before) = admin.accounts.find(AccountKind::User, &name) else {
         return Err(Refusal::classic("Username Not Found"));
     };
     // The owner of the node, who uses the Unix socket, need not know the old password.
@@ -268,7 +234,7 @@ async fn change_password<N: Accounts>(node: Arc<N>, request: Request) -> Result<
     }
     valid_password(&json.new_pwd)?;
     let account = Account { hash: hash(&json.new_pwd).await?, ..before };
-    node.write_account(AccountKind::User, &name, Some(account)).await?;
+    admin.accounts.write(AccountKind::User, &name, Some(account)).await?;
     Answer::ok()
 }
 
@@ -278,27 +244,10 @@ async fn hash(secret: &str) -> Result<String> {
     hash.ok_or_else(|| Refusal::bad_parameter("the secret is too long"))
 }
 
-/// Runs a computation that takes milliseconds in a thread of its own.
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-    let done = tokio::task::spawn_blocking(work).await;
-    done.map_err(|_| Refusal::new(Code::Unknown, "failed", "the node stops"))
-}
-
 fn random_secret() -> String {
     const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let letter = |byte: u8| char::from(LETTERS[usize::from(byte % 32)]);
     platform::random::bytes::<32>().into_iter().map(letter).collect()
-}
-
-/// Returns the name if an account may have it.
-pub fn valid_name(name: &str) -> Result<&str> {
-    let starts_well = name.starts_with(|first: char| first.is_ascii_alphanumeric());
-    let is_legal = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-    match () {
-        () if name.len() > 256 => Err(Refusal::classic("0 < Length =< 256")),
-        () if starts_well && name.chars().all(is_legal) => Ok(name),
-        () => Err(Refusal::classic("required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$")),
-    }
 }
 
 fn valid_password(password: &str) -> Result<()> {
@@ -317,81 +266,4 @@ fn valid_password(password: &str) -> Result<()> {
         ));
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server};
-
-    impl Accounts for FakeNode {
-        fn accounts(&self, kind: AccountKind) -> Vec<(String, Account)> {
-            let all = self.accounts.lock();
-            let of_kind = all.iter().filter(|((of, _), _)| *of == kind);
-            of_kind.map(|((_, name), account)| (name.clone(), account.clone())).collect()
-        }
-
-        fn account(&self, kind: AccountKind, name: &str) -> Option<Account> {
-            self.accounts.lock().get(&(kind, name.to_owned())).cloned()
-        }
-
-        async fn write_account(&self, kind: AccountKind, name: &str, account: Option<Account>) -> Result<()> {
-            let key = (kind, name.to_owned());
-            let mut all = self.accounts.lock();
-            match account {
-                Some(account) => all.insert(key, account),
-                None => all.remove(&key),
-            };
-            Ok(())
-        }
-
-        async fn renew_hash(&self, _: AccountKind, name: &str, _: &str, _: &str) {
-            self.record(format!("renew the hash of {name}"));
-        }
-
-        fn application_secret(&self) -> Option<String> {
-            None
-        }
-    }
-
-    #[test]
-    fn accounts_are_added_changed_and_removed_as_in_4_4() {
-        let server = Server::start(FakeNode::default());
-        let send = |method: &str, path: &str, body: Value| server.send(method, path, &body.to_string()).1;
-        let made =
-            send("POST", "/api/v4/apps", json!({"app_id": "ci", "name": "CI", "expired": "undefined"}));
-        assert_eq!(made["data"]["secret"].as_str().map(str::len), Some(32));
-        assert_eq!(send("POST", "/api/v4/apps", json!({"app_id": "ci"}))["message"], "already_existed");
-        let known = send("GET", "/api/v4/apps/ci", json!({}));
-        let expected = json!({"app_id": "ci", "name": "CI", "desc": "undefined", "status": true, "expired": "undefined", "role": "administrator"});
-        assert_eq!(known["data"], expected);
-        send(
-            "PUT",
-            "/api/v4/apps/ci",
-            json!({"name": "CI", "status": "true", "expired": 5, "role": "viewer"}),
-        );
-        let known = send("GET", "/api/v4/apps", json!({}));
-        assert_eq!((&known["data"][0]["status"], &known["data"][0]["expired"]), (&json!(false), &json!(5)));
-        assert_eq!(send("DELETE", "/api/v4/apps/ci", json!({}))["code"], 0);
-        assert_eq!(send("GET", "/api/v4/apps/ci", json!({}))["data"], json!({}));
-
-        for (password, message) in [
-            ("short1", "The password length: 8-64"),
-            ("only-letters", ""),
-            ("onlyletters", "The password must"),
-        ] {
-            let answer = send("POST", "/api/v4/users", json!({"username": "night", "password": password}));
-            assert!(
-                answer["message"].as_str().unwrap_or_default().starts_with(message),
-                "{password}: {answer}"
-            );
-            assert_eq!(answer["code"] == 0, message.is_empty(), "{password}: {answer}");
-        }
-        assert_eq!(send("PUT", "/api/v4/change_pwd/night", json!({"new_pwd": "another-1"}))["code"], 0);
-        assert_eq!(send("GET", "/api/v4/users", json!({}))["data"][0]["username"], "night");
-        assert_eq!(send("DELETE", "/api/v4/users/night", json!({}))["code"], 0);
-        assert_eq!(send("DELETE", "/api/v4/users/night", json!({}))["message"], "Username Not Found");
-    }
 }

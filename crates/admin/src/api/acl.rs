@@ -1,66 +1,42 @@
 //! Rights of clients and users to publish and subscribe (the ACL of `emqx_ctl acl`), and the cache of their decisions.
 
-use std::future::Future;
-use std::sync::Arc;
-
 use auth::{AclEntry, Action, Kind, Restriction, is_name};
+use broker::access::{CachedAnswer, Verdict};
+use node::Node;
+use node::shard::message::ShardCommand;
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::OneOrMore;
-use super::page::{Listing, Page};
-use super::refusal::{Code, Refusal, Result};
-use super::request::{self, Request, Scope};
+use crate::access::records;
+use crate::rest::schema::OneOrMore;
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, request,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Acl>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/acl" rights, "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRight> where FILTERS;
-        GET "/api/v4/acl/{kind}" rights, "Lists the rights of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRight> where FILTERS;
-        GET "/api/v4/acl/{kind}/{name}" rights, "Lists the rights of one client id or user." -> Listing<ListedRight> where FILTERS;
-        POST "/api/v4/acl" grant, "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<RightJson>) -> OneOrMore<GrantedRight>;
-        DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes a right of everybody." -> Done;
-        DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes a right of a client id or user." -> Done;
-        DELETE "/api/v4/acl-cache" clear_cache, "Clears the ACL caches on all nodes." -> Done;
-        DELETE "/api/v4/nodes/{node}/acl-cache" clear_cache, "Clears the ACL caches on one node." -> Done;
-        GET "/api/v4/clients/{clientid}/acl_cache" cache, "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache." -> Vec<CachedDecision>;
-        DELETE "/api/v4/clients/{clientid}/acl_cache" clear_cache, "Clears the ACL cache of one client, on any node." -> Done;
-    }
-}
+/// Default of `_limit` for the rights of one kind of holder, as in 4.4.
+const CLASSIC_LIMIT: usize = 50;
 
-/// Rights are the same on all nodes of the cluster.
-pub trait Acl: Send + Sync + 'static {
-    /// All rights, those of one kind of holder, or those of one holder.
-    fn rights(
-        &self,
-        kind: Option<Kind>,
-        name: Option<String>,
-        page: Page,
-    ) -> impl Future<Output = Result<Listing<RightJson>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/acl" rights, "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRight> where FILTERS;
+    GET "/api/v4/acl/{kind}" rights, "Lists the rights of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRight> where FILTERS;
+    GET "/api/v4/acl/{kind}/{name}" rights, "Lists the rights of one client id or user." -> Listing<ListedRight> where FILTERS;
+    POST "/api/v4/acl" grant, "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<RightJson>) -> OneOrMore<GrantedRight>;
+    DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes a right of everybody." -> Done;
+    DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes a right of a client id or user." -> Done;
+    DELETE "/api/v4/acl-cache" clear_cache, "Clears the ACL caches on all nodes." -> Done;
+    DELETE "/api/v4/nodes/{node}/acl-cache" clear_cache, "Clears the ACL caches on one node." -> Done;
+    GET "/api/v4/clients/{clientid}/acl_cache" cache, "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache." -> Vec<CachedDecision>;
+    DELETE "/api/v4/clients/{clientid}/acl_cache" clear_cache, "Clears the ACL cache of one client, on any node." -> Done;
+};
 
-    /// Grants or denies a right.
-    fn add_right(&self, right: RightJson) -> impl Future<Output = Result<()>> + Send;
-
-    /// Removes a right. Returns false if there was none.
-    fn delete_right(
-        &self,
-        kind: Kind,
-        name: String,
-        topic: String,
-    ) -> impl Future<Output = Result<bool>> + Send;
-
-    /// The cached decisions about a client, on any node; `None` if there is no such client.
-    fn acl_cache(&self, clientid: String)
-    -> impl Future<Output = Result<Option<Vec<CachedDecision>>>> + Send;
-
-    /// Clears the cached decisions of one client or of all. Returns false if there is no such client.
-    fn clear_acl_cache(
-        &self,
-        scope: Scope,
-        clientid: Option<String>,
-    ) -> impl Future<Output = Result<bool>> + Send;
+query_table! {
+    "AclCache" ReadCache(id: String) -> Option<Vec<CachedDecision>> = |admin| local_acl_cache(&admin.node, &id).await;
+    /// Clears the cache of one client id, or of all.
+    "CleanAclCache" ClearCache(id: Option<String>) -> bool = |admin| clear_local_acl_cache(&admin.node, id).await;
 }
 
 /// `GET /clients/ID/acl_cache`.
@@ -203,25 +179,27 @@ fn parse_holder(word: &str) -> Result<Kind> {
     }
 }
 
-async fn rights<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn rights(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map(|word| parse_holder(&word)).transpose()?;
     let name = request.optional_path_part("name");
     let is_list_of_4_4 = request.is_classic() && kind.is_some() && name.is_none();
     let page = if is_list_of_4_4 { request.page_of(CLASSIC_LIMIT)? } else { request.page()? };
+    let node = &admin.node;
+    let lists = node.shared.access_control.lists();
+    let matches = |(of, who, _): &(Kind, &str, &AclEntry)| {
+        kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
+    };
+    let all: Vec<_> = lists.acl().into_iter().filter(matches).collect();
+    let all = all.into_iter().map(|(kind, name, rule)| listed(RightJson::new(kind, name, rule)));
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
-    if !is_filtered {
-        let Listing { items, count, silent } = node.rights(kind, name, page).await?;
-        let items = items.into_iter().map(listed).collect();
-        return Answer::list(&Listing { items, count, silent }, page);
+    let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.of(all);
+    drop(lists);
+    if is_filtered {
+        listing.items.retain(|rule| is_wanted(&json!(rule), &request));
+        listing = page.of(listing.items.into_iter());
     }
-    let all = node.rights(kind, name, Page { page: 1, limit: usize::MAX }).await?.items;
-    let is_wanted = |right: &ListedRight| is_wanted(&json!(right), &request);
-    let found: Vec<ListedRight> = all.into_iter().map(listed).filter(is_wanted).collect();
-    Answer::list(&page.of(found.into_iter()), page)
+    Answer::list(&listing, page)
 }
-
-/// Default of `_limit` for the rights of one kind of holder, as in 4.4.
-const CLASSIC_LIMIT: usize = 50;
 
 /// Fields that select rights, and parts of names.
 const FILTERS: [&str; 7] =
@@ -242,10 +220,10 @@ fn listed(right: RightJson) -> ListedRight {
     ListedRight { right, all }
 }
 
-async fn grant<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(items) = request.items()? else {
         let item: Value = request.body()?;
-        let outcome = grant_one(&*node, &item).await;
+        let outcome = grant_one(&admin.node, &item).await;
         let granted = GrantedRight::new(&item, &outcome);
         return match outcome {
             Ok(()) if request.is_classic() => Answer::data(&granted),
@@ -256,14 +234,14 @@ async fn grant<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
     };
     let mut results = Vec::new();
     for item in items {
-        results.push(GrantedRight::new(&item, &grant_one(&*node, &item).await));
+        results.push(GrantedRight::new(&item, &grant_one(&admin.node, &item).await));
     }
     // As in 4.4, the last one comes first.
     results.reverse();
     Answer::data(&results)
 }
 
-async fn grant_one<N: Acl>(node: &N, item: &Value) -> Result<()> {
+async fn grant_one(node: &Node, item: &Value) -> Result<()> {
     if let Some((_, sentence)) = invalid_field(item) {
         return Err(Refusal::bad_parameter(sentence));
     }
@@ -277,89 +255,78 @@ async fn grant_one<N: Acl>(node: &N, item: &Value) -> Result<()> {
     if right.action == Action::Sub && right.only.retain.is_some() {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
-    node.add_right(right).await
+    let allow = right.access == "allow";
+    let (kind, name) = right.holder();
+    // The newest right decides. So this one must be newer than the others, even if the clock of another node is ahead.
+    let newest = node
+        .shared
+        .access_control
+        .lists()
+        .acl_of_holder(kind, name)
+        .first()
+        .map_or(0, |right| right.created_at);
+    let created_at = Clock::epoch().0.max(newest.saturating_add(1));
+    let records = right.action.each().iter().map(|action| {
+        let (topic, only) = (right.topic.clone(), right.only.clone());
+        let record = AclEntry { topic, action: *action, allow, only, created_at };
+        (record.key(kind, name), Some(json!(record)))
+    });
+    records::write(node, records.collect()).await
 }
 
-async fn revoke<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_holder(&word))?;
-    match node.delete_right(kind, request.path_part("name"), request.path_part("topic")).await? {
-        true => Answer::ok(),
-        false => Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right")),
+    let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
+    let key = |right: &AclEntry| (right.key(kind, &name), None);
+    let matches = |right: &&AclEntry| right.topic == topic;
+    let records: Vec<_> = node
+        .shared
+        .access_control
+        .lists()
+        .acl_of_holder(kind, &name)
+        .iter()
+        .filter(matches)
+        .map(key)
+        .collect();
+    if records.is_empty() {
+        return Err(Refusal::new(Code::BadParameter, "not_found", "there is no such right"));
     }
+    records::write(node, records).await?;
+    Answer::ok()
 }
 
-async fn cache<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let clientid = request.path_part("clientid");
-    match node.acl_cache(clientid.clone()).await? {
-        Some(decisions) => Answer::data(&decisions),
-        None => Err(Refusal::no_client(&clientid)),
-    }
+async fn cache(admin: &Admin, request: Request) -> Result<Answer> {
+    let id = request.path_part("clientid");
+    let found = query::find_client(admin, Scope::Cluster, ReadCache(id.clone()), Option::is_some).await?;
+    Answer::data(&found.ok_or_else(|| Refusal::no_client(&id))?)
 }
 
-async fn clear_cache<N: Acl>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let clientid = request.optional_path_part("clientid");
-    if node.clear_acl_cache(request.scope(), clientid.clone()).await? {
-        return Answer::ok();
-    }
-    Err(Refusal::no_client(&clientid.unwrap_or_default()))
+async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
+    let id = request.optional_path_part("clientid");
+    let is_cleared = query::change_client(admin, request.scope(), ClearCache(id.clone())).await?;
+    Answer::ok_if(is_cleared, Refusal::no_client(&id.unwrap_or_default()))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
+    let command = |reply| ShardCommand::AclCache { client: clientid.to_owned(), reply };
+    let answers = node.ask_home(clientid, command).await??;
+    let now = Clock::epoch().0;
+    let decision = |answer: CachedAnswer| CachedDecision {
+        access: if answer.operation.is_publish() { "publish" } else { "subscribe" }.to_owned(),
+        topic: answer.topic,
+        result: if answer.verdict == Verdict::Allow { "allow" } else { "deny" }.to_owned(),
+        updated_time: now.saturating_sub(answer.age_ms),
+    };
+    Some(answers.into_iter().map(decision).collect())
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl Acl for FakeNode {
-        async fn rights(&self, _: Option<Kind>, _: Option<String>, page: Page) -> Result<Listing<RightJson>> {
-            let (topic, only) = ("t/#".into(), Restriction::default());
-            let denied = AclEntry { topic, action: Action::PubSub, allow: false, only, created_at: 0 };
-            let right = |kind, name| RightJson::new(kind, name, &denied);
-            Ok(page.of([right(Kind::Username, "joe"), right(Kind::All, "")].into_iter()))
+async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
+    let command = |reply| ShardCommand::ClearAclCache { client: clientid.clone(), reply };
+    match &clientid {
+        None => {
+            node.ask_all(command).await;
+            true
         }
-
-        async fn add_right(&self, right: RightJson) -> Result<()> {
-            self.record(format!("right {right:?}"));
-            Ok(())
-        }
-
-        async fn delete_right(&self, _: Kind, _: String, topic: String) -> Result<bool> {
-            Ok(topic != "none")
-        }
-
-        async fn acl_cache(&self, clientid: String) -> Result<Option<Vec<CachedDecision>>> {
-            let decision = CachedDecision {
-                access: "publish".into(),
-                topic: "t".into(),
-                result: "deny".into(),
-                updated_time: 1_582_249_657_000,
-            };
-            Ok((clientid == "c1").then(|| vec![decision]))
-        }
-
-        async fn clear_acl_cache(&self, _: Scope, clientid: Option<String>) -> Result<bool> {
-            Ok(clientid.is_none_or(|id| id == "c1"))
-        }
-    }
-
-    #[test]
-    fn rights_can_be_selected() {
-        let server = Server::start(FakeNode::default());
-        let count = |query: &str| server.get(&format!("/api/v4/acl?{query}"))["meta"]["count"].clone();
-        assert_eq!(
-            [count("topic=t%2F%23"), count("_like_username=jo&access=deny"), count("access=allow")],
-            [2, 1, 0]
-        );
-        assert_eq!(server.get("/api/v4/acl/$all")["data"][1]["all"], "$all");
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        let right = json!({
-            "clientid": "c1", "topic": "t", "action": "pub", "access": "allow",
-            "kind": "username", "name": "joe", "node": "self"
-        });
-        check_endpoints(&endpoints(), right);
+        Some(id) => node.ask_home(id, command).await.unwrap_or(false),
     }
 }

@@ -1,41 +1,22 @@
 //! Bans of clients, users and addresses.
 
-use std::future::Future;
-use std::sync::Arc;
-
-use auth::Kind;
+use auth::{Ban, Kind};
 use emqx4::lenient;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::{Code, Refusal, Result};
-use super::request::{self, Request};
 use super::users::valid_name;
+use crate::access::records;
+use crate::rest::{Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, request};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Bans>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/banned" bans, "Lists the bans." -> Listing<Banned>;
-        POST "/api/v4/banned" ban, "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason." (Banned) -> Banned;
-        DELETE "/api/v4/banned/{as}/{who}" unban, "Removes a ban." -> Done;
-    }
-}
-
-/// Bans apply to the whole cluster.
-pub trait Bans: Send + Sync + 'static {
-    /// The bans, sorted by kind and name.
-    fn bans(&self, page: Page) -> impl Future<Output = Result<Listing<Banned>>> + Send;
-
-    /// Adds a ban, and ends the sessions that it applies to.
-    fn ban(&self, ban: Banned) -> impl Future<Output = Result<()>> + Send;
-
-    /// Removes a ban. Returns false if there was none.
-    fn unban(&self, kind: Kind, who: String) -> impl Future<Output = Result<bool>> + Send;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/banned" bans, "Lists the bans." -> Listing<Banned>;
+    POST "/api/v4/banned" ban, "Bans a client id, user name or address and ends its sessions. Fields: as (clientid, username, peerhost), who, until, by, reason." (Banned) -> Banned;
+    DELETE "/api/v4/banned/{as}/{who}" unban, "Removes a ban." -> Done;
+};
 
 /// `GET /banned`. Instants are seconds since 1970.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -65,12 +46,23 @@ fn parse_kind(word: &str, request: &Request) -> Result<Kind> {
     }
 }
 
-async fn bans<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn bans(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::list(&node.bans(page).await?, page)
+    let lists = admin.node.shared.access_control.lists();
+    let banned = |(kind, who, ban): (Kind, &str, &Ban)| Banned {
+        kind: kind.word().into(),
+        who: who.into(),
+        by: Some(ban.by.clone()),
+        reason: Some(ban.reason.clone()),
+        at: Some(ban.at),
+        until: ban.until,
+    };
+    let listing = page.of(lists.bans(now_secs()).into_iter().map(banned));
+    drop(lists);
+    Answer::list(&listing, page)
 }
 
-async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn ban(admin: &Admin, request: Request) -> Result<Answer> {
     let mut fields: Map<String, Value> = request.body()?;
     let (Some(kind), Some(_)) = (fields.get("as"), fields.get("who")) else {
         let message = "missing mandatory params: ['who', 'as']";
@@ -88,62 +80,36 @@ async fn ban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
     if kind == Kind::PeerHost && who.parse::<std::net::IpAddr>().is_err() {
         return Err(Refusal::bad_parameter(format!("{who} is no address")));
     }
-    if !request.is_classic() {
-        node.ban(ban).await?;
-        return Answer::ok();
-    }
-    let now = Clock::epoch().0 / 1_000;
-    ban.at.get_or_insert(now);
-    ban.by.get_or_insert_with(|| "user".to_owned());
-    // Without an end a ban takes five minutes there, as in 4.4.
-    if !names_end {
+    // Without an end a ban takes five minutes on the ports, as in 4.4.
+    let now = now_secs();
+    if request.is_classic() && !names_end {
         ban.until = Some(now + 300);
     }
-    node.ban(ban.clone()).await?;
-    Answer::data(&ban)
+    let record = Ban {
+        by: ban.by.get_or_insert_with(|| "user".to_owned()).clone(),
+        reason: ban.reason.clone().unwrap_or_default(),
+        at: *ban.at.get_or_insert(now),
+        until: ban.until,
+    };
+    records::write(&admin.node, vec![(Ban::key(kind, who), Some(json!(record)))]).await?;
+    if request.is_classic() { Answer::data(&ban) } else { Answer::ok() }
 }
 
-async fn unban<N: Bans>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let kind = parse_kind(&request.path_part("as"), &request)?;
-    match node.unban(kind, request.path_part("who")).await? {
-        true => Answer::ok(),
-        false => Err(Refusal::new(Code::BadParameter, "not_found", "there is no such ban")),
-    }
+async fn unban(admin: &Admin, request: Request) -> Result<Answer> {
+    let (kind, who) = (parse_kind(&request.path_part("as"), &request)?, request.path_part("who"));
+    let key = Ban::key(kind, &who);
+    let exists = admin
+        .node
+        .shared
+        .access_control
+        .lists()
+        .bans(now_secs())
+        .iter()
+        .any(|(k, w, _)| Ban::key(*k, w) == key);
+    let unknown = Refusal::new(Code::BadParameter, "not_found", "there is no such ban");
+    Answer::ok_if(records::remove(&admin.node, exists, key).await?, unknown)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl Bans for FakeNode {
-        async fn bans(&self, page: Page) -> Result<Listing<Banned>> {
-            let ban = Banned {
-                kind: "clientid".into(),
-                who: "c".into(),
-                by: Some("user".into()),
-                reason: Some("spam".into()),
-                at: Some(1_582_249_657),
-                until: None,
-            };
-            Ok(page.of([ban].into_iter()))
-        }
-
-        async fn ban(&self, ban: Banned) -> Result<()> {
-            self.record(format!("ban {} {} until {:?}", ban.kind, ban.who, ban.until));
-            Ok(())
-        }
-
-        async fn unban(&self, kind: Kind, who: String) -> Result<bool> {
-            self.record(format!("unban {} {who}", kind.word()));
-            Ok(who == "c")
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"as": "clientid", "who": "c"}));
-    }
+fn now_secs() -> u64 {
+    Clock::epoch().0 / 1_000
 }

@@ -1,85 +1,75 @@
 //! Clients: the list, and ending a client's session.
 
-use std::future::Future;
+mod filter;
+
 use std::sync::Arc;
 
-pub use node::status::{Denials, DeniedAction};
+use net::socket::SocketTraffic;
+use node::Node;
+use node::shard::message::ShardCommand;
+use node::status::Denials;
+use platform::format::local_time;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Done};
-use super::client_query::{ClientQuery, FILTERS};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::{Refusal, Result};
-use super::request::{Request, Scope};
-use platform::format::local_time;
-
-pub(super) fn endpoints<N: Clients>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped)." -> Listing<Client> where FILTERS;
-        GET "/api/v4/clients/{clientid}" clients, "Finds a client on any node." -> Listing<Client>;
-        GET "/api/v4/clients/username/{username}" clients, "Lists the clients of one user name." -> Listing<Client>;
-        GET "/api/v4/nodes/{node}/clients" clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
-        GET "/api/v4/nodes/{node}/clients/{clientid}" clients, "Finds a client on one node." -> Listing<Client>;
-        GET "/api/v4/nodes/{node}/clients/username/{username}" clients, "Lists the clients of one user name on one node." -> Listing<Client>;
-        DELETE "/api/v4/clients/{clientid}" kick, "Disconnects a client and deletes its session, on any node." -> Done;
-        DELETE "/api/v4/nodes/{node}/clients/{clientid}" kick, "Disconnects a client and deletes its session, on one node." -> Done;
-    }
-}
-
-pub trait Clients: Send + Sync + 'static {
-    /// Connected clients, and stored sessions without a connection.
-    fn clients(
-        &self,
-        scope: Scope,
-        filter: ClientFilter,
-        page: Page,
-    ) -> impl Future<Output = Result<Listing<Client>>> + Send;
-
-    /// Disconnects a client and deletes its session. Returns false if there was none.
-    fn kick(&self, scope: Scope, clientid: String) -> impl Future<Output = Result<bool>> + Send;
-}
+use crate::rest::client_index::{Chosen, Items, STEP, select_clients};
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{
+    Answer, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
+use filter::{ClientFilter, FILTERS};
 
 /// The word of 4.4 for a text that a client does not have.
 const NONE: &str = "undefined";
 
-/// The clients that a request is about.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ClientFilter {
-    All,
-    ClientId(String),
-    Username(String),
-    Query(Box<ClientQuery>),
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped)." -> Listing<Client> where FILTERS;
+    GET "/api/v4/clients/{clientid}" clients, "Finds a client on any node." -> Listing<Client>;
+    GET "/api/v4/clients/username/{username}" clients, "Lists the clients of one user name." -> Listing<Client>;
+    GET "/api/v4/nodes/{node}/clients" clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
+    GET "/api/v4/nodes/{node}/clients/{clientid}" clients, "Finds a client on one node." -> Listing<Client>;
+    GET "/api/v4/nodes/{node}/clients/username/{username}" clients, "Lists the clients of one user name on one node." -> Listing<Client>;
+    DELETE "/api/v4/clients/{clientid}" kick, "Disconnects a client and deletes its session, on any node." -> Done;
+    DELETE "/api/v4/nodes/{node}/clients/{clientid}" kick, "Disconnects a client and deletes its session, on one node." -> Done;
+};
+
+query_table! {
+    /// The clients of one client id, of one user name, or all.
+    "Clients" ListClients(id: Option<String>, username: Option<String>, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_name(id, username), part).await;
+    "Matching" FilterClients(filter: ClientFilter, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_filter(filter), part).await;
+    "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ShardCommand::Kick { client: id.clone(), reply }).await;
 }
 
 /// `GET /clients`: a client id with a connection, a stored session, or both.
-#[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(into = "ClientJson", from = "ClientJson")]
+// Each instant appears twice: as local time, like in 4.4, and in milliseconds since 1970.
+#[derive(Serialize, Deserialize, JsonSchema)]
 pub struct Client {
     pub node: String,
     pub clientid: String,
+    /// `undefined` if there is none, like the mount point.
+    #[schemars(with = "String")]
     pub username: Option<String>,
-    /// `MQTT`, `MQIsdp`.
     pub proto_name: String,
-    /// 3, 4, 5.
     pub proto_ver: u8,
     pub ip_address: String,
     pub port: u16,
     pub is_bridge: bool,
     pub connected: bool,
-    /// Milliseconds since 1970, like the two below.
+    pub created_at: String,
     pub created_at_ms: u64,
+    pub connected_at: String,
     pub connected_at_ms: u64,
-    /// `None` if the client is connected.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub disconnected_at: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", default)]
     pub disconnected_at_ms: Option<u64>,
     pub clean_start: bool,
-    /// Seconds. 0 switches the keep-alive off.
     pub keepalive: u16,
-    /// Seconds.
     pub expiry_interval: u32,
     pub zone: String,
     pub mountpoint: String,
+    #[serde(flatten)]
     pub counts: ClientCounts,
 }
 
@@ -137,207 +127,138 @@ pub struct ClientCounts {
     pub acl_denied: Option<Denials>,
 }
 
-/// A client as JSON. Each instant appears twice: as text, like in 4.4, and exactly.
-#[derive(Serialize, Deserialize, JsonSchema)]
-struct ClientJson {
-    node: String,
-    clientid: String,
-    /// `undefined` if there is none, like the mount point.
-    #[schemars(with = "String")]
-    username: Option<String>,
-    proto_name: String,
-    proto_ver: u8,
-    ip_address: String,
-    port: u16,
-    is_bridge: bool,
-    connected: bool,
-    created_at: String,
-    created_at_ms: u64,
-    connected_at: String,
-    connected_at_ms: u64,
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    disconnected_at: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none", default)]
-    disconnected_at_ms: Option<u64>,
-    clean_start: bool,
-    keepalive: u16,
-    expiry_interval: u32,
-    zone: String,
-    mountpoint: String,
-    #[serde(flatten)]
-    counts: ClientCounts,
-}
-
-impl From<Client> for ClientJson {
-    fn from(client: Client) -> ClientJson {
-        ClientJson {
-            created_at: local_time(client.created_at_ms),
-            connected_at: local_time(client.connected_at_ms),
-            disconnected_at: client.disconnected_at_ms.map(local_time),
-            node: client.node,
-            clientid: client.clientid,
-            username: client.username,
-            proto_name: client.proto_name,
-            proto_ver: client.proto_ver,
-            ip_address: client.ip_address,
-            port: client.port,
-            is_bridge: client.is_bridge,
-            connected: client.connected,
-            created_at_ms: client.created_at_ms,
-            connected_at_ms: client.connected_at_ms,
-            disconnected_at_ms: client.disconnected_at_ms,
-            clean_start: client.clean_start,
-            keepalive: client.keepalive,
-            expiry_interval: client.expiry_interval,
-            zone: client.zone,
-            mountpoint: client.mountpoint,
-            counts: client.counts,
+async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
+    let (scope, page) = (request.scope(), request.page()?);
+    let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
+    let filter = if id.is_none() && username.is_none() { ClientFilter::of(&request)? } else { None };
+    let mut listing = match &filter {
+        Some(filter) => {
+            paging::collect(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
         }
-    }
-}
-
-impl From<ClientJson> for Client {
-    fn from(json: ClientJson) -> Client {
-        Client {
-            node: json.node,
-            clientid: json.clientid,
-            username: json.username,
-            proto_name: json.proto_name,
-            proto_ver: json.proto_ver,
-            ip_address: json.ip_address,
-            port: json.port,
-            is_bridge: json.is_bridge,
-            connected: json.connected,
-            created_at_ms: json.created_at_ms,
-            connected_at_ms: json.connected_at_ms,
-            disconnected_at_ms: json.disconnected_at_ms,
-            clean_start: json.clean_start,
-            keepalive: json.keepalive,
-            expiry_interval: json.expiry_interval,
-            zone: json.zone,
-            mountpoint: json.mountpoint,
-            counts: json.counts,
-        }
-    }
-}
-
-async fn clients<N: Clients>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let page = request.page()?;
-    let filter = match (request.optional_path_part("clientid"), request.optional_path_part("username")) {
-        (Some(id), _) => ClientFilter::ClientId(id),
-        (None, Some(name)) => ClientFilter::Username(name),
-        (None, None) => {
-            ClientQuery::of(&request)?.map_or(ClientFilter::All, |query| ClientFilter::Query(Box::new(query)))
+        None => {
+            paging::collect(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part))
+                .await?
         }
     };
-    let is_query = matches!(filter, ClientFilter::Query(_));
-    let mut listing = node.clients(request.scope(), filter, page).await?;
-    if request.is_classic() {
-        for client in &mut listing.items {
+    for client in &mut listing.items {
+        // The time zone of the node that answers counts.
+        client.created_at = local_time(client.created_at_ms);
+        client.connected_at = local_time(client.connected_at_ms);
+        client.disconnected_at = client.disconnected_at_ms.map(local_time);
+        if request.is_classic() {
             client.username.get_or_insert_with(|| NONE.to_owned());
             if client.mountpoint.is_empty() {
                 client.mountpoint = NONE.to_owned();
             }
         }
     }
-    if is_query && request.is_classic() {
+    if filter.is_some() && request.is_classic() {
         Answer::filtered_list(&listing, page)
     } else {
         Answer::list(&listing, page)
     }
 }
 
-async fn kick<N: Clients>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("clientid");
-    match node.kick(request.scope(), id.clone()).await? {
-        true => Answer::ok(),
-        false => Err(Refusal::no_client(&id)),
+    Answer::ok_if(
+        query::change_client(admin, request.scope(), Kick(id.clone())).await?,
+        Refusal::no_client(&id),
+    )
+}
+
+fn by_name(id: Option<String>, username: Option<String>) -> Chosen {
+    match (id, username) {
+        (Some(id), _) => Chosen::ClientId(id),
+        (None, Some(name)) => {
+            Chosen::Matching(Arc::new(move |client| client.identity.username == Some(&name)))
+        }
+        (None, None) => Chosen::All,
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+fn by_filter(filter: ClientFilter) -> Chosen {
+    Chosen::Matching(Arc::new(move |client| filter.matches(client)))
+}
 
-    use super::*;
-    use crate::api::FilteredClient;
-    use crate::api::fake::{FakeNode, Server, check_endpoints, client};
-
-    fn filtered(client: &Client) -> FilteredClient<'_> {
-        FilteredClient {
-            clientid: &client.clientid,
-            username: client.username.as_deref().unwrap_or_default(),
-            ip_address: client.ip_address.parse().expect("an address"),
-            proto_name: &client.proto_name,
-            proto_ver: client.proto_ver,
-            zone: &client.zone,
-            connected: client.connected,
-            clean_start: client.clean_start,
-            created_at_ms: client.created_at_ms,
-            connected_at_ms: client.connected_at_ms,
-            mqueue_len: client.counts.mqueue_len,
-            mqueue_dropped: client.counts.mqueue_dropped,
-        }
+async fn local_clients(node: &Node, chosen: Chosen, part: Part) -> Slice<Client> {
+    let selected = select_clients(node, chosen, Items::Clients, part).await;
+    let mut clients = Vec::with_capacity(selected.ids.len());
+    for ids in selected.ids.chunks(STEP) {
+        clients.extend(clients_of(node, ids.into()).await);
     }
+    Slice::new(clients, selected.count, part)
+}
 
-    impl Clients for FakeNode {
-        async fn clients(&self, scope: Scope, filter: ClientFilter, page: Page) -> Result<Listing<Client>> {
-            self.record(format!("clients {scope:?} {filter:?} {} {}", page.page, page.limit));
-            let matches = |client: &&Client| match &filter {
-                ClientFilter::All => true,
-                ClientFilter::ClientId(id) => client.clientid == *id,
-                ClientFilter::Username(name) => client.username.as_ref() == Some(name),
-                ClientFilter::Query(query) => query.matches(&filtered(client)),
-            };
-            let found: Vec<Client> = self.clients.iter().filter(matches).cloned().collect();
-            Ok(page.of(found.into_iter()))
-        }
+/// Returns the clients with these ids, sorted by id.
+async fn clients_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
+    let infos = node.ask_all(|reply| ShardCommand::Clients { ids: ids.clone(), reply });
+    let mut clients: Vec<Client> = infos
+        .await
+        .into_iter()
+        .flatten()
+        .map(|(info, traffic, denials)| client(&node.name, info, traffic, denials))
+        .collect();
+    clients.sort_by(|a, b| a.clientid.cmp(&b.clientid));
+    clients
+}
 
-        async fn kick(&self, scope: Scope, clientid: String) -> Result<bool> {
-            self.record(format!("kick {scope:?} {clientid}"));
-            Ok(self.clients.iter().any(|client| client.clientid == clientid))
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"node": "self", "clientid": "c1", "username": "joe"}));
-    }
-
-    #[test]
-    fn lists_have_pages_and_clients_have_the_fields_of_4_4() {
-        let server = Server::start(FakeNode::with_clients(vec![client("a/b c"), client("z")]));
-        let get = |path: &str| server.get(path);
-        let page = get("/api/v4/clients?_page=2&_limit=1");
-        assert_eq!(page["meta"], json!({"page": 2, "limit": 1, "count": 2, "hasnext": false}));
-        assert_eq!(page["data"][0]["clientid"], "z");
-        assert_eq!(get("/api/v4/clients?_limit=1")["meta"]["hasnext"], true);
-        assert_eq!(get("/api/v4/clients?_page=9")["data"], json!([]));
-        let one = &get("/api/v4/clients/a%2Fb%20c")["data"][0];
-        assert_eq!(one["subscriptions_cnt"], 1);
-        assert_eq!(one["connected_at_ms"], 1_582_249_657_002_u64);
-        assert_eq!(one["connected_at"].as_str().map(str::len), Some(19));
-        assert_eq!(one.get("disconnected_at"), None);
-        assert_eq!(get("/api/v4/clients/none")["data"], json!([]));
-        for (query, expected) in [
-            ("_like_clientid=b", 1),
-            ("_like_clientid=B", 0),
-            ("username=joe&conn_state=connected&proto_ver=5&clean_start=true&ip_address=127.0.0.1", 2),
-            ("conn_state=idle", 0),
-            ("_gte_connected_at=1582249657&_lte_connected_at=1582249658", 2),
-            ("_gte_connected_at=1582249658", 0),
-            ("_lte_mqueue_len=4", 0),
-            ("_=1", 2),
-        ] {
-            assert_eq!(get(&format!("/api/v4/clients?{query}"))["meta"]["count"], expected, "{query}");
-        }
-        assert_eq!(get("/api/v4/clients?unknown=1")["code"], 108);
-        let wrong = get("/api/v4/clients?proto_ver=x");
-        assert_eq!(
-            (&wrong["code"], &wrong["message"]),
-            (&json!(108), &json!("Can't convert <<\"x\">> to integer type"))
-        );
-        assert_eq!(server.send("DELETE", "/api/v4/clients/none", "").1["code"], 112);
-        assert_eq!(server.node.requests().last().map(String::as_str), Some("kick Cluster none"));
+fn client(node: &str, info: broker::ClientInfo, traffic: SocketTraffic, denials: Option<Denials>) -> Client {
+    let (received, sent) = (info.messages_in, info.messages_out);
+    let ([recv_qos0, recv_qos1, recv_qos2], [send_qos0, send_qos1, send_qos2]) =
+        (received.by_qos, sent.by_qos);
+    Client {
+        node: node.to_owned(),
+        clientid: info.client_id,
+        username: info.username,
+        proto_name: info.proto_name.to_owned(),
+        proto_ver: info.proto_ver,
+        ip_address: info.peer.ip().to_string(),
+        port: info.peer.port(),
+        is_bridge: info.is_bridge,
+        connected: info.connected,
+        created_at: local_time(info.created_at),
+        connected_at: local_time(info.connected_at),
+        disconnected_at: info.disconnected_at.map(local_time),
+        created_at_ms: info.created_at,
+        connected_at_ms: info.connected_at,
+        disconnected_at_ms: info.disconnected_at,
+        clean_start: info.clean_start,
+        keepalive: info.keepalive,
+        expiry_interval: info.expiry_interval,
+        zone: info.zone,
+        mountpoint: info.mountpoint,
+        counts: ClientCounts {
+            subscriptions_cnt: info.subscriptions as u64,
+            max_subscriptions: info.subscriptions_max as u64,
+            inflight: info.inflight as u64,
+            max_inflight: info.inflight_max as u64,
+            mqueue_len: info.mqueue_len as u64,
+            max_mqueue: info.mqueue_max as u64,
+            mqueue_dropped: info.mqueue_dropped,
+            awaiting_rel: info.awaiting_rel as u64,
+            max_awaiting_rel: info.awaiting_rel_max as u64,
+            recv_oct: traffic.bytes_in,
+            recv_cnt: traffic.segments_in.into(),
+            recv_pkt: info.packets_in,
+            recv_msg: received.total(),
+            recv_qos0,
+            recv_qos1,
+            recv_qos2,
+            recv_dropped: received.dropped,
+            send_oct: traffic.bytes_out,
+            send_cnt: traffic.segments_out.into(),
+            send_pkt: info.packets_out,
+            send_msg: sent.total(),
+            send_qos0,
+            send_qos1,
+            send_qos2,
+            send_dropped: sent.dropped.total,
+            send_dropped_expired: sent.dropped.expired,
+            send_dropped_queue_full: sent.dropped.queue_full,
+            send_dropped_too_large: sent.dropped.too_large,
+            acl_denied: denials,
+            ..ClientCounts::default()
+        },
     }
 }

@@ -1,59 +1,37 @@
 //! Membership of the cluster, automatic discovery, and the examination of connections between nodes.
 
-use std::fmt;
-use std::future::Future;
-use std::sync::Arc;
+use std::time::Duration;
 
+use cluster::{Cause, ClusterId, Command, NodeName, Outcome};
 use discovery::DiscoveryAnswer;
-pub use node::status::ClusterStatus;
+use node::Node;
+use node::control::message::ControlCommand;
+use node::doctor::Finding;
+use node::replica::{self, ReplicaMessage};
+use node::status::ClusterStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::health::{Health, Problem};
-use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
-use node::doctor::Finding;
+use super::doctor::{discovery_strategy, examine};
+use super::health::{Problem, problems};
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Cluster + Health>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/cluster" status, "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked." -> ClusterReport where ["problems"];
-        POST "/api/v4/cluster/join" join, "Joins the cluster of another node. Fields: node, dry_run." (TargetBody) -> JoinAnswer;
-        POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
-        POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
-        POST "/api/v4/cluster/heal" heal, "Merges the sides of a partition if autoheal is off." -> ClusterChange;
-        GET "/api/v4/cluster/discovery" discovery, "Returns the state of automatic discovery." -> Discovery;
-        PUT "/api/v4/cluster/discovery" switch_discovery, "Switches automatic discovery on or off. Fields: enabled." (SwitchBody) -> Discovery;
-        GET "/api/v4/cluster/doctor" doctor, "Examines the connection to one node (`?node=`) or to all members." -> Vec<Finding> where ["node"];
-    }
-}
+/// Time for other nodes to take over the lead and the vote of a node that leaves.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(10);
+/// Time limit for links to all members after a join, and for the notices to a former cluster.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Names of nodes have the form `Name@Host`.
-pub trait Cluster: Send + Sync + 'static {
-    /// The members of the cluster, as this node sees them.
-    fn cluster_status(&self) -> impl Future<Output = ClusterStatus> + Send;
-
-    /// Makes this node a member of the target's cluster.
-    fn cluster_join(&self, target: String) -> impl Future<Output = Result<MembershipChange>> + Send;
-
-    /// Returns the consequences of a join, without joining. `None` if the target is this node.
-    fn cluster_join_plan(&self, target: String) -> impl Future<Output = Result<Option<JoinPlan>>> + Send;
-
-    fn cluster_leave(&self) -> impl Future<Output = Result<MembershipChange>> + Send;
-
-    /// Removes another member permanently.
-    fn cluster_force_leave(&self, target: String) -> impl Future<Output = Result<MembershipChange>> + Send;
-
-    /// Merges the sides of a partition whose network works again. For clusters with `cluster.autoheal = off`.
-    fn cluster_heal(&self) -> impl Future<Output = Result<ClusterStatus>> + Send;
-
-    /// Returns the state of automatic discovery. `Some` switches it on or off first.
-    fn cluster_discovery(&self, switch: Option<bool>) -> impl Future<Output = Result<Discovery>> + Send;
-
-    /// Examines the connection to a node, which need not be a member. `None` examines all members. Takes up to 10 s.
-    fn cluster_doctor(&self, target: Option<String>) -> impl Future<Output = Vec<Finding>> + Send;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/cluster" status, "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked." -> ClusterReport where ["problems"];
+    POST "/api/v4/cluster/join" join, "Joins the cluster of another node. Fields: node, dry_run." (TargetBody) -> JoinAnswer;
+    POST "/api/v4/cluster/leave" leave, "Leaves the cluster." -> ClusterChange;
+    POST "/api/v4/cluster/force-leave" force_leave, "Removes another member permanently. Fields: node." (TargetBody) -> ClusterChange;
+    POST "/api/v4/cluster/heal" heal, "Merges the sides of a partition if autoheal is off." -> ClusterChange;
+    GET "/api/v4/cluster/discovery" discovery, "Returns the state of automatic discovery." -> Discovery;
+    PUT "/api/v4/cluster/discovery" switch_discovery, "Switches automatic discovery on or off. Fields: enabled." (SwitchBody) -> Discovery;
+    GET "/api/v4/cluster/doctor" doctor, "Examines the connection to one node (`?node=`) or to all members." -> Vec<Finding> where ["node"];
+};
 
 /// `GET /cluster`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -66,18 +44,6 @@ pub struct ClusterReport {
     /// The most urgent first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub problems: Option<Vec<Problem>>,
-}
-
-/// The result of a join, a leave or a force-leave.
-#[derive(Debug, Clone, PartialEq)]
-pub enum MembershipChange {
-    Done {
-        status: ClusterStatus,
-        /// The members of the former cluster, if none of them has confirmed the notice that this node left.
-        untold_nodes: Vec<String>,
-    },
-    /// The named node is this one.
-    Ignored,
 }
 
 /// The answer to a join, a leave, a force-leave or a heal.
@@ -100,15 +66,6 @@ impl ClusterChange {
 
     fn ignored() -> ClusterChange {
         ClusterChange { result: "ignored".into(), status: None, untold_nodes: Vec::new() }
-    }
-}
-
-impl From<MembershipChange> for ClusterChange {
-    fn from(change: MembershipChange) -> ClusterChange {
-        match change {
-            MembershipChange::Done { status, untold_nodes } => ClusterChange::done(status, untold_nodes),
-            MembershipChange::Ignored => ClusterChange::ignored(),
-        }
     }
 }
 
@@ -139,102 +96,6 @@ enum JoinAnswer {
     Change(ClusterChange),
 }
 
-/// The reason why the cluster did not change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ClusterCause {
-    /// No node of that name answers.
-    NodeDown,
-    /// The cookies differ.
-    BadCookie,
-    /// The node is already a member of this cluster.
-    AlreadyInCluster,
-    /// Another node answers at that address, or another node of this name is running.
-    NameMismatch,
-    /// The nodes have no protocol version in common.
-    IncompatibleVersion,
-    /// The TLS handshake failed.
-    BadCertificate,
-    /// The other node is joining a cluster itself.
-    JoinInProgress,
-    /// This node is not in a cluster with others, or the named node is not a member.
-    NodeNotInCluster,
-    /// This node failed, for instance because of its disk.
-    Failed,
-}
-
-impl ClusterCause {
-    /// The word for programs, in texts and in JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            ClusterCause::NodeDown => "node_down",
-            ClusterCause::BadCookie => "bad_cookie",
-            ClusterCause::AlreadyInCluster => "already_in_cluster",
-            ClusterCause::NameMismatch => "name_mismatch",
-            ClusterCause::IncompatibleVersion => "incompatible_version",
-            ClusterCause::BadCertificate => "bad_certificate",
-            ClusterCause::JoinInProgress => "join_in_progress",
-            ClusterCause::NodeNotInCluster => "node_not_in_cluster",
-            ClusterCause::Failed => "failed",
-        }
-    }
-}
-
-/// A change of the cluster that failed. Converts into a [`Refusal`].
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ClusterError {
-    pub cause: ClusterCause,
-    /// The other node. `None` if the error is about this one.
-    pub node: Option<String>,
-}
-
-impl ClusterError {
-    /// An error about another node.
-    pub fn about(cause: ClusterCause, node: impl Into<String>) -> ClusterError {
-        ClusterError { cause, node: Some(node.into()) }
-    }
-
-    /// An error about this node.
-    pub fn here(cause: ClusterCause) -> ClusterError {
-        ClusterError { cause, node: None }
-    }
-}
-
-impl fmt::Display for ClusterError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let node = self.node.as_deref().unwrap_or("this node");
-        match self.cause {
-            ClusterCause::NodeDown => write!(f, "{node} cannot be reached, or does not run"),
-            ClusterCause::BadCookie => write!(f, "{node} has another cookie (node.cookie)"),
-            ClusterCause::AlreadyInCluster => write!(f, "{node} is already in the cluster"),
-            ClusterCause::NameMismatch => {
-                write!(f, "{node} is the name of another running node, or another node answers there")
-            }
-            ClusterCause::IncompatibleVersion => {
-                write!(f, "{node} runs a version that this one cannot talk to")
-            }
-            ClusterCause::BadCertificate => {
-                write!(f, "TLS with {node} failed: its certificate or ours was refused")
-            }
-            ClusterCause::JoinInProgress => {
-                write!(f, "{node} is joining another node; try again when it has ended")
-            }
-            ClusterCause::NodeNotInCluster => write!(f, "{node} is not in a cluster with others"),
-            ClusterCause::Failed => write!(f, "{node} could not do it"),
-        }
-    }
-}
-
-impl From<ClusterError> for Refusal {
-    fn from(error: ClusterError) -> Refusal {
-        let code = match error.cause {
-            ClusterCause::NodeDown => Code::RpcFailed,
-            _ => Code::Unknown,
-        };
-        let message = error.to_string();
-        Refusal { code, error: error.cause.word().into(), message, node: error.node }
-    }
-}
-
 /// `GET /cluster/discovery`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Discovery {
@@ -255,13 +116,12 @@ struct TargetBody {
 }
 
 impl TargetBody {
-    fn full_name(&self, own_name: &str) -> Result<String> {
-        match full_node_name(&self.node, own_name) {
-            name if self.node.is_empty() || name.len() > 255 => {
-                Err(Refusal::bad_parameter("that is not a node name"))
-            }
-            name => Ok(name),
+    fn full_name(&self, own_name: &str) -> Result<NodeName> {
+        let name = full_node_name(&self.node, own_name);
+        if self.node.is_empty() || name.len() > 255 {
+            return Err(Refusal::bad_parameter("that is not a node name"));
         }
+        NodeName::parse(&name).map_err(|_| refusal(Cause::NodeDown, Some(&name)))
     }
 }
 
@@ -275,38 +135,81 @@ fn full_node_name(word: &str, own_name: &str) -> String {
     format!("{word}@{host}")
 }
 
-async fn status<N: Cluster + Health>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn status(admin: &Admin, request: Request) -> Result<Answer> {
     let problems =
-        if request.query("problems") == Some("false") { None } else { Some(node.problems().await) };
+        if request.query("problems") == Some("false") { None } else { Some(problems(admin).await) };
     let healthy = problems.as_ref().map(Vec::is_empty);
-    Answer::data(&ClusterReport { status: node.cluster_status().await, healthy, problems })
+    Answer::data(&ClusterReport { status: admin.node.status().await, healthy, problems })
 }
 
-async fn join<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let body: TargetBody = request.body()?;
-    let target = body.full_name(&request.own_name)?;
-    if !body.dry_run {
-        return Answer::data(&JoinAnswer::Change(node.cluster_join(target).await?.into()));
+async fn join(admin: &Admin, request: Request) -> Result<Answer> {
+    let (node, body) = (&admin.node, request.body::<TargetBody>()?);
+    let target = body.full_name(&node.name)?;
+    if body.dry_run {
+        return Answer::data(&plan_join(admin, target).await?);
     }
-    let plan = node.cluster_join_plan(target).await?;
-    Answer::data(&plan.map_or_else(|| JoinAnswer::Change(ClusterChange::ignored()), JoinAnswer::Plan))
+    let change = change_membership(node, target, Command::Join).await?;
+    replica::until(&node.shards, ReplicaMessage::IsReady).await;
+    Answer::data(&change)
 }
 
-async fn leave<N: Cluster>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&ClusterChange::from(node.cluster_leave().await?))
+async fn plan_join(admin: &Admin, target: NodeName) -> Result<JoinAnswer> {
+    let node = &admin.node;
+    let plan = match run_command(node, Command::JoinDryRun(target.clone())).await {
+        Outcome::WouldJoin(plan) => plan,
+        Outcome::Ignored => return Ok(JoinAnswer::Change(ClusterChange::ignored())),
+        Outcome::Failed(cause) => return Err(refusal(cause, Some(target.as_str()))),
+        Outcome::Done => return Err(failed(Some(target.as_str()))),
+    };
+    let stats = admin.metrics.stats().await;
+    let count = |name: &str| stats.get(name).copied().unwrap_or(0);
+    let backup = node.control.ask(ControlCommand::BackupDir).await.unwrap_or_default();
+    Ok(JoinAnswer::Plan(JoinPlan {
+        node: target.to_string(),
+        leaves: plan.leaves.iter().map(|name| name.to_string()).collect(),
+        clients: count("live_connections.count"),
+        sessions: count("sessions.count"),
+        retained: count("retained.count"),
+        delayed: if node.shared.delayed.has_copies { 0 } else { count("delayed.count") },
+        backup: backup.display().to_string(),
+    }))
 }
 
-async fn force_leave<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let target = request.body::<TargetBody>()?.full_name(&request.own_name)?;
-    Answer::data(&ClusterChange::from(node.cluster_force_leave(target).await?))
+async fn leave(admin: &Admin, _: Request) -> Result<Answer> {
+    let node = &admin.node;
+    let former = cluster_id(node).await;
+    let handed_over = async {
+        replica::until(&node.shards, ReplicaMessage::HasImported).await;
+        replica::until(&node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+    };
+    let is_handed_over = tokio::time::timeout(HAND_OVER_LIMIT, handed_over).await.is_ok();
+    let outcome = if is_handed_over { Some(run_command(node, Command::Leave).await) } else { None };
+    replica::ask(&node.shards, |reply| ReplicaMessage::SetStopping(false, reply)).await;
+    match outcome {
+        None => {
+            let text = "the other nodes have not taken over the replicated sessions yet: see `emqx_ctl durable status`, and try again";
+            Err(Refusal::new(Code::Unknown, "busy", text))
+        }
+        Some(Outcome::Failed(cause)) => Err(refusal(cause, None)),
+        _ => Answer::data(&settled(node, former).await),
+    }
 }
 
-async fn heal<N: Cluster>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&ClusterChange::done(node.cluster_heal().await?, Vec::new()))
+async fn force_leave(admin: &Admin, request: Request) -> Result<Answer> {
+    let target = request.body::<TargetBody>()?.full_name(&admin.node.name)?;
+    Answer::data(&change_membership(&admin.node, target, Command::ForceLeave).await?)
 }
 
-async fn discovery<N: Cluster>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.cluster_discovery(None).await?)
+async fn heal(admin: &Admin, _: Request) -> Result<Answer> {
+    let node = &admin.node;
+    match run_command(node, Command::Heal).await {
+        Outcome::Failed(cause) => Err(refusal(cause, None)),
+        _ => Answer::data(&ClusterChange::done(node.status().await, Vec::new())),
+    }
+}
+
+async fn discovery(admin: &Admin, _: Request) -> Result<Answer> {
+    discovery_state(admin, admin.discovery.last_answer()).await
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -314,140 +217,113 @@ struct SwitchBody {
     enabled: bool,
 }
 
-async fn switch_discovery<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn switch_discovery(admin: &Admin, request: Request) -> Result<Answer> {
     let SwitchBody { enabled } = request.body()?;
-    Answer::data(&node.cluster_discovery(Some(enabled)).await?)
+    // The round that a switch starts has no answer yet.
+    let answer = admin.discovery.last_answer();
+    let command = if enabled { Command::DiscoveryOn } else { Command::DiscoveryOff };
+    if let Outcome::Failed(cause) = run_command(&admin.node, command).await {
+        return Err(refusal(cause, None));
+    }
+    admin.discovery.start_round();
+    discovery_state(admin, answer).await
 }
 
-async fn doctor<N: Cluster>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn discovery_state(admin: &Admin, answer: Option<DiscoveryAnswer>) -> Result<Answer> {
+    let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
+    let (is_on, strategy) = (switch == cluster::Discovery::On, discovery_strategy(&admin.node));
+    Answer::data(&Discovery {
+        enabled: is_on && strategy != "manual",
+        strategy,
+        answer: answer.filter(|_| is_on),
+    })
+}
+
+async fn doctor(admin: &Admin, request: Request) -> Result<Answer> {
     let target = request.query("node").filter(|word| !word.is_empty());
-    let target = target.map(|word| full_node_name(word, &request.own_name));
-    Answer::data(&node.cluster_doctor(target).await)
+    let target = target.map(|word| full_node_name(word, &admin.node.name));
+    Answer::data(&examine(admin, target).await)
+}
+
+async fn cluster_id(node: &Node) -> ClusterId {
+    node.control.ask(ControlCommand::ClusterId).await.unwrap_or_default()
+}
+
+async fn run_command(node: &Node, command: Command) -> Outcome {
+    let outcome = node.control.ask(|reply| ControlCommand::Cluster(command, reply));
+    outcome.await.unwrap_or(Outcome::Failed(Cause::Closed))
+}
+
+async fn change_membership(
+    node: &Node,
+    target: NodeName,
+    command: fn(NodeName) -> Command,
+) -> Result<ClusterChange> {
+    let former = cluster_id(node).await;
+    match run_command(node, command(target.clone())).await {
+        Outcome::Done => Ok(settled(node, former).await),
+        Outcome::Ignored => Ok(ClusterChange::ignored()),
+        // As in 4.4 this error does not name the node.
+        Outcome::Failed(Cause::NodeNotInCluster) => Err(refusal(Cause::NodeNotInCluster, None)),
+        Outcome::Failed(cause) => Err(refusal(cause, Some(target.as_str()))),
+        Outcome::WouldJoin(_) => Err(failed(Some(target.as_str()))),
+    }
+}
+
+/// Waits until this node has links to all members, and until the members of its `former` cluster know that it left.
+async fn settled(node: &Node, former: ClusterId) -> ClusterChange {
+    let deadline = tokio::time::Instant::now() + SETTLE_TIMEOUT;
+    loop {
+        let status = node.status().await;
+        let notices =
+            node.control.ask(|reply| ControlCommand::PendingLeaveNotices { cluster: former, reply });
+        let untold_nodes: Vec<_> =
+            notices.await.unwrap_or_default().iter().map(NodeName::to_string).collect();
+        let is_settled = status.stopped_nodes.is_empty() && untold_nodes.is_empty();
+        if is_settled || tokio::time::Instant::now() >= deadline {
+            return ClusterChange::done(status, untold_nodes);
+        }
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// The refusal of a change of the cluster. `other` is the node that the cause is about, unless that is this one.
+fn refusal(cause: Cause, other: Option<&str>) -> Refusal {
+    let node = other.unwrap_or("this node");
+    let (mut code, mut error) = (Code::Unknown, cause.word());
+    let message = match cause {
+        Cause::BadCookie => format!("{node} has another cookie (node.cookie)"),
+        Cause::AlreadyInCluster => format!("{node} is already in the cluster"),
+        Cause::NameMismatch => {
+            format!("{node} is the name of another running node, or another node answers there")
+        }
+        Cause::IncompatibleVersion => format!("{node} runs a version that this one cannot talk to"),
+        Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),
+        Cause::JoinInProgress => format!("{node} is joining another node; try again when it has ended"),
+        Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),
+        Cause::NoRoom => return failed(other),
+        Cause::NodeDown
+        | Cause::NotAPeer
+        | Cause::TimedOut
+        | Cause::Myself
+        | Cause::Closed
+        | Cause::NotSupported => {
+            (code, error) = (Code::RpcFailed, Cause::NodeDown.word());
+            format!("{node} cannot be reached, or does not run")
+        }
+    };
+    Refusal { node: other.map(str::to_owned), ..Refusal::new(code, error, message) }
+}
+
+/// A node has failed, for instance because of its disk.
+fn failed(other: Option<&str>) -> Refusal {
+    let message = format!("{} could not do it", other.unwrap_or("this node"));
+    Refusal { node: other.map(str::to_owned), ..Refusal::new(Code::Unknown, "failed", message) }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
-    use discovery::DiscoveryCandidate;
-    use serde_json::json;
-
     use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
-    use node::doctor::Verdict;
-
-    fn status_of(node: &FakeNode) -> ClusterStatus {
-        let digests = BTreeMap::from([("routes".into(), "00ff".into())]);
-        ClusterStatus {
-            running_nodes: vec!["emqx@s1.emqx.io".into(), "emqx@s2.emqx.io".into()],
-            stopped_nodes: node.stopped.clone(),
-            digests: BTreeMap::from([("emqx@s1.emqx.io".into(), digests)]),
-        }
-    }
-
-    fn done(status: ClusterStatus) -> MembershipChange {
-        MembershipChange::Done { status, untold_nodes: Vec::new() }
-    }
-
-    /// The outcome of a change depends on the name of the target.
-    impl Cluster for FakeNode {
-        async fn cluster_status(&self) -> ClusterStatus {
-            status_of(self)
-        }
-
-        async fn cluster_join(&self, target: String) -> Result<MembershipChange> {
-            match target.as_str() {
-                "emqx@s1.emqx.io" => Ok(MembershipChange::Ignored),
-                "emqx@s2.emqx.io" => Ok(done(status_of(self))),
-                "emqx@s4.emqx.io" => Ok(MembershipChange::Done {
-                    status: status_of(self),
-                    untold_nodes: vec!["emqx@s5.emqx.io".into()],
-                }),
-                "cookie@s1.emqx.io" => Err(ClusterError::about(ClusterCause::BadCookie, target).into()),
-                _ => Err(ClusterError::about(ClusterCause::NodeDown, target).into()),
-            }
-        }
-
-        async fn cluster_join_plan(&self, target: String) -> Result<Option<JoinPlan>> {
-            match target.as_str() {
-                "emqx@s1.emqx.io" => Ok(None),
-                "emqx@s2.emqx.io" => Ok(Some(JoinPlan {
-                    node: target,
-                    leaves: vec!["emqx@s3.emqx.io".into()],
-                    clients: 12,
-                    sessions: 4,
-                    retained: 3,
-                    delayed: 2,
-                    backup: "/srv/emqx/data/backup".into(),
-                })),
-                _ => Err(ClusterError::about(ClusterCause::NodeDown, target).into()),
-            }
-        }
-
-        async fn cluster_leave(&self) -> Result<MembershipChange> {
-            if self.stopped.is_empty() {
-                let running_nodes = vec!["emqx@s1.emqx.io".into()];
-                return Ok(done(ClusterStatus { running_nodes, ..ClusterStatus::default() }));
-            }
-            Err(ClusterError::here(ClusterCause::NodeNotInCluster).into())
-        }
-
-        async fn cluster_force_leave(&self, target: String) -> Result<MembershipChange> {
-            match target.as_str() {
-                "emqx@s1.emqx.io" => Ok(MembershipChange::Ignored),
-                "emqx@s2.emqx.io" => Ok(done(status_of(self))),
-                _ => Err(ClusterError::here(ClusterCause::NodeNotInCluster).into()),
-            }
-        }
-
-        async fn cluster_heal(&self) -> Result<ClusterStatus> {
-            // Takes a moment, for the tests of callers that do not wait.
-            tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-            Ok(status_of(self))
-        }
-
-        async fn cluster_discovery(&self, switch: Option<bool>) -> Result<Discovery> {
-            let candidate =
-                |node: &str, outcome: &str| DiscoveryCandidate { node: node.into(), outcome: outcome.into() };
-            let answer = DiscoveryAnswer {
-                asked: "cluster.static.seeds".into(),
-                age_ms: 3_200,
-                candidates: vec![
-                    candidate("emqx@s1.emqx.io", "this node"),
-                    candidate("emqx@s2.emqx.io", "not joined: no answer (node_down)"),
-                ],
-                remarks: vec!["a remark".into()],
-            };
-            Ok(Discovery {
-                strategy: "static".into(),
-                enabled: switch.unwrap_or(true),
-                answer: switch.is_none().then_some(answer),
-            })
-        }
-
-        async fn cluster_doctor(&self, target: Option<String>) -> Vec<Finding> {
-            let finding = |check: &str, result, found: &str, advice: &str| Finding {
-                node: target.clone().unwrap_or("emqx@s2.emqx.io".into()),
-                check: check.into(),
-                result,
-                found: found.into(),
-                advice: advice.into(),
-            };
-            let mut findings = vec![finding("port", Verdict::Ok, "10.0.0.2:4370 accepts connections", "")];
-            if target.is_some() {
-                let advice = "set node.cookie to the same on both";
-                findings.push(finding("cookie", Verdict::Wrong, "the cookies differ", advice));
-                let skipped = "not checked, because of the above";
-                findings.push(finding("way back", Verdict::Skipped, skipped, ""));
-            }
-            findings
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"node": "emqx@s2.emqx.io", "enabled": true}));
-    }
 
     #[test]
     fn a_node_name_without_a_host_gets_the_host_of_this_node() {
@@ -455,6 +331,23 @@ mod tests {
             [("emqx1", "emqx1@10.0.0.5"), ("a@b.c", "a@b.c"), ("a@", "a@@10.0.0.5"), ("@h", "@h@10.0.0.5")]
         {
             assert_eq!(full_node_name(word, "emqx2@10.0.0.5"), name);
+        }
+    }
+
+    #[test]
+    fn a_refusal_names_its_cause_and_the_other_node() {
+        for (cause, other, word, message) in [
+            (Cause::BadCookie, Some("a@h"), "bad_cookie", "a@h has another cookie (node.cookie)"),
+            (Cause::TimedOut, Some("a@h"), "node_down", "a@h cannot be reached, or does not run"),
+            (
+                Cause::NodeNotInCluster,
+                None,
+                "node_not_in_cluster",
+                "this node is not in a cluster with others",
+            ),
+        ] {
+            let refused = refusal(cause, other);
+            assert_eq!((&*refused.error, refused.node.as_deref(), &*refused.message), (word, other, message));
         }
     }
 }

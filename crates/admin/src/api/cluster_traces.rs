@@ -1,69 +1,59 @@
 //! Traces of a client, a topic or an address on all nodes, as those of the module `emqx_mod_trace` of 4.4: list, start, stop,
 //! and their files.
+//!
+//! Their records are replicated, and each node writes a file for each running trace.
 
-use std::collections::BTreeMap;
-use std::future::Future;
-use std::io;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
 
 use auth::ClusterTrace;
+use node::trace::{Subject, Trace};
 use platform::Clock;
+use platform::format::{parse_rfc3339, rfc3339};
+use platform::log::Level;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 
-use super::Node;
-use super::answer::{Answer, Done};
-use super::archive::archive;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::Archive;
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, SELF, Scope};
-use platform::format::{parse_rfc3339, rfc3339};
+use super::message_trace;
+use crate::access::records;
+use crate::rest::archive::archive;
+use crate::rest::refusal::blocking;
+use crate::rest::schema::Archive;
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
+use crate::traces::send_traces;
 
 /// Most traces at a time, the stopped ones included.
 const TRACES_MAX: usize = 30;
-
 /// Duration of a trace without an end, in seconds.
 const SECONDS_DEFAULT: u64 = 600;
-
 /// Most bytes of a file that are read at a time.
 const PART_BYTES_MAX: usize = 256 << 10;
+/// Interval of the checks whether a trace begins or ends.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-pub(super) fn endpoints<N: Node>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/trace" list, "Lists the traces on all nodes, the latest start first." -> Vec<ClusterTraceJson>;
-        POST "/api/v4/trace" start, "Starts a trace on all nodes. Fields: name, type (clientid, topic, ip_address), a field of that name with the subject, start_at, end_at." (NewTrace) -> Done;
-        DELETE "/api/v4/trace" delete_all, "Deletes all traces and their files." -> Done;
-        DELETE "/api/v4/trace/{name}" delete, "Deletes a trace and its files." -> Done;
-        PUT "/api/v4/trace/{name}/stop" stop, "Stops a trace. Its files remain." -> Stopped;
-        GET "/api/v4/trace/{name}/detail" detail, "Returns size and time of the file on each node." -> Vec<FileDetail>;
-        GET "/api/v4/trace/{name}/download" download, "Returns a ZIP archive with the files of all nodes." -> Archive;
-        GET "/api/v4/trace/{name}/log" log, "Returns a part of the file of one node. Query: node, position, bytes." -> LogPart where ["node", "position", "bytes"];
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/trace" list, "Lists the traces on all nodes, the latest start first." -> Vec<ClusterTraceJson>;
+    POST "/api/v4/trace" start, "Starts a trace on all nodes. Fields: name, type (clientid, topic, ip_address), a field of that name with the subject, start_at, end_at." (NewTrace) -> Done;
+    DELETE "/api/v4/trace" delete_all, "Deletes all traces and their files." -> Done;
+    DELETE "/api/v4/trace/{name}" delete, "Deletes a trace and its files." -> Done;
+    PUT "/api/v4/trace/{name}/stop" stop, "Stops a trace. Its files remain." -> Stopped;
+    GET "/api/v4/trace/{name}/detail" detail, "Returns size and time of the file on each node." -> Vec<FileDetail>;
+    GET "/api/v4/trace/{name}/download" download, "Returns a ZIP archive with the files of all nodes." -> Archive;
+    GET "/api/v4/trace/{name}/log" log, "Returns a part of the file of one node. Query: node, position, bytes." -> LogPart where ["node", "position", "bytes"];
+};
 
-pub trait ClusterTraces: Send + Sync + 'static {
-    /// All traces, by name.
-    fn cluster_traces(&self) -> BTreeMap<String, ClusterTrace>;
-
-    /// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
-    fn write_cluster_traces(
-        &self,
-        changes: Vec<(String, Option<ClusterTrace>)>,
-    ) -> impl Future<Output = Result<()>> + Send;
-
-    /// The files of the traces on each running node, by the names of node and trace.
-    fn trace_files(&self) -> impl Future<Output = Result<Vec<(String, BTreeMap<String, TraceFile>)>>> + Send;
-
-    /// A part of the file of a trace on one node; `None`: that node has no such file.
-    fn read_trace(
-        &self,
-        node: Scope,
-        name: String,
-        position: u64,
-        bytes: usize,
-    ) -> impl Future<Output = Result<Option<TracePart>>> + Send;
+query_table! {
+    "ApplyTraces" Apply -> bool = |admin| { apply(admin).await; true };
+    "TraceFiles" ListFiles -> BTreeMap<String, TraceFile> = |admin| local_trace_files(admin);
+    "ReadTrace" ReadPart(name: String, position: u64, bytes: usize) -> Option<TracePart> = |admin| local_part(admin, &name, position, bytes).await;
 }
 
 /// The file of a trace on one node.
@@ -160,6 +150,20 @@ fn now() -> u64 {
     Clock::epoch().0 / 1000
 }
 
+/// All traces, by name.
+fn cluster_traces(admin: &Admin) -> BTreeMap<String, ClusterTrace> {
+    admin.node.shared.access_control.lists().traces().clone()
+}
+
+/// Writes traces, and deletes those without a value. Returns once the running nodes have applied the changes.
+async fn write(admin: &Admin, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
+    let record = |(name, trace): (String, Option<ClusterTrace>)| {
+        (ClusterTrace::key(&name), trace.map(|trace| json!(trace)))
+    };
+    records::write(&admin.node, changes.into_iter().map(record).collect()).await?;
+    query::cluster(admin, Apply).await.map(drop)
+}
+
 fn refusal(word: &str, message: impl Into<String>) -> Refusal {
     Refusal::new(Code::Word, word, message)
 }
@@ -168,14 +172,14 @@ fn incorrect(message: impl Into<String>) -> Refusal {
     refusal("INCORRECT_PARAMS", message)
 }
 
-fn find<N: Node>(node: &N, name: &str) -> Result<ClusterTrace> {
-    let trace = node.cluster_traces().remove(name);
+fn find(admin: &Admin, name: &str) -> Result<ClusterTrace> {
+    let trace = cluster_traces(admin).remove(name);
     trace.ok_or_else(|| refusal("NOT_FOUND", format!("{name} NOT FOUND")))
 }
 
-async fn list<N: Node>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let (files, now) = (node.trace_files().await?, now());
-    let mut traces: Vec<_> = node.cluster_traces().into_iter().collect();
+async fn list(admin: &Admin, _: Request) -> Result<Answer> {
+    let (files, now) = (query::all(admin, Scope::Cluster, ListFiles).await?, now());
+    let mut traces: Vec<_> = cluster_traces(admin).into_iter().collect();
     traces.sort_by_key(|(_, trace)| std::cmp::Reverse(trace.start_at));
     let json = |(name, trace): (String, ClusterTrace)| {
         let size = |files: &BTreeMap<String, TraceFile>| files.get(&name).map_or(0, |file| file.size);
@@ -192,9 +196,9 @@ async fn list<N: Node>(node: Arc<N>, _: Request) -> Result<Answer> {
     Answer::data(&traces.into_iter().map(json).collect::<Vec<_>>())
 }
 
-async fn start<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let (name, trace) = read_trace(&request.body()?, now())?;
-    let known = node.cluster_traces();
+    let known = cluster_traces(admin);
     if known.contains_key(&name) {
         return Err(refusal("ALREADY_EXISTED", format!("{name}Already Exists")));
     }
@@ -207,7 +211,7 @@ async fn start<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
     if known.len() >= TRACES_MAX {
         return Err(incorrect(format!("there are {TRACES_MAX} traces: delete those that are not needed")));
     }
-    node.write_cluster_traces(vec![(name, Some(trace))]).await?;
+    write(admin, vec![(name, Some(trace))]).await?;
     Answer::ok()
 }
 
@@ -264,30 +268,30 @@ fn is_start_of_address(text: &str) -> bool {
         && text.bytes().all(|b| b.is_ascii_hexdigit() || b == b'.' || b == b':')
 }
 
-async fn delete<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(&*node, &name)?;
-    node.write_cluster_traces(vec![(name, None)]).await?;
+    find(admin, &name)?;
+    write(admin, vec![(name, None)]).await?;
     Answer::ok()
 }
 
-async fn delete_all<N: Node>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let all: Vec<_> = node.cluster_traces().into_keys().map(|name| (name, None)).collect();
-    node.write_cluster_traces(all).await?;
+async fn delete_all(admin: &Admin, _: Request) -> Result<Answer> {
+    let all: Vec<_> = cluster_traces(admin).into_keys().map(|name| (name, None)).collect();
+    write(admin, all).await?;
     Answer::ok()
 }
 
-async fn stop<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    let trace = ClusterTrace { is_stopped: true, ..find(&*node, &name)? };
-    node.write_cluster_traces(vec![(name.clone(), Some(trace))]).await?;
+    let trace = ClusterTrace { is_stopped: true, ..find(admin, &name)? };
+    write(admin, vec![(name.clone(), Some(trace))]).await?;
     Answer::data(&Stopped { name, enable: false })
 }
 
-async fn detail<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn detail(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(&*node, &name)?;
-    let files = node.trace_files().await?;
+    find(admin, &name)?;
+    let files = query::all(admin, Scope::Cluster, ListFiles).await?;
     let row = |(node, mut files): (String, BTreeMap<String, TraceFile>)| {
         let TraceFile { size, mtime, .. } = files.remove(&name)?;
         Some(FileDetail { node, size, mtime })
@@ -295,31 +299,28 @@ async fn detail<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
     Answer::data(&files.into_iter().filter_map(row).collect::<Vec<_>>())
 }
 
-async fn log<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn log(admin: &Admin, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(&*node, &name)?;
+    find(admin, &name)?;
     let number = |field: &str, default: u64| match request.query(field) {
         None => Ok(default),
         Some(text) => text.parse().map_err(|_| incorrect(format!("{field} must be a number, not {text}"))),
     };
     let (position, bytes) = (number("position", 0)?, number("bytes", 1000)?);
-    let scope = scope(request.query("node").unwrap_or(SELF), &*node);
+    let scope = request.node_named(request.query("node"));
     let wanted = usize::try_from(bytes).unwrap_or(PART_BYTES_MAX).clamp(1, PART_BYTES_MAX);
-    let part = node.read_trace(scope, name.clone(), position, wanted).await;
+    let part = query::one(admin, scope, ReadPart(name.clone(), position, wanted)).await;
     let part = part.map_err(|refused| refusal("NOT_FOUND", refused.message))?;
     let part = part.ok_or_else(|| refusal("NOT_FOUND", format!("{name} has no file on this node")))?;
     Answer::data(&LogPart { meta: LogPosition { position: part.next, bytes }, items: part.text })
 }
 
-fn scope<N: Node>(name: &str, node: &N) -> Scope {
-    if name == SELF || name == node.name() { Scope::ThisNode } else { Scope::Node(name.to_owned()) }
-}
-
-async fn download<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     let name = request.path_part("name");
-    find(&*node, &name)?;
-    let files = node.trace_files().await?;
+    find(admin, &name)?;
+    let files = query::all(admin, Scope::Cluster, ListFiles).await?;
     let archive_name = format!("{name}.zip");
+    let admin = admin.clone();
     let body = archive(move |writer| {
         for (owner, mut files) in files {
             let Some(TraceFile { file, size, mtime }) = files.remove(&name) else { continue };
@@ -328,7 +329,8 @@ async fn download<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
                 if position >= size {
                     return Ok(None);
                 }
-                let part = node.read_trace(scope(&owner, &*node), name.clone(), position, PART_BYTES_MAX);
+                let part = ReadPart(name.clone(), position, PART_BYTES_MAX);
+                let part = query::one(&admin, Scope::Node(owner.clone()), part);
                 let part = runtime.block_on(part).map_err(|refused| io::Error::other(refused.message))?;
                 let part = part.filter(|part| part.next > position);
                 position = part.as_ref().map_or(size, |part| part.next);
@@ -341,105 +343,154 @@ async fn download<N: Node>(node: Arc<N>, request: Request) -> Result<Answer> {
     Ok(Answer::Archive(archive_name, body))
 }
 
+/// Begins and ends traces on time, and applies changes by other nodes. Also ends following messages.
+pub(crate) async fn keep_applied(admin: Arc<Admin>) {
+    loop {
+        apply(&admin).await;
+        message_trace::end_on_time(&admin).await;
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+/// Opens the files of the traces that run now, closes those of the others, and deletes the files of deleted traces.
+pub(crate) async fn apply(admin: &Admin) {
+    let now = now();
+    let known = cluster_traces(admin);
+    let files = known.iter().map(|(name, trace)| file_name(name, trace)).collect();
+    let mut traces = admin.traces.lock().await;
+    let applied = &mut traces.cluster;
+    let is_on = admin.node.settings().modules.loaded.is_on("emqx_mod_trace");
+    let running: BTreeMap<_, _> =
+        known.into_iter().filter(|(_, trace)| is_on && trace.status(now) == "running").collect();
+    let is_applied = applied.running.iter().map(|(name, (trace, _))| (name, trace)).eq(&running);
+    if !is_applied {
+        let mut before = std::mem::take(&mut applied.running);
+        for (name, trace) in running {
+            let open = match before.remove(&name) {
+                Some((former, open)) if former == trace => open,
+                _ => open_cluster_trace(admin, &name, &trace),
+            };
+            applied.running.insert(name, (trace, open));
+        }
+    }
+    if applied.files.as_ref() != Some(&files) {
+        delete_other_files(&trace_dir(admin), &files);
+        applied.files = Some(files);
+    }
+    if !is_applied {
+        send_traces(&admin.node, traces).await;
+    }
+}
+
+fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<Arc<Trace>> {
+    let subject = match &*trace.kind {
+        "ip_address" => Ok(Subject::AddressStart(trace.subject.clone())),
+        kind => Subject::parse(kind, &trace.subject),
+    };
+    let path = trace_dir(admin).join(file_name(name, trace));
+    let opened =
+        subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
+    match opened {
+        Ok(trace) => Some(Arc::new(trace)),
+        Err(why) => {
+            tracing::warn!(trace = name, why, "a trace on all nodes has no file here");
+            None
+        }
+    }
+}
+
+fn local_trace_files(admin: &Admin) -> BTreeMap<String, TraceFile> {
+    let file = |(name, trace): (String, ClusterTrace)| {
+        let file = file_name(&name, &trace);
+        let facts = fs::metadata(trace_dir(admin).join(&file)).ok()?;
+        let mtime = facts.modified().ok()?.duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        Some((name, TraceFile { file, size: facts.len(), mtime }))
+    };
+    cluster_traces(admin).into_iter().filter_map(file).collect()
+}
+
+/// `trace_door_2024-03-05.log`.
+fn file_name(name: &str, trace: &ClusterTrace) -> String {
+    let start = rfc3339(trace.start_at);
+    format!("trace_{name}_{}.log", start.split('T').next().unwrap_or_default())
+}
+
+/// Deletes files of traces that do not exist any more.
+fn delete_other_files(dir: &Path, known: &BTreeSet<String>) {
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
+        let is_stale = entry.file_name().to_str().is_some_and(|name| {
+            name.starts_with("trace_") && name.ends_with(".log") && !known.contains(name)
+        });
+        if is_stale && let Err(error) = fs::remove_file(entry.path()) {
+            tracing::warn!(file = %entry.path().display(), %error, "the file of a deleted trace remains");
+        }
+    }
+}
+
+/// Reads up to `bytes` bytes. A character at the end that is not complete belongs to the next part.
+fn read_part(path: &Path, position: u64, bytes: usize) -> io::Result<TracePart> {
+    let mut file = File::open(path)?;
+    let position = position.min(file.metadata()?.len());
+    file.seek(SeekFrom::Start(position))?;
+    let mut part = Vec::new();
+    file.take(bytes as u64).read_to_end(&mut part)?;
+    if let Err(error) = std::str::from_utf8(&part)
+        && error.error_len().is_none()
+        && error.valid_up_to() > 0
+    {
+        part.truncate(error.valid_up_to());
+    }
+    Ok(TracePart { next: position + part.len() as u64, text: String::from_utf8_lossy(&part).into_owned() })
+}
+
+/// A part of the file of a trace; `None` if this node has no such file.
+async fn local_part(admin: &Admin, name: &str, position: u64, bytes: usize) -> Option<TracePart> {
+    let path = trace_dir(admin).join(file_name(name, cluster_traces(admin).get(name)?));
+    blocking(move || read_part(&path, position, bytes)).await.ok()?.ok()
+}
+
+fn trace_dir(admin: &Admin) -> PathBuf {
+    admin.node.settings().node.data_dir.join("trace")
+}
+
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
 
-    const TEXT: &str = "2024-03-05T08:00:00.000Z [debug] c1@127.0.0.1:5 [MQTT] RECV PINGREQ(Q0, R0, D0)\n";
-
-    impl ClusterTraces for FakeNode {
-        fn cluster_traces(&self) -> BTreeMap<String, ClusterTrace> {
-            let door = ClusterTrace {
-                kind: "clientid".into(),
-                subject: "c1".into(),
-                start_at: 1_709_622_000,
-                end_at: u64::from(u32::MAX),
-                is_stopped: false,
-            };
-            let bell = ClusterTrace { start_at: 1_709_622_001, is_stopped: true, ..door.clone() };
-            [("door".into(), door), ("bell".into(), bell)].into()
-        }
-
-        async fn write_cluster_traces(&self, changes: Vec<(String, Option<ClusterTrace>)>) -> Result<()> {
-            for (name, trace) in changes {
-                let what = trace.map_or("deleted", |trace| trace.status(now()));
-                self.record(format!("trace {name} {what}"));
-            }
-            Ok(())
-        }
-
-        async fn trace_files(&self) -> Result<Vec<(String, BTreeMap<String, TraceFile>)>> {
-            let file = "trace_door_2024-03-05.log".to_owned();
-            let file = TraceFile { file, size: TEXT.len() as u64, mtime: 1_709_622_060 };
-            Ok(vec![("emqx@s1.emqx.io".into(), [("door".into(), file)].into())])
-        }
-
-        async fn read_trace(
-            &self,
-            node: Scope,
-            name: String,
-            position: u64,
-            bytes: usize,
-        ) -> Result<Option<TracePart>> {
-            if let Scope::Node(node) = node {
-                return Err(Refusal::node_down(&node));
-            }
-            let rest = TEXT.get(position as usize..).unwrap_or_default();
-            let text = rest[..bytes.min(rest.len())].to_owned();
-            Ok((name == "door").then(|| TracePart { next: position + text.len() as u64, text }))
-        }
+    #[test]
+    fn parts_of_a_file_end_between_characters() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("trace.log");
+        fs::write(&path, "aéz").expect("a file");
+        let part = |position, bytes| {
+            let part = read_part(&path, position, bytes).expect("it can be read");
+            (part.text, part.next)
+        };
+        assert_eq!(part(0, 2), ("a".into(), 1));
+        assert_eq!(part(1, 2), ("é".into(), 3));
+        assert_eq!(part(3, 9), ("z".into(), 4));
+        assert_eq!(part(99, 9), (String::new(), 4));
     }
 
     #[test]
-    fn every_endpoint_answers() {
-        let rows = endpoints().into_iter().filter(|row| !row.path.ends_with("/download")).collect::<Vec<_>>();
-        let fields = json!({"name": "door", "type": "topic", "topic": "a/#"});
-        check_endpoints(&rows[2..], fields.clone());
-        check_endpoints(&rows[..1], fields);
-        let server = Server::start(FakeNode::default());
-        let body = r#"{"name": "new", "type": "ip_address", "ip_address": "10.0.0"}"#;
-        assert_eq!(server.send("POST", "/api/v4/trace", body).1["code"], 0);
-        assert_eq!(server.node.requests(), ["trace new running"]);
-    }
-
-    #[test]
-    fn the_list_has_the_fields_of_4_4_and_the_latest_start_first() {
-        let server = Server::start(FakeNode::default());
-        let list = &server.get("/api/v4/trace")["data"];
-        assert_eq!((&list[0]["name"], &list[0]["status"]), (&json!("bell"), &json!("stopped")));
-        let door = &list[1];
-        assert_eq!((&door["clientid"], &door["status"]), (&json!("c1"), &json!("running")));
-        assert_eq!(door["log_size"], json!({"emqx@s1.emqx.io": TEXT.len()}));
-        assert_eq!(door["start_at"].as_str().and_then(parse_rfc3339), Some(1_709_622_000));
-    }
-
-    #[test]
-    fn a_file_is_read_in_parts_until_one_is_empty() {
-        let server = Server::start(FakeNode::default());
-        let (mut text, mut position) = (String::new(), json!(0));
-        loop {
-            let part = server.get(&format!("/api/v4/trace/door/log?position={position}&bytes=30"));
-            let part = &part["data"];
-            if part["items"] == "" {
-                break;
-            }
-            text.push_str(part["items"].as_str().expect("a text"));
-            position = part["meta"]["position"].clone();
+    fn only_files_of_deleted_traces_are_deleted() {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in ["trace_a_2024-03-05.log", "trace_b_2024-03-05.log", "own.log"] {
+            fs::write(dir.path().join(name), "").expect("a file");
         }
-        assert_eq!(text, TEXT);
-        assert_eq!(server.get("/api/v4/trace/door/log?node=e@h")["error"], "NOT_FOUND");
-        assert_eq!(server.get("/api/v4/trace/none/log")["message"], "none NOT FOUND");
+        delete_other_files(dir.path(), &["trace_a_2024-03-05.log".to_owned()].into());
+        let mut left: Vec<_> =
+            fs::read_dir(dir.path()).expect("a directory").flatten().map(|entry| entry.file_name()).collect();
+        left.sort();
+        assert_eq!(left, ["own.log", "trace_a_2024-03-05.log"]);
     }
 
     #[test]
     fn faults_have_the_words_and_messages_of_4_4() {
-        let server = Server::start(FakeNode::default());
         let refused = |body: Value| {
-            let answer = server.send("POST", "/api/v4/trace", &body.to_string()).1;
-            (answer["error"].clone(), answer["message"].as_str().unwrap_or_default().to_owned())
+            let refusal =
+                read_trace(&NewTrace::deserialize(body).expect("an object"), now()).expect_err("a fault");
+            (refusal.error, refusal.message)
         };
         let trace = |changes: Value| {
             let mut trace = json!({"name": "new", "type": "clientid", "clientid": "c9"});
@@ -447,7 +498,6 @@ mod tests {
             fields.extend(changes.as_object().expect("an object").clone());
             trace
         };
-        assert_eq!(refused(trace(json!({"name": "door"}))).0, "ALREADY_EXISTED");
         for (fields, message) in [
             (json!({}), "name required"),
             (json!({"name": "x"}), "type=[topic,clientid,ip_address] required"),

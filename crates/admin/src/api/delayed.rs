@@ -1,29 +1,24 @@
 //! Messages that wait for the time at which they are published.
 
-use std::future::Future;
-use std::sync::Arc;
-
+use broker::replicated::CopyQuery;
+use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::{Refusal, Result};
-use super::request::Request;
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{
+    Answer, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: DelayedMessages>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/delayed" list, "Lists the delayed messages of all running nodes, on each node the next one first." -> Listing<DelayedMessage>;
-        DELETE "/api/v4/delayed/{id}" delete, "Deletes a delayed message before it is published." -> Done;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/delayed" list, "Lists the delayed messages of all running nodes, on each node the next one first." -> Listing<DelayedMessage>;
+    DELETE "/api/v4/delayed/{id}" delete, "Deletes a delayed message before it is published." -> Done;
+};
 
-pub trait DelayedMessages: Send + Sync + 'static {
-    fn delayed_messages(&self, page: Page) -> impl Future<Output = Result<Listing<DelayedMessage>>> + Send;
-
-    /// Deletes a message. Returns false if none has that id.
-    fn delete_delayed(&self, id: String) -> impl Future<Output = Result<bool>> + Send;
+query_table! {
+    "Delayed" ListDelayed(part: Part) -> Slice<DelayedMessage> = |admin| local_delayed(&admin.node, part).await;
+    "DeleteDelayed" DeleteDelayed(key: String) -> bool = |admin| delete_local_delayed(&admin.node, &key).await;
 }
 
 /// `GET /delayed`.
@@ -42,54 +37,53 @@ pub struct DelayedMessage {
     pub at: u64,
 }
 
-async fn list<N: DelayedMessages>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    Answer::gathered_list(&node.delayed_messages(page).await?, page)
+    Answer::cluster_list(&paging::collect(admin, Scope::Cluster, page, ListDelayed).await?, page)
 }
 
-async fn delete<N: DelayedMessages>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let id = request.path_part("id");
-    match node.delete_delayed(id.clone()).await? {
-        true => Answer::ok(),
-        false => Err(Refusal::not_found(format!("there is no delayed message {id}"))),
-    }
+    let unknown = Refusal::not_found(format!("there is no delayed message {id}"));
+    let Some((key, node)) = id.split_once('@') else { return Err(unknown) };
+    let is_deleted = query::change_client(admin, Scope::Node(node.into()), DeleteDelayed(key.into())).await?;
+    Answer::ok_if(is_deleted, unknown)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+async fn local_delayed(node: &Node, part: Part) -> Slice<DelayedMessage> {
+    let (delayed, name) = (node.shared.delayed.clone(), node.name.clone());
+    // The messages are read from the disk, which may be slow.
+    let read = tokio::task::spawn_blocking(move || {
+        let messages = delayed.waiting(part.skip, part.limit).unwrap_or_else(|error| {
+            tracing::error!(%error, "delayed messages cannot be read");
+            Vec::new()
+        });
+        let message = |(key, message): (u128, mqtt::Message)| {
+            let view = message.view();
+            DelayedMessage {
+                id: format!("{key:032x}@{name}"),
+                topic: view.topic.to_owned(),
+                qos: view.qos as u8,
+                size: view.payload.len(),
+                publisher: String::from_utf8_lossy(view.publisher).into_owned(),
+                at: node::delayed::due(key).0,
+            }
+        };
+        messages.into_iter().map(message).collect()
+    });
+    let count = usize::try_from(node.shared.delayed.count()).unwrap_or(usize::MAX);
+    Slice::new(read.await.unwrap_or_default(), count, part)
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl DelayedMessages for FakeNode {
-        async fn delayed_messages(&self, page: Page) -> Result<Listing<DelayedMessage>> {
-            let message = |number: u64| DelayedMessage {
-                id: format!("{number}@{}", self.own_name()),
-                topic: "t".into(),
-                qos: 1,
-                size: 2,
-                publisher: "c1".into(),
-                at: 1_582_249_657_000 + number,
-            };
-            Ok(page.of((0..3).map(message).collect::<Vec<_>>().into_iter()))
-        }
-
-        async fn delete_delayed(&self, id: String) -> Result<bool> {
-            Ok(id == "1@emqx@s1.emqx.io")
-        }
+async fn delete_local_delayed(node: &Node, key: &str) -> bool {
+    let Ok(key) = u128::from_str_radix(key, 16) else { return false };
+    let delayed = node.shared.delayed.clone();
+    let deleted = tokio::task::spawn_blocking(move || delayed.delete(key));
+    let is_deleted = matches!(deleted.await, Ok(Ok(true)));
+    if is_deleted {
+        // Without a quorum the copy is removed later.
+        let removed = node::delayed::copies::query(&node.shards[0], CopyQuery::Remove(vec![key]));
+        let _ = tokio::time::timeout(node::delayed::LOG_LIMIT, removed).await;
     }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"id": "1@emqx@s1.emqx.io"}));
-    }
-
-    #[test]
-    fn pages_name_silent_nodes_and_unknown_messages_cannot_be_deleted() {
-        let server = Server::start(FakeNode::default());
-        let meta = server.get("/api/v4/delayed?_limit=2")["meta"].take();
-        assert_eq!(meta, json!({"page": 1, "limit": 2, "count": 3, "hasnext": true, "silent": []}));
-        assert_eq!(server.send("DELETE", "/api/v4/delayed/7", "").1["error"], "not_found");
-    }
+    is_deleted
 }

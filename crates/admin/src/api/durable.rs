@@ -1,33 +1,27 @@
 //! Sessions on the disks of the nodes.
 
-use std::future::Future;
-use std::sync::Arc;
-
-pub use node::status::{ImportProgress, QueueStatus, ReplicaStatus, Role, StoredSessions};
+use node::Node;
+use node::replica::{self, ReplicaMessage};
+use node::shard::message::ShardCommand;
+use node::status::StoredSessions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Gathered};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::Result;
-use super::request::Request;
+use crate::rest::schema::OfCluster;
+use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table, silent};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: DurableSessions>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> Gathered<NodeDurable>;
-        POST "/api/v4/durable_sessions/adopt" adopt, "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress." -> Adoption;
-        POST "/api/v4/durable_sessions/found" found, "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent." -> Founding;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/durable_sessions" durable_sessions, "Shows how many sessions each running node has on disk, the state of its replica, and whether clients wait for the disk." -> OfCluster<NodeDurable>;
+    POST "/api/v4/durable_sessions/adopt" adopt, "Has all nodes replicate all their persistent sessions until they restart, whatever their settings say. Repeat it to see the progress." -> Adoption;
+    POST "/api/v4/durable_sessions/found" found, "Lets a new node begin the replicated sessions of a new cluster although some of its seeds are silent." -> Founding;
+};
 
-pub trait DurableSessions: Send + Sync + 'static {
-    /// The state of each running node.
-    fn durable_sessions(&self) -> impl Future<Output = Result<Gathered<NodeDurable>>> + Send;
-
-    fn adopt_sessions(&self) -> impl Future<Output = Result<Adoption>> + Send;
-
-    /// Returns false if this node was not waiting for its seeds.
-    fn found_sessions(&self) -> impl Future<Output = bool> + Send;
+query_table! {
+    "DurableSessions" CountStored -> StoredSessions = |admin| stored_sessions(&admin.node).await;
+    "AdoptSessions" Adopt -> (usize, bool) = |admin| adopt_local(&admin.node).await;
+    /// The reply is false if the node was not waiting for its seeds.
+    "FoundLog" Found -> bool = |admin| replica::ask(&admin.node.shards, ReplicaMessage::Found).await == Some(true);
 }
 
 /// The progress of the persistent sessions on their way to a quorum of disks.
@@ -55,61 +49,43 @@ pub struct NodeDurable {
     pub sessions: StoredSessions,
 }
 
-async fn durable_sessions<N: DurableSessions>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::gathered(&node.durable_sessions().await?)
+async fn durable_sessions(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = query::all(admin, Scope::Cluster, CountStored).await?.into_iter();
+    Answer::of_cluster(&all.map(|(node, sessions)| NodeDurable { node, sessions }).collect::<Vec<_>>())
 }
 
-async fn adopt<N: DurableSessions>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.adopt_sessions().await?)
+async fn adopt(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = query::cluster(admin, Adopt).await?;
+    // A member may have stopped after its reply.
+    silent::note(admin.node.status().await.stopped_nodes);
+    Answer::data(&Adoption {
+        left: all.iter().map(|(left, _)| *left as u64).sum(),
+        has_quorum: all.iter().all(|(_, has_quorum)| *has_quorum),
+        silent: silent::noted(),
+    })
 }
 
-async fn found<N: DurableSessions>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&Founding { founded: node.found_sessions().await })
+/// Returns the number of sessions that are not replicated yet, and whether this node has a quorum.
+async fn adopt_local(node: &Node) -> (usize, bool) {
+    let left = replica::hand_over::adopt_all(&node.shards).await;
+    (left, stored_sessions(node).await.replica.is_some_and(|replica| replica.has_quorum))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+async fn found(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&Founding {
+        founded: query::cluster(admin, Found).await.is_ok_and(|all| all.contains(&true)),
+    })
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl DurableSessions for FakeNode {
-        async fn durable_sessions(&self) -> Result<Gathered<NodeDurable>> {
-            let sessions = StoredSessions {
-                enabled: true,
-                sessions: 3,
-                log_bytes: 4096,
-                waiting: 1,
-                waiting_ms: 20,
-                replica: None,
-            };
-            let items = vec![
-                NodeDurable { node: self.own_name(), sessions },
-                NodeDurable { node: "emqx@s2.emqx.io".into(), sessions: StoredSessions::default() },
-            ];
-            Ok(Gathered { items, silent: vec!["emqx@s3.emqx.io".into()] })
-        }
-
-        async fn adopt_sessions(&self) -> Result<Adoption> {
-            Ok(Adoption { left: 0, has_quorum: true, silent: Vec::new() })
-        }
-
-        async fn found_sessions(&self) -> bool {
-            false
-        }
+async fn stored_sessions(node: &Node) -> StoredSessions {
+    let mut all = StoredSessions::default();
+    for shard in node.ask_all(ShardCommand::DurableSessions).await {
+        all.enabled |= shard.enabled;
+        all.replica = all.replica.or(shard.replica);
+        all.sessions += shard.sessions;
+        all.log_bytes += shard.log_bytes;
+        all.waiting += shard.waiting;
+        all.waiting_ms = all.waiting_ms.max(shard.waiting_ms);
     }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({}));
-    }
-
-    #[test]
-    fn the_figures_of_a_node_are_beside_its_name() {
-        let answer = Server::start(FakeNode::default()).get("/api/v4/durable_sessions");
-        let first = &answer["data"][0];
-        assert_eq!((&first["sessions"], &first["enabled"]), (&json!(3), &json!(true)));
-        assert_eq!(answer["meta"]["silent"], json!(["emqx@s3.emqx.io"]));
-    }
+    all
 }

@@ -1,27 +1,34 @@
-//! "Why can't it?": explains whether a client may connect, publish or subscribe.
+//! Explains whether a client may connect, publish or subscribe. The code that decides for real clients is asked, without changes
+//! of its counters and caches.
 
-use std::future::Future;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
-use mqtt::QoS;
+use auth::{AclRequest, ClientProfile, LoginRequest, Source, Step};
+use broker::access::{Operation, Verdict};
+use broker::{ConnInfo, Pressure};
+use config::Zone;
+use mqtt::packet::Connect;
+use mqtt::session::check_publish;
+use mqtt::{Properties, QoS, Reason, Version};
+use node::Node;
+use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
+use super::clients::ListClients;
+use crate::rest::{
+    Answer, Code, Endpoint, Page, Refusal, Request, Result, Scope, endpoint_table, paging, query, query_table,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Explain>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/explain" explain, "Explains whether a client may connect, publish or subscribe, with the rule that decides. Query: action (connect, publish, subscribe), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing." -> Explanation where ["action", "clientid", "username", "ip_address", "zone", "topic", "qos", "retain"];
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/explain" explain, "Explains whether a client may connect, publish or subscribe, with the rule that decides. Query: action (connect, publish, subscribe), clientid, username, ip_address, topic, qos, retain. A session of that client id gives what is missing." -> Explanation where ["action", "clientid", "username", "ip_address", "zone", "topic", "qos", "retain"];
+};
 
-pub trait Explain: Send + Sync + 'static {
-    /// Explains the decision of the node that has the client's session, or of this one. Nothing is counted or remembered.
-    fn explain(&self, attempt: Attempt) -> impl Future<Output = Result<Explanation>> + Send;
+query_table! {
+    "Explain" Explain(attempt: Attempt) -> Explanation = |admin| explain_here(&admin.node, &attempt).await;
 }
 
 /// Something that a client tries to do.
@@ -103,44 +110,218 @@ impl Attempt {
     }
 }
 
-async fn explain<N: Explain>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::data(&node.explain(Attempt::of(&request)?).await?)
+/// Explains the decision of the node that has the client's session, or of this one.
+async fn explain(admin: &Admin, request: Request) -> Result<Answer> {
+    let (mut attempt, mut scope) = (Attempt::of(&request)?, Scope::ThisNode);
+    if let Some(id) = &attempt.clientid {
+        let query = |part| ListClients(Some(id.clone()), None, part);
+        let mut found = paging::collect(admin, Scope::Cluster, Page { page: 1, limit: 1 }, query).await?;
+        if let Some(client) = found.items.pop() {
+            attempt.username = attempt.username.or(client.username);
+            attempt.ip_address = attempt.ip_address.or(client.ip_address.parse().ok());
+            attempt.zone = attempt.zone.or(Some(client.zone));
+            scope = Scope::Node(client.node);
+        }
+    }
+    Answer::data(&query::one(admin, scope, Explain(attempt)).await?)
+}
+
+/// Explains the decision of this node, whose `acl.conf` may differ from those of others.
+async fn explain_here(node: &Node, attempt: &Attempt) -> Explanation {
+    let zone = zone(node, attempt.zone.as_deref());
+    let steps = match attempt.action {
+        Attempted::Connect => explain_connect(node, attempt, &zone),
+        Attempted::Publish => explain_publish(node, attempt, &zone).await,
+        Attempted::Subscribe => explain_subscribe(node, attempt, &zone).await,
+    };
+    // The first refusal ends the attempt.
+    let refusal = steps.iter().position(|step| step.verdict == Some(Verdict::Deny));
+    let decisive = refusal.or_else(|| steps.iter().rposition(|step| step.verdict.is_some()));
+    let json = |step: &Step| StepJson {
+        source: step.source.word().to_owned(),
+        result: match step.verdict {
+            Some(Verdict::Allow) => "allow",
+            Some(Verdict::Deny) => "deny",
+            None => "ignore",
+        }
+        .to_owned(),
+        text: step.text.clone(),
+    };
+    Explanation {
+        result: if refusal.is_some() { "deny" } else { "allow" }.to_owned(),
+        reason: decisive.map_or_else(String::new, |at| steps[at].text.clone()),
+        steps: steps.iter().take(refusal.map_or(steps.len(), |at| at + 1)).map(json).collect(),
+    }
+}
+
+/// Returns the zone of that name, or the one of the first listener.
+fn zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
+    let zones = || node.listeners.each().map(|(listener, _)| &listener.zone);
+    let named = zones().find(|zone| Some(zone.name.as_str()) == name);
+    named.or_else(|| zones().next()).cloned().unwrap_or_default()
+}
+
+fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+    let username = attempt.username.as_deref();
+    let named = if zone.use_username_as_clientid { username } else { None };
+    let client_id = named.or(attempt.clientid.as_deref()).map(str::to_owned);
+    let client_id = client_id.unwrap_or_else(|| broker::assigned_client_id(0));
+    let mut steps = Vec::new();
+    if node.shared.is_closed.load(Ordering::Acquire) {
+        steps.push(deny(Source::Node, "The node has not finished joining its cluster."));
+    }
+    if node.shared.memory.pressure() >= Pressure::Admission {
+        steps.push(deny(Source::Node, "The node is short of memory, and takes no new clients."));
+    }
+    let request = LoginRequest {
+        client_id: &client_id,
+        username,
+        password: None,
+        peer: address(attempt),
+        listener_port: 0,
+        common_name: None,
+        subject: None,
+        mountpoint: zone.mountpoint.as_deref(),
+        is_known: false,
+        certificate_username: None,
+        certificate_client_id: None,
+    };
+    steps.extend(node.shared.access_control.explain_login(&request, zone));
+    let connect = Connect {
+        version: Version::V5,
+        clean_start: true,
+        keep_alive: 0,
+        client_id: &client_id,
+        username,
+        password: None,
+        will: None,
+        properties: Properties::NONE,
+        bridge: false,
+    };
+    let info = ConnInfo {
+        client_id: client_id.clone(),
+        assigned: attempt.clientid.is_none(),
+        peer: address(attempt),
+        listener: Arc::default(),
+        zone: zone.clone(),
+        grant: None,
+        proof: None,
+        will_right: None,
+    };
+    steps.push(limits(broker::acceptable(&connect, &info), zone));
+    steps
+}
+
+async fn explain_publish(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+    let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
+    let mut steps = vec![limits(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
+    // A delayed message needs the right for both topics.
+    let delayed = broker::delayed_target(&attempt.topic).filter(|_| node.settings().modules.delayed);
+    let topics = [Some(attempt.topic.as_str()), delayed].into_iter().flatten();
+    let operation = Operation::Publish { qos, retain: attempt.retain };
+    let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
+    steps.extend(explain_rights(node, attempt, wanted, zone).await);
+    steps
+}
+
+async fn explain_subscribe(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
+    let subscribed = broker::check_filter(&attempt.topic, zone);
+    let filter = subscribed.as_ref().map(|subscribed| subscribed.filter().to_owned());
+    let mut steps = vec![limits(subscribed.map(drop), zone)];
+    if let Ok(filter) = filter {
+        let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
+        steps.extend(explain_rights(node, attempt, vec![(operation, filter)], zone).await);
+    }
+    steps
+}
+
+async fn explain_rights(
+    node: &Node,
+    attempt: &Attempt,
+    wanted: Vec<(Operation, String)>,
+    zone: &Arc<Zone>,
+) -> Vec<Step> {
+    if !zone.enable_acl {
+        let text = format!("enable_acl is off in the zone {}: everything is allowed.", zone.name);
+        return vec![Step { source: Source::Zone, verdict: Some(Verdict::Allow), text }];
+    }
+    let id = attempt.clientid.clone().unwrap_or_default();
+    let login = node.ask_home(&id, |reply| ShardCommand::Login { client: id.clone(), reply }).await;
+    let (grant, connected) = login.unwrap_or_default();
+    let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
+    if let Some(connected) = connected {
+        client = ClientProfile {
+            client_id: client.client_id,
+            username: client.username,
+            peer: client.peer,
+            ..(*connected).clone()
+        };
+    }
+    let question = AclRequest { client: client.into(), zone: zone.clone(), wanted };
+    node.shared.access_control.explain_acl(question, grant).await
+}
+
+/// Returns the address of the client. Rules for single addresses do not match an unknown one.
+fn address(attempt: &Attempt) -> SocketAddr {
+    SocketAddr::new(attempt.ip_address.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), 0)
+}
+
+fn deny(source: Source, text: &str) -> Step {
+    Step { source, verdict: Some(Verdict::Deny), text: text.to_owned() }
+}
+
+/// Returns the step for the limits of a zone.
+fn limits(checked: std::result::Result<(), Reason>, zone: &Zone) -> Step {
+    let Err(reason) = checked else {
+        let text = format!("It is within the limits of the zone {}.", zone.name);
+        return Step { source: Source::Zone, verdict: None, text };
+    };
+    let name = &zone.name;
+    deny(
+        Source::Zone,
+        &match reason {
+            Reason::QosNotSupported => {
+                format!("max_qos_allowed of the zone {name} is {}.", zone.max_qos_allowed)
+            }
+            Reason::RetainNotSupported => format!("retain_available is off in the zone {name}."),
+            Reason::SharedNotSupported => format!("shared_subscription is off in the zone {name}."),
+            Reason::WildcardsNotSupported => format!("wildcard_subscription is off in the zone {name}."),
+            Reason::ClientIdNotValid => {
+                format!(
+                    "The client id is not allowed in the zone {name}: max_clientid_len is {}.",
+                    zone.max_clientid_len
+                )
+            }
+            Reason::TopicNameInvalid | Reason::TopicFilterInvalid => match zone.max_topic_levels {
+                Some(max) => {
+                    format!("The topic is invalid, or above max_topic_levels of the zone {name}, {max}.")
+                }
+                None => "The topic is invalid.".to_owned(),
+            },
+            reason => format!("The zone {name} refuses it: {}.", reason.name()),
+        },
+    )
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::{FakeNode, Server};
 
-    impl Explain for FakeNode {
-        async fn explain(&self, attempt: Attempt) -> Result<Explanation> {
-            self.record(format!("{attempt:?}"));
-            let text = "acl.conf line 12: {deny,all}".to_owned();
-            let step = |source: &str, result: &str, text: &str| StepJson {
-                source: source.into(),
-                result: result.into(),
-                text: text.into(),
-            };
-            let steps = vec![step("right", "ignore", "No right applies."), step("acl.conf", "deny", &text)];
-            Ok(Explanation { result: "deny".into(), reason: text, steps })
-        }
-    }
-
-    #[test]
-    fn an_attempt_needs_an_action_and_its_topic() {
-        let server = Server::start(FakeNode::default());
+    #[tokio::test]
+    async fn an_attempt_needs_an_action_and_its_topic() {
+        let attempt = async |query: &str| {
+            Attempt::of(&crate::tests::request(query).await).map_err(|refusal| refusal.code as u16)
+        };
         for (query, code) in [
             ("", 107),
             ("action=fly", 108),
             ("action=publish&clientid=c1", 107),
             ("action=publish&topic=t&qos=3", 116),
             ("action=publish&topic=t&ip_address=x", 108),
-            ("action=connect", 0),
-            ("action=publish&topic=a/%2B&qos=1&retain=true&ip_address=10.0.0.1&clientid=c1&username=", 0),
         ] {
-            let answer = server.get(&format!("/api/v4/explain?{query}"));
-            assert_eq!(answer["code"], code, "{query}: {answer}");
+            assert_eq!(attempt(query).await, Err(code), "{query}");
         }
+        assert!(attempt("action=connect").await.is_ok());
         let expected = Attempt {
             action: Attempted::Publish,
             clientid: Some("c1".into()),
@@ -151,6 +332,7 @@ mod tests {
             qos: 1,
             retain: true,
         };
-        assert_eq!(server.node.requests().last(), Some(&format!("{expected:?}")));
+        let whole = "action=publish&topic=a/%2B&qos=1&retain=true&ip_address=10.0.0.1&clientid=c1&username=";
+        assert_eq!(attempt(whole).await, Ok(expected));
     }
 }

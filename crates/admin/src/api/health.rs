@@ -1,32 +1,33 @@
-//! The health of a node for load balancers, and the problems of the cluster for operators.
+//! Readiness of this node and the problems of the cluster, both from the table in `problems.rs` (ADR 0026).
+//!
+//! Other members are asked for their alarms, which nodes of every version answer.
 
-use std::future::Future;
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use axum::http::StatusCode;
-pub use node::status::Impact;
+use node::alarms::problems::{ROWS, row_of};
+use node::status::Impact;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::Text;
-use super::refusal::Result;
-use super::request::Request;
+use super::alarms::{AlarmJson, ListAlarms, Which};
+use super::nodes::{ReadBroker, why_closed};
+use crate::rest::schema::Text;
+use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Health>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/ready" ready, "Tells a load balancer whether the node should get new clients: 200 or 503, and its problems as text. With `?ignore=cluster` a node that only waits for other members is ready." -> Text where ["ignore", "listener"];
-    }
-}
+/// The name of the problem of a member whose alarms are unknown.
+pub(super) const NO_ANSWER: &str = "no_answer";
+/// Time limit for the alarms of other members.
+const ALARMS_LIMIT: Duration = Duration::from_secs(1);
+/// The same for `/ready`. Load balancers often give up after a second.
+const COMPARISON_LIMIT: Duration = Duration::from_millis(400);
+/// Time for which `/ready` uses a comparison again, so that its callers cause little traffic between the nodes.
+const COMPARISON_AGE_MAX: Duration = Duration::from_millis(500);
 
-pub trait Health: Send + Sync + 'static {
-    /// Whether this node should get new clients, of that listener if one is named. Takes up to half a second.
-    fn readiness(&self, listener: Option<&str>) -> impl Future<Output = Readiness> + Send;
-
-    /// The problems of all members, the most urgent first. Takes up to a second.
-    fn problems(&self) -> impl Future<Output = Vec<Problem>> + Send;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/ready" ready, "Tells a load balancer whether the node should get new clients: 200 or 503, and its problems as text. With `?ignore=cluster` a node that only waits for other members is ready." -> Text where ["ignore", "listener"];
+};
 
 /// An active alarm that affects clients or data, or a member whose state is unknown.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -38,48 +39,89 @@ pub struct Problem {
     pub message: String,
 }
 
-/// The answer to a load balancer, with the reasons or the problems as short sentences.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Readiness {
-    Ready(Vec<String>),
-    /// The node runs, but has a problem with [`Impact::Unavailable`].
-    AwaitsCluster(Vec<String>),
-    Unready(Vec<String>),
+/// Takes up to half a second.
+async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
+    let node = &admin.node;
+    let unready =
+        |why: &str| Ok(Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {why}\n")));
+    let is_open = |id: &str| node.listeners.each().any(|(it, is_open)| is_open && *it.id == id);
+    if !request.query("listener").is_none_or(is_open) {
+        return unready("no listener of that name is open");
+    }
+    if let Some(reason) = why_closed(node) {
+        return unready(reason);
+    }
+    let rows = node.problems.rows();
+    let text =
+        rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
+    match rows.first().map(|row| row.impact) {
+        None => Ok(Answer::Text(StatusCode::OK, "ready\n".into())),
+        Some(Impact::Unavailable) if request.query("ignore") != Some("cluster") => unready(&text),
+        // If all members are full, the consumer that could empty them has to get in somewhere.
+        Some(Impact::RefusesClients | Impact::RefusesMessages) if is_other_better(admin).await => {
+            unready(&text)
+        }
+        Some(_) => Ok(Answer::Text(StatusCode::OK, format!("ready, with problems: {text}\n"))),
+    }
 }
 
-async fn ready<N: Health>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let with_problems = |all: Vec<String>| format!("ready, with problems: {}\n", all.join("; "));
-    Ok(match node.readiness(request.query("listener")).await {
-        Readiness::Ready(all) if all.is_empty() => Answer::Text(StatusCode::OK, "ready\n".into()),
-        Readiness::Ready(all) => Answer::Text(StatusCode::OK, with_problems(all)),
-        Readiness::AwaitsCluster(all) if request.query("ignore") == Some("cluster") => {
-            Answer::Text(StatusCode::OK, with_problems(all))
-        }
-        Readiness::AwaitsCluster(all) | Readiness::Unready(all) => {
-            Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("not ready: {}\n", all.join("; ")))
-        }
-    })
+/// The problems of all members, the most urgent first. Takes up to a second.
+pub(super) async fn problems(admin: &Admin) -> Vec<Problem> {
+    let unknown = |node: String, why: &str| Problem {
+        message: format!("{node} {why}, so the state of its clients and data is unknown"),
+        node,
+        name: NO_ANSWER.into(),
+        impact: Impact::AtRisk,
+    };
+    let stopped = admin.node.status().await.stopped_nodes;
+    let mut all: Vec<Problem> =
+        stopped.into_iter().map(|node| unknown(node, "is down or out of reach")).collect();
+    for (node, alarms) in active_alarms(admin, ALARMS_LIMIT).await {
+        let Some(alarms) = alarms else {
+            all.push(unknown(node, "does not answer"));
+            continue;
+        };
+        all.extend(alarms.into_iter().filter_map(|AlarmJson { name, message, .. }| {
+            Some(Problem { node: node.clone(), impact: row_of(&name)?.impact, name, message })
+        }));
+    }
+    let rank = |problem: &Problem| ROWS.iter().position(|row| Some(row) == row_of(&problem.name));
+    all.sort_by_cached_key(|problem| rank(problem).unwrap_or(ROWS.len()));
+    all
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+/// The active alarms of each running member; `None` if it has not answered in time.
+async fn active_alarms(admin: &Admin, limit: Duration) -> Vec<(String, Option<Vec<AlarmJson>>)> {
+    let answers = query::try_all(admin, Scope::Cluster, limit, ListAlarms(Which::Active)).await;
+    answers.unwrap_or_default().into_iter().map(|(node, alarms)| (node, alarms.ok())).collect()
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl Health for FakeNode {
-        async fn readiness(&self, _: Option<&str>) -> Readiness {
-            Readiness::Ready(Vec::new())
-        }
-
-        async fn problems(&self) -> Vec<Problem> {
-            Vec::new()
-        }
+/// True if another member is open to clients, and would serve them better. Simultaneous callers share one round of queries.
+async fn is_other_better(admin: &Admin) -> bool {
+    let mut last = admin.is_other_better.lock().await;
+    if let Some((_, is_better)) = last.filter(|(at, _)| at.elapsed() < COMPARISON_AGE_MAX) {
+        return is_better;
     }
+    let found = tokio::time::timeout(COMPARISON_LIMIT + COMPARISON_LIMIT / 4, compare(admin)).await;
+    last.insert((Instant::now(), found == Ok(Some(true)))).1
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({}));
-    }
+/// A member that does not answer in time would not serve a client better.
+async fn compare(admin: &Admin) -> Option<bool> {
+    let admissions = query::try_all(admin, Scope::Cluster, COMPARISON_LIMIT, ReadBroker);
+    let (admissions, alarms) = tokio::join!(admissions, active_alarms(admin, COMPARISON_LIMIT));
+    let open = admissions.ok()?.into_iter().filter(|(node, admission)| {
+        *node != admin.node.name
+            && admission.as_ref().is_ok_and(|it| it.broker.node_status == "Running" && !it.is_closed)
+    });
+    let alarms_of = |node: &str| alarms.iter().find(|(name, _)| name == node)?.1.as_deref();
+    let own = alarms_of(&admin.node.name)?;
+    let is_better = |other| worst_beyond(own, other) > worst_beyond(other, own).max(Impact::Loss);
+    Some(open.filter_map(|(node, _)| alarms_of(&node)).any(is_better))
+}
+
+/// The worst impact of the alarms that the other node lacks. A listener that is stopped everywhere must not hide a full disk.
+fn worst_beyond(alarms: &[AlarmJson], other: &[AlarmJson]) -> Impact {
+    let own = alarms.iter().filter(|alarm| other.iter().all(|it| it.name != alarm.name));
+    own.filter_map(|alarm| row_of(&alarm.name)).map(|row| row.impact).max().unwrap_or(Impact::AtRisk)
 }

@@ -1,28 +1,23 @@
 //! The latest connections of a client, and the reasons for their ends.
 
-use std::future::Future;
-use std::sync::Arc;
-
+use broker::Cause;
+use mqtt::Reason;
+use node::Node;
+use node::shard::history::{PastEvent, What};
+use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Gathered};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::Result;
-use super::request::Request;
+use crate::rest::schema::OfCluster;
+use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: History>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/clients/{clientid}/history" history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> Gathered<ClientEventJson>;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/clients/{clientid}/history" history, "Lists the latest connects, disconnects and refusals of a client id on all nodes, the latest first." -> OfCluster<ClientEventJson>;
+};
 
-pub trait History: Send + Sync + 'static {
-    /// The events that the running nodes remember, the latest first.
-    fn client_history(
-        &self,
-        clientid: String,
-    ) -> impl Future<Output = Result<Gathered<ClientEventJson>>> + Send;
+query_table! {
+    "History" ReadHistory(client: String) -> Vec<ClientEventJson> = |admin| local_history(&admin.node, &client).await;
 }
 
 /// An event of a client id.
@@ -38,32 +33,65 @@ pub struct ClientEventJson {
     pub ip_address: String,
 }
 
-async fn history<N: History>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::gathered(&node.client_history(request.path_part("clientid")).await?)
+async fn history(admin: &Admin, request: Request) -> Result<Answer> {
+    let mut events = query::cluster(admin, ReadHistory(request.path_part("clientid"))).await?.concat();
+    // Events of the same millisecond stay in their order.
+    events.reverse();
+    events.sort_by_key(|event| std::cmp::Reverse(event.at));
+    Answer::of_cluster(&events)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {
+    let events =
+        node.ask_home(client, |reply| ShardCommand::History { client: client.to_owned(), reply }).await;
+    events.into_iter().flatten().map(|event| event_json(event, &node.name)).collect()
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl History for FakeNode {
-        async fn client_history(&self, clientid: String) -> Result<Gathered<ClientEventJson>> {
-            let event = ClientEventJson {
-                at: 1_582_249_657_000,
-                node: self.own_name(),
-                event: "disconnected".into(),
-                reason: format!("{clientid} was silent."),
-                ip_address: "127.0.0.1".into(),
-            };
-            Ok(Gathered { items: vec![event], silent: Vec::new() })
-        }
+fn event_json(event: PastEvent, node: &str) -> ClientEventJson {
+    let (word, reason) = match event.what {
+        What::Connected => ("connected", String::new()),
+        What::Disconnected(cause) => ("disconnected", end(cause)),
+        What::Refused(reason) => ("refused", refusal(reason)),
+    };
+    ClientEventJson {
+        at: event.at,
+        node: node.to_owned(),
+        event: word.to_owned(),
+        reason,
+        ip_address: event.address.to_canonical().to_string(),
     }
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"clientid": "c1"}));
-    }
+/// Returns a sentence about the end of a connection.
+fn end(cause: Cause) -> String {
+    let text = match cause {
+        Cause::Normal => "The client disconnected.",
+        Cause::Lost => "The connection was closed or lost, without a DISCONNECT of the client.",
+        Cause::KeepAlive => "The client was silent for longer than its keep-alive allows.",
+        Cause::TakenOver | Cause::Discarded => "Another connection uses the same client id.",
+        Cause::Kicked => "An operator or a ban ended the session.",
+        Cause::Overfull => "More messages waited for the client than force_shutdown_policy allows.",
+        Cause::Overload => "The node was short of memory, and most of it was used for this client.",
+        Cause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
+        Cause::Adopted => "Its session moved from memory to the disks of the cluster.",
+        Cause::Stopping => "The node stopped, or joined or left a cluster.",
+        Cause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
+        Cause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
+        Cause::Refused(reason) => return format!("The broker ended the connection: {}.", reason.name()),
+    };
+    text.to_owned()
+}
+
+/// Returns a sentence about a refused login.
+fn refusal(reason: Reason) -> String {
+    let text = match reason {
+        Reason::BadUserNameOrPassword => "The user name or the password is wrong.",
+        Reason::NotAuthorized => "Clients without a valid login may not connect.",
+        Reason::Banned => "The client is banned.",
+        Reason::ServerBusy => "The node was short of memory, or had too many passwords to compare.",
+        Reason::ServerUnavailable => "The node had not finished joining its cluster, or stopped.",
+        Reason::ClientIdNotValid => "The client id is empty, too long or not allowed.",
+        reason => return format!("The CONNECT was refused: {}.", reason.name()),
+    };
+    text.to_owned()
 }

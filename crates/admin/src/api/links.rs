@@ -1,30 +1,29 @@
 //! The cluster as its nodes see it: the connections between them, and the latest events.
 
-use std::future::Future;
-use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-pub use node::status::{ClusterEvent, Link, LinkWord};
+use node::Node;
+use node::control::message::ControlCommand;
+use node::shard::message::ShardCommand;
+use node::status::{ClusterEvent, Link, LinkWord};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Gathered};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::Result;
-use super::request::Request;
+use crate::rest::schema::OfCluster;
+use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Links>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/cluster/links" links, "Lists the connections of each running node to the other members, with their delays and the messages that wait." -> Gathered<NodeLinks>;
-        GET "/api/v4/cluster/events" events, "Lists the last 100 events of the cluster that this node has seen, the latest first." -> Vec<ClusterEvent>;
-    }
-}
+/// Time limit for the answer of a node whose round trip is measured. It is shorter than that of the question for the links.
+const ECHO_LIMIT: Duration = Duration::from_secs(1);
 
-pub trait Links: Send + Sync + 'static {
-    /// The connections of each running node. Takes up to 6 s if nodes do not answer.
-    fn links(&self) -> impl Future<Output = Result<Gathered<NodeLinks>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/cluster/links" links, "Lists the connections of each running node to the other members, with their delays and the messages that wait." -> OfCluster<NodeLinks>;
+    GET "/api/v4/cluster/events" events, "Lists the last 100 events of the cluster that this node has seen, the latest first." -> Vec<ClusterEvent>;
+};
 
-    /// The latest events, the latest first.
-    fn cluster_events(&self) -> impl Future<Output = Vec<ClusterEvent>> + Send;
+query_table! {
+    "Links" ListLinks -> Vec<Link> = |admin| local_links(&admin.node).await;
+    "Echo" Echo -> bool = |_| true;
 }
 
 /// The connections of one node.
@@ -34,52 +33,36 @@ pub struct NodeLinks {
     pub links: Vec<Link>,
 }
 
-async fn links<N: Links>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::gathered(&node.links().await?)
+async fn links(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = query::all(admin, Scope::Cluster, ListLinks).await?.into_iter();
+    Answer::of_cluster(&all.map(|(node, links)| NodeLinks { node, links }).collect::<Vec<_>>())
 }
 
-async fn events<N: Links>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.cluster_events().await)
+async fn events(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&admin.node.control.ask(ControlCommand::Events).await.unwrap_or_default())
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl Links for FakeNode {
-        async fn links(&self) -> Result<Gathered<NodeLinks>> {
-            let link = Link {
-                node: "emqx@s2.emqx.io".into(),
-                state: LinkWord::Silent,
-                round_trip_ms: None,
-                waiting_bytes: 7,
-                waiting_frames: 1,
-                since: Some(1_582_249_657_000),
-                error: Some("Nothing arrives from it.".into()),
-            };
-            let node = NodeLinks { node: self.own_name(), links: vec![link] };
-            Ok(Gathered { items: vec![node], silent: Vec::new() })
-        }
-
-        async fn cluster_events(&self) -> Vec<ClusterEvent> {
-            let (node, text) = ("emqx@s2.emqx.io".into(), "Nothing arrives from it.".into());
-            vec![ClusterEvent { at: 1_582_249_657_000, node, event: "silent".into(), text }]
+async fn local_links(node: &Node) -> Vec<Link> {
+    let backlogs = node.ask_all(ShardCommand::LaneBacklogs).await.into_iter().flatten().collect();
+    let links = node.control.ask(|reply| ControlCommand::Links { backlogs, reply });
+    let mut links = links.await.unwrap_or_default();
+    // All nodes are asked at the same time.
+    let round_trips: Vec<_> = links.iter().map(|link| start_echo(node, link)).collect();
+    for (link, round_trip) in links.iter_mut().zip(round_trips) {
+        if let Some(measuring) = round_trip {
+            link.round_trip_ms = measuring.await.ok().flatten();
         }
     }
+    links
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({}));
-    }
-
-    #[test]
-    fn a_link_without_an_answer_has_no_round_trip() {
-        let answer = Server::start(FakeNode::default()).get("/api/v4/cluster/links");
-        let link = &answer["data"][0]["links"][0];
-        assert_eq!((&link["state"], &link["round_trip_ms"]), (&json!("silent"), &json!(null)));
-        assert_eq!(answer["meta"]["silent"], json!([]));
-    }
+/// Measures the time of a question to a connected node and its answer, in milliseconds.
+fn start_echo(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
+    let began = Instant::now();
+    let answer =
+        (link.state == LinkWord::Connected).then(|| query::send(node, &link.node, ECHO_LIMIT, &Echo))?;
+    Some(tokio::spawn(async move {
+        let is_answered = matches!(answer.await, Some(Ok(_)));
+        is_answered.then(|| (began.elapsed().as_secs_f64() * 100_000.0).round() / 100.0)
+    }))
 }

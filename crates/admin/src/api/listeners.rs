@@ -1,49 +1,38 @@
 //! Listeners: the list, start and stop, and their certificates.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
+use node::control::message::AlarmCommand;
+use node::listener::Listener;
+use node::listeners::NotChanged;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::{Refusal, Result};
-use super::request::{Request, Scope};
+use crate::http::ports::HttpPort;
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Listeners>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/listeners" listeners, "Lists the listeners of all running nodes." -> Vec<NodeListeners>;
-        GET "/api/v4/nodes/{node}/listeners" listeners, "Lists the listeners of one node." -> Vec<ListenerJson>;
-        PUT "/api/v4/listeners/{identifier}/restart" restart_everywhere, "Restarts a listener on all running nodes." -> Done;
-        PUT "/api/v4/nodes/{node}/listeners/{identifier}/start" start, "Opens a stopped listener." -> ListenerJson;
-        PUT "/api/v4/nodes/{node}/listeners/{identifier}/stop" stop, "Closes a listener. Its clients stay connected." -> ListenerJson;
-        PUT "/api/v4/nodes/{node}/listeners/{identifier}/restart" restart, "Reloads the certificates of a listener and reopens it. Its clients stay connected." -> Vec<u8>;
-        DELETE "/api/v4/pem-cache" reload_certificates, "Reloads the certificates of the listeners on all nodes. Clients stay connected." -> Done;
-        DELETE "/api/v4/nodes/{node}/pem-cache" reload_certificates, "Reloads the certificates of the listeners on one node. Clients stay connected." -> Done;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/listeners" listeners, "Lists the listeners of all running nodes." -> Vec<NodeListeners>;
+    GET "/api/v4/nodes/{node}/listeners" listeners, "Lists the listeners of one node." -> Vec<ListenerJson>;
+    PUT "/api/v4/listeners/{identifier}/restart" restart_everywhere, "Restarts a listener on all running nodes." -> Done;
+    PUT "/api/v4/nodes/{node}/listeners/{identifier}/start" change(ListenerChange::Start), "Opens a stopped listener." -> ListenerJson;
+    PUT "/api/v4/nodes/{node}/listeners/{identifier}/stop" change(ListenerChange::Stop), "Closes a listener. Its clients stay connected." -> ListenerJson;
+    PUT "/api/v4/nodes/{node}/listeners/{identifier}/restart" restart, "Reloads the certificates of a listener and reopens it. Its clients stay connected." -> Vec<u8>;
+    DELETE "/api/v4/pem-cache" reload_certificates, "Reloads the certificates of the listeners on all nodes. Clients stay connected." -> Done;
+    DELETE "/api/v4/nodes/{node}/pem-cache" reload_certificates, "Reloads the certificates of the listeners on one node. Clients stay connected." -> Done;
+};
 
-pub trait Listeners: Send + Sync + 'static {
-    fn listeners(&self, scope: Scope) -> impl Future<Output = Result<Vec<NodeListeners>>> + Send;
-
-    /// Starts, stops or restarts a listener on one node; `scope` is never the cluster.
-    ///
-    /// Errors: `not_found` if no listener has that identifier, `already` if there is nothing to do, `failed` if the
-    /// change is impossible. After an error nothing has changed.
-    fn change_listener(
-        &self,
-        scope: Scope,
-        identifier: String,
-        change: ListenerChange,
-    ) -> impl Future<Output = Result<ListenerJson>> + Send;
-
-    /// Reloads the certificates of the listeners. Error `failed` if a file is unusable; the former certificates then stay
-    /// in use.
-    fn reload_certificates(&self, scope: Scope) -> impl Future<Output = Result<()>> + Send;
+query_table! {
+    "Listeners" ListListeners -> Vec<ListenerJson> = |admin| local_listeners(admin);
+    "ChangeListener" ChangeListener(id: String, change: ListenerChange) -> Changed = |admin| change_local_listener(admin, &id, change).await;
+    /// The reply has the faults. The former certificates then stay in use.
+    "RereadCertificates" ReloadCertificates -> Vec<String> = |admin| admin.node.listeners.reload_certificates().await;
 }
 
 /// A change of a listener. Its clients stay connected.
@@ -93,27 +82,20 @@ pub struct ListenerJson {
     pub shutdown_count: BTreeMap<String, u64>,
 }
 
-async fn listeners<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn listeners(admin: &Admin, request: Request) -> Result<Answer> {
     let scope = request.scope();
-    let mut all = node.listeners(scope.clone()).await?;
-    if !request.is_classic() {
-        // `emqx_ctl listeners` is about the ports of clients.
-        all.iter_mut().for_each(|node| node.listeners.retain(|one| !one.protocol.starts_with("http")));
+    let mut all = query::all(admin, scope.clone(), ListListeners).await?;
+    if request.is_classic() {
+        let all = all.into_iter().map(|(node, list)| (node, list.iter().map(classic).collect::<Value>()));
+        return Answer::by_node(
+            &scope,
+            all.collect(),
+            |(node, list)| json!({"node": node, "listeners": list}),
+        );
     }
-    match scope {
-        scope if request.is_classic() => {
-            let list = |node: &NodeListeners| node.listeners.iter().map(classic).collect::<Vec<_>>();
-            match scope {
-                Scope::Cluster => {
-                    let rows = all.iter().map(|node| json!({"node": node.node, "listeners": list(node)}));
-                    Answer::data(&rows.collect::<Vec<_>>())
-                }
-                one => Answer::by_node(&one, all.iter().map(list).collect()),
-            }
-        }
-        Scope::Cluster => Answer::data(&all),
-        one => Answer::by_node(&one, all.into_iter().map(|node| node.listeners).collect()),
-    }
+    // `emqx_ctl listeners` is about the ports of clients.
+    all.iter_mut().for_each(|(_, list)| list.retain(|one| !one.protocol.starts_with("http")));
+    Answer::by_node(&scope, all, |(node, listeners)| NodeListeners { node, listeners })
 }
 
 /// A listener as 4.4 shows it: WebSocket listeners have their port in the protocol, and no reason at all is a list.
@@ -129,17 +111,9 @@ fn classic(listener: &ListenerJson) -> Value {
     json
 }
 
-async fn start<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
-    change(node, request, ListenerChange::Start).await
-}
-
-async fn stop<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
-    change(node, request, ListenerChange::Stop).await
-}
-
-async fn restart<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn restart(admin: &Admin, request: Request) -> Result<Answer> {
     let (is_classic, identifier) = (request.is_classic(), request.path_part("identifier"));
-    match change(node, request, ListenerChange::Restart).await {
+    match change(admin, ListenerChange::Restart, request).await {
         // 4.4 sends this text as the list of its characters.
         Ok(_) if is_classic => Answer::data(&"Listener restarted.".as_bytes()),
         Err(refusal) if is_classic && refusal.error == "not_found" => {
@@ -154,87 +128,139 @@ fn no_such_listener(identifier: &str) -> String {
     format!("{{no_such_listener,<<{identifier:?}>>}}")
 }
 
-async fn restart_everywhere<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn restart_everywhere(admin: &Admin, request: Request) -> Result<Answer> {
     let identifier = request.path_part("identifier");
     if identifier.starts_with("http") {
         let text = "\"http_listener_restart_unsupported\"".to_owned();
         return Ok(Answer::Text(StatusCode::FORBIDDEN, text));
     }
-    let has_it = |one: &NodeListeners| one.listeners.iter().any(|listener| listener.identifier == identifier);
+    let has_it =
+        |(_, list): &(_, Vec<ListenerJson>)| list.iter().any(|listener| listener.identifier == identifier);
     let (with, without): (Vec<_>, Vec<_>) =
-        node.listeners(Scope::Cluster).await?.into_iter().partition(has_it);
+        query::all(admin, Scope::Cluster, ListListeners).await?.into_iter().partition(has_it);
     if with.is_empty() {
         let error =
-            |one: &NodeListeners| format!("{{'{}',{{error,{}}}}}", one.node, no_such_listener(&identifier));
+            |(node, _): &(String, _)| format!("{{'{node}',{{error,{}}}}}", no_such_listener(&identifier));
         let errors = without.iter().map(error).collect::<Vec<_>>().join(",");
         return Err(Refusal::classic(format!("{{restart,[{errors}]}}")));
     }
-    for NodeListeners { node: name, .. } in with {
-        let scope = if name == request.own_name { Scope::ThisNode } else { Scope::Node(name) };
-        node.change_listener(scope, identifier.clone(), ListenerChange::Restart).await?;
+    for (node, _) in with {
+        change_on(admin, node, &identifier, ListenerChange::Restart).await?;
     }
     Answer::ok()
 }
 
-async fn change<N: Listeners>(node: Arc<N>, request: Request, change: ListenerChange) -> Result<Answer> {
-    Answer::data(&node.change_listener(request.scope(), request.path_part("identifier"), change).await?)
+async fn change(admin: &Admin, change: ListenerChange, request: Request) -> Result<Answer> {
+    let node = if let Scope::Node(name) = request.scope() { name } else { admin.node.name.clone() };
+    Answer::data(&change_on(admin, node, &request.path_part("identifier"), change).await?)
 }
 
-async fn reload_certificates<N: Listeners>(node: Arc<N>, request: Request) -> Result<Answer> {
-    node.reload_certificates(request.scope()).await?;
+type Changed = std::result::Result<ListenerJson, NotChanged>;
+
+/// Changes a listener of one node. After an error nothing has changed.
+async fn change_on(admin: &Admin, node: String, id: &str, change: ListenerChange) -> Result<ListenerJson> {
+    let changed = query::one(admin, Scope::Node(node.clone()), ChangeListener(id.to_owned(), change)).await?;
+    changed.map_err(|error| Refusal { node: Some(node), ..refusal(id, change, error) })
+}
+
+async fn reload_certificates(admin: &Admin, request: Request) -> Result<Answer> {
+    for (node, answer) in query::try_all(admin, request.scope(), query::TIMEOUT, ReloadCertificates).await? {
+        let faults = answer.map_err(|_| Refusal::node_down(&node))?;
+        if !faults.is_empty() {
+            let message = format!(
+                "{node}: {}. What was in use stays in use; correct that and try again",
+                faults.join("; ")
+            );
+            return Err(Refusal { node: Some(node), ..Refusal::new(Code::Unknown, "failed", message) });
+        }
+    }
     Answer::ok()
+}
+
+fn refusal(identifier: &str, change: ListenerChange, error: NotChanged) -> Refusal {
+    let verb = change.word();
+    match error {
+        NotChanged::Unknown => Refusal::not_found(format!("No such listener {identifier}")),
+        NotChanged::Already => {
+            let state =
+                if change == ListenerChange::Stop { "it is stopped already" } else { "it runs already" };
+            let message = format!("Failed to {verb} {identifier} listener: {state}");
+            Refusal::new(Code::Unknown, "already", message)
+        }
+        NotChanged::Failed(reason) => {
+            let message = format!(
+                "Failed to {verb} {identifier} listener: {reason}. Nothing has changed; correct that and try again"
+            );
+            Refusal::new(Code::Unknown, "failed", message)
+        }
+    }
+}
+
+fn local_listeners(admin: &Admin) -> Vec<ListenerJson> {
+    let of_clients = admin.node.listeners.each().map(|(listener, runs)| listener_json(listener, runs));
+    of_clients.chain(admin.http_ports.list().iter().map(|port| http_port_json(port))).collect()
+}
+
+async fn change_local_listener(admin: &Admin, identifier: &str, change: ListenerChange) -> Changed {
+    let before = admin.node.listeners.faults();
+    let changed = match change {
+        ListenerChange::Start => admin.node.listeners.start(identifier, &admin.node.shards).await,
+        ListenerChange::Stop => admin.node.listeners.stop(identifier, &admin.node.shards).await,
+        ListenerChange::Restart => admin.node.listeners.restart(identifier, &admin.node.shards).await,
+    };
+    let faults = admin.node.listeners.faults();
+    if faults != before {
+        admin.node.control.tell(AlarmCommand::ListenerFaults(faults));
+    }
+    if let Ok(listener) = &changed {
+        let alarm = format!("listener_stopped/{identifier}");
+        // No load balancer sends clients to the internal listener.
+        if change == ListenerChange::Stop && !listener.id.ends_with(":internal") {
+            let message = format!(
+                "An operator has stopped {identifier}: `emqx_ctl listeners start {identifier}` opens it"
+            );
+            admin.node.control.activate(&alarm, json!({ "listener": identifier }), message);
+        } else {
+            admin.node.control.deactivate(&alarm);
+        }
+    }
+    changed.map(|listener| listener_json(&listener, change != ListenerChange::Stop))
+}
+
+fn http_port_json(HttpPort { listener, connections, is_open, .. }: &HttpPort) -> ListenerJson {
+    let (name, address) = (&listener.name, listener.address);
+    ListenerJson {
+        identifier: name.clone(),
+        protocol: name.clone(),
+        listen_on: if address.ip().is_unspecified() {
+            address.port().to_string()
+        } else {
+            address.to_string()
+        },
+        running: is_open.load(Ordering::Relaxed),
+        acceptors: 1,
+        max_conns: listener.connections_max as u64,
+        current_conns: connections.load(Ordering::Relaxed),
+        shutdown_count: BTreeMap::new(),
+    }
+}
+
+fn listener_json(listener: &Listener, running: bool) -> ListenerJson {
+    ListenerJson {
+        identifier: listener.id.to_string(),
+        protocol: format!("mqtt:{}", listener.protocol.word()),
+        listen_on: listener.address.to_string(),
+        running,
+        acceptors: listener.acceptors,
+        max_conns: listener.connections_max,
+        current_conns: listener.current(),
+        shutdown_count: listener.ended().into_iter().map(|(k, v)| (k.to_owned(), v)).collect(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Code;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl Listeners for FakeNode {
-        async fn listeners(&self, _: Scope) -> Result<Vec<NodeListeners>> {
-            let listener = |identifier: &str, listen_on: &str, shutdown_count| ListenerJson {
-                identifier: identifier.into(),
-                protocol: "mqtt:tcp".into(),
-                listen_on: listen_on.into(),
-                running: true,
-                acceptors: 8,
-                max_conns: 1_024_000,
-                current_conns: 2,
-                shutdown_count,
-            };
-            let ended = BTreeMap::from([("kicked".into(), 1), ("tcp closed".into(), 2)]);
-            Ok(vec![NodeListeners {
-                node: "emqx@s1.emqx.io".into(),
-                listeners: vec![
-                    listener("mqtt:tcp:external", "0.0.0.0:1883", ended),
-                    listener("mqtt:tcp:internal", "127.0.0.1:11883", BTreeMap::new()),
-                ],
-            }])
-        }
-
-        async fn change_listener(
-            &self,
-            scope: Scope,
-            identifier: String,
-            change: ListenerChange,
-        ) -> Result<ListenerJson> {
-            self.record(format!("{} {identifier}", change.word()));
-            let nodes = self.listeners(scope).await?;
-            let mut listeners = nodes.into_iter().flat_map(|node| node.listeners);
-            let found = listeners.find(|listener| listener.identifier == identifier);
-            found.ok_or_else(|| Refusal::not_found(format!("No such listener {identifier}")))
-        }
-
-        async fn reload_certificates(&self, scope: Scope) -> Result<()> {
-            match scope {
-                Scope::Node(node) => {
-                    Err(Refusal::new(Code::Unknown, "failed", format!("{node}: cannot use cert.pem")))
-                }
-                _ => Ok(()),
-            }
-        }
-    }
 
     #[test]
     fn web_socket_listeners_have_their_port_as_in_4_4() {
@@ -250,10 +276,5 @@ mod tests {
         };
         let json = classic(&listener);
         assert_eq!((&json["protocol"], &json["shutdown_count"]), (&json!("mqtt:ws:8083"), &json!([])));
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"node": "self", "identifier": "mqtt:tcp:external"}));
     }
 }

@@ -1,87 +1,51 @@
-//! Measurements that operators switch on: the messages of a topic, and the subscriptions that get theirs late.
+//! The messages of single topics, and slow subscriptions. The topics are records that all nodes replicate, so that a node that
+//! starts or joins measures them too.
 
 use std::collections::BTreeMap;
-use std::future::Future;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use auth::watched_topic_key;
+use config::SlowSubscriptions;
+use node::measure::{Measuring, Slow, TopicCounts};
+use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
-
-pub(super) fn endpoints<N: Measured>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/topic-metrics" list_topics, "Lists the measured topics with their messages on all nodes: `messages.in`, `.out`, `.qos0.in` and so on, `.dropped`, each with `.count` and `.rate` (per second)." -> Vec<MeasuredTopic>;
-        GET "/api/v4/topic-metrics/{topic}" topic, "Returns the messages of one measured topic." -> BTreeMap<String, f64>;
-        POST "/api/v4/topic-metrics" add_topic, "Measures a topic on all nodes. Fields: topic (without wildcards; at most 512)." (TopicJson) -> Done;
-        DELETE "/api/v4/topic-metrics" remove_topics, "Ends the measurement of all topics." -> Done;
-        DELETE "/api/v4/topic-metrics/{topic}" remove_topics, "Ends the measurement of one topic." -> Done;
-        GET "/api/v4/slow_subscriptions" slow, "Lists the subscriptions of all nodes that get their messages late, the slowest first. `emqx_mod_slow_subs` must be on." -> Vec<SlowSubscription>;
-        DELETE "/api/v4/slow_subscriptions" forget_slow, "Empties the list of slow subscriptions on all nodes." -> Done;
-    }
-}
+use crate::access::records;
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
+use crate::traces::{TopicMetrics, send_traces};
 
 /// Most topics that are measured.
-pub const TOPICS_MAX: usize = 512;
+const TOPICS_MAX: usize = 512;
 /// Most slow subscriptions in an answer.
 const SLOW_MAX: usize = 1_000;
+/// Interval of the rates, and of the search for topics that other nodes have added.
+const STEP: Duration = Duration::from_secs(1);
+/// Steps over which a rate is averaged, as in 4.4.
+const RATE_STEPS: f64 = 5.0;
 
-pub trait Measured: Send + Sync + 'static {
-    /// The measured topics, with the sums over all running nodes.
-    fn topic_metrics(&self) -> impl Future<Output = Result<BTreeMap<String, TopicMetrics>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/topic-metrics" list_topics, "Lists the measured topics with their messages on all nodes: `messages.in`, `.out`, `.qos0.in` and so on, `.dropped`, each with `.count` and `.rate` (per second)." -> Vec<MeasuredTopic>;
+    GET "/api/v4/topic-metrics/{topic}" topic, "Returns the messages of one measured topic." -> BTreeMap<String, f64>;
+    POST "/api/v4/topic-metrics" add_topic, "Measures a topic on all nodes. Fields: topic (without wildcards; at most 512)." (TopicJson) -> Done;
+    DELETE "/api/v4/topic-metrics" remove_topics, "Ends the measurement of all topics." -> Done;
+    DELETE "/api/v4/topic-metrics/{topic}" remove_topics, "Ends the measurement of one topic." -> Done;
+    GET "/api/v4/slow_subscriptions" slow, "Lists the subscriptions of all nodes that get their messages late, the slowest first. `emqx_mod_slow_subs` must be on." -> Vec<SlowSubscription>;
+    DELETE "/api/v4/slow_subscriptions" forget_slow, "Empties the list of slow subscriptions on all nodes." -> Done;
+};
 
-    /// Measures a valid topic on all nodes. Error `quota_exceeded` if there are [`TOPICS_MAX`] others.
-    fn measure_topic(&self, topic: String) -> impl Future<Output = Result<()>> + Send;
-
-    /// Ends the measurement of one topic, or of all.
-    fn forget_topics(&self, topic: Option<String>) -> impl Future<Output = Result<()>> + Send;
-
-    /// The slow subscriptions on all running nodes; `None` if no node looks for them.
-    fn slow_subscriptions(&self) -> impl Future<Output = Result<Option<Vec<SlowSubscription>>>> + Send;
-
-    /// Empties the list of slow subscriptions on all nodes. Returns false if no node looks for them.
-    fn forget_slow_subscriptions(&self) -> impl Future<Output = Result<bool>> + Send;
-}
-
-/// The figures of a topic, in the order of [`TopicMetrics`].
-const FIGURES: [&str; 9] = [
-    "messages.qos0.in",
-    "messages.qos1.in",
-    "messages.qos2.in",
-    "messages.qos0.out",
-    "messages.qos1.out",
-    "messages.qos2.out",
-    "messages.dropped",
-    "messages.in",
-    "messages.out",
-];
-
-/// Messages of a topic: received by QoS, sent by QoS, dropped without a subscriber, and the sums of the former two.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct TopicMetrics {
-    pub counts: [u64; 9],
-    /// Per second.
-    pub rates: [f64; 9],
-}
-
-impl TopicMetrics {
-    pub fn add(&mut self, other: &TopicMetrics) {
-        self.counts.iter_mut().zip(other.counts).for_each(|(sum, count)| *sum += count);
-        self.rates.iter_mut().zip(other.rates).for_each(|(sum, rate)| *sum += rate);
-    }
-
-    fn json(&self) -> Map<String, Value> {
-        let figures = FIGURES.iter().zip(self.counts.iter().zip(self.rates));
-        let both = |(name, (count, rate)): (&&str, (&u64, f64))| {
-            let rate = (rate * 100.0).round() / 100.0;
-            [(format!("{name}.count"), json!(count)), (format!("{name}.rate"), json!(rate))]
-        };
-        figures.flat_map(both).collect()
-    }
+query_table! {
+    /// Measures what the records say now.
+    "ApplyMeasuring" Apply -> bool = |admin| { apply(admin).await; true };
+    "TopicMetrics" ListTopics -> BTreeMap<String, TopicMetrics> = |admin| local_topic_metrics(admin).await;
+    "SlowSubscriptions" ListSlow -> Option<Vec<SlowSubscription>> = |admin| local_slow_subscriptions(admin).await;
+    /// The reply is false if the node does not look for slow subscriptions.
+    "ForgetSlowSubscriptions" ForgetSlow -> bool = |admin| { admin.node.ask_all(ShardCommand::ForgetSlow).await; slow_rules(admin).is_some() };
 }
 
 /// `GET /slow_subscriptions`.
@@ -104,15 +68,15 @@ struct MeasuredTopic<'a> {
     metrics: Map<String, Value>,
 }
 
-async fn list_topics<N: Measured>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let all = node.topic_metrics().await?;
+async fn list_topics(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = topic_metrics(admin).await?;
     let rows = all.iter().map(|(topic, metrics)| MeasuredTopic { topic, metrics: metrics.json() });
     Answer::data(&rows.collect::<Vec<_>>())
 }
 
-async fn topic<N: Measured>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn topic(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = valid(request.path_part("topic"))?;
-    Answer::data(&node.topic_metrics().await?.get(&topic).map(TopicMetrics::json).unwrap_or_default())
+    Answer::data(&topic_metrics(admin).await?.get(&topic).map(TopicMetrics::json).unwrap_or_default())
 }
 
 #[derive(Deserialize, JsonSchema)]
@@ -120,17 +84,43 @@ struct TopicJson {
     topic: Option<String>,
 }
 
-async fn add_topic<N: Measured>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn add_topic(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(topic) = request.body::<TopicJson>()?.topic else {
         return Err(Refusal::new(Code::Unknown, "missing_required_params", "the topic is missing"));
     };
-    node.measure_topic(valid(topic)?).await?;
-    Answer::ok()
+    let topic = valid(topic)?;
+    if !measures_topics(admin) {
+        return Err(Refusal::new(Code::Unknown, "module_not_loaded", "emqx_mod_topic_metrics is unloaded"));
+    }
+    let (is_known, count) = {
+        let lists = admin.node.shared.access_control.lists();
+        (lists.watched_topics().contains(&topic), lists.watched_topics().len())
+    };
+    if is_known {
+        return Answer::ok();
+    }
+    if count >= TOPICS_MAX {
+        let message = format!("{TOPICS_MAX} topics are measured, and no more at a time");
+        return Err(Refusal::new(Code::Unknown, "quota_exceeded", message));
+    }
+    change_topics(admin, vec![(watched_topic_key(&topic), Some(json!(true)))]).await
 }
 
-async fn remove_topics<N: Measured>(node: Arc<N>, request: Request) -> Result<Answer> {
-    node.forget_topics(request.optional_path_part("topic").map(valid).transpose()?).await?;
-    Answer::ok()
+async fn remove_topics(admin: &Admin, request: Request) -> Result<Answer> {
+    let topic = request.optional_path_part("topic").map(valid).transpose()?;
+    let known = admin.node.shared.access_control.lists().watched_topics().clone();
+    let gone = known.iter().filter(|known| topic.as_ref().is_none_or(|topic| topic == *known));
+    let records: Vec<_> = gone.map(|topic| (watched_topic_key(topic), None)).collect();
+    if records.is_empty() { Answer::ok() } else { change_topics(admin, records).await }
+}
+
+/// The measured topics, with the sums over all running nodes.
+async fn topic_metrics(admin: &Admin) -> Result<BTreeMap<String, TopicMetrics>> {
+    let mut sums: BTreeMap<String, TopicMetrics> = BTreeMap::new();
+    for (topic, metrics) in query::cluster(admin, ListTopics).await?.into_iter().flatten() {
+        sums.entry(topic).or_default().add(&metrics);
+    }
+    Ok(sums)
 }
 
 fn valid(topic: String) -> Result<String> {
@@ -145,83 +135,163 @@ fn not_loaded() -> Refusal {
     Refusal::new(Code::Unknown, "module_not_loaded", message)
 }
 
-async fn slow<N: Measured>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let mut all = node.slow_subscriptions().await?.ok_or_else(not_loaded)?;
-    all.sort_by_key(|one| std::cmp::Reverse(one.timespan));
-    all.truncate(SLOW_MAX);
-    Answer::data(&all)
+async fn slow(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&slowest(query::cluster(admin, ListSlow).await?).ok_or_else(not_loaded)?)
 }
 
-async fn forget_slow<N: Measured>(node: Arc<N>, _: Request) -> Result<Answer> {
-    if node.forget_slow_subscriptions().await? { Answer::ok() } else { Err(not_loaded()) }
+/// Merges the lists of the nodes, the slowest first. `None` if no node looks for slow subscriptions.
+fn slowest(lists: Vec<Option<Vec<SlowSubscription>>>) -> Option<Vec<SlowSubscription>> {
+    let lists: Vec<_> = lists.into_iter().flatten().collect();
+    let mut all = lists.concat();
+    all.sort_by_key(|one| std::cmp::Reverse(one.timespan));
+    all.truncate(SLOW_MAX);
+    (!lists.is_empty()).then_some(all)
+}
+
+async fn forget_slow(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::ok_if(query::cluster(admin, ForgetSlow).await?.contains(&true), not_loaded())
+}
+
+/// Keeps the rates of the measured topics, and applies changes by other nodes.
+pub(crate) async fn keep_applied(admin: Arc<Admin>) {
+    loop {
+        apply(&admin).await;
+        end_measured_step(&admin).await;
+        tokio::time::sleep(STEP).await;
+    }
+}
+
+/// Tells the shards what to measure, if that has changed.
+pub(crate) async fn apply(admin: &Admin) {
+    let mut traces = admin.traces.lock().await;
+    let topics =
+        measures_topics(admin).then(|| admin.node.shared.access_control.lists().watched_topics().clone());
+    let wanted = Measuring { topics: topics.unwrap_or_default(), slow: slow_rules(admin) };
+    if *traces.measuring != wanted {
+        traces.measuring = Arc::new(wanted);
+        send_traces(&admin.node, traces).await;
+    }
+}
+
+fn measures_topics(admin: &Admin) -> bool {
+    admin.node.settings().modules.loaded.is_on("emqx_mod_topic_metrics")
+}
+
+/// The rules for slow subscriptions; `None` while their module is off.
+fn slow_rules(admin: &Admin) -> Option<SlowSubscriptions> {
+    let modules = &admin.node.settings().modules;
+    modules.loaded.is_on("emqx_mod_slow_subs").then(|| modules.slow_subscriptions.clone())
+}
+
+async fn change_topics(admin: &Admin, records: Vec<(Vec<u8>, Option<Value>)>) -> Result<Answer> {
+    records::write(&admin.node, records).await?;
+    query::cluster(admin, Apply).await?;
+    Answer::ok()
+}
+
+async fn end_measured_step(admin: &Admin) {
+    let has_topics = !admin.node.shared.access_control.lists().watched_topics().is_empty();
+    let counts = if has_topics { topic_counts(admin).await } else { BTreeMap::new() };
+    let now = Instant::now();
+    let mut last = admin.topic_rates.lock();
+    let seconds = last.0.replace(now).map_or(STEP, |before| now - before).as_secs_f64().max(0.001);
+    let before = std::mem::take(&mut last.1);
+    let none = TopicMetrics::default();
+    let figures = |(topic, counts): (String, [u64; 9])| {
+        let rates = averaged(before.get(&topic).unwrap_or(&none), &counts, seconds);
+        (topic, TopicMetrics { counts, rates })
+    };
+    last.1 = counts.into_iter().map(figures).collect();
+}
+
+/// The present counts, with the rates of the last step.
+async fn local_topic_metrics(admin: &Admin) -> BTreeMap<String, TopicMetrics> {
+    let counts = topic_counts(admin).await;
+    let last = admin.topic_rates.lock();
+    let rates = |topic: &str| last.1.get(topic).map_or([0.0; 9], |before| before.rates);
+    counts
+        .into_iter()
+        .map(|(topic, counts)| {
+            let rates = rates(&topic);
+            (topic, TopicMetrics { counts, rates })
+        })
+        .collect()
+}
+
+async fn topic_counts(admin: &Admin) -> BTreeMap<String, [u64; 9]> {
+    let mut all: BTreeMap<String, TopicCounts> = BTreeMap::new();
+    for (topic, counts) in admin.node.ask_all(ShardCommand::TopicCounts).await.into_iter().flatten() {
+        let sums = all.entry(topic).or_default();
+        sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
+    }
+    all.into_iter().map(|(topic, counts)| (topic, with_sums(counts))).collect()
+}
+
+/// The slow subscriptions of this node; `None` if it does not look for them.
+async fn local_slow_subscriptions(admin: &Admin) -> Option<Vec<SlowSubscription>> {
+    let rules = slow_rules(admin)?;
+    let mut all: Vec<Slow> = admin.node.ask_all(ShardCommand::Slow).await.into_iter().flatten().collect();
+    all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
+    let json = |slow: Slow| SlowSubscription {
+        clientid: slow.client.into(),
+        node: admin.node.name.clone(),
+        topic: slow.topic.into(),
+        timespan: slow.timespan,
+        last_update_time: slow.at,
+    };
+    Some(all.into_iter().take(rules.top_k_num).map(json).collect())
+}
+
+/// Adds the number of all received and all sent messages.
+fn with_sums(counts: TopicCounts) -> [u64; 9] {
+    let [in0, in1, in2, out0, out1, out2, dropped] = counts;
+    [in0, in1, in2, out0, out1, out2, dropped, in0 + in1 + in2, out0 + out1 + out2]
+}
+
+/// Returns the rates after a step of so many seconds.
+fn averaged(before: &TopicMetrics, counts: &[u64; 9], seconds: f64) -> [f64; 9] {
+    std::array::from_fn(|at| {
+        let rate = counts[at].saturating_sub(before.counts[at]) as f64 / seconds;
+        (before.rates[at] * (RATE_STEPS - 1.0) + rate) / RATE_STEPS
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints, client};
 
-    impl Measured for FakeNode {
-        async fn topic_metrics(&self) -> Result<BTreeMap<String, TopicMetrics>> {
-            let mut metrics = TopicMetrics::default();
-            (metrics.counts[1], metrics.counts[7], metrics.rates[7]) = (3, 3, 0.126);
-            Ok(BTreeMap::from([("a/b".to_owned(), metrics)]))
+    #[test]
+    fn a_rate_approaches_the_messages_per_second() {
+        let mut metrics = TopicMetrics::default();
+        for step in 1..=40 {
+            let counts = with_sums([step * 10, 0, 0, 0, 0, 0, 0]);
+            metrics = TopicMetrics { rates: averaged(&metrics, &counts, 1.0), counts };
         }
-
-        async fn measure_topic(&self, topic: String) -> Result<()> {
-            self.record(format!("measure {topic}"));
-            Ok(())
-        }
-
-        async fn forget_topics(&self, topic: Option<String>) -> Result<()> {
-            self.record(format!("forget {topic:?}"));
-            Ok(())
-        }
-
-        async fn slow_subscriptions(&self) -> Result<Option<Vec<SlowSubscription>>> {
-            let slow = |client: &crate::api::clients::Client| SlowSubscription {
-                clientid: client.clientid.clone(),
-                node: self.own_name(),
-                topic: "t".into(),
-                timespan: client.clientid.len() as u64,
-                last_update_time: 1_582_249_657_000,
-            };
-            Ok((!self.clients.is_empty()).then(|| self.clients.iter().map(slow).collect()))
-        }
-
-        async fn forget_slow_subscriptions(&self) -> Result<bool> {
-            Ok(!self.clients.is_empty())
-        }
+        assert!((9.9..=10.0).contains(&metrics.rates[0]) && metrics.rates[7] == metrics.rates[0]);
+        assert_eq!((metrics.counts[7], metrics.rates[8]), (400, 0.0));
     }
 
     #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"topic": "t"}));
-    }
-
-    #[test]
-    fn topics_have_the_figures_of_4_4() {
-        let server = Server::start(FakeNode::default());
-        let all = server.get("/api/v4/topic-metrics")["data"].clone();
-        let metrics = &all[0]["metrics"];
-        assert_eq!((&all[0]["topic"], metrics.as_object().map(Map::len)), (&json!("a/b"), Some(18)));
-        assert_eq!((&metrics["messages.in.count"], &metrics["messages.in.rate"]), (&json!(3), &json!(0.13)));
-        assert_eq!(&server.get("/api/v4/topic-metrics/a%2Fb")["data"], metrics);
-        assert_eq!(server.get("/api/v4/topic-metrics/other")["data"], json!({}));
-        assert_eq!(server.get("/api/v4/topic-metrics/a%2F%2B")["error"], "invalid_topic_name");
-        let add = |body| server.send("POST", "/api/v4/topic-metrics", body).1["error"].clone();
-        assert_eq!(add("{}"), "missing_required_params");
-        assert_eq!(add(r##"{"topic":"a/#"}"##), "invalid_topic_name");
-        assert_eq!(server.node.requests(), Vec::<String>::new());
+    fn topics_have_the_metrics_of_4_4() {
+        let mut metrics = TopicMetrics::default();
+        (metrics.counts[1], metrics.counts[7], metrics.rates[7]) = (3, 3, 0.126);
+        let json = metrics.json();
+        assert_eq!(
+            (json.len(), &json["messages.in.count"], &json["messages.in.rate"]),
+            (18, &json!(3), &json!(0.13))
+        );
     }
 
     #[test]
     fn the_slowest_subscription_comes_first() {
-        let server = Server::start(FakeNode::with_clients(vec![client("a"), client("abc"), client("ab")]));
-        let all = server.get("/api/v4/slow_subscriptions")["data"].clone();
-        assert_eq!([&all[0]["timespan"], &all[1]["timespan"], &all[2]["timespan"]], [3, 2, 1]);
-        let off = Server::start(FakeNode::default());
-        assert_eq!(off.get("/api/v4/slow_subscriptions")["error"], "module_not_loaded");
-        assert_eq!(off.send("DELETE", "/api/v4/slow_subscriptions", "").1["error"], "module_not_loaded");
+        let slow = |timespan| SlowSubscription {
+            clientid: "c".into(),
+            node: "e@h".into(),
+            topic: "t".into(),
+            timespan,
+            last_update_time: 0,
+        };
+        let lists = vec![Some(vec![slow(1), slow(3)]), None, Some(vec![slow(2)])];
+        assert_eq!(slowest(lists), Some([3, 2, 1].map(slow).into()));
     }
 }

@@ -3,39 +3,28 @@
 //! The names, the groups and the defaults are those of the plugin `emqx_prometheus` of 4.4.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::sync::Arc;
 
 use axum::http::StatusCode;
 use observe::metrics::{Kind, Metric, Values, exposition};
 use serde_json::{Map, Value, json};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::{OrText, Text};
-use super::refusal::Result;
-use super::request::Request;
+use crate::rest::schema::{OrText, Text};
+use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Metrics>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/metrics" text, "Returns all metrics of this node as text for Prometheus." -> Text;
-        GET "/api/v4/emqx_prometheus" by_type, "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON." -> OrText<BTreeMap<String, BTreeMap<String, f64>>> where ["type"];
-    }
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/metrics" text, "Returns all metrics of this node as text for Prometheus." -> Text;
+    GET "/api/v4/emqx_prometheus" by_type, "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON." -> OrText<BTreeMap<String, BTreeMap<String, f64>>> where ["type"];
+};
+
+async fn text(admin: &Admin, _: Request) -> Result<Answer> {
+    Ok(Answer::Text(StatusCode::OK, exposition(&admin.metrics.all().await)))
 }
 
-pub trait Metrics: Send + Sync + 'static {
-    /// All metrics of this node, in the order of the text.
-    fn all_metrics(&self) -> impl Future<Output = Vec<Metric>> + Send;
-}
-
-async fn text<N: Metrics>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Ok(Answer::Text(StatusCode::OK, exposition(&node.all_metrics().await)))
-}
-
-async fn by_type<N: Metrics>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn by_type(admin: &Admin, request: Request) -> Result<Answer> {
     match request.query("type").unwrap_or("json") {
-        "prometheus" => text(node, request).await,
-        "json" => Answer::data(&by_group(&node.all_metrics().await)),
+        "prometheus" => text(admin, request).await,
+        "json" => Answer::data(&by_group(&admin.metrics.all().await)),
         _ => Ok(Answer::Text(StatusCode::INTERNAL_SERVER_ERROR, "Internal Error".into())),
     }
 }
@@ -76,39 +65,29 @@ fn number(value: f64) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
 
-    impl Metrics for FakeNode {
-        async fn all_metrics(&self) -> Vec<Metric> {
-            let one = |name: &'static str, kind, value| Metric::new(name, kind, "Help.", Values::One(value));
-            let latency = Values::Histogram { bounds: &[0.001, 0.5], counts: vec![2, 0, 1], sum: 1.25 };
-            vec![
-                one("connections.count", Kind::Stat, 2.0),
-                one("vm.cpu_use", Kind::Gauge, 12.5),
-                one("packets.connect.received", Kind::Counter, 3.0),
-                one("bytes.sent", Kind::Counter, 3_000_000_000_000.0),
-                Metric::new("latency.seconds", Kind::Histogram, "Help.", latency),
-                Metric::new(
-                    "table.entries",
-                    Kind::Gauge,
-                    "Help.",
-                    Values::Labelled("table", vec![("routes", 7.0), ("members", 1.0)]),
-                ),
-            ]
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({}));
+    fn metrics() -> Vec<Metric> {
+        let one = |name: &'static str, kind, value| Metric::new(name, kind, "Help.", Values::One(value));
+        let latency = Values::Histogram { bounds: &[0.001, 0.5], counts: vec![2, 0, 1], sum: 1.25 };
+        vec![
+            one("connections.count", Kind::Stat, 2.0),
+            one("vm.cpu_use", Kind::Gauge, 12.5),
+            one("packets.connect.received", Kind::Counter, 3.0),
+            one("bytes.sent", Kind::Counter, 3_000_000_000_000.0),
+            Metric::new("latency.seconds", Kind::Histogram, "Help.", latency),
+            Metric::new(
+                "table.entries",
+                Kind::Gauge,
+                "Help.",
+                Values::Labelled("table", vec![("routes", 7.0), ("members", 1.0)]),
+            ),
+        ]
     }
 
     #[test]
     fn prometheus_gets_each_type_of_metric_as_text() {
-        let server = Server::start(FakeNode::default());
-        let text = server.get("/metrics");
-        assert_eq!(text, server.get("/api/v4/emqx_prometheus?type=prometheus"));
-        let lines = text.as_str().expect("a text").lines().filter(|line| !line.starts_with("# HELP"));
+        let text = exposition(&metrics());
+        let lines = text.lines().filter(|line| !line.starts_with("# HELP"));
         let expected = "\
 # TYPE emqx_connections_count gauge
 emqx_connections_count 2
@@ -133,17 +112,13 @@ emqx_table_entries{table=\"members\"} 1
     }
 
     #[test]
-    fn json_is_the_default_and_has_the_groups_of_4_4() {
-        let server = Server::start(FakeNode::default());
+    fn json_has_the_groups_of_4_4() {
         let expected = json!({
             "stats": {"emqx_connections_count": 2},
             "metrics": {"emqx_vm_cpu_use": 12.5},
             "packets": {"emqx_packets_connect": 3, "emqx_bytes_sent": 3_000_000_000_000_u64},
             "messages": {}, "delivery": {}, "client": {}, "session": {},
         });
-        assert_eq!(server.get("/api/v4/emqx_prometheus"), json!({"code": 0, "data": expected}));
-        assert_eq!(server.get("/api/v4/emqx_prometheus?type=json")["data"], expected);
-        let (status, answer) = server.send("GET", "/api/v4/emqx_prometheus?type=xml", "");
-        assert_eq!((status, answer), (500, json!("Internal Error")));
+        assert_eq!(by_group(&metrics()), expected);
     }
 }

@@ -1,106 +1,40 @@
 //! Modules and plugins: parts of the broker that the files `data/loaded_modules` and `data/loaded_plugins` switch on.
 
-use std::future::Future;
-use std::sync::Arc;
+use std::time::Duration;
 
+use node::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::OrDone;
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, Scope};
+use crate::plugins::handle::ModuleList::{self, Modules, Plugins};
+use crate::plugins::handle::{ModuleChange, ModuleChanged};
+use crate::plugins::switches;
+use crate::plugins::table::{Plugin, ROWS};
+use crate::rest::schema::OrDone;
+use crate::rest::{
+    Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Modules>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/modules" modules, "Lists the modules of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
-        GET "/api/v4/nodes/{node}/modules" modules, "Lists the modules of one node." -> Vec<Module>;
-        PUT "/api/v4/modules/{name}/{change}" change_module, "Switches a module on all running nodes; on the Unix socket on this node. `change` is load, unload, or reload, which reads its files again." -> OrDone<Later>;
-        PUT "/api/v4/nodes/{node}/modules/{name}/{change}" change_module, "Switches a module on one node." -> OrDone<Later>;
-        GET "/api/v4/plugins" plugins, "Lists the plugins of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
-        GET "/api/v4/nodes/{node}/plugins" plugins, "Lists the plugins of one node." -> Vec<Module>;
-        PUT "/api/v4/plugins/{name}/{change}" change_plugin, "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OrDone<Later>;
-        PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change_plugin, "Switches a plugin on one node." -> OrDone<Later>;
-    }
-}
+/// The `result` of a change that counts from the next start.
+pub const NEXT_START: &str = "next_start";
+/// Time limit for a change on another node, which waits for its disk and may hash passwords.
+const CHANGE_LIMIT: Duration = Duration::from_secs(15);
 
-pub trait Modules: Send + Sync + 'static {
-    /// The modules or plugins of each node, by the name of the node.
-    fn modules(
-        &self,
-        scope: Scope,
-        list: ModuleList,
-    ) -> impl Future<Output = Result<Vec<(String, Vec<Module>)>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/modules" list(Modules), "Lists the modules of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
+    GET "/api/v4/nodes/{node}/modules" list(Modules), "Lists the modules of one node." -> Vec<Module>;
+    PUT "/api/v4/modules/{name}/{change}" change(Modules), "Switches a module on all running nodes; on the Unix socket on this node. `change` is load, unload, or reload, which reads its files again." -> OrDone<Later>;
+    PUT "/api/v4/nodes/{node}/modules/{name}/{change}" change(Modules), "Switches a module on one node." -> OrDone<Later>;
+    GET "/api/v4/plugins" list(Plugins), "Lists the plugins of all running nodes; on the Unix socket those of this node." -> Vec<NodeModules>;
+    GET "/api/v4/nodes/{node}/plugins" list(Plugins), "Lists the plugins of one node." -> Vec<Module>;
+    PUT "/api/v4/plugins/{name}/{change}" change(Plugins), "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin." -> OrDone<Later>;
+    PUT "/api/v4/nodes/{node}/plugins/{name}/{change}" change(Plugins), "Switches a plugin on one node." -> OrDone<Later>;
+};
 
-    /// Switches a module or plugin. Returns the result on each node.
-    fn change_module(
-        &self,
-        scope: Scope,
-        list: ModuleList,
-        name: String,
-        change: ModuleChange,
-    ) -> impl Future<Output = Result<Vec<(String, ModuleChanged)>>> + Send;
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ModuleList {
-    Modules,
-    Plugins,
-}
-
-impl ModuleList {
-    /// The word in paths.
-    pub fn word(self) -> &'static str {
-        match self {
-            ModuleList::Modules => "modules",
-            ModuleList::Plugins => "plugins",
-        }
-    }
-}
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ModuleChange {
-    Load,
-    Unload,
-    /// Reads its files again.
-    Reload,
-}
-
-impl ModuleChange {
-    fn parse(word: &str) -> Option<ModuleChange> {
-        [ModuleChange::Load, ModuleChange::Unload, ModuleChange::Reload]
-            .into_iter()
-            .find(|c| c.word() == word)
-    }
-
-    /// The verb in paths and on the command line.
-    pub fn word(self) -> &'static str {
-        match self {
-            ModuleChange::Load => "load",
-            ModuleChange::Unload => "unload",
-            ModuleChange::Reload => "reload",
-        }
-    }
-}
-
-/// The result of a change on one node.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ModuleChanged {
-    Now,
-    /// From nodes of earlier releases only: the change counts from their next start.
-    AtNextStart,
-    /// Nothing has changed. `error` is `not_found`, `already_started`, `not_started` or another word.
-    Refused {
-        error: String,
-        message: String,
-    },
-}
-
-impl ModuleChanged {
-    pub fn refused(error: &str, message: impl Into<String>) -> ModuleChanged {
-        ModuleChanged::Refused { error: error.to_owned(), message: message.into() }
-    }
+query_table! {
+    "Modules" ListModules(list: ModuleList) -> Vec<Module> = |admin| local_modules(&admin.node, list);
+    "ChangeModule" ChangeModule(list: ModuleList, name: String, change: ModuleChange) -> ModuleChanged = |admin| change_local(admin, list, &name, change).await;
 }
 
 /// `GET /modules`.
@@ -114,9 +48,6 @@ pub struct Module {
     pub kind: Option<String>,
 }
 
-/// The `result` of a change that counts from the next start.
-pub const NEXT_START: &str = "next_start";
-
 /// Requests without a node are about all nodes on the ports, and about this one on the Unix socket.
 fn scope(request: &Request) -> Scope {
     match request.scope() {
@@ -125,27 +56,23 @@ fn scope(request: &Request) -> Scope {
     }
 }
 
-async fn modules<N: Modules>(node: Arc<N>, request: Request) -> Result<Answer> {
-    list(node, request, ModuleList::Modules).await
+async fn list(admin: &Admin, list: ModuleList, request: Request) -> Result<Answer> {
+    let all = query::all(admin, scope(&request), ListModules(list)).await?;
+    Answer::by_node(&scope(&request), all, |(node, all)| match list {
+        Modules => NodeModules { node, modules: Some(all), plugins: None },
+        Plugins => NodeModules { node, modules: None, plugins: Some(all) },
+    })
 }
 
-async fn plugins<N: Modules>(node: Arc<N>, request: Request) -> Result<Answer> {
-    list(node, request, ModuleList::Plugins).await
-}
-
-async fn list<N: Modules>(node: Arc<N>, request: Request, list: ModuleList) -> Result<Answer> {
-    let scope = scope(&request);
-    let all = node.modules(scope.clone(), list).await?;
-    match scope {
-        Scope::Cluster => {
-            let rows = all.into_iter().map(|(node, all)| match list {
-                ModuleList::Modules => NodeModules { node, modules: Some(all), plugins: None },
-                ModuleList::Plugins => NodeModules { node, modules: None, plugins: Some(all) },
-            });
-            Answer::data(&rows.collect::<Vec<_>>())
-        }
-        one => Answer::by_node(&one, all.into_iter().map(|(_, modules)| modules).collect()),
-    }
+pub(super) fn local_modules(node: &Node, list: ModuleList) -> Vec<Module> {
+    let settings = node.settings();
+    let json = |row: &Plugin| Module {
+        name: row.name.to_owned(),
+        description: row.description.to_owned(),
+        active: switches(list, &settings).is_on(row.name),
+        kind: row.kind.map(str::to_owned),
+    };
+    ROWS.iter().filter(|row| row.list() == list).map(json).collect()
 }
 
 /// The modules or the plugins of one node.
@@ -165,24 +92,17 @@ struct Later {
     result: &'static str,
 }
 
-async fn change_module<N: Modules>(node: Arc<N>, request: Request) -> Result<Answer> {
-    change(node, request, ModuleList::Modules).await
-}
-
-async fn change_plugin<N: Modules>(node: Arc<N>, request: Request) -> Result<Answer> {
-    change(node, request, ModuleList::Plugins).await
-}
-
-async fn change<N: Modules>(node: Arc<N>, request: Request, list: ModuleList) -> Result<Answer> {
+async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Answer> {
     let word = request.path_part("change");
     let Some(change) = ModuleChange::parse(&word) else {
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
     let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
-    for (name, changed) in
-        node.change_module(scope(&request), list, request.path_part("name"), change).await?
-    {
-        match changed {
+    let query = ChangeModule(list, request.path_part("name"), change);
+    for (name, changed) in query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await? {
+        // A silent node may still accept an old secret, so its silence is no success.
+        let silent = |_| ModuleChanged::refused("nodedown", format!("{name} has not confirmed the change"));
+        match changed.unwrap_or_else(silent) {
             ModuleChanged::Now => is_changed = true,
             ModuleChanged::AtNextStart => (is_changed, is_later) = (true, true),
             // A node that was in the wanted state must not hide the failure of another one.
@@ -205,65 +125,9 @@ async fn change<N: Modules>(node: Arc<N>, request: Request, list: ModuleList) ->
     if is_later { Answer::data(&Later { result: NEXT_START }) } else { Answer::ok() }
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl Modules for FakeNode {
-        async fn modules(&self, _: Scope, list: ModuleList) -> Result<Vec<(String, Vec<Module>)>> {
-            let (name, description, kind) = match list {
-                ModuleList::Modules => ("emqx_mod_acl_internal", "EMQ X Internal ACL Module", None),
-                ModuleList::Plugins => ("emqx_retainer", "EMQ X Retainer", Some("feature".to_owned())),
-            };
-            let module = Module { name: name.into(), description: description.into(), active: true, kind };
-            Ok(vec![(self.own_name(), vec![module])])
-        }
-
-        async fn change_module(
-            &self,
-            _: Scope,
-            list: ModuleList,
-            name: String,
-            change: ModuleChange,
-        ) -> Result<Vec<(String, ModuleChanged)>> {
-            let changed = match (&*name, change) {
-                ("emqx_mod_slow_subs", _) | ("emqx_mod_acl_internal", ModuleChange::Reload) => {
-                    ModuleChanged::Now
-                }
-                ("emqx_retainer" | "emqx_mod_acl_internal", ModuleChange::Load) => {
-                    ModuleChanged::refused("already_started", format!("{name} is on already"))
-                }
-                ("emqx_retainer" | "emqx_mod_delayed", _) => ModuleChanged::AtNextStart,
-                _ => {
-                    ModuleChanged::refused("not_found", format!("there is no {name} in the {}", list.word()))
-                }
-            };
-            Ok(vec![(self.own_name(), changed)])
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        let (modules, plugins): (Vec<_>, Vec<_>) =
-            endpoints().into_iter().partition(|endpoint| endpoint.path.contains("modules"));
-        check_endpoints(
-            &modules,
-            json!({"node": "self", "name": "emqx_mod_acl_internal", "change": "reload"}),
-        );
-        check_endpoints(&plugins, json!({"node": "self", "name": "emqx_retainer", "change": "unload"}));
-    }
-
-    #[test]
-    fn the_answer_says_when_a_change_counts() {
-        let server = Server::start(FakeNode::default());
-        let put = |path: &str| server.send("PUT", &format!("/api/v4/{path}"), "").1;
-        assert_eq!(put("plugins/emqx_retainer/unload")["data"]["result"], NEXT_START);
-        assert_eq!(put("modules/emqx_mod_slow_subs/load")["data"]["result"], "ok");
-        assert_eq!(put("plugins/emqx_retainer/load")["error"], "already_started");
-        assert_eq!(put("plugins/emqx_lwm2m/load")["error"], "not_found");
-        assert_eq!(put("plugins/emqx_retainer/paint")["error"], "not_found");
+async fn change_local(admin: &Admin, list: ModuleList, name: &str, change: ModuleChange) -> ModuleChanged {
+    match ROWS.iter().position(|row| row.list() == list && row.name == name) {
+        Some(row) => admin.plugins.change(row, change).await,
+        None => ModuleChanged::refused("not_found", format!("FlockMQ has no {name}")),
     }
 }

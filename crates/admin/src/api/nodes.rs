@@ -1,50 +1,40 @@
 //! Nodes: state, version, load, gauges and counters.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
+use node::{Node, Phase};
+use platform::product::{PRODUCT, VERSION};
+use platform::{Clock, format, host};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::Text;
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, Scope};
+use crate::rest::schema::Text;
+use crate::rest::{
+    Answer, Code, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Nodes>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503." -> Text;
-        GET "/api/v4/brokers" brokers, "Lists version and uptime of all running nodes." -> Vec<Broker>;
-        GET "/api/v4/brokers/{node}" brokers, "Returns version and uptime of one node." -> Broker;
-        GET "/api/v4/nodes" nodes, "Lists load, memory and connections of all members. Stopped members have only a name." -> Vec<NodeInfo>;
-        GET "/api/v4/nodes/{node}" nodes, "Returns load, memory and connections of one node." -> NodeInfo;
-        GET "/api/v4/stats" stats, "Lists the gauges of all running nodes." -> Vec<NodeStats>;
-        GET "/api/v4/nodes/{node}/stats" stats, "Returns the gauges of one node." -> BTreeMap<String, u64>;
-        GET "/api/v4/metrics" metrics, "Lists the counters of all running nodes." -> Vec<NodeMetrics>;
-        GET "/api/v4/nodes/{node}/metrics" metrics, "Returns the counters of one node." -> BTreeMap<String, u64>;
-        GET "/api/v4/vm" vm, "Returns the resources that the node's process uses." -> Vm;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/status" status, "Returns whether the node runs, as text: 200 once its listeners are open, otherwise 503." -> Text;
+    GET "/api/v4/brokers" brokers, "Lists version and uptime of all running nodes." -> Vec<Broker>;
+    GET "/api/v4/brokers/{node}" brokers, "Returns version and uptime of one node." -> Broker;
+    GET "/api/v4/nodes" nodes, "Lists load, memory and connections of all members. Stopped members have only a name." -> Vec<NodeInfo>;
+    GET "/api/v4/nodes/{node}" nodes, "Returns load, memory and connections of one node." -> NodeInfo;
+    GET "/api/v4/stats" stats, "Lists the gauges of all running nodes." -> Vec<NodeStats>;
+    GET "/api/v4/nodes/{node}/stats" stats, "Returns the gauges of one node." -> BTreeMap<String, u64>;
+    GET "/api/v4/metrics" metrics, "Lists the counters of all running nodes." -> Vec<NodeMetrics>;
+    GET "/api/v4/nodes/{node}/metrics" metrics, "Returns the counters of one node." -> BTreeMap<String, u64>;
+    GET "/api/v4/vm" vm, "Returns the resources that the node's process uses." -> Vm;
+};
 
-pub trait Nodes: Send + Sync + 'static {
-    /// Version, uptime and the like. [`Scope::ThisNode`] always returns exactly one item.
-    fn brokers(&self, scope: Scope) -> impl Future<Output = Result<Vec<Broker>>> + Send;
-
-    /// Load, memory and connections. [`Scope::Cluster`] includes stopped members.
-    fn nodes(&self, scope: Scope) -> impl Future<Output = Result<Vec<NodeInfo>>> + Send;
-
-    /// Gauges such as `connections.count`.
-    fn stats(&self, scope: Scope) -> impl Future<Output = Result<Vec<NodeStats>>> + Send;
-
-    /// Counters such as `messages.received`.
-    fn metrics(&self, scope: Scope) -> impl Future<Output = Result<Vec<NodeMetrics>>> + Send;
-
-    /// Resources that this process uses.
-    fn vm(&self) -> impl Future<Output = Result<Vm>> + Send;
+query_table! {
+    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: why_closed(&admin.node).is_some() };
+    "Node" ReadInfo -> RunningNode = |admin| local_info(admin).await;
+    "Stats" ReadStats -> BTreeMap<String, u64> = |admin| admin.metrics.stats().await;
+    "Metrics" ReadCounters -> BTreeMap<String, u64> = |admin| admin.metrics.counters().await;
 }
 
 /// `GET /brokers`.
@@ -132,30 +122,50 @@ pub struct Vm {
     pub ports: Map<String, Value>,
 }
 
-async fn status<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let name = request.own_name;
-    let brokers = node.brokers(Scope::ThisNode).await?;
-    Ok(if brokers.first().is_some_and(|broker| broker.node_status == "Running") {
+async fn status(admin: &Admin, _: Request) -> Result<Answer> {
+    let name = &admin.node.name;
+    // A node whose control thread hangs must not pass the check.
+    Ok(if local_broker(admin).await.node_status == "Running" {
         Answer::Text(StatusCode::OK, format!("Node {name} is started\nemqx is running"))
     } else {
         Answer::Text(StatusCode::SERVICE_UNAVAILABLE, format!("Node {name} is starting\nemqx is not_running"))
     })
 }
 
-async fn brokers<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let scope = request.scope();
-    Answer::by_node(&scope, node.brokers(scope.clone()).await?)
+#[derive(Serialize, Deserialize)]
+pub(super) struct BrokerReply {
+    #[serde(flatten)]
+    pub broker: Broker,
+    /// The node lets no client in. Earlier versions do not send it.
+    #[serde(default)]
+    pub is_closed: bool,
 }
 
-async fn nodes<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let scope = request.scope();
-    match node.nodes(scope.clone()).await {
+async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = query::all(admin, request.scope(), ReadBroker).await?;
+    let all = all.into_iter().map(|(node, reply)| (node, reply.broker)).collect();
+    Answer::by_node(&request.scope(), all, |(_, broker)| broker)
+}
+
+async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
+    let replies = match query::try_all(admin, request.scope(), query::TIMEOUT, ReadInfo).await {
         // For 4.4 this is no failure.
-        Err(Refusal { error, node: Some(node), .. }) if request.is_classic() && error == "nodedown" => {
-            Answer::data(&NodeInfo::Silent { node, error })
+        Err(Refusal { error, node: Some(node), .. }) if request.is_classic() => {
+            return Answer::data(&NodeInfo::Silent { node, error });
         }
-        all => Answer::by_node(&scope, all?),
+        replies => replies?,
+    };
+    let mut running = replies.into_iter().map(|(node, reply)| match reply {
+        Ok(running) => NodeInfo::Running(Box::new(running)),
+        Err(cause) => NodeInfo::Silent { node, error: cause.word().into() },
+    });
+    if request.scope() != Scope::Cluster {
+        return Answer::data(&running.next());
     }
+    let stopped = admin.node.status().await.stopped_nodes.into_iter();
+    let stopped =
+        stopped.map(|node| NodeInfo::Stopped { name: node.clone(), node, node_status: "Stopped".into() });
+    Answer::data(&running.chain(stopped).collect::<Vec<_>>())
 }
 
 /// The refusal of 4.4 for the figures of a node that is down has no number.
@@ -163,98 +173,86 @@ fn unnumbered(refusal: Refusal) -> Refusal {
     if refusal.error == "nodedown" { Refusal { code: Code::Unnumbered, ..refusal } } else { refusal }
 }
 
-async fn stats<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let scope = request.scope();
-    let all = node.stats(scope.clone()).await.map_err(unnumbered)?;
-    match scope {
-        Scope::Cluster => Answer::data(&all),
-        one => Answer::by_node(&one, all.into_iter().map(|node| node.stats).collect()),
+async fn stats(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = query::all(admin, request.scope(), ReadStats).await.map_err(unnumbered)?;
+    Answer::by_node(&request.scope(), all, |(node, stats)| NodeStats { node, stats })
+}
+
+async fn metrics(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = query::all(admin, request.scope(), ReadCounters).await.map_err(unnumbered)?;
+    Answer::by_node(&request.scope(), all, |(node, metrics)| NodeMetrics { node, metrics })
+}
+
+async fn vm(admin: &Admin, _: Request) -> Result<Answer> {
+    let map = |entries: &[(&str, Value)]| -> Map<String, Value> {
+        entries.iter().map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
+    };
+    let load = host::load();
+    let (used, virtual_size) = host::memory();
+    let (open, max) = host::descriptors();
+    let threads = admin.node.shards.len() as u64 + 2;
+    Answer::data(&Vm {
+        load: map(&[("load1", json!(load[0])), ("load5", json!(load[1])), ("load15", json!(load[2]))]),
+        memory: map(&[
+            ("total", json!(used)),
+            ("virtual", json!(virtual_size)),
+            ("host", json!(host::total_memory())),
+        ]),
+        process: map(&[("limit", json!(threads)), ("count", json!(threads))]),
+        io: map(&[("max_fds", json!(max)), ("active_fds", json!(open))]),
+        ports: map(&[("count", json!(open)), ("limit", json!(max))]),
+    })
+}
+
+async fn local_broker(admin: &Admin) -> Broker {
+    Broker {
+        node: admin.node.name.clone(),
+        node_status: format!("{:?}", admin.node.phase()),
+        version: VERSION.into(),
+        uptime: format::uptime(admin.node.uptime().await),
+        sysdescr: PRODUCT.into(),
+        otp_release: String::new(),
+        datetime: format::local_time(Clock::epoch().0),
     }
 }
 
-async fn metrics<N: Nodes>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let scope = request.scope();
-    let all = node.metrics(scope.clone()).await.map_err(unnumbered)?;
-    match scope {
-        Scope::Cluster => Answer::data(&all),
-        one => Answer::by_node(&one, all.into_iter().map(|node| node.metrics).collect()),
+async fn local_info(admin: &Admin) -> RunningNode {
+    let stats = admin.metrics.stats().await;
+    let count = |name: &str| stats.get(name).copied().unwrap_or(0);
+    let load = host::load();
+    let (used, _) = host::memory();
+    let (open, max) = host::descriptors();
+    RunningNode {
+        name: admin.node.name.clone(),
+        node: admin.node.name.clone(),
+        node_status: format!("{:?}", admin.node.phase()),
+        version: VERSION.into(),
+        uptime: format::uptime(admin.node.uptime().await),
+        otp_release: String::new(),
+        load1: load[0].clone(),
+        load5: load[1].clone(),
+        load15: load[2].clone(),
+        memory_total: format::size(host::total_memory()),
+        memory_used: format::size(used),
+        process_available: max,
+        process_used: open,
+        max_fds: max,
+        connections: count("connections.count"),
+        live_connections: count("live_connections.count"),
     }
 }
 
-async fn vm<N: Nodes>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.vm().await?)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    fn object(value: Value) -> Map<String, Value> {
-        value.as_object().cloned().unwrap_or_default()
-    }
-
-    impl Nodes for FakeNode {
-        async fn brokers(&self, scope: Scope) -> Result<Vec<Broker>> {
-            match scope {
-                Scope::Node(name) => Err(Refusal::node_down(&name)),
-                Scope::ThisNode | Scope::Cluster => Ok(vec![Broker {
-                    node: "emqx@s1.emqx.io".into(),
-                    node_status: "Running".into(),
-                    version: "4.4.19".into(),
-                    uptime: "4 minutes, 52 seconds".into(),
-                    sysdescr: "FlockMQ".into(),
-                    otp_release: "none".into(),
-                    datetime: "2020-02-21 09:39:58".into(),
-                }]),
-            }
+/// The reason why this node lets no client in, apart from its problems.
+pub(super) fn why_closed(node: &Node) -> Option<&'static str> {
+    match node.phase() {
+        Phase::Starting => Some("the node starts, and its listeners are not open yet"),
+        Phase::Stopping => Some("the node stops"),
+        Phase::Running if node.shared.is_closed.load(Ordering::Acquire) => {
+            Some("the node has not finished joining its cluster")
         }
-
-        async fn nodes(&self, _: Scope) -> Result<Vec<NodeInfo>> {
-            let (name, node, node_status) = ("e@h".to_owned(), "e@h".to_owned(), "Stopped".to_owned());
-            Ok(vec![NodeInfo::Stopped { name, node, node_status }])
+        Phase::Running if !node.listeners.each().any(|(_, is_open)| is_open) => {
+            Some("all listeners are closed")
         }
-
-        async fn stats(&self, _: Scope) -> Result<Vec<NodeStats>> {
-            let stats = [("connections.count".into(), 1), ("a.long.name.of.thirty.letters".into(), 12)];
-            Ok(vec![NodeStats { node: "emqx@s1.emqx.io".into(), stats: stats.into() }])
-        }
-
-        async fn metrics(&self, _: Scope) -> Result<Vec<NodeMetrics>> {
-            let metrics = [("messages.forward".into(), 7)].into();
-            Ok(vec![NodeMetrics { node: "emqx@s1.emqx.io".into(), metrics }])
-        }
-
-        async fn vm(&self) -> Result<Vm> {
-            Ok(Vm {
-                load: object(json!({"load1": "0.25", "load5": "0.10", "load15": "0.01"})),
-                memory: object(json!({"total": 19_000_000, "used": 18_000_000})),
-                process: object(json!({"limit": 63_000, "count": 5})),
-                io: object(json!({"max_fds": 1_048_576, "active_fds": 12})),
-                ports: object(json!({"count": 3, "limit": 1_048_576})),
-            })
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"node": "self"}));
-    }
-
-    #[test]
-    fn the_cluster_is_a_list_and_one_node_is_a_single_item() {
-        let server = Server::start(FakeNode::default());
-        let get = |path: &str| server.get(path);
-        assert_eq!(get("/status"), json!("Node emqx@s1.emqx.io is started\nemqx is running"));
-        assert_eq!(get("/api/v4/brokers")["data"][0]["node_status"], "Running");
-        assert_eq!(get("/api/v4/brokers/emqx@s1.emqx.io")["data"]["version"], "4.4.19");
-        let missing = get("/api/v4/brokers/emqx@s9.emqx.io");
-        assert_eq!((&missing["code"], &missing["error"]), (&json!(102), &json!("nodedown")));
-        assert_eq!(get("/api/v4/stats")["data"][0]["stats"]["connections.count"], 1);
-        assert_eq!(get("/api/v4/nodes/self/stats")["data"]["connections.count"], 1);
-        let stopped = json!({"name": "e@h", "node": "e@h", "node_status": "Stopped"});
-        assert_eq!(get("/api/v4/nodes")["data"][0], stopped);
+        Phase::Running => None,
     }
 }

@@ -1,48 +1,29 @@
 //! Publishing messages for operators and applications.
 
-use std::future::Future;
-use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
+use broker::DropReason;
 use emqx4::lenient;
 use mqtt::codec::property::on;
-use mqtt::{Properties, Property, topic};
+use mqtt::{Message, MessageRef, Properties, Property, QoS, topic};
+use node::{Admission, Busy};
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::openapi::OrDone;
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, present};
+use crate::rest::request::present;
+use crate::rest::schema::OrDone;
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Publishing>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OrDone<MessageIds>;
-        POST "/api/v4/mqtt/publish_batch" publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
-    }
-}
+/// Longest text in an MQTT packet, in bytes.
+const TEXT_BYTES_MAX: usize = 65_535;
 
-pub trait Publishing: Send + Sync + 'static {
-    /// Publishes messages. No access rule is asked. `busy` if the node has no room for them now.
-    fn publish(&self, messages: Vec<NewMessage>) -> impl Future<Output = Result<()>> + Send;
-}
-
-/// A message to publish. All parts are valid.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewMessage {
-    pub topic: String,
-    pub payload: Vec<u8>,
-    /// Encoded properties that subscribers get.
-    pub properties: Vec<u8>,
-    /// 0, 1, 2.
-    pub qos: u8,
-    pub retain: bool,
-    /// Lifetime in seconds.
-    pub expiry: Option<u32>,
-    /// Client id that the message seems to come from.
-    pub publisher: String,
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    POST "/api/v4/mqtt/publish" publish, "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids)." (PublishJson) -> OrDone<MessageIds>;
+    POST "/api/v4/mqtt/publish_batch" publish_batch, "Publishes the messages of a list." (Vec<PublishJson>) -> Vec<PublishResult>;
+};
 
 /// The fields of a request, with the types and defaults of 4.4.
 #[derive(Deserialize, JsonSchema)]
@@ -88,11 +69,7 @@ enum MessageIds {
 
 /// Returns a unique id in the form of 4.4, which begins with the time in microseconds. The message does not carry it.
 fn message_id() -> String {
-    format!(
-        "{:016X}{:016X}",
-        platform::Clock::epoch().0 * 1_000,
-        u64::from_be_bytes(platform::random::bytes())
-    )
+    format!("{:016X}{:016X}", Clock::epoch().0 * 1_000, u64::from_be_bytes(platform::random::bytes()))
 }
 
 /// Returns the fields of an optional object. PHP and Lua write an empty one as `[]`.
@@ -111,7 +88,7 @@ fn bad_params() -> Refusal {
 
 impl PublishJson {
     /// Returns a message for each valid topic. As in 4.4 the others are left out.
-    fn messages(self) -> Result<Vec<NewMessage>> {
+    fn messages(self) -> Result<Vec<Message>> {
         let Value::String(topics) = self.topic.or(self.topics).unwrap_or("".into()) else {
             return Err(bad_params());
         };
@@ -120,7 +97,7 @@ impl PublishJson {
             Value::String(id) if id.len() <= TEXT_BYTES_MAX => id,
             _ => return Err(Refusal::bad_parameter("bad clientid: must be string")),
         };
-        let Some(qos) = self.qos.as_ref().map_or(Some(0), lenient::qos) else {
+        let Some(qos) = self.qos.as_ref().map_or(Some(0), lenient::qos).and_then(QoS::from_bits) else {
             return Err(Refusal::new(Code::BadQos, "bad_qos", "QoS should be 0, 1, 2"));
         };
         let payload = match self.payload {
@@ -132,27 +109,25 @@ impl PublishJson {
             Some(other) => other.to_string().into_bytes(),
         };
         let (properties, expiry) = properties(fields(&self.properties)?, &self.user_properties)?;
-        let message = |topic: &str| NewMessage {
-            topic: topic.to_owned(),
-            payload: payload.clone(),
-            properties: properties.clone(),
+        let message = |topic| MessageRef {
+            topic,
+            payload: &payload,
+            properties: Properties::trusted(&properties),
             qos,
             retain: self.retain == Value::Bool(true),
+            created: Clock::epoch(),
             expiry,
-            publisher: publisher.clone(),
+            publisher: publisher.as_bytes(),
         };
         let valid =
             topics.split(',').filter(|name| name.len() <= TEXT_BYTES_MAX && topic::valid_name(name, None));
-        let messages: Vec<NewMessage> = valid.map(message).collect();
+        let messages: Vec<Message> = valid.map(|topic| message(topic).to_message()).collect();
         if messages.is_empty() {
             return Err(Refusal::new(Code::BadTopic, "bad_topic", "there is no valid topic name"));
         }
         Ok(messages)
     }
 }
-
-/// Longest text in an MQTT packet, in bytes.
-const TEXT_BYTES_MAX: usize = 65_535;
 
 /// Encodes the properties, and returns them with the lifetime of the message.
 fn properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Vec<u8>, Option<u32>)> {
@@ -192,7 +167,7 @@ fn properties(named: Option<&Map<String, Value>>, further: &Value) -> Result<(Ve
     if is_valid { Ok((out, expiry)) } else { Err(bad_params()) }
 }
 
-/// Returns the properties of a message with the names and types that [`Publishing`] takes.
+/// Returns the properties of a message with the names and types that `POST /mqtt/publish` takes.
 pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
     let (mut all, mut users) = (Map::new(), Map::new());
     for property in properties.iter() {
@@ -216,12 +191,12 @@ pub fn properties_json(properties: Properties<'_>) -> Map<String, Value> {
     all
 }
 
-async fn publish<N: Publishing>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn publish(admin: &Admin, request: Request) -> Result<Answer> {
     let body: PublishJson = request.body()?;
     let (wants_ids, is_list) = (body.wants_ids.is_some(), body.topics.is_some());
     let messages = body.messages()?;
     let ids = std::iter::repeat_with(message_id).take(messages.len());
-    node.publish(messages).await?;
+    publish_all(admin, messages).await?;
     if !wants_ids {
         return Answer::ok();
     }
@@ -238,7 +213,7 @@ struct PublishResult {
 }
 
 /// Publishes what is valid, and returns a code for each message.
-async fn publish_batch<N: Publishing>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
     let (mut messages, mut results) = (Vec::new(), Vec::new());
     for body in request.body::<Vec<Value>>()? {
         let topic = body.get("topic").or(body.get("topics")).cloned().unwrap_or("".into());
@@ -253,43 +228,56 @@ async fn publish_batch<N: Publishing>(node: Arc<N>, request: Request) -> Result<
             }
         }
     }
-    node.publish(messages).await?;
+    publish_all(admin, messages).await?;
     Answer::data(&results)
+}
+
+/// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
+async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
+    let node = &admin.node;
+    if node.shared.is_closed.load(Ordering::Acquire) {
+        let text = "the node has not joined its cluster yet, and has published nothing; use another node";
+        return Err(Refusal::new(Code::Unknown, "not_joined", text));
+    }
+    let publisher =
+        messages.first().map(|first| String::from_utf8_lossy(first.view().publisher).into_owned());
+    let count = messages.len() as u64;
+    let refused = |reason, word, text| {
+        node.drops.add(publisher.as_deref().unwrap_or_default(), reason, count);
+        Refusal::new(Code::Unknown, word, text)
+    };
+    let published = admin.publisher.publish(messages, Admission::New).await;
+    let text = "the node is busy and has published nothing; try again";
+    let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
+    let text = "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
+    if tokio::time::timeout(node.settings().broker.session_quorum_wait, receipt.confirmed()).await == Ok(true)
+    {
+        Ok(())
+    } else {
+        Err(refused(DropReason::NoQuorum, "no_quorum", text))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl Publishing for FakeNode {
-        async fn publish(&self, messages: Vec<NewMessage>) -> Result<()> {
-            for message in messages {
-                let payload = String::from_utf8_lossy(&message.payload).into_owned();
-                let NewMessage { topic, qos, retain, expiry, publisher, .. } = message;
-                self.record(format!("publish {topic} {payload} {qos} {retain} {expiry:?} {publisher}"));
-            }
-            Ok(())
-        }
-    }
 
     #[test]
     fn messages_have_the_fields_and_defaults_of_4_4() {
-        let server = Server::start(FakeNode::default());
-        let send = |body: Value| server.send("POST", "/api/v4/mqtt/publish", &body.to_string()).1;
-        let last = || server.node.requests().last().cloned().unwrap_or_default();
-        assert_eq!(send(json!({"topic": "a"}))["code"], 0);
-        assert_eq!(last(), "publish a  0 false None ");
+        let parse = |body| PublishJson::deserialize(body).expect("an object").messages();
+        let last = |body: Value| {
+            let message = parse(body).expect("a valid body").pop().expect("a message");
+            let MessageRef { topic, payload, qos, retain, expiry, publisher, .. } = message.view();
+            let [payload, publisher] = [payload, publisher].map(String::from_utf8_lossy);
+            format!("{topic} {payload} {} {retain} {expiry:?} {publisher}", qos as u8)
+        };
+        assert_eq!(last(json!({"topic": "a"})), "a  0 false None ");
         let properties =
             json!({"message_expiry_interval": 9, "user_properties": {"a": 1}, "content_type": "t"});
         let whole = json!({"topics": "a/+,b,c", "payload": {"x": 1}, "qos": 1, "retain": true, "clientid": "app", "properties": properties});
-        assert_eq!(send(whole)["code"], 0);
-        assert_eq!(last(), r#"publish c {"x":1} 1 true Some(9) app"#);
-        assert_eq!(
-            send(json!({"topic": "a", "payload": "aGk=", "encoding": "base64", "retain": "true"}))["code"],
-            0
-        );
-        assert_eq!(last(), "publish a hi 0 false None ");
+        assert_eq!(last(whole), r#"c {"x":1} 1 true Some(9) app"#);
+        let encoded = json!({"topic": "a", "payload": "aGk=", "encoding": "base64", "retain": "true"});
+        assert_eq!(last(encoded), "a hi 0 false None ");
         for (body, code) in [
             (json!({"topic": ["a"]}), 108),
             (json!({"topic": "a/#,+"}), 115),
@@ -300,18 +288,7 @@ mod tests {
             (json!({"topic": "a", "properties": {"content_type": "\u{0}"}}), 108),
             (json!({"topic": "a", "qos": 3}), 116),
         ] {
-            assert_eq!(send(body.clone())["code"], code, "{body}");
+            assert_eq!(parse(body.clone()).err().map(|refusal| refusal.code as u16), Some(code), "{body}");
         }
-        let batch = json!([{"topic": "d"}, {"topic": "#"}, 5]).to_string();
-        let (_, answer) = server.send("POST", "/api/v4/mqtt/publish_batch", &batch);
-        let codes: Vec<_> =
-            answer["data"].as_array().into_iter().flatten().map(|one| one["code"].clone()).collect();
-        assert_eq!(codes, [0, 115, 108]);
-        assert_eq!(last(), "publish d  0 false None ");
-    }
-
-    #[test]
-    fn a_message_can_be_published() {
-        check_endpoints(&endpoints()[..1], json!({"topic": "t"}));
     }
 }

@@ -1,44 +1,28 @@
 //! Retained messages.
 
-use std::future::Future;
-use std::sync::Arc;
-
+use base64::Engine;
+use broker::retained::Search;
+use node::Node;
+use node::control::message::RecordCommand;
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::{Code, Refusal, Result};
-use super::request::Request;
+use super::publish::properties_json;
+use crate::rest::{Answer, Code, Endpoint, Listing, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: RetainedMessages>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/retainer" retainer, "Returns the number of retained messages." -> RetainerInfo;
-        GET "/api/v4/retainer/topics" topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic"];
-        GET "/api/v4/retainer/messages/{topic}" message, "Returns a retained message, with its payload as base64." -> RetainedMessage;
-        DELETE "/api/v4/retainer" delete, "Deletes all retained messages." -> Deleted;
-        DELETE "/api/v4/retainer/topics/{topic}" delete, "Deletes the retained messages that match a topic filter." -> Deleted;
-    }
-}
+/// Topics that are looked at while publishers of retained messages wait.
+const STEP: usize = 1_000;
 
-pub trait RetainedMessages: Send + Sync + 'static {
-    fn retainer(&self) -> impl Future<Output = Result<RetainerInfo>> + Send;
-
-    /// The topics of the retained messages, sorted. If there is a filter, the count ends behind the page.
-    fn retained_topics(
-        &self,
-        filter: Option<String>,
-        page: Page,
-    ) -> impl Future<Output = Result<Listing<String>>> + Send;
-
-    /// The retained message of a topic.
-    fn retained_message(&self, topic: &str) -> Option<RetainedMessage>;
-
-    /// Deletes the retained messages that match the filter, or all, on every node.
-    fn delete_retained(&self, filter: Option<String>) -> impl Future<Output = Result<Deleted>> + Send;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/retainer" retainer, "Returns the number of retained messages." -> RetainerInfo;
+    GET "/api/v4/retainer/topics" topics, "Lists the topics of the retained messages. `_match_topic` is a filter that they match." -> Listing<String> where ["_match_topic"];
+    GET "/api/v4/retainer/messages/{topic}" message, "Returns a retained message, with its payload as base64." -> RetainedMessage;
+    DELETE "/api/v4/retainer" delete, "Deletes all retained messages." -> Deleted;
+    DELETE "/api/v4/retainer/topics/{topic}" delete, "Deletes the retained messages that match a topic filter." -> Deleted;
+};
 
 /// `GET /retainer`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -71,81 +55,78 @@ pub struct Deleted {
     pub cleaned: u64,
 }
 
-async fn retainer<N: RetainedMessages>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.retainer().await?)
+async fn retainer(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&RetainerInfo { retained: admin.node.shared.retained.read().len() as u64 })
 }
 
-async fn topics<N: RetainedMessages>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let page = request.page()?;
-    let filter = request.query("_match_topic").map(str::to_owned);
-    if filter.as_ref().is_some_and(|filter| !mqtt::topic::valid_filter(filter, None)) {
+async fn topics(admin: &Admin, request: Request) -> Result<Answer> {
+    let (node, page) = (&admin.node, request.page()?);
+    let Some(filter) = request.query("_match_topic") else {
+        let items = topics_from(node, page.skip(), page.limit).await;
+        let count = node.shared.retained.read().len();
+        return Answer::list(&Listing { items, count }, page);
+    };
+    if !mqtt::topic::valid_filter(filter, None) {
         return Err(Refusal::new(Code::BadTopic, "bad_topic", "that is not a topic filter"));
     }
-    let has_filter = filter.is_some();
-    let listing = node.retained_topics(filter, page).await?;
-    if has_filter { Answer::filtered_list(&listing, page) } else { Answer::list(&listing, page) }
+    // One more shows whether there is another page.
+    let found = matching_topics(node, filter, page.skip().saturating_add(page.limit + 1)).await;
+    Answer::filtered_list(&page.of(found.into_iter()), page)
 }
 
-async fn message<N: RetainedMessages>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn message(admin: &Admin, request: Request) -> Result<Answer> {
     let topic = request.path_part("topic");
     let missing = || Refusal::not_found(format!("there is no retained message for {topic}"));
-    Answer::data(&node.retained_message(&topic).ok_or_else(missing)?)
+    let (message, expires_at) = admin.node.shared.retained.read().find(&topic).ok_or_else(missing)?;
+    let view = message.view();
+    Answer::data(&RetainedMessage {
+        topic: view.topic.to_owned(),
+        qos: view.qos as u8,
+        payload: base64::engine::general_purpose::STANDARD.encode(view.payload),
+        size: view.payload.len(),
+        publisher: String::from_utf8_lossy(view.publisher).into_owned(),
+        at: view.created.0,
+        expires_at,
+        properties: properties_json(view.properties),
+    })
 }
 
-async fn delete<N: RetainedMessages>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::data(&node.delete_retained(request.optional_path_part("topic")).await?)
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+    let node = &admin.node;
+    let topics = match request.optional_path_part("topic") {
+        None => topics_from(node, 0, usize::MAX).await,
+        Some(filter) => matching_topics(node, &filter, usize::MAX).await,
+    };
+    let deleted = node.control.ask(|reply| RecordCommand::DeleteRetained { topics, reply });
+    Answer::data(&Deleted { cleaned: deleted.await.unwrap_or(0) })
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl RetainedMessages for FakeNode {
-        async fn retainer(&self) -> Result<RetainerInfo> {
-            Ok(RetainerInfo { retained: 3 })
+/// Returns at most `limit` topics in their order, without the first `skip`.
+async fn topics_from(node: &Node, skip: usize, limit: usize) -> Vec<String> {
+    let mut topics: Vec<String> = Vec::new();
+    loop {
+        let step = STEP.min(limit - topics.len());
+        let before = topics.len();
+        topics.extend(node.shared.retained.read().topics_from(skip + before).take(step).map(str::to_owned));
+        if topics.len() - before < step || topics.len() == limit {
+            return topics;
         }
-
-        async fn retained_topics(&self, filter: Option<String>, page: Page) -> Result<Listing<String>> {
-            let all = ["a", "b/c", "evil\u{1b}[2J\nline"].into_iter();
-            let matches =
-                |topic: &&str| filter.as_ref().is_none_or(|filter| mqtt::topic::matches(filter, topic));
-            Ok(page.of(all.filter(matches).map(str::to_owned).collect::<Vec<_>>().into_iter()))
-        }
-
-        fn retained_message(&self, topic: &str) -> Option<RetainedMessage> {
-            (topic != "none").then(|| RetainedMessage {
-                topic: topic.into(),
-                qos: 1,
-                payload: "aGk=".into(),
-                size: 2,
-                publisher: "c1".into(),
-                at: 1_582_249_657_000,
-                expires_at: None,
-                properties: Map::new(),
-            })
-        }
-
-        async fn delete_retained(&self, filter: Option<String>) -> Result<Deleted> {
-            self.record(format!("delete retained {filter:?}"));
-            Ok(Deleted { cleaned: if filter.is_some() { 1 } else { 3 } })
-        }
+        tokio::task::yield_now().await;
     }
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"topic": "u"}));
-    }
-
-    #[test]
-    fn topics_are_found_by_a_filter_and_messages_by_their_topic() {
-        let server = Server::start(FakeNode::default());
-        let found = server.get("/api/v4/retainer/topics?_match_topic=b/%23");
-        assert_eq!((&found["data"], &found["meta"]["count"]), (&json!(["b/c"]), &json!(-1)));
-        assert_eq!(server.get("/api/v4/retainer/topics?_match_topic=b%23")["code"], 115);
-        assert_eq!(server.get("/api/v4/retainer/messages/b%2Fc")["data"]["topic"], "b/c");
-        assert_eq!(server.get("/api/v4/retainer/messages/none")["error"], "not_found");
+/// Returns the first `limit` topics that match a filter.
+async fn matching_topics(node: &Node, filter: &str, limit: usize) -> Vec<String> {
+    let mut search = Search { filter, after: None, messages_left: STEP, looks_left: STEP };
+    let (mut topics, mut found): (Vec<String>, _) = (Vec::new(), Vec::new());
+    loop {
+        let is_more = node.shared.retained.read().matches(&mut search, Clock::epoch(), &mut found);
+        topics.extend(found.drain(..).map(|message| message.view().topic.to_owned()));
+        if !is_more || topics.len() >= limit {
+            topics.truncate(limit);
+            return topics;
+        }
+        (search.messages_left, search.looks_left) = (STEP, STEP);
+        tokio::task::yield_now().await;
     }
 }

@@ -1,30 +1,28 @@
 //! The settings of a node, with the places where their values come from.
 
-use std::future::Future;
+use std::path::Path;
 use std::sync::Arc;
 
+use config::{EditedSetting, Environment, ListedSetting, Origin, Problem, Settings, Values};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::Result;
-use super::request::{Request, Scope};
+use crate::rest::refusal::blocking;
+use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Settings>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and places. Secrets are ******." -> Vec<SettingJson>;
-        GET "/api/v4/nodes/{node}/settings" settings, "Lists the settings of one node." -> Vec<SettingJson>;
-        GET "/api/v4/nodes/{node}/settings/pending" pending, "Reads the configuration files of one node, and lists the edits that are not in effect yet." -> PendingSettings;
-    }
-}
+/// Errors of the files that an answer names.
+const ERRORS_MAX: usize = 20;
 
-pub trait Settings: Send + Sync + 'static {
-    /// The settings of a node, sorted by name.
-    fn settings(&self, scope: Scope) -> impl Future<Output = Result<Vec<SettingJson>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and places. Secrets are ******." -> Vec<SettingJson>;
+    GET "/api/v4/nodes/{node}/settings" settings, "Lists the settings of one node." -> Vec<SettingJson>;
+    GET "/api/v4/nodes/{node}/settings/pending" pending, "Reads the configuration files of one node, and lists the edits that are not in effect yet." -> PendingSettings;
+};
 
-    /// The differences between the files of a node and the settings that it uses.
-    fn pending_settings(&self, scope: Scope) -> impl Future<Output = Result<PendingSettings>> + Send;
+query_table! {
+    "Settings" ListSettings -> Vec<SettingJson> = |admin| local_settings(&admin.node.settings().values);
+    "PendingSettings" ListPending -> Option<PendingSettings> = |admin| local_pending(admin.node.settings()).await;
 }
 
 /// A setting.
@@ -65,42 +63,69 @@ pub struct PendingSetting {
     pub plugin: Option<String>,
 }
 
-async fn pending<N: Settings>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::data(&node.pending_settings(request.one_node()).await?)
+async fn pending(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&query::one(admin, request.one_node(), ListPending).await?.ok_or_else(Refusal::stopping)?)
 }
 
-async fn settings<N: Settings>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::data(&node.settings(request.one_node()).await?)
+async fn settings(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&query::one(admin, request.one_node(), ListSettings).await?)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+fn local_settings(values: &Values) -> Vec<SettingJson> {
+    values.listed().into_iter().map(|one| setting_json(one, values)).collect()
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
+async fn local_pending(settings: Arc<Settings>) -> Option<PendingSettings> {
+    blocking(move || compare(&settings.values, &settings.root)).await.ok()
+}
 
-    impl Settings for FakeNode {
-        async fn settings(&self, _: Scope) -> Result<Vec<SettingJson>> {
-            Ok(vec![SettingJson {
-                name: "mqtt.max_packet_size".into(),
-                value: Some("2MB".into()),
-                default: Some("1MB".into()),
-                source: "etc/emqx.conf:7".into(),
-                has_effect: true,
-                description: "Maximum size of a packet.".into(),
-                is_changed: Some(true),
-                plugin: None,
-            }])
-        }
+/// Reads the files as the next start would, and compares them with the values in use.
+fn compare(values: &Values, root: &Path) -> PendingSettings {
+    let edit = |EditedSetting { in_use, in_files }| PendingSetting {
+        plugin: plugin(values, &in_use.key),
+        name: in_use.key,
+        in_use: in_use.value,
+        in_files: in_files.value,
+        source: source(in_files.origin),
+    };
+    let place = |problem: Problem| match problem.origin {
+        None => problem.key.or_else(|| syntax_error_place(&problem.text)).unwrap_or_else(|| "etc".to_owned()),
+        origin => source(origin),
+    };
+    let (edits, errors) = match config::load(root, &Environment::of_process()) {
+        Ok(files) => (values.edited(&files.values).into_iter().map(edit).collect(), Vec::new()),
+        Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(place).collect()),
+    };
+    PendingSettings { edits, errors }
+}
 
-        async fn pending_settings(&self, _: Scope) -> Result<PendingSettings> {
-            Ok(PendingSettings::default())
-        }
+/// A syntax error has its place only in its text, whose form is that of EMQ X.
+fn syntax_error_place(text: &str) -> Option<String> {
+    let (file, rest) = text.strip_prefix("Syntax error in ")?.split_once(" after line ")?;
+    Some(format!("{file}:{}", rest.split(' ').next()?))
+}
+
+fn setting_json(setting: ListedSetting, values: &Values) -> SettingJson {
+    SettingJson {
+        is_changed: Some(values.is_changed(&setting.key)),
+        plugin: plugin(values, &setting.key),
+        name: setting.key,
+        value: setting.value,
+        default: setting.default.map(str::to_owned),
+        source: source(setting.origin),
+        has_effect: setting.has_effect,
+        description: setting.description,
     }
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"node": "self"}));
+fn plugin(values: &Values, key: &str) -> Option<String> {
+    Some(values.group_of(key)).filter(|group| *group != "core").map(str::to_owned)
+}
+
+fn source(origin: Option<Origin>) -> String {
+    match origin {
+        None => "default".to_owned(),
+        Some(Origin::Line { file, line }) => format!("{file}:{line}"),
+        Some(Origin::Variable(name)) => name,
     }
 }

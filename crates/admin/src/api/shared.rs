@@ -1,26 +1,32 @@
 //! Shared groups with their members.
 
-use std::future::Future;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use config::SharedStrategy;
+use node::Node;
+use node::control::message::ControlCommand;
+use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::Answer;
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::Result;
-use super::request::Request;
+use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: SharedGroups>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/shared" shared, "Lists the shared groups of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
-    }
-}
+/// Members of a group that a node lists.
+const MEMBERS_MAX: usize = 1_000;
+/// Groups that a shard is asked for at a time.
+const STEP: usize = 16;
+/// Members that a node lists altogether, so that its answer stays below [`query::REPLY_BYTES_MAX`] with usual client ids.
+const ANSWER_MEMBERS_MAX: usize = 10_000;
 
-pub trait SharedGroups: Send + Sync + 'static {
-    /// The groups, sorted by name and topic filter.
-    fn shared_groups(&self, page: Page) -> impl Future<Output = Result<Listing<SharedGroup>>> + Send;
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/shared" shared, "Lists the shared groups of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
+};
+
+query_table! {
+    /// The members of the groups `$share/GROUP/FILTER` or `$queue/FILTER`, in this order.
+    "SharedMembers" ListMembers(groups: Vec<String>) -> Vec<Vec<Member>> = |admin| local_members(&admin.node, groups).await;
 }
 
 /// `GET /shared`.
@@ -43,33 +49,71 @@ pub struct GroupMember {
     pub connected: bool,
 }
 
-async fn shared<N: SharedGroups>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let page = request.page()?;
-    Answer::gathered_list(&node.shared_groups(page).await?, page)
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl SharedGroups for FakeNode {
-        async fn shared_groups(&self, page: Page) -> Result<Listing<SharedGroup>> {
-            let member = GroupMember { clientid: "c1".into(), node: self.own_name(), connected: true };
-            let group = SharedGroup {
-                group: "g".into(),
-                topic: "t/#".into(),
-                strategy: "random".into(),
-                members: vec![member],
-            };
-            Ok(page.of(vec![group].into_iter()))
+async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
+    let (node, page) = (&admin.node, request.page()?);
+    let mut keys = node.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
+    keys.extend(node.shards[0].ask(ShardCommand::ReplicatedGroups).await.unwrap_or_default());
+    let split = |key: &Arc<str>| {
+        broker::routes::shared(key)
+            .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))
+    };
+    // Several nodes may have members of a group.
+    let all: BTreeSet<(String, String, String)> = keys.iter().filter_map(split).collect();
+    let Listing { items, count } = page.of(all.into_iter());
+    let wanted: Vec<String> = items.iter().map(|(_, _, key)| key.clone()).collect();
+    let mut groups: Vec<SharedGroup> = items
+        .into_iter()
+        .map(|(group, topic, _)| {
+            let strategy = strategy_word(strategy_of(node, &group)).to_owned();
+            SharedGroup { group, topic, strategy, members: Vec::new() }
+        })
+        .collect();
+    for (node, members) in query::all(admin, Scope::Cluster, ListMembers(wanted)).await? {
+        for (group, members) in groups.iter_mut().zip(members) {
+            let member = |(clientid, connected)| GroupMember { clientid, node: node.clone(), connected };
+            group.members.extend(members.into_iter().map(member));
         }
     }
+    Answer::cluster_list(&Listing { items: groups, count }, page)
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({}));
+/// The client id of a member, and whether it is connected.
+type Member = (String, bool);
+
+fn strategy_of(node: &Node, group: &str) -> SharedStrategy {
+    let broker = &node.settings().broker;
+    broker.shared_strategy_of.get(group).copied().unwrap_or(broker.shared_strategy)
+}
+
+/// Returns the members of each group on this node, sorted by client id.
+async fn local_members(node: &Node, groups: Vec<String>) -> Vec<Vec<Member>> {
+    let (mut all, mut left) = (Vec::new(), ANSWER_MEMBERS_MAX);
+    for keys in groups.chunks(STEP) {
+        let keys: Arc<[String]> = keys.into();
+        let limit = MEMBERS_MAX.min(left);
+        let mut of_keys = vec![Vec::new(); keys.len()];
+        let asked = node.ask_all(|reply| ShardCommand::GroupMembers { groups: keys.clone(), limit, reply });
+        for of_shard in asked.await {
+            of_keys.iter_mut().zip(of_shard).for_each(|(all, members)| all.extend(members));
+        }
+        for members in &mut of_keys {
+            members.sort_unstable();
+            members.truncate(MEMBERS_MAX.min(left));
+            left -= members.len();
+        }
+        all.append(&mut of_keys);
+    }
+    all
+}
+
+/// Returns the word of the settings.
+fn strategy_word(strategy: SharedStrategy) -> &'static str {
+    match strategy {
+        SharedStrategy::Random => "random",
+        SharedStrategy::RoundRobin => "round_robin",
+        SharedStrategy::Sticky => "sticky",
+        SharedStrategy::HashClientId => "hash_clientid",
+        SharedStrategy::HashTopic => "hash_topic",
+        SharedStrategy::Local => "local",
     }
 }

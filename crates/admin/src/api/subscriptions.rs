@@ -1,69 +1,47 @@
 //! Subscriptions of clients, and the routes that they make.
 
+mod filter;
+
 use std::borrow::Cow;
-use std::future::Future;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use mqtt::QoS;
+use node::Node;
+use node::control::message::ControlCommand;
+use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::page::{Listing, Page};
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, Scope};
-use super::subscription_query::{FILTERS, SubscriptionQuery};
+use crate::rest::client_index::{Chosen, Items, STEP, select_clients};
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, silent,
+};
+use crate::state::Admin;
+use filter::{FILTERS, SubscriptionFilter};
 
-pub(super) fn endpoints<N: Subscriptions>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/subscriptions" subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text)." -> Listing<Subscription> where FILTERS;
-        GET "/api/v4/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
-        GET "/api/v4/nodes/{node}/subscriptions" subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
-        GET "/api/v4/nodes/{node}/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
-        POST "/api/v4/mqtt/subscribe" |node, request| change(node, Change::Subscribe, request), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
-        POST "/api/v4/mqtt/unsubscribe" |node, request| change(node, Change::Unsubscribe, request), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
-        POST "/api/v4/mqtt/subscribe_batch" |node, request| change_batch(node, Change::Subscribe, request), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-        POST "/api/v4/mqtt/unsubscribe_batch" |node, request| change_batch(node, Change::Unsubscribe, request), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
-        GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route>;
-        GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/subscriptions" subscriptions, "Lists the subscriptions of the cluster. Filters: clientid, topic, share (name of a group), qos, _match_topic (a topic that the filter matches, or a filter that matches its text)." -> Listing<Subscription> where FILTERS;
+    GET "/api/v4/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client." -> Listing<Subscription>;
+    GET "/api/v4/nodes/{node}/subscriptions" subscriptions, "Lists the subscriptions of one node, with the same filters." -> Listing<Subscription> where FILTERS;
+    GET "/api/v4/nodes/{node}/subscriptions/{clientid}" subscriptions, "Lists the subscriptions of one client on one node." -> Listing<Subscription>;
+    POST "/api/v4/mqtt/subscribe" change(Change::Subscribe), "Subscribes a client. Fields: clientid, topic or topics (separated by commas), qos." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/unsubscribe" change(Change::Unsubscribe), "Unsubscribes a client. Fields: clientid, topic or topics." (SubscribeBody) -> Done;
+    POST "/api/v4/mqtt/subscribe_batch" change_batch(Change::Subscribe), "Subscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    POST "/api/v4/mqtt/unsubscribe_batch" change_batch(Change::Unsubscribe), "Unsubscribes the clients of a list." (Vec<SubscribeBody>) -> Vec<BatchResult>;
+    GET "/api/v4/routes" routes, "Lists the topic filters and the nodes that have subscribers for them." -> Listing<Route>;
+    GET "/api/v4/routes/{topic}" routes, "Lists the nodes that have subscribers for one topic filter." -> Listing<Route>;
+};
 
-pub trait Subscriptions: Send + Sync + 'static {
-    /// Subscriptions of all clients, of one, or those that fulfil conditions.
-    fn subscriptions(
-        &self,
-        scope: Scope,
-        filter: SubscriptionFilter,
-        page: Page,
-    ) -> impl Future<Output = Result<Listing<Subscription>>> + Send;
-
-    /// Subscribes a client on any node. Returns false if there is no such client.
-    fn subscribe(
-        &self,
-        clientid: String,
-        topic: String,
-        qos: u8,
-    ) -> impl Future<Output = Result<bool>> + Send;
-
-    /// Unsubscribes a client on any node. Returns false if there is no such client.
-    fn unsubscribe(&self, clientid: String, topic: String) -> impl Future<Output = Result<bool>> + Send;
-
-    /// The routes of the cluster, sorted by topic filter. With `topic` only those of exactly this filter.
-    fn routes(
-        &self,
-        topic: Option<String>,
-        page: Page,
-    ) -> impl Future<Output = Result<Listing<Route>>> + Send;
-}
-
-/// The subscriptions that a request is about.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SubscriptionFilter {
-    All,
-    ClientId(String),
-    Query(SubscriptionQuery),
+query_table! {
+    /// The subscriptions of one client id, or all.
+    "Subscriptions" ListSubscriptions(id: Option<String>, part: Part) -> Slice<Subscription> = |admin| local_subscriptions(&admin.node, id, part).await;
+    "MatchingSubscriptions" FilterSubscriptions(filter: SubscriptionFilter, part: Part) -> Slice<Subscription> = |admin| matching_subscriptions(&admin.node, &filter, part).await;
+    "Subscribe" Subscribe(id: String, filter: String, qos: u8) -> bool = |admin| local_subscribe(&admin.node, id, filter, qos).await;
+    "Unsubscribe" Unsubscribe(id: String, filter: String) -> bool = |admin| local_unsubscribe(&admin.node, id, filter).await;
 }
 
 /// `GET /subscriptions`.
@@ -113,7 +91,7 @@ struct SubscribeBody {
     /// Several filters, separated by commas.
     #[schemars(with = "Option<String>")]
     topics: Option<Value>,
-    #[serde(default, deserialize_with = "super::request::present")]
+    #[serde(default, deserialize_with = "crate::rest::request::present")]
     #[schemars(with = "Option<u8>")]
     qos: Option<Value>,
 }
@@ -147,40 +125,43 @@ impl SubscribeBody {
     }
 }
 
-async fn subscriptions<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn subscriptions(admin: &Admin, request: Request) -> Result<Answer> {
     let page = request.page()?;
-    let query = SubscriptionQuery::of(&request)?;
-    let is_counted = !request.is_classic() || query.as_ref().is_none_or(SubscriptionQuery::is_by_topic);
-    let filter = match (request.optional_path_part("clientid"), query) {
-        (Some(id), _) => SubscriptionFilter::ClientId(id),
-        (None, Some(query)) => SubscriptionFilter::Query(query),
-        (None, None) => SubscriptionFilter::All,
+    let query = SubscriptionFilter::of(&request)?;
+    let is_counted = !request.is_classic() || query.as_ref().is_none_or(SubscriptionFilter::is_by_topic);
+    let mut listing = match (request.optional_path_part("clientid"), query) {
+        (None, Some(filter)) => {
+            paging::collect(admin, request.scope(), page, |part| FilterSubscriptions(filter.clone(), part))
+                .await?
+        }
+        (id, _) => {
+            paging::collect(admin, request.scope(), page, |part| ListSubscriptions(id.clone(), part)).await?
+        }
     };
-    let mut listing = node.subscriptions(request.scope(), filter, page).await?;
     if request.is_classic() {
         listing.items.iter_mut().for_each(|one| one.topic = one.classic_topic().into_owned());
     }
     if is_counted { Answer::list(&listing, page) } else { Answer::filtered_list(&listing, page) }
 }
 
-async fn change<N: Subscriptions>(node: Arc<N>, change: Change, request: Request) -> Result<Answer> {
-    change_one(&*node, change, &request.body()?, &request).await?;
+async fn change(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
+    change_one(admin, change, &request.body()?, &request).await?;
     Answer::ok()
 }
 
-async fn change_one<N: Subscriptions>(
-    node: &N,
-    change: Change,
-    body: &SubscribeBody,
-    request: &Request,
-) -> Result<()> {
+async fn change_one(admin: &Admin, change: Change, body: &SubscribeBody, request: &Request) -> Result<()> {
     let Some(Value::String(id)) = &body.clientid else {
         return Err(Refusal::bad_parameter("bad clientid: must be string"));
     };
     for filter in body.filters(change, request)? {
+        let (client, filter) = (id.clone(), filter.to_owned());
         let has_client = match change {
-            Change::Subscribe => node.subscribe(id.clone(), filter.to_owned(), body.qos()?).await?,
-            Change::Unsubscribe => node.unsubscribe(id.clone(), filter.to_owned()).await?,
+            Change::Subscribe => {
+                query::change_client(admin, Scope::Cluster, Subscribe(client, filter, body.qos()?)).await?
+            }
+            Change::Unsubscribe => {
+                query::change_client(admin, Scope::Cluster, Unsubscribe(client, filter)).await?
+            }
         };
         if !has_client {
             let error = if request.is_classic() { "channel_not_found" } else { "not_found" };
@@ -198,12 +179,12 @@ struct BatchResult {
     code: u16,
 }
 
-async fn change_batch<N: Subscriptions>(node: Arc<N>, change: Change, request: Request) -> Result<Answer> {
+async fn change_batch(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
     let mut results = Vec::new();
     for item in request.body::<Vec<Value>>()? {
         // An item that is no object lacks its client id.
         let body: SubscribeBody = serde_json::from_value(item).unwrap_or_default();
-        let code = change_one(&*node, change, &body, &request)
+        let code = change_one(admin, change, &body, &request)
             .await
             .map_or_else(|refusal| refusal.code as u16, |()| 0);
         let topic = body.topic_text().to_owned();
@@ -212,96 +193,88 @@ async fn change_batch<N: Subscriptions>(node: Arc<N>, change: Change, request: R
     Answer::data(&results)
 }
 
-async fn routes<N: Subscriptions>(node: Arc<N>, request: Request) -> Result<Answer> {
-    let page = request.page()?;
-    Answer::list(&node.routes(request.optional_path_part("topic"), page).await?, page)
+async fn routes(admin: &Admin, request: Request) -> Result<Answer> {
+    let (node, page, topic) = (&admin.node, request.page()?, request.optional_path_part("topic")); // The routes of members that are down are masked.
+    silent::note(node.status().await.stopped_nodes);
+    let all = node.control.ask(ControlCommand::Routes).await.unwrap_or_default();
+    let replicated = node.ask_all(ShardCommand::ReplicatedRoutes).await;
+    let own_name = node.name.clone();
+    // There may be millions of routes, so another thread sorts them.
+    let listing = tokio::task::spawn_blocking(move || {
+        let replicated: BTreeSet<_> = replicated.into_iter().flatten().flatten().collect();
+        // As in 4.4, the route of a shared group is listed under the group's topic filter, without `$share`.
+        let plain = |filter| broker::routes::shared(filter).map_or(filter, |(_, plain)| plain);
+        let mut routes: Vec<(&str, &str, &str)> = all
+            .iter()
+            .map(|(filter, node)| (&**filter, node.as_ref().map_or(&*own_name, |name| name.as_str())))
+            .chain(replicated.iter().map(|(filter, node)| (&**filter, &**node)))
+            .map(|(filter, node)| (plain(filter), node, filter))
+            .filter(|(filter, ..)| topic.as_ref().is_none_or(|wanted| wanted == filter))
+            .collect();
+        routes.sort_unstable();
+        routes.dedup();
+        page.of(routes.into_iter().map(|(topic, node, _)| Route { topic: topic.into(), node: node.into() }))
+    });
+    Answer::list(&listing.await.map_err(|_| Refusal::node_down(&node.name))?, page)
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
+async fn local_subscriptions(node: &Node, id: Option<String>, part: Part) -> Slice<Subscription> {
+    let chosen = id.map_or(Chosen::All, Chosen::ClientId);
+    let selected = select_clients(node, chosen, Items::Subscriptions, part).await;
+    let mut all = Vec::new();
+    for ids in selected.ids.chunks(STEP) {
+        all.extend(subscriptions_of(node, ids.into()).await);
+    }
+    let subscriptions = all.into_iter().skip(selected.skip).take(part.limit);
+    Slice::new(subscriptions.collect(), selected.count, part)
+}
 
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    impl Subscriptions for FakeNode {
-        async fn subscriptions(
-            &self,
-            _: Scope,
-            filter: SubscriptionFilter,
-            page: Page,
-        ) -> Result<Listing<Subscription>> {
-            let all = [("c1", "t/1"), ("c1", "t/2"), ("c2", "$share/g/t")];
-            let subscription = |(clientid, topic): (&str, &str)| Subscription {
-                node: "emqx@s1.emqx.io".into(),
-                topic: topic.into(),
-                clientid: clientid.into(),
-                qos: 1,
-            };
-            let matches = |subscription: &Subscription| match &filter {
-                SubscriptionFilter::All => true,
-                SubscriptionFilter::ClientId(id) => subscription.clientid == *id,
-                SubscriptionFilter::Query(query) => query.matches(subscription),
-            };
-            Ok(page.of(all.into_iter().map(subscription).filter(matches).collect::<Vec<_>>().into_iter()))
-        }
-
-        async fn subscribe(&self, clientid: String, topic: String, qos: u8) -> Result<bool> {
-            self.record(format!("subscribe {clientid} {topic} {qos}"));
-            Ok(clientid == "c1")
-        }
-
-        async fn unsubscribe(&self, clientid: String, topic: String) -> Result<bool> {
-            self.record(format!("unsubscribe {clientid} {topic}"));
-            Ok(clientid == "c1")
-        }
-
-        async fn routes(&self, topic: Option<String>, page: Page) -> Result<Listing<Route>> {
-            let all = [("t/#", "emqx@s1.emqx.io"), ("t/#", "emqx@s2.emqx.io"), ("u", "emqx@s1.emqx.io")];
-            let found = all.into_iter().filter(|(filter, _)| topic.as_ref().is_none_or(|t| t == filter));
-            let route = |(topic, node): (&str, &str)| Route { topic: topic.into(), node: node.into() };
-            Ok(page.of(found.map(route).collect::<Vec<_>>().into_iter()))
+/// Examines the subscriptions of this node, some clients at a time, so that no shard is held up.
+async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: Part) -> Slice<Subscription> {
+    let all = Part { skip: 0, limit: usize::MAX, bytes: usize::MAX };
+    let chosen = query.clientid.clone().map_or(Chosen::All, Chosen::ClientId);
+    let all = select_clients(node, chosen, Items::Subscriptions, all).await;
+    let (mut found, mut count) = (Vec::new(), 0);
+    for ids in all.ids.chunks(STEP) {
+        for subscription in subscriptions_of(node, ids.into()).await {
+            if query.matches(&subscription) {
+                if count >= part.skip && found.len() < part.limit {
+                    found.push(subscription);
+                }
+                count += 1;
+            }
         }
     }
+    Slice::new(found, count, part)
+}
 
-    #[test]
-    fn every_endpoint_answers() {
-        let single: Vec<_> = endpoints().into_iter().filter(|row| !row.path.ends_with("_batch")).collect();
-        check_endpoints(&single, json!({"node": "self", "clientid": "c1", "topic": "u", "qos": 1}));
-    }
+/// Returns the subscriptions of these clients, sorted by client id and filter.
+async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription> {
+    let infos = node.ask_all(|reply| ShardCommand::Subscriptions { ids: ids.clone(), reply });
+    let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
+    all.sort_by(|a, b| (&a.client_id, &a.filter).cmp(&(&b.client_id, &b.filter)));
+    let subscription = |info: broker::SubscriptionInfo| Subscription {
+        node: node.name.clone(),
+        topic: info.filter,
+        clientid: info.client_id,
+        qos: info.qos,
+    };
+    all.into_iter().map(subscription).collect()
+}
 
-    #[test]
-    fn a_list_has_a_result_for_each_item() {
-        let server = Server::start(FakeNode::default());
-        let list = r##"[{"clientid": "c1", "topic": "a"}, {"clientid": "c2", "topics": "a,b"}, {"clientid": "c1", "topic": "#/a"}]"##;
-        let results = json!([
-            {"clientid": "c1", "topic": "a", "code": 0},
-            {"clientid": "c2", "topic": "a,b", "code": 112},
-            {"clientid": "c1", "topic": "#/a", "code": 115},
-        ]);
-        for word in ["subscribe_batch", "unsubscribe_batch"] {
-            let (_, answer) = server.send("POST", &format!("/api/v4/mqtt/{word}"), list);
-            assert_eq!(answer["data"], results);
-        }
-    }
+async fn local_subscribe(node: &Node, id: String, filter: String, qos: u8) -> bool {
+    let Some(qos) = QoS::from_bits(qos) else { return false };
+    let command = |reply| ShardCommand::Subscribe { client: id.clone(), filter: filter.clone(), qos, reply };
+    node.change_session(&id, command).await
+}
 
-    #[test]
-    fn subscriptions_are_found_by_the_filters_of_4_4() {
-        let server = Server::start(FakeNode::default());
-        for (query, expected) in [
-            ("clientid=c1", 2),
-            ("topic=t/1", 1),
-            ("topic=t%252F1", 1),
-            ("topic=t&share=g", 1),
-            ("share=other", 0),
-            ("_match_topic=t", 1),
-            ("_match_topic=t&clientid=c1", 0),
-            ("_match_topic=t&clientid=c2&qos=1", 1),
-            ("qos=2", 0),
-        ] {
-            let answer = server.get(&format!("/api/v4/subscriptions?{query}"));
-            assert_eq!(answer["meta"]["count"], expected, "{query}");
-        }
-        assert_eq!(server.get("/api/v4/subscriptions?qos=3")["code"], 108);
+async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
+    let command = |reply| ShardCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
+    if node.change_session(&id, command).await {
+        return true;
     }
+    // As in 4.4 it is no error if the client lacks the subscription.
+    let first = Part { skip: 0, limit: 1, bytes: usize::MAX };
+    let found = select_clients(node, Chosen::ClientId(id), Items::Clients, first).await;
+    found.count > 0 && subscriptions_of(node, found.ids).await.iter().all(|one| one.topic != filter)
 }

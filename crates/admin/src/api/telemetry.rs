@@ -1,25 +1,21 @@
 //! Telemetry: the reports that EMQ X 4.4 sends to its makers. FlockMQ sends none. Programs that ask get the data all the same.
 
-use std::sync::Arc;
-
+use node::Node;
+use observe::metrics::Values;
+use platform::product::VERSION;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Node;
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::modules::ModuleList;
-use super::refusal::{Code, Refusal, Result};
-use super::request::{Request, Scope};
-use observe::metrics::Values;
+use super::modules::local_modules;
+use crate::plugins::handle::ModuleList;
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
 
-pub(super) fn endpoints<N: Node>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/telemetry/status" status, "Returns that no usage data is sent." -> Status;
-        PUT "/api/v4/telemetry/status" change, "Refuses to send usage data. Fields: enabled." (StatusJson) -> Done;
-        GET "/api/v4/telemetry/data" data, "Returns the usage data that EMQ X 4.4 would send. FlockMQ sends none." -> Report;
-    }
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/telemetry/status" status, "Returns that no usage data is sent." -> Status;
+    PUT "/api/v4/telemetry/status" change, "Refuses to send usage data. Fields: enabled." (StatusJson) -> Done;
+    GET "/api/v4/telemetry/data" data, "Returns the usage data that EMQ X 4.4 would send. FlockMQ sends none." -> Report;
+};
 
 /// `GET /telemetry/status`.
 #[derive(Serialize, JsonSchema)]
@@ -57,11 +53,11 @@ struct StatusJson {
     enabled: Option<bool>,
 }
 
-async fn status<N: Node>(_: Arc<N>, _: Request) -> Result<Answer> {
+async fn status(_: &Admin, _: Request) -> Result<Answer> {
     Answer::data(&Status { enabled: false })
 }
 
-async fn change<N: Node>(_: Arc<N>, request: Request) -> Result<Answer> {
+async fn change(_: &Admin, request: Request) -> Result<Answer> {
     let refusal = |code, error, message| Err(Refusal::new(code, error, message));
     match request.body::<StatusJson>()?.enabled {
         Some(false) => Answer::ok(),
@@ -70,17 +66,15 @@ async fn change<N: Node>(_: Arc<N>, request: Request) -> Result<Answer> {
     }
 }
 
-async fn data<N: Node>(node: Arc<N>, _: Request) -> Result<Answer> {
-    let metrics = node.all_metrics().await;
+async fn data(admin: &Admin, _: Request) -> Result<Answer> {
+    let metrics = admin.metrics.all().await;
     let number = |name: &str| {
         let found = metrics.iter().find(|metric| metric.name == name).map(|metric| &metric.values);
         if let Some(Values::One(value)) = found { *value } else { 0.0 }
     };
-    let version = node.brokers(Scope::ThisNode).await?.pop().map(|broker| broker.version);
-    let [plugins, modules] = [ModuleList::Plugins, ModuleList::Modules].map(|list| active(&*node, list));
     let (os_name, os_version) = system();
     Answer::data(&Report {
-        emqx_version: version,
+        emqx_version: Some(VERSION.into()),
         license: License { edition: "community".to_owned() },
         os_name,
         os_version,
@@ -88,18 +82,16 @@ async fn data<N: Node>(node: Arc<N>, _: Request) -> Result<Answer> {
         up_time: (number("uptime_seconds") * 1000.0) as u64,
         uuid: String::new(),
         nodes_uuid: Vec::new(),
-        active_plugins: plugins.await?,
-        active_modules: modules.await?,
+        active_plugins: active(&admin.node, ModuleList::Plugins),
+        active_modules: active(&admin.node, ModuleList::Modules),
         num_clients: number("live_connections.count") as u64,
         messages_received: number("messages.received") as u64,
         messages_sent: number("messages.sent") as u64,
     })
 }
 
-async fn active<N: Node>(node: &N, list: ModuleList) -> Result<Vec<String>> {
-    let all = node.modules(Scope::ThisNode, list).await?;
-    let modules = all.into_iter().flat_map(|(_, modules)| modules);
-    Ok(modules.filter(|module| module.active).map(|module| module.name).collect())
+fn active(node: &Node, list: ModuleList) -> Vec<String> {
+    local_modules(node, list).into_iter().filter(|module| module.active).map(|module| module.name).collect()
 }
 
 /// Name and version of the operating system.
@@ -110,28 +102,4 @@ fn system() -> (String, String) {
         value.unwrap_or_default().trim_matches('"').to_owned()
     };
     (field("NAME"), field("VERSION_ID"))
-}
-
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::fake::{FakeNode, Server, check_endpoints};
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"enabled": false}));
-    }
-
-    #[test]
-    fn nothing_can_be_switched_on() {
-        let server = Server::start(FakeNode::default());
-        let put = |body| server.send("PUT", "/api/v4/telemetry/status", body).1["error"].clone();
-        assert_eq!(put(r#"{"enabled":true}"#), "not_supported");
-        assert_eq!(put("{}"), "missing_required_params");
-        let data = server.get("/api/v4/telemetry/data")["data"].clone();
-        assert_eq!(data["active_modules"], json!(["emqx_mod_acl_internal"]));
-        assert!(data["up_time"].is_u64() && data["nodes_uuid"] == json!([]), "{data}");
-    }
 }

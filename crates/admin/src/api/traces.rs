@@ -1,35 +1,21 @@
 //! Traces: files with all packets of a client, an address or a topic.
 
-use std::future::Future;
+use std::path::Path;
 use std::sync::Arc;
 
+use node::trace::{Subject, TRACES_MAX, Trace};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::answer::{Answer, Done};
-use super::endpoint::{Endpoint, endpoint_table};
-use super::refusal::{Refusal, Result};
-use super::request::Request;
+use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
+use crate::traces::send_traces;
 
-pub(super) fn endpoints<N: Traces>() -> Vec<Endpoint<N>> {
-    endpoint_table! {
-        GET "/api/v4/log/traces" traces, "Lists the traces of this node." -> Vec<TraceJson>;
-        POST "/api/v4/log/traces" start, "Writes all packets of a client, an address or a topic to a file. Fields: type (clientid, topic, ip_address), name, file, level." (TraceJson) -> TraceJson;
-        DELETE "/api/v4/log/traces/{type}/{name}" stop, "Stops a trace. Its file remains." -> Done;
-    }
-}
-
-pub trait Traces: Send + Sync + 'static {
-    /// The traces of this node.
-    fn traces(&self) -> impl Future<Output = Vec<TraceJson>> + Send;
-
-    /// Starts a trace. Errors: `bad_parameter` if a field is invalid, `already` if the subject is traced already,
-    /// `failed` if the file cannot be opened.
-    fn start_trace(&self, trace: TraceJson) -> impl Future<Output = Result<TraceJson>> + Send;
-
-    /// Stops a trace. Returns false if there was none.
-    fn stop_trace(&self, kind: String, name: String) -> impl Future<Output = Result<bool>> + Send;
-}
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/log/traces" traces, "Lists the traces of this node." -> Vec<TraceJson>;
+    POST "/api/v4/log/traces" start, "Writes all packets of a client, an address or a topic to a file. Fields: type (clientid, topic, ip_address), name, file, level." (TraceJson) -> TraceJson;
+    DELETE "/api/v4/log/traces/{type}/{name}" stop, "Stops a trace. Its file remains." -> Done;
+};
 
 /// `GET /log/traces`.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
@@ -48,50 +34,51 @@ fn all_levels() -> String {
     "all".into()
 }
 
-async fn traces<N: Traces>(node: Arc<N>, _: Request) -> Result<Answer> {
-    Answer::data(&node.traces().await)
+async fn traces(admin: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&admin.traces.lock().await.own.iter().map(|trace| trace_json(trace)).collect::<Vec<_>>())
 }
 
-async fn start<N: Traces>(node: Arc<N>, request: Request) -> Result<Answer> {
-    Answer::data(&node.start_trace(request.body()?).await?)
+async fn start(admin: &Admin, request: Request) -> Result<Answer> {
+    let wanted: TraceJson = request.body()?;
+    let subject = Subject::parse(&wanted.kind, &wanted.name).map_err(Refusal::bad_parameter)?;
+    let level = wanted.level.parse().map_err(|error: String| Refusal::bad_parameter(error))?;
+    if wanted.file.is_empty() {
+        return Err(Refusal::bad_parameter("a trace needs a file"));
+    }
+    let refusal = |error: &str, message: String| Refusal::new(Code::Unknown, error, message);
+    let mut traces = admin.traces.lock().await;
+    if traces.own.iter().any(|trace| trace.subject == subject) {
+        return Err(refusal("already", format!("{subject} is traced already")));
+    }
+    if traces.own.len() == TRACES_MAX {
+        return Err(refusal("failed", format!("there are {TRACES_MAX} traces, and no more at a time")));
+    }
+    let trace = Trace::open(subject, level, Path::new(&wanted.file))
+        .map_err(|error| refusal("failed", error.to_string()))?;
+    let json = trace_json(&trace);
+    traces.own.push(Arc::new(trace));
+    send_traces(&admin.node, traces).await;
+    Answer::data(&json)
 }
 
-async fn stop<N: Traces>(node: Arc<N>, request: Request) -> Result<Answer> {
+async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
     let (kind, name) = (request.path_part("type"), request.path_part("name"));
-    if node.stop_trace(kind.clone(), name.clone()).await? {
-        return Answer::ok();
+    let subject = Subject::parse(&kind, &name).map_err(Refusal::bad_parameter)?;
+    let mut traces = admin.traces.lock().await;
+    let before = traces.own.len();
+    traces.own.retain(|trace| trace.subject != subject);
+    let is_found = traces.own.len() < before;
+    if is_found {
+        send_traces(&admin.node, traces).await;
     }
-    Err(Refusal::not_found(format!("there is no trace of {kind} {name}")))
+    Answer::ok_if(is_found, Refusal::not_found(format!("there is no trace of {kind} {name}")))
 }
 
-#[cfg(test)]
-mod tests {
-    use serde_json::json;
-
-    use super::*;
-    use crate::api::Code;
-    use crate::api::fake::{FakeNode, check_endpoints};
-
-    impl Traces for FakeNode {
-        async fn traces(&self) -> Vec<TraceJson> {
-            let (kind, name, level) = ("clientid".into(), "c1".into(), "debug".into());
-            vec![TraceJson { kind, name, level, file: "log/c1.log".into() }]
-        }
-
-        async fn start_trace(&self, trace: TraceJson) -> Result<TraceJson> {
-            match trace.name.as_str() {
-                "c1" => Err(Refusal::new(Code::BadParameter, "already", "it is traced already")),
-                _ => Ok(trace),
-            }
-        }
-
-        async fn stop_trace(&self, _: String, name: String) -> Result<bool> {
-            Ok(name != "c2")
-        }
-    }
-
-    #[test]
-    fn every_endpoint_answers() {
-        check_endpoints(&endpoints(), json!({"type": "clientid", "name": "c", "file": "f"}));
+fn trace_json(trace: &Trace) -> TraceJson {
+    TraceJson {
+        kind: trace.subject.kind().to_owned(),
+        name: trace.subject.to_string(),
+        level: trace.level.word().to_owned(),
+        file: trace.path.display().to_string(),
     }
 }

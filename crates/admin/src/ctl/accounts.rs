@@ -7,7 +7,7 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::Done;
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "mgmt list" => list, "List the applications of the HTTP API";

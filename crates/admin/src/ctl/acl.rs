@@ -9,9 +9,9 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use super::users::change;
-use crate::api::Done;
 use crate::api::acl::RightJson;
 use crate::api::explain::Explanation;
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "acl list" => |call| list(call, ""), "List all acls";

@@ -8,8 +8,8 @@ use serde_json::json;
 use super::command::{Call, Command, command_table};
 use super::failure::Outcome;
 use super::term::plain;
-use crate::api::Done;
 use crate::api::alarms::{AlarmJson, NodeAlarms};
+use crate::rest::answer::Done;
 use platform::format::local_time;
 
 pub(super) const COMMANDS: &[Command] = command_table! {

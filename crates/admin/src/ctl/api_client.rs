@@ -15,7 +15,7 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 
 use super::failure::{Failure, Refused};
-use crate::api::{self, Gathered};
+use crate::http::socket;
 
 /// Time limit for GET requests. The node itself allows 10 s for the answers of other nodes.
 const READ_TIMEOUT: Duration = Duration::from_secs(15);
@@ -90,10 +90,13 @@ impl ApiClient {
         Ok(self.request::<T>(&Method::GET, path, None)?.data)
     }
 
-    /// Returns the answers of several nodes at a path.
-    pub fn gather<T: DeserializeOwned>(&mut self, path: &str) -> Result<Gathered<T>, Failure> {
+    /// Returns the items of all running nodes at a path, and the names of the silent members.
+    pub fn get_of_cluster<T: DeserializeOwned>(
+        &mut self,
+        path: &str,
+    ) -> Result<(Vec<T>, Vec<String>), Failure> {
         let answer = self.request::<Vec<T>>(&Method::GET, path, None)?;
-        Ok(Gathered { items: answer.data, silent: answer.meta.silent })
+        Ok((answer.data, answer.meta.silent))
     }
 
     /// Requests a change. Returns the data of the answer.
@@ -186,8 +189,8 @@ impl ApiClient {
 
 fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>), Failure> {
     let broken = |error: &dyn std::fmt::Display| Failure::Broken(error.to_string());
-    let stream = api::connect(&node.data_dir).map_err(|error| match error.kind() {
-        std::io::ErrorKind::PermissionDenied => Failure::Denied(node.data_dir.join(api::SOCKET_NAME)),
+    let stream = socket::connect(&node.data_dir).map_err(|error| match error.kind() {
+        std::io::ErrorKind::PermissionDenied => Failure::Denied(node.data_dir.join(socket::SOCKET_NAME)),
         _ => Failure::NotRunning,
     })?;
     let runtime =

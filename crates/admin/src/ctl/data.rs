@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::data::{ExportFile, Imported, Progress};
+use crate::api::data::ExportFile;
+use crate::transfer::{Imported, Progress};
 
 /// Time limit for an export or import. A million users take minutes.
 const JOB_TIMEOUT: Duration = Duration::from_secs(6 * 3600);

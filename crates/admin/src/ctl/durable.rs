@@ -8,8 +8,8 @@ use serde_json::json;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::Gathered;
-use crate::api::durable::{Adoption, Founding, NodeDurable, QueueStatus, ReplicaStatus, Role};
+use crate::api::durable::{Adoption, Founding, NodeDurable};
+use node::status::{QueueStatus, ReplicaStatus, Role};
 use platform::format::{size, uptime};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
@@ -26,8 +26,7 @@ const ALONE: &str = "ALONE: new messages are on one disk, and may come twice whe
 const OLD_RULES: &str = "Off until all members run this release: max_mqueue_bytes, work queues, going on alone, wills that survive their node\n";
 
 fn status(call: &mut Call<'_>) -> Outcome {
-    let Gathered { items: nodes, silent }: Gathered<NodeDurable> =
-        call.api.gather("/api/v4/durable_sessions")?;
+    let (nodes, silent) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions")?;
 
     let mut text: String =
         most_informed(&nodes).map(summary).into_iter().chain(nodes.iter().map(line)).collect();
@@ -83,8 +82,8 @@ fn found(call: &mut Call<'_>) -> Outcome {
 
 /// A warning for `cluster force-leave` if the replicated sessions have no quorum.
 pub(super) fn loss_by_removal(call: &mut Call<'_>) -> Option<String> {
-    let nodes: Gathered<NodeDurable> = call.api.gather("/api/v4/durable_sessions").ok()?;
-    let best = most_informed(&nodes.items)
+    let (nodes, _) = call.api.get_of_cluster::<NodeDurable>("/api/v4/durable_sessions").ok()?;
+    let best = most_informed(&nodes)
         .filter(|best| !best.has_quorum && best.generation > 0 && !best.unheard.is_empty())?;
     let others: Vec<&str> =
         best.unheard.iter().map(String::as_str).filter(|node| *node != call.arg(0)).collect();
@@ -221,7 +220,7 @@ fn counted(count: u64, thing: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::durable::ImportProgress;
+    use node::status::ImportProgress;
 
     #[test]
     fn queues_show_their_limits_and_no_control_characters() {

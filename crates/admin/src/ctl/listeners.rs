@@ -8,8 +8,8 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::term::{atom, plain};
-use crate::api::Done;
 use crate::api::listeners::ListenerJson;
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "listeners" => list, "List listeners";

@@ -7,7 +7,7 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::Outcome;
 use super::term::plain;
-use crate::api::Done;
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "topic-metrics list" => list, "Show the messages of the measured topics";

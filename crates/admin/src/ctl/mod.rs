@@ -18,15 +18,15 @@ mod command;
 mod data;
 mod durable;
 mod failure;
-mod follow;
 mod listeners;
 mod log;
 mod measured;
+mod message_trace;
 mod modules;
 mod node;
 mod retained;
 mod subscriptions;
-mod term;
+pub(crate) mod term;
 #[cfg(test)]
 mod tests;
 mod traces;
@@ -43,7 +43,6 @@ use failure::{Failure, Outcome, denied_message};
 
 pub use api_client::ControlledNode;
 pub use term::atom;
-pub(crate) use term::plain;
 
 /// All commands by topic, in the order of the usage.
 static TOPICS: [&[Command]; 19] = [
@@ -64,7 +63,7 @@ static TOPICS: [&[Command]; 19] = [
     alarms::COMMANDS,
     log::COMMANDS,
     traces::COMMANDS,
-    follow::COMMANDS,
+    message_trace::COMMANDS,
     retained::COMMANDS,
 ];
 

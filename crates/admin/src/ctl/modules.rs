@@ -7,8 +7,9 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::term::plain;
-use crate::api::Done;
-use crate::api::modules::{Module, ModuleChange, ModuleList, NEXT_START};
+use crate::api::modules::{Module, NEXT_START};
+use crate::plugins::handle::{ModuleChange, ModuleList};
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "modules list" => list_modules, "Show loaded modules";

@@ -11,8 +11,8 @@ use super::clients::client_id;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::Done;
 use crate::api::subscriptions::{Route, Subscription};
+use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "routes list" => routes, "List all routes";

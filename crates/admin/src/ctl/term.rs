@@ -1,6 +1,6 @@
 //! Erlang terms in the texts of 4.4.
 
-use crate::api::cluster::ClusterStatus;
+use node::status::ClusterStatus;
 
 /// Formats a name as an atom: in single quotes, unless it begins with a–z and has only letters, digits, `_` and `@`.
 pub fn atom(name: &str) -> String {

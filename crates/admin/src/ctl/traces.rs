@@ -7,9 +7,9 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome, Refused};
 use super::term::{atom, plain};
-use crate::api::Done;
 use crate::api::cluster_traces::ClusterTraceJson;
 use crate::api::traces::TraceJson;
+use crate::rest::answer::Done;
 use platform::format::rfc3339;
 
 /// Duration of a trace on all nodes without an argument for it, in seconds.

@@ -14,9 +14,9 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::Done;
 use crate::api::acl::RightJson;
 use crate::api::users::UserJson;
+use crate::rest::answer::Done;
 
 const CLIENT_IDS: &str = "/api/v4/auth_clientid";
 const USERNAMES: &str = "/api/v4/auth_username";

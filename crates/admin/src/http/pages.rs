@@ -9,6 +9,10 @@ use axum::response::{IntoResponse, Response};
 const POLICY: &str = "default-src 'self'; connect-src 'self' ws: wss:; img-src 'self' data:; object-src 'none'; base-uri 'none'; \
                       form-action 'none'; frame-ancestors 'none'";
 
+pub(super) async fn not_found() -> Response {
+    (StatusCode::NOT_FOUND, "Not found.").into_response()
+}
+
 /// True if the path belongs to the pages. They contain no data, so that they need no login.
 pub(super) fn is_page(path: &str) -> bool {
     path == "/" || path.starts_with("/static/")
@@ -17,7 +21,7 @@ pub(super) fn is_page(path: &str) -> bool {
 /// `GET /` and `GET /static/…`.
 pub(super) async fn page(uri: Uri, headers: HeaderMap) -> Response {
     let path = uri.path().trim_start_matches('/').trim_start_matches("static/");
-    let Some(file) = dashboard::file(path) else { return super::not_found().await };
+    let Some(file) = dashboard::file(path) else { return not_found().await };
     let tag = format!("\"{}\"", file.tag);
     let is_known = headers.get(header::IF_NONE_MATCH).is_some_and(|known| known.as_bytes() == tag.as_bytes());
     let mut response =

@@ -1,7 +1,6 @@
 //! Sessions of the dashboard. Each node has copies in its memory and merges those of the other nodes into them (ADR 0030).
 
 use std::collections::HashMap;
-use std::future::Future;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -27,17 +26,6 @@ pub fn digest(parts: &[&str]) -> Digest {
         digest.update(part);
     }
     digest.finalize().into()
-}
-
-/// The sessions of the cluster, by the keys in their cookies.
-pub trait DashboardSessions: Send + Sync + 'static {
-    /// Starts a session of a user whose password was right.
-    fn start_session(&self, key: &str, name: &str) -> impl Future<Output = ()> + Send;
-
-    /// The user of an open session. The call counts as a use.
-    fn session_user(&self, key: &str) -> impl Future<Output = Option<String>> + Send;
-
-    fn end_session(&self, key: &str) -> impl Future<Output = ()> + Send;
 }
 
 /// The user of a session.

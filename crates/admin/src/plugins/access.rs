@@ -3,55 +3,57 @@
 //! An unload ends no subscription: it is often followed by a load, and a client would not notice its loss.
 
 use auth::Sources;
-
-use super::{Change, Plugins, Prepared};
 use net::tls::psk::Keys;
 use node::control::recheck;
 use node::shard::message::ShardCommand;
 
-pub(super) fn back_end<'a>(node: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+use super::{Change, Plugins, Prepared};
+use crate::access::users;
+use crate::state::Admin;
+
+pub(super) fn back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let name = change.name.trim_start_matches("emqx_auth_");
     let own = change.after.back_ends.all.iter().filter(|source| source.name == name);
     let opened = own.map(auth::open_back_end).collect::<Result<_, _>>()?;
-    let sources = node.shared.access_control.prepare_back_ends(&change.after, opened)?;
-    Ok(Box::pin(install(node, sources)))
+    let sources = admin.node.shared.access_control.prepare_back_ends(&change.after, opened)?;
+    Ok(Box::pin(install(admin, sources)))
 }
 
-pub(super) fn built_in<'a>(node: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn built_in<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let Change { name, before, after } = change;
-    let sources = node.shared.access_control.prepare_back_ends(after, Vec::new())?;
+    let sources = admin.node.shared.access_control.prepare_back_ends(after, Vec::new())?;
     Ok(Box::pin(async move {
-        install(node, sources).await;
+        install(admin, sources).await;
         if after.modules.plugins.is_on(name) {
-            node.operator.update_configured_users(&before.access.users, &after.access.users).await;
-            node.operator.create_configured_users(&after.access.users).await;
-            recheck(&node.operator.shards);
+            users::update_configured(&admin.node, &before.access.users, &after.access.users).await;
+            users::create_configured(&admin.node).await;
+            recheck(&admin.node.shards);
         }
     }))
 }
 
-pub(super) fn acl_file<'a>(node: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let is_on = change.after.modules.acl_internal;
     if is_on && change.after.access.acl_file.is_none() {
         return Err("no acl_file is set".to_owned());
     }
-    let sources = node.shared.access_control.prepare_rules(&change.after)?;
+    let sources = admin.node.shared.access_control.prepare_rules(&change.after)?;
     Ok(Box::pin(async move {
-        install(node, sources).await;
+        install(admin, sources).await;
         if is_on {
-            recheck(&node.operator.shards);
+            recheck(&admin.node.shards);
         }
     }))
 }
 
-async fn install(node: &Plugins, sources: Sources) {
+async fn install(admin: &Admin, sources: Sources) {
     // No shard may drop the last reference: the drivers of databases close their connections in a Tokio runtime.
-    let _old = node.shared.access_control.sources();
-    node.shared.access_control.install(sources);
-    node.operator.ask_all(ShardCommand::RenewSources).await;
+    let _old = admin.node.shared.access_control.sources();
+    admin.node.shared.access_control.install(sources);
+    admin.node.ask_all(ShardCommand::RenewSources).await;
 }
 
-pub(super) fn pre_shared_keys<'a>(node: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn pre_shared_keys<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let listeners = change.after.listeners.iter();
     let keyed: Vec<_> =
         listeners.filter_map(|it| Some((it.full_name(), it.tls.as_ref()?.psk.clone()?))).collect();
@@ -63,7 +65,7 @@ pub(super) fn pre_shared_keys<'a>(node: &'a Plugins, change: &'a Change) -> Prep
     }
     Ok(Box::pin(async move {
         for (listener, psk) in keyed {
-            if let Err(why) = node.operator.listeners.set_psk(&listener, psk).await {
+            if let Err(why) = admin.node.listeners.set_psk(&listener, psk).await {
                 tracing::error!(
                     listener,
                     why,

@@ -1,26 +1,26 @@
 //! The plugins and modules of EMQ X 4.4 that FlockMQ has.
 
-use crate::api::modules::ModuleList;
 use config::Section::{self, Prefix};
 
+use super::handle::ModuleList;
 use super::{Change, Plugins, Prepared, access, features};
 
 /// A plugin or a module.
-pub(super) struct Plugin {
+pub struct Plugin {
     pub name: &'static str,
     pub description: &'static str,
     /// `auth` or `feature`; `None` for modules.
     pub kind: Option<&'static str>,
     /// The settings that a load or reload reads again.
     pub section: Section,
-    pub prepare: Prepare,
+    pub(super) prepare: Prepare,
 }
 
 /// The first phase of a load, unload or reload. It changes nothing.
 type Prepare = for<'a> fn(&'a Plugins, &'a Change) -> Prepared<'a>;
 
 #[rustfmt::skip]
-pub(super) static ROWS: &[Plugin] = &[
+pub static ROWS: &[Plugin] = &[
     plugin("emqx_auth_http", "auth", "Logins and rights by a web service", access::back_end),
     plugin("emqx_auth_jwt", "auth", "Logins and rights by JSON Web Tokens", access::back_end),
     plugin("emqx_auth_ldap", "auth", "Logins and rights from LDAP", access::back_end),
@@ -31,12 +31,12 @@ pub(super) static ROWS: &[Plugin] = &[
     plugin("emqx_auth_redis", "auth", "Logins and rights from Redis", access::back_end),
     plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
     plugin("emqx_management", "feature", "HTTP API for applications", features::management),
-    plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::follows_settings),
+    plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::reads_live_settings),
     plugin("emqx_psk_file", "feature", "Pre-shared keys", access::pre_shared_keys),
     plugin("emqx_retainer", "feature", "Retained messages", features::retainer),
     module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::acl_file),
     module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::delayed),
-    module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::follows_settings),
+    module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::reads_live_settings),
     module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::measuring),
     module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", Section::None, features::measuring),
     module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::traces),

@@ -2,8 +2,8 @@
 
 use config::Settings;
 
-use admin::api::cluster::ClusterStatus;
 use node::listeners::Listeners;
+use node::status::ClusterStatus;
 use platform::log::NOTICE;
 use platform::product::{PRODUCT, VERSION};
 

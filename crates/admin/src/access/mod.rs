@@ -1,0 +1,5 @@
+//! Changes of the access data that all nodes replicate.
+
+pub mod accounts;
+pub mod records;
+pub mod users;

@@ -1,0 +1,122 @@
+//! Filters of the list of clients, with the names and types of 4.4.
+
+use broker::ClientFacts;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::{Refusal, Request, Result};
+
+/// Conditions on a client. All that are set must hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ClientFilter {
+    clientid: Option<String>,
+    username: Option<String>,
+    proto_name: Option<String>,
+    zone: Option<String>,
+    ip_address: Option<String>,
+    conn_state: Option<String>,
+    clean_start: Option<bool>,
+    proto_ver: Option<u64>,
+    /// Parts of names.
+    like_clientid: Option<String>,
+    like_username: Option<String>,
+    /// Milliseconds since 1970.
+    created_at: Range,
+    connected_at: Range,
+    mqueue_len: Range,
+    mqueue_dropped: Range,
+}
+
+/// The fields of the query that are conditions.
+pub(super) const FILTERS: [&str; 18] = [
+    "clientid",
+    "username",
+    "conn_state",
+    "ip_address",
+    "proto_name",
+    "proto_ver",
+    "clean_start",
+    "zone",
+    "_like_clientid",
+    "_like_username",
+    "_gte_created_at",
+    "_lte_created_at",
+    "_gte_connected_at",
+    "_lte_connected_at",
+    "_gte_mqueue_len",
+    "_lte_mqueue_len",
+    "_gte_mqueue_dropped",
+    "_lte_mqueue_dropped",
+];
+
+/// The smallest and the largest value.
+type Range = (Option<u64>, Option<u64>);
+
+impl ClientFilter {
+    /// Reads the filters of a request; `None` if it has none.
+    pub(super) fn of(request: &Request) -> Result<Option<ClientFilter>> {
+        let text = |name: &str| request.query(name).map(str::to_owned);
+        let number = |name: &str| {
+            let parse = |text: &str| text.parse::<u64>().map_err(|_| unconvertible(text, "integer"));
+            request.query(name).map(parse).transpose()
+        };
+        let range = |name: &str, unit: u64| -> Result<Range> {
+            let in_unit = |bound: Option<u64>| bound.map(|bound| bound.saturating_mul(unit));
+            let (least, most) = (number(&format!("_gte_{name}"))?, number(&format!("_lte_{name}"))?);
+            Ok((in_unit(least), in_unit(most)))
+        };
+        let query = ClientFilter {
+            clientid: text("clientid"),
+            username: text("username"),
+            proto_name: text("proto_name"),
+            zone: text("zone"),
+            ip_address: text("ip_address"),
+            conn_state: text("conn_state"),
+            clean_start: match request.query("clean_start") {
+                None => None,
+                Some("true") => Some(true),
+                Some("false") => Some(false),
+                Some(other) => return Err(unconvertible(other, "atom")),
+            },
+            proto_ver: number("proto_ver")?,
+            like_clientid: text("_like_clientid"),
+            like_username: text("_like_username"),
+            created_at: range("created_at", 1_000)?,
+            connected_at: range("connected_at", 1_000)?,
+            mqueue_len: range("mqueue_len", 1)?,
+            mqueue_dropped: range("mqueue_dropped", 1)?,
+        };
+        Ok(Some(query).filter(|query| *query != ClientFilter::default()))
+    }
+
+    /// True if the client fulfils all conditions.
+    pub fn matches(&self, client: &ClientFacts<'_>) -> bool {
+        let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
+        let has = |part: &Option<String>, value: &str| {
+            part.as_ref().is_none_or(|part| value.contains(part.as_str()))
+        };
+        let within = |(least, most): Range, value: u64| {
+            least.is_none_or(|least| value >= least) && most.is_none_or(|most| value <= most)
+        };
+        let (id, username) = (client.identity.client_id, client.identity.username.unwrap_or_default());
+        let state = if client.connected { "connected" } else { "disconnected" };
+        is(&self.clientid, id)
+            && is(&self.username, username)
+            && has(&self.like_clientid, id)
+            && has(&self.like_username, username)
+            && is(&self.proto_name, client.proto_name)
+            && is(&self.zone, client.zone)
+            && is(&self.conn_state, state)
+            && self.ip_address.as_ref().is_none_or(|wanted| *wanted == client.identity.peer.ip().to_string())
+            && self.clean_start.is_none_or(|wanted| wanted == client.clean_start)
+            && self.proto_ver.is_none_or(|wanted| wanted == u64::from(client.proto_ver))
+            && within(self.created_at, client.created_at)
+            && within(self.connected_at, client.connected_at)
+            && within(self.mqueue_len, client.mqueue_len as u64)
+            && within(self.mqueue_dropped, client.mqueue_dropped)
+    }
+}
+
+fn unconvertible(text: &str, kind: &str) -> Refusal {
+    Refusal::bad_parameter(format!("Can't convert <<\"{text}\">> to {kind} type"))
+}

@@ -1,0 +1,123 @@
+//! `cluster doctor`: the examination of connections, and the findings that only a running node has.
+
+use std::sync::Arc;
+
+use cluster::bus::handshake::{VERSION_MAX, VERSION_MIN};
+use node::Node;
+use node::control::message::ControlCommand;
+use node::doctor::{self, Finding, LocalNode, PortMode, Verdict};
+
+use super::health::{NO_ANSWER, Problem, problems};
+use crate::state::Admin;
+
+/// Examines the connection to a node, or to all members.
+pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Finding> {
+    let targets = match target {
+        Some(target) => vec![target],
+        None => {
+            let status = admin.node.status().await;
+            let all = status.running_nodes.into_iter().chain(status.stopped_nodes);
+            all.filter(|node| *node != admin.node.name).collect()
+        }
+    };
+    let bus = &admin.dialer.bus;
+    let node = LocalNode {
+        name: admin.node.name.clone(),
+        mode: bus.epmd.map_or(PortMode::Ekka, PortMode::Epmd),
+        ekka_port: |name| cluster::port_of(name.split('@').next().unwrap_or(name)),
+        ipv6: bus.ipv6,
+        tls: bus.tls.is_some(),
+        protocol: VERSION_MIN..=VERSION_MAX,
+        certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
+    };
+    let mut findings = doctor::examine(node, Arc::new(admin.dialer.clone()), targets.clone()).await;
+    findings.extend(missing_lanes(admin, &targets).await);
+    findings.extend(duplicate_nodes(admin, targets).await);
+    findings.extend(discovery_finding(admin).await);
+    findings.extend(problem_findings(admin).await);
+    findings
+}
+
+/// A finding for each problem of a member. The examination of the connections explains the members that are down.
+async fn problem_findings(admin: &Admin) -> Vec<Finding> {
+    let stopped = admin.node.status().await.stopped_nodes;
+    let mut problems = problems(admin).await;
+    problems.retain(|problem| !(problem.name == NO_ANSWER && stopped.contains(&problem.node)));
+    problems.sort_by(|a, b| a.node.cmp(&b.node));
+    let finding = |Problem { node, name, message, .. }| Finding {
+        node,
+        check: name,
+        result: Verdict::Wrong,
+        found: message,
+        advice: String::new(),
+    };
+    problems.into_iter().map(finding).collect()
+}
+
+/// A finding for each of these members that runs as two processes.
+async fn duplicate_nodes(admin: &Admin, nodes: Vec<String>) -> Vec<Finding> {
+    let duplicates = admin.node.control.ask(|reply| ControlCommand::DuplicateNodes { nodes, reply });
+    let finding = |node| Finding {
+        node,
+        check: "process".into(),
+        result: Verdict::Wrong,
+        found: "two processes run as this member, and the one that was started first is refused".into(),
+        advice: "was its data directory copied? Stop one of them".into(),
+    };
+    duplicates.await.unwrap_or_default().into_iter().map(finding).collect()
+}
+
+/// A finding for each of these members to which this node has no data lane.
+async fn missing_lanes(admin: &Admin, nodes: &[String]) -> Vec<Finding> {
+    let unreached = admin.node.control.ask(ControlCommand::UnreachedNodes).await.unwrap_or_default();
+    let finding = |node| Finding {
+        node,
+        check: "messages".into(),
+        result: Verdict::Wrong,
+        found: "messages for it wait: neither node can connect to the other".into(),
+        advice: "mend what is wrong above, or run the doctor over there: one direction is enough".into(),
+    };
+    unreached.into_iter().filter(|node| nodes.contains(node)).map(finding).collect()
+}
+
+/// The state of automatic discovery. `None` if nodes are joined by hand.
+async fn discovery_finding(admin: &Admin) -> Option<Finding> {
+    let strategy = discovery_strategy(&admin.node);
+    if strategy == "manual" {
+        return None;
+    }
+    let switch = admin.node.control.ask(ControlCommand::DiscoverySwitch).await.unwrap_or_default();
+    let is_on = switch == cluster::Discovery::On;
+    let is_alone = admin.node.status().await.running_nodes.len() < 2;
+    let (result, found, advice) = match admin.discovery.last_answer().filter(|_| is_on) {
+        None if switch == cluster::Discovery::OffUntilStart => (
+            Verdict::Skipped,
+            format!("{strategy} rests until the next start, because this node left its cluster"),
+            "`emqx_ctl cluster discovery on`, or a join, ends that at once",
+        ),
+        None if !is_on => (
+            Verdict::Skipped,
+            format!("{strategy} is switched off by `emqx_ctl cluster discovery off`"),
+            "`emqx_ctl cluster discovery on`, or a join, ends that",
+        ),
+        None => (Verdict::Skipped, format!("{strategy}: the first round goes on"), ""),
+        Some(answer) => {
+            let outcomes = answer.candidates.iter().map(|c| format!("{} ({})", c.node, c.outcome));
+            let all: Vec<String> = outcomes.chain(answer.remarks.iter().cloned()).collect();
+            let found = format!("asked {}: {}", answer.asked, all.join(", "));
+            if is_alone {
+                let advice = "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer";
+                (Verdict::Wrong, found, advice)
+            } else {
+                (Verdict::Ok, found, "")
+            }
+        }
+    };
+    let (node, check, advice) = (admin.node.name.clone(), "discovery".into(), advice.into());
+    Some(Finding { node, check, result, found, advice })
+}
+
+/// The setting `cluster.discovery`.
+pub(super) fn discovery_strategy(node: &Node) -> String {
+    node.settings().values.entry("cluster.discovery").map_or("manual", |(word, _)| word).to_owned()
+}

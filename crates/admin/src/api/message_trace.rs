@@ -1,0 +1,267 @@
+//! Following messages: an operator sees what becomes of the messages of a topic or a client, on all nodes.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use node::control::node_key;
+use node::follow::{self, MESSAGES_MAX, now_us};
+use node::trace::Subject;
+use observe::traced_message::{FollowedMessage, FollowedStep};
+use platform::Clock;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::query::{self, REPLY_BYTES_MAX};
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table,
+};
+use crate::state::Admin;
+use crate::traces::{LastFollowed, Wanted, send_traces};
+
+/// Longest time for which messages are followed.
+const SECONDS_MAX: u64 = 600;
+/// Bytes of a step in JSON without its text.
+const STEP_BYTES: usize = 200;
+/// Shortest time from one node to another.
+const TRAVEL_MS: f64 = 0.001;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/messages/trace" messages, "Returns the messages that are followed, with their steps on all nodes." -> FollowedMessages;
+    POST "/api/v4/messages/trace" start, "Follows messages from now on. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600)." (Wanted) -> FollowedMessages;
+    DELETE "/api/v4/messages/trace" end, "Ends following messages. Those that were seen can still be read." -> Done;
+};
+
+query_table! {
+    "FollowMessages" Start(wanted: Wanted) -> bool = |admin| switch_local(admin, Some(wanted)).await.is_ok();
+    "EndFollowing" End -> bool = |admin| switch_local(admin, None).await.is_ok();
+    "FollowedMessages" ListMessages -> FollowedMessages = |admin| local_messages(admin).await;
+    /// The wall clock in milliseconds.
+    "ReadClock" ReadClock -> f64 = |_| clock_ms();
+}
+
+/// `GET /messages/trace`. Times are milliseconds since 1970.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct FollowedMessages {
+    pub running: bool,
+    /// The end; 0 if no messages were followed since the start of the nodes.
+    pub until: u64,
+    pub topic: Option<String>,
+    pub clientid: Option<String>,
+    /// The lead of each node's clock over that of the node that answers.
+    pub clock_skew_ms: BTreeMap<String, f64>,
+    /// Steps that came faster than they could be collected.
+    pub lost_steps: u64,
+    /// The oldest first.
+    pub messages: Vec<FollowedMessage>,
+}
+
+async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
+    let mut answers = query::all(admin, Scope::Cluster, ListMessages).await?;
+    let mut clock_skew_ms = BTreeMap::new();
+    for (node, _) in &answers {
+        if let Some(skew) = clock_skew(admin, node).await {
+            clock_skew_ms.insert(node.clone(), skew);
+        }
+    }
+    // The node that answers comes first: where the others have begun to follow later, its choice counts.
+    answers.sort_by_key(|(node, _)| *node != admin.node.name);
+    let mut all = FollowedMessages { clock_skew_ms, ..FollowedMessages::default() };
+    let mut messages: BTreeMap<String, FollowedMessage> = BTreeMap::new();
+    for (_, answer) in answers {
+        if all.until < answer.until {
+            (all.until, all.topic, all.clientid) = (answer.until, answer.topic, answer.clientid);
+        }
+        all.running |= answer.running;
+        all.lost_steps += answer.lost_steps;
+        for message in answer.messages {
+            match messages.get_mut(&message.id) {
+                Some(known) => known.steps.extend(message.steps),
+                None => drop(messages.insert(message.id.clone(), message)),
+            }
+        }
+    }
+    all.messages = messages.into_values().collect();
+    all.messages.sort_by_key(|message| message.at);
+    all.messages.drain(..all.messages.len().saturating_sub(MESSAGES_MAX));
+    refine_skew(&mut all.clock_skew_ms, &admin.node.name, &all.messages);
+    for message in &mut all.messages {
+        // The steps of one node keep their order.
+        message.steps.sort_by(|a, b| time(a, &all.clock_skew_ms).total_cmp(&time(b, &all.clock_skew_ms)));
+    }
+    Answer::data(&all)
+}
+
+async fn start(admin: &Admin, request: Request) -> Result<Answer> {
+    let given: Wanted = request.body()?;
+    let wanted = Wanted {
+        topic: given.topic.filter(|topic| !topic.is_empty()),
+        clientid: given.clientid.filter(|clientid| !clientid.is_empty()),
+        ..given
+    };
+    if wanted.topic.is_some() == wanted.clientid.is_some() {
+        return Err(Refusal::bad_parameter("either topic or clientid must be given"));
+    }
+    if let Some(topic) = wanted.topic.as_ref().filter(|topic| !mqtt::topic::valid_filter(topic, None)) {
+        return Err(Refusal::bad_parameter(format!("{topic} is no topic filter")));
+    }
+    if !(1..=SECONDS_MAX).contains(&wanted.seconds) {
+        return Err(Refusal::bad_parameter(format!("seconds must be a number from 1 to {SECONDS_MAX}")));
+    }
+    query::cluster(admin, Start(wanted)).await?;
+    messages(admin, request).await
+}
+
+async fn end(admin: &Admin, _: Request) -> Result<Answer> {
+    query::cluster(admin, End).await?;
+    Answer::ok()
+}
+
+/// Begins to follow messages on this node, or ends it. The messages that were seen can still be read.
+async fn switch_local(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
+    let mut traces = admin.traces.lock().await;
+    match wanted {
+        None => {
+            let Some(last) = &mut traces.followed else { return Ok(()) };
+            last.until = last.until.min(Clock::epoch().0);
+            last.following = None;
+        }
+        Some(wanted) => {
+            let until = Clock::epoch().0 + Duration::from_secs(wanted.seconds).as_millis() as u64;
+            let subject = match (&wanted.topic, &wanted.clientid) {
+                (Some(topic), _) => Subject::Topic(topic.clone()),
+                (None, client) => Subject::Client(client.clone().unwrap_or_default()),
+            };
+            let (following, followed) = follow::follow(subject, until)
+                .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
+            traces.followed = Some(LastFollowed { wanted, until, following: Some(following), followed });
+        }
+    }
+    send_traces(&admin.node, traces).await;
+    Ok(())
+}
+
+/// Ends following on time.
+pub(super) async fn end_on_time(admin: &Admin) {
+    let is_over = |last: &LastFollowed| last.following.is_some() && last.until <= Clock::epoch().0;
+    if admin.traces.lock().await.followed.as_ref().is_some_and(is_over) {
+        let _ = switch_local(admin, None).await;
+    }
+}
+
+/// The messages that this node has seen: as many of the latest as fit into an answer.
+pub(crate) async fn local_messages(admin: &Admin) -> FollowedMessages {
+    let (mut answer, followed) = {
+        let traces = admin.traces.lock().await;
+        let Some(last) = &traces.followed else { return FollowedMessages::default() };
+        let answer = FollowedMessages {
+            running: last.following.is_some() && last.until > Clock::epoch().0,
+            until: last.until,
+            topic: last.wanted.topic.clone(),
+            clientid: last.wanted.clientid.clone(),
+            lost_steps: last.followed.lost(),
+            ..FollowedMessages::default()
+        };
+        (answer, last.followed.clone())
+    };
+    let status = admin.node.status().await;
+    let names = status.running_nodes.iter().chain(&status.stopped_nodes);
+    let names: BTreeMap<u64, &String> = names.map(|name| (node_key(name), name)).collect();
+    let mut bytes = 0;
+    for follow::FollowedMessage { id, facts, steps } in followed.messages() {
+        let step = |step: follow::ReportedStep| {
+            let peer = step.peer.map(|key| names.get(&key).map_or("another node", |name| name.as_str()));
+            FollowedStep {
+                at: step.at as f64 / 1_000.0,
+                node: admin.node.name.clone(),
+                step: step.word.into(),
+                client: step.client,
+                text: peer.map_or(step.text.clone(), |peer| step.text.replacen("{}", peer, 1)),
+            }
+        };
+        let message = FollowedMessage {
+            id: format!("{id:032x}"),
+            topic: facts.topic,
+            publisher: facts.publisher,
+            qos: facts.qos,
+            size: facts.size,
+            at: facts.created,
+            steps: steps.into_iter().map(step).collect(),
+        };
+        let texts = message.steps.iter().map(|step| STEP_BYTES + step.text.len());
+        bytes += STEP_BYTES + message.topic.len() + texts.sum::<usize>();
+        if bytes > REPLY_BYTES_MAX {
+            break;
+        }
+        answer.messages.push(message);
+    }
+    answer
+}
+
+/// Returns how far the clock of a node is ahead of this one's, in milliseconds.
+async fn clock_skew(admin: &Admin, node: &str) -> Option<f64> {
+    if node == admin.node.name {
+        return Some(0.0);
+    }
+    let asked = clock_ms();
+    let clock = query::one(admin, Scope::Node(node.to_owned()), ReadClock).await.ok()?;
+    // The answer was made about half way between question and answer.
+    Some(((clock - (asked + clock_ms()) / 2.0) * 1_000.0).round() / 1_000.0)
+}
+
+fn clock_ms() -> f64 {
+    now_us() as f64 / 1_000.0
+}
+
+/// Corrects the differences between the clocks, which are measured to a fraction of the time that a question takes: no message
+/// reaches a node before another node has sent it there. The clock of the node `own` is the measure.
+fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[FollowedMessage]) {
+    for FollowedMessage { steps, .. } in messages {
+        let Some(sent) = steps.iter().find(|step| step.step == "forwarded") else { continue };
+        for step in steps.iter().filter(|step| step.node != sent.node) {
+            let missing = time(sent, skew) - time(step, skew) + TRAVEL_MS;
+            if missing > 0.0 && step.node != own {
+                *skew.entry(step.node.clone()).or_default() -= missing;
+            } else if missing > 0.0 {
+                *skew.entry(sent.node.clone()).or_default() += missing;
+            }
+        }
+    }
+}
+
+/// The time of a step by the clock of the node that answers.
+fn time(step: &FollowedStep, skew: &BTreeMap<String, f64>) -> f64 {
+    step.at - skew.get(&step.node).copied().unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_message_arrives_before_it_was_sent() {
+        let step = |at: f64, node: &str, step: &str| FollowedStep {
+            at,
+            node: node.into(),
+            step: step.into(),
+            client: None,
+            text: String::new(),
+        };
+        let message = |steps: Vec<FollowedStep>| FollowedMessage {
+            id: String::new(),
+            topic: String::new(),
+            publisher: String::new(),
+            qos: 0,
+            size: 0,
+            at: 0,
+            steps,
+        };
+        let there = message(vec![step(10.25, "a", "forwarded"), step(1_010.0, "b", "received")]);
+        let back = message(vec![step(1_020.0, "b", "forwarded"), step(20.5, "a", "received")]);
+        let mut skew = [("a".to_owned(), 0.0), ("b".to_owned(), 1_000.0)].into();
+        refine_skew(&mut skew, "a", &[there, back]);
+        assert!((skew["b"] - 999.75).abs() < 0.01, "{skew:?}");
+        let late = message(vec![step(1_030.0, "b", "forwarded"), step(30.0, "a", "received")]);
+        refine_skew(&mut skew, "a", &[late]);
+        assert!((skew["b"] - 1_000.0).abs() < 0.01, "{skew:?}");
+    }
+}

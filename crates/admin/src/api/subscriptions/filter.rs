@@ -1,0 +1,98 @@
+//! Filters of the list of subscriptions, with the names of 4.4.
+
+use serde::{Deserialize, Serialize};
+
+use super::Subscription;
+use crate::rest::{Code, Refusal, Request, Result};
+
+/// Conditions on a subscription. All that are set must hold.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SubscriptionFilter {
+    pub clientid: Option<String>,
+    /// The topic filter, without the name of a shared group.
+    topic: Option<String>,
+    /// The name of a shared group.
+    share: Option<String>,
+    qos: Option<u8>,
+    /// A topic that the filter matches.
+    match_topic: Option<String>,
+}
+
+/// The fields of the query that are conditions.
+pub(super) const FILTERS: [&str; 5] = ["clientid", "topic", "share", "qos", "_match_topic"];
+
+impl SubscriptionFilter {
+    /// Reads the filters of a request; `None` if it has none.
+    pub(super) fn of(request: &Request) -> Result<Option<SubscriptionFilter>> {
+        let text = |name: &str| request.query(name).map(str::to_owned);
+        let qos = request.query("qos").map(|qos| match qos {
+            "0" => Ok(0),
+            "1" => Ok(1),
+            "2" => Ok(2),
+            _ => Err(Refusal::new(Code::BadParameter, "bad_parameter", "qos is 0, 1 or 2")),
+        });
+        let query = SubscriptionFilter {
+            clientid: text("clientid"),
+            // 4.4 decodes it twice, so its clients encode it twice.
+            topic: text("topic").map(|topic| decoded_again(&topic)),
+            share: text("share"),
+            qos: qos.transpose()?,
+            match_topic: text("_match_topic"),
+        };
+        Ok(Some(query).filter(|query| *query != SubscriptionFilter::default()))
+    }
+
+    /// True if `topic` is set: then 4.4 tells the count.
+    pub(super) fn is_by_topic(&self) -> bool {
+        self.topic.is_some()
+    }
+
+    /// True if the subscription fulfils all conditions.
+    pub fn matches(&self, subscription: &Subscription) -> bool {
+        let (group, filter) = subscription.group_and_filter();
+        let is = |wanted: &Option<String>, value: &str| wanted.as_ref().is_none_or(|wanted| wanted == value);
+        is(&self.clientid, &subscription.clientid)
+            && (is(&self.topic, filter)
+                || is(&self.topic, &subscription.topic)
+                || is(&self.topic, &subscription.classic_topic()))
+            && self.share.as_ref().is_none_or(|wanted| Some(wanted.as_str()) == group)
+            && self.qos.is_none_or(|wanted| wanted == subscription.qos)
+            && self.match_topic.as_ref().is_none_or(|wanted| is_match(wanted, filter))
+    }
+}
+
+/// Wildcards in `wanted` match the text of a subscription's filter, as in 4.4. A plain topic finds the filters that match it.
+fn is_match(wanted: &str, filter: &str) -> bool {
+    if wanted.contains(['+', '#']) {
+        mqtt::topic::matches(wanted, filter)
+    } else {
+        mqtt::topic::matches(filter, wanted)
+    }
+}
+
+/// Decodes percent-encoding. A `%` without two digits stays.
+fn decoded_again(text: &str) -> String {
+    let (mut bytes, mut rest) = (Vec::with_capacity(text.len()), text.as_bytes());
+    while let Some((first, behind)) = rest.split_first() {
+        let digits = behind.first_chunk::<2>().and_then(|digits| std::str::from_utf8(digits).ok());
+        let byte = digits.filter(|_| *first == b'%').and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        bytes.push(byte.unwrap_or(*first));
+        rest = if byte.is_some() { &behind[2..] } else { behind };
+    }
+    String::from_utf8(bytes).unwrap_or_else(|_| text.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_may_be_encoded_twice() {
+        for (given, expected) in
+            [("t/%23", "t/#"), ("t/#", "t/#"), ("100%", "100%"), ("%zz%2b", "%zz+"), ("%ff", "%ff")]
+        {
+            assert_eq!(decoded_again(given), expected, "{given}");
+        }
+    }
+}

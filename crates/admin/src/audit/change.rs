@@ -1,0 +1,88 @@
+//! An entry of the audit. It has no secrets and no payloads.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::ctl::term::plain;
+
+/// Longest text in an entry, in characters.
+const CHARS_MAX: usize = 512;
+
+/// Bytes of [`Details`] after which the further items of a list are only counted.
+const DETAILS_BYTES_MAX: usize = 4_096;
+
+/// The fields of requests that the audit keeps. All others are left out, so a new field cannot bring a secret into it.
+const FIELDS: &str = "as who clientid username ip_address app_id name node filename type topic topics action access qos retain \
+                      retained role status enabled expired until start_at end_at seconds interval level dry_run reason tags \
+                      conn_bytes_in conn_messages_in conn_messages_routing";
+
+/// `GET /audit`: a request that was to change something.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Change {
+    /// Milliseconds since 1970.
+    pub at: u64,
+    /// The node that was asked.
+    pub node: String,
+    /// The account on a port, the user of the host on the Unix socket.
+    pub account: String,
+    /// Address of the client, or `socket`.
+    pub from: String,
+    pub method: String,
+    /// Without the query, which may contain a password.
+    pub path: String,
+    /// Status of the HTTP answer.
+    pub status: u16,
+    /// `code` in the answer. It is 0 if the change was made.
+    pub code: Option<u16>,
+    /// Missing if the path says it all, or if the request was refused before its body was read.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub details: Option<Details>,
+}
+
+/// The subject of a change, such as who was banned.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct Details {
+    /// Fields of the request, or of each item if its body is a list.
+    pub items: Vec<Map<String, Value>>,
+    /// Number of items of a long list that are left out.
+    pub omitted: usize,
+}
+
+impl Details {
+    pub fn of(body: Value) -> Option<Details> {
+        let given = match body {
+            Value::Array(items) => items,
+            one => vec![one],
+        };
+        let (mut items, mut bytes) = (Vec::new(), 0);
+        for item in &given {
+            if bytes >= DETAILS_BYTES_MAX {
+                break;
+            }
+            let field = |name: &str| Some((name.to_owned(), kept(item.get(name)?)?));
+            let fields: Map<String, Value> = FIELDS.split(' ').filter_map(field).collect();
+            bytes += serde_json::json!(fields).to_string().len();
+            items.push(fields);
+        }
+        let omitted = given.len() - items.len();
+        (omitted > 0 || items.iter().any(|fields| !fields.is_empty())).then_some(Details { items, omitted })
+    }
+}
+
+/// Returns a value as the audit keeps it. Objects are left out, as their fields are unknown.
+fn kept(value: &Value) -> Option<Value> {
+    match value {
+        Value::Bool(_) | Value::Number(_) => Some(value.clone()),
+        Value::String(given) => Some(text(given).into()),
+        Value::Array(all) if all.iter().all(|one| one.is_number() || one.is_string()) => {
+            Some(text(&value.to_string()).into())
+        }
+        _ => None,
+    }
+}
+
+/// Cuts a text from a request, and escapes its control characters.
+pub fn text(given: &str) -> String {
+    plain(&given.chars().take(CHARS_MAX).collect::<String>())
+}

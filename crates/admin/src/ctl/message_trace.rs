@@ -1,0 +1,73 @@
+//! Commands that follow messages through the cluster: `message`.
+
+use std::collections::HashSet;
+use std::fmt::Write;
+use std::time::Duration;
+
+use hyper::Method;
+use serde_json::json;
+
+use super::command::{Call, Command, command_table};
+use super::failure::{Failure, Outcome};
+use super::term::plain;
+use crate::api::message_trace::FollowedMessages;
+use observe::traced_message::{FollowedMessage, FollowedStep};
+use platform::format::local_time;
+
+/// Interval between two looks at the steps.
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+
+pub(super) const COMMANDS: &[Command] = command_table! {
+    "message follow <Topic>" => |call| follow(call, "topic"), "Show what becomes of the messages of a topic filter; seconds may follow (60)";
+    "message follow <Topic> <Seconds>" => |call| follow(call, "topic"), "";
+    "message follow-client <ClientId>" => |call| follow(call, "clientid"), "Show what becomes of the messages from and to a client; seconds may follow (60)";
+    "message follow-client <ClientId> <Seconds>" => |call| follow(call, "clientid"), "";
+};
+
+/// Prints the steps as they happen; with `--json` all of them at the end.
+fn follow(call: &mut Call<'_>, kind: &str) -> Outcome {
+    let seconds = call.args.get(1).copied().unwrap_or("60");
+    let seconds: u64 = seconds.parse().map_err(|_| {
+        let message = format!("{} is no number of seconds", plain(seconds));
+        Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
+    })?;
+    let body = json!({kind: call.arg(0), "seconds": seconds});
+    let mut seen: FollowedMessages = call.api.send(Method::POST, "/api/v4/messages/trace", Some(body))?;
+    let mut printed = HashSet::new();
+    loop {
+        if !call.json {
+            let text = new_steps(&seen, &mut printed);
+            call.out.write_all(text.as_bytes())?;
+            call.out.flush()?;
+        }
+        if !seen.running {
+            break;
+        }
+        std::thread::sleep(LOOK_EVERY);
+        seen = call.api.get("/api/v4/messages/trace")?;
+    }
+    call.print(&seen, if seen.messages.is_empty() { "No message has come.\n" } else { "" })
+}
+
+/// Formats the steps that are not in `printed`, below a line for their message, and adds them there.
+fn new_steps(seen: &FollowedMessages, printed: &mut HashSet<String>) -> String {
+    let mut text = String::new();
+    for FollowedMessage { id, topic, publisher, qos, size, at, steps } in &seen.messages {
+        let mut is_new = |step: &&FollowedStep| {
+            let FollowedStep { at, node, step, client, .. } = step;
+            printed.insert(format!("{id} {at} {node} {step} {client:?}"))
+        };
+        let steps: Vec<_> = steps.iter().filter(|step| is_new(step)).collect();
+        if steps.is_empty() {
+            continue;
+        }
+        let (time, topic, from) = (local_time(*at), plain(topic), plain(publisher));
+        let _ = writeln!(text, "{time}.{:03} {topic} from {from}, QoS {qos}, {size} bytes", at % 1000);
+        for FollowedStep { at: time, node, text: words, .. } in steps {
+            let skew = seen.clock_skew_ms.get(node).copied().unwrap_or_default();
+            let since = (time - skew - *at as f64).max(0.0);
+            let _ = writeln!(text, "{since:>11.3} ms {node}: {}", plain(words));
+        }
+    }
+    text
+}

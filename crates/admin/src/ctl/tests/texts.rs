@@ -1,0 +1,365 @@
+//! The complete output and the exit status of each command.
+
+use platform::format::local_time;
+
+use super::{ANSWERS, Harness, STATUS_LINE};
+use crate::ctl::commands;
+
+const CLIENT_LINE: &str = "Client(c1, username=joe, peername=127.0.0.1:64826, clean_start=true, keepalive=60, \
+    session_expiry_interval=7200, subscriptions=1, inflight=2, awaiting_rel=3, delivered_msgs=4, enqueued_msgs=5, \
+    dropped_msgs=6, connected=true, created_at=1582249657001, connected_at=1582249657002)\n";
+
+const DISCONNECTED_LINE: &str = "Client(gone\\nline, username=undefined, peername=127.0.0.1:64826, clean_start=true, keepalive=60, \
+    session_expiry_interval=7200, subscriptions=1, inflight=2, awaiting_rel=3, delivered_msgs=4, enqueued_msgs=5, \
+    dropped_msgs=6, connected=false, created_at=1582249657001, connected_at=1582249657002, disconnected_at=1582249658000)\n";
+
+const NO_RESTRICTION: &str = "Error: \"qos\" is no list of qos0, qos1, qos2, and retained or unretained\n";
+
+const ACL_LINES: &str = "Acl(username = <<\"joe\">> topic = <<\"t/#\">> action = pubsub access = deny)\n\
+    Acl($all topic = <<\"t/#\">> action = pubsub access = deny)\n";
+
+/// Command, exit status and output.
+#[rustfmt::skip]
+const CASES: &[(&str, u8, &str)] = &[
+    ("status", 0, "Node 'emqx@s1.emqx.io' 4.4.19 is started\n"),
+    ("broker", 0, "sysdescr  : FlockMQ\nversion   : 4.4.19\nuptime    : 4 minutes, 52 seconds\ndatetime  : 2020-02-21 09:39:58\n"),
+    ("broker stats", 0, "a.long.name.of.thirty.letters : 12\nconnections.count             : 1\n"),
+    ("broker metrics", 0, "messages.forward              : 7\n"),
+    ("cluster status", 0, STATUS_LINE),
+    ("cluster join emqx@s1.emqx.io", 0, "Ignore.\n"),
+    ("cluster join emqx", 0, "Ignore.\n"),
+    ("cluster join emqx@s9.emqx.io", 1, "Failed to join the cluster: {node_down,'emqx@s9.emqx.io'}\n"),
+    ("cluster join cookie", 1, "Failed to join the cluster: {bad_cookie,'cookie@s1.emqx.io'}\n"),
+    (
+        "cluster join emqx@s2.emqx.io --dry-run",
+        0,
+        "Nothing has been changed. Joining 'emqx@s2.emqx.io' would\n  leave the cluster with 'emqx@s3.emqx.io'\n  \
+         disconnect 12 clients of this node\n  remove 4 sessions, 3 retained and 2 delayed messages from this node\n  \
+         keep a copy of what is removed under /srv/emqx/data/backup\n",
+    ),
+    ("cluster join --dry-run emqx@s1.emqx.io", 0, "Ignore.\n"),
+    ("cluster join x@y --dry-run", 1, "Failed to join the cluster: {node_down,x@y}\n"),
+    ("cluster leave", 0, "Leave the cluster successfully.\nCluster status: [{running_nodes,['emqx@s1.emqx.io']}]\n"),
+    ("cluster force-leave emqx@s1.emqx.io", 0, "Ignore.\n"),
+    ("cluster force-leave emqx@s9.emqx.io", 1, "Failed to remove the node from cluster: node_not_in_cluster\n"),
+    (
+        "cluster discovery",
+        0,
+        "Automatic cluster discovery (static) is on.\nAsked 3 seconds ago: cluster.static.seeds\n  \
+         'emqx@s1.emqx.io': this node\n  'emqx@s2.emqx.io': not joined: no answer (node_down)\n  a remark\n",
+    ),
+    ("cluster discovery off", 0, "Automatic cluster discovery (static) is off.\n"),
+    ("cluster discovery on", 0, "Automatic cluster discovery (static) is on.\n"),
+    ("cluster doctor", 0, "emqx@s2.emqx.io\n  ok     port            : 10.0.0.2:4370 accepts connections\nNothing is wrong.\n"),
+    (
+        "cluster doctor emqx@s3.emqx.io",
+        1,
+        "emqx@s3.emqx.io\n  ok     port            : 10.0.0.2:4370 accepts connections\n  \
+         WRONG  cookie          : the cookies differ\n         what to do      : set node.cookie to the same on both\n  \
+         -      way back        : not checked, because of the above\n1 of 3 checks found something wrong.\n",
+    ),
+    ("clients show c1", 0, CLIENT_LINE),
+    ("clients show c9", 1, "Not Found.\n"),
+    ("clients show ''", 1, "Not Found.\n"),
+    ("clients kick c1", 0, "ok\n"),
+    ("clients kick c9", 1, "Not Found.\n"),
+    ("routes list", 0, "t/# -> emqx@s1.emqx.io\nt/# -> emqx@s2.emqx.io\nu -> emqx@s1.emqx.io\n"),
+    ("routes show t/#", 0, "t/# -> emqx@s1.emqx.io\nt/# -> emqx@s2.emqx.io\n"),
+    ("routes show none", 0, ""),
+    ("routes show ''", 0, ""),
+    ("topics list", 0, "t/# -> emqx@s1.emqx.io\nt/# -> emqx@s2.emqx.io\nu -> emqx@s1.emqx.io\n"),
+    ("topics show u", 0, "u -> emqx@s1.emqx.io\n"),
+    ("subscriptions list", 0, "c1 -> t/1\nc1 -> t/2\nc2 -> t\n"),
+    ("subscriptions show c2", 0, "c2 -> t\n"),
+    ("subscriptions show c9", 1, "Not Found.\n"),
+    ("subscriptions add c1 t/3 1", 0, "ok\n"),
+    ("subscriptions add c9 t/3 1", 1, "Error: Channel not found!"),
+    ("subscriptions add c1 t/3 3", 1, "QoS should be 0, 1, 2\n"),
+    ("subscriptions add c1 t/3 one", 1, "QoS should be 0, 1, 2\n"),
+    ("subscriptions add c1 '' 1", 1, "Error: that is not a topic filter\n"),
+    ("subscriptions add c1 t/#/x 1", 1, "Error: that is not a topic filter\n"),
+    ("subscriptions del c1 t/3", 0, "ok\n"),
+    ("subscriptions del c9 t/3", 1, "Error: Channel not found!"),
+    (
+        "listeners",
+        0,
+        "mqtt:tcp:external\n  listen_on       : 0.0.0.0:1883\n  acceptors       : 8\n  max_conns       : 1024000\n  \
+         current_conn    : 2\n  shutdown_count  : [{kicked,1},{'tcp closed',2}]\nmqtt:tcp:internal\n  \
+         listen_on       : 127.0.0.1:11883\n  acceptors       : 8\n  max_conns       : 1024000\n  \
+         current_conn    : 2\n  shutdown_count  : []\n",
+    ),
+    ("banned list", 0, "Banned(clientid=c, by=user, reason=spam, at=2020-02-21 01:47:37, until=infinity)\n"),
+    ("banned add clientid c", 0, "ok\n"),
+    ("banned add peerhost 10.0.0.1 60", 0, "ok\n"),
+    ("banned add clientid c soon", 1, "Error: SECONDS should be a number from 1\n"),
+    ("banned add host c", 1, "Error: host is none of clientid, username, peerhost\n"),
+    ("banned del clientid c", 0, "ok\n"),
+    ("banned del clientid d", 1, "Not Found.\n"),
+    ("users list", 0, "joe\n"),
+    ("users add jim x", 0, "ok\n"),
+    ("users add joe x", 1, "Error: existed\n"),
+    ("users update joe x", 0, "ok\n"),
+    ("users update jim x", 1, "Error: noexisted\n"),
+    ("users scram joe x", 0, "ok\n"),
+    ("users del joe", 0, "ok\n"),
+    ("users del jim", 1, "Not Found.\n"),
+    ("users import /no/such/file", 1, "Error: /no/such/file cannot be imported: No such file or directory (os error 2)\n"),
+    ("user list", 0, "joe\n"),
+    ("user add jim x", 0, "ok\n"),
+    ("user update joe x", 0, "ok\n"),
+    ("user delete joe", 0, "ok\n"),
+    ("user del joe", 0, "ok\n"),
+    ("clientid list", 0, "joe\n"),
+    ("clientid add c x", 0, "ok\n"),
+    ("clientid update joe x", 0, "ok\n"),
+    ("clientid delete joe", 0, "ok\n"),
+    ("clientid del joe", 0, "ok\n"),
+    ("acl list", 0, ACL_LINES),
+    ("acl list clientid", 0, ACL_LINES),
+    ("mgmt list", 0, ""),
+    ("mgmt lookup ci", 1, "Not Found.\n"),
+    ("mgmt insert -ci Builds", 1, "Error: required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$\n"),
+    ("mgmt secret ci new", 1, "Not Found.\n"),
+    ("mgmt role ci viewer", 1, "Not Found.\n"),
+    ("mgmt update ci true", 1, "Not Found.\n"),
+    ("mgmt delete ci", 0, "ok\n"),
+    ("admins add night short", 1, "Error: The password length: 8-64\n"),
+    ("admins add night short remark", 1, "Error: The password length: 8-64\n"),
+    ("admins passwd night another-one-2", 1, "Error: Username Not Found\n"),
+    ("admins del night", 1, "Error: Username Not Found\n"),
+    ("acl list username", 0, ACL_LINES),
+    ("acl list _all", 0, ACL_LINES),
+    ("acl show clientid c", 0, ACL_LINES),
+    ("acl show username joe", 0, ACL_LINES),
+    ("acl add clientid c t/# pub allow", 0, "ok\n"),
+    ("acl add username joe t/# pubsub deny", 0, "ok\n"),
+    ("acl add _all t/# sub deny", 0, "ok\n"),
+    ("acl add clientid c t/# pub allow qos0,qos1", 0, "ok\n"),
+    ("acl add username joe t/# pub deny retained", 0, "ok\n"),
+    ("acl add _all t/# sub deny qos2", 0, "ok\n"),
+    ("acl explain c1 publish t/1 qos", 1, NO_RESTRICTION),
+    ("acl explain c1 subscribe t/1 qos", 1, NO_RESTRICTION),
+    ("acl add _all t/# sub perhaps", 1, "Error: Input is illegal\n"),
+    ("acl add _all t/#/x sub deny", 1, "Error: t/#/x is no topic filter\n"),
+    ("acl del clientid c t/#", 0, "ok\n"),
+    ("acl del username joe t/#", 0, "ok\n"),
+    ("acl del _all t/#", 0, "ok\n"),
+    ("acl del _all none", 1, "Not Found.\n"),
+    (
+        "acl explain c1 publish t/1",
+        0,
+        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No right applies.\n  \
+         acl.conf    deny    acl.conf line 12: {deny,all}\n",
+    ),
+    (
+        "acl explain c1 subscribe t/+",
+        0,
+        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No right applies.\n  \
+         acl.conf    deny    acl.conf line 12: {deny,all}\n",
+    ),
+    ("acl cache-clean all", 0, "ACL cache drain start OK\n"),
+    ("acl cache-clean node self", 0, "ACL cache drain start OK\n"),
+    ("acl cache-clean c1", 0, "ACL cache drain start OK\n"),
+    ("acl cache-clean c9", 1, "Not Found.\n"),
+    ("pem_cache clean all", 0, "PEM cache clean OK\n"),
+    ("pem_cache clean node self", 0, "PEM cache clean OK\n"),
+    ("pem_cache clean node a@b", 1, "PEM cache clean FAILED\na@b: cannot use cert.pem\n"),
+    ("modules list", 0, "Module(emqx_mod_acl_internal, description=EMQ X Internal ACL Module, active=true)\n"),
+    ("modules reload emqx_mod_acl_internal", 0, "Module emqx_mod_acl_internal reloaded successfully.\n"),
+    ("modules reload none", 1, "Reload module none error: there is no none in the modules.\n"),
+    ("modules load emqx_mod_slow_subs", 0, "Module emqx_mod_slow_subs loaded successfully.\n"),
+    ("modules load emqx_mod_acl_internal", 1, "Load module emqx_mod_acl_internal error: already_started.\n"),
+    ("topic-metrics list", 0, "a/b: in 3 (0.13/s), out 0 (0.0/s), dropped 0 (0.0/s)\n"),
+    ("topic-metrics add a/b", 0, "ok\n"),
+    ("topic-metrics delete a/b", 0, "ok\n"),
+    ("plugins list", 0, "Plugin(emqx_retainer, description=EMQ X Retainer, active=true)\n"),
+    ("plugins load emqx_lwm2m", 1, "Load plugin emqx_lwm2m error: not_found.\n"),
+    ("telemetry enable", 1, "FlockMQ never sends usage data\n"),
+    ("telemetry disable", 0, "Disable telemetry successfully\n"),
+    ("telemetry get status", 0, "Telemetry is disabled\n"),
+    ("listeners stop mqtt:tcp 1883", 0, "Stop mqtt:tcp listener on 0.0.0.0:1883 successfully.\n"),
+    ("listeners stop mqtt:tcp 1884", 1, "there is no mqtt:tcp listener on 1884\n"),
+    ("listeners stop mqtt:tcp:external", 0, "Stop mqtt:tcp:external listener on 0.0.0.0:1883 successfully.\n"),
+    ("listeners start mqtt:tcp:external", 0, "Start mqtt:tcp:external listener on 0.0.0.0:1883 successfully.\n"),
+    ("listeners restart mqtt:tcp:external", 0, "Restarted mqtt:tcp:external listener successfully.\n"),
+    ("listeners restart mqtt:tcp:none", 1, "No such listener mqtt:tcp:none\n"),
+    (
+        "durable status",
+        0,
+        "emqx@s1.emqx.io: 3 sessions on disk (4.00K), 1 client has waited 20 ms for the disk\n\
+         emqx@s2.emqx.io: sessions are in memory only (mqtt.session_durability)\n\
+         emqx@s3.emqx.io: does not answer\n",
+    ),
+    ("durable adopt", 0, "All persistent sessions are replicated. The nodes may restart.\n"),
+    ("durable found", 0, "Ignore. This node does not wait for its seeds.\n"),
+    ("retainer info", 0, "retained/total: 3\n"),
+    ("retainer topics", 0, "a\nb/c\nevil\\x{1B}[2J\\nline\n"),
+    ("retainer clean", 0, "Cleaned 3 retained messages\n"),
+    ("retainer clean b/#", 0, "Cleaned 1 retained messages\n"),
+    ("data import a.json", 0, "The emqx data has been imported successfully.\n"),
+    ("data import rules.json --env {\"a\":1}", 0, "The emqx data has been imported successfully.\nNot imported: rules: rule:1, rule:2\n"),
+    ("data import none.json", 1, "The emqx data import failed: not_found while reading none.json.\n"),
+    ("data import a.json --env [1]", 1, "The emqx data import failed: --env is not a JSON object: invalid type: sequence, expected a map at line 1 column 0\n"),
+    ("log set-level debug", 0, "debug\n"),
+    ("log primary-level", 0, "warning\n"),
+    ("log primary-level error", 0, "error\n"),
+    (
+        "log handlers list",
+        0,
+        "LogHandler(id=file, level=warning, destination=log/emqx.log, status=started)\n\
+         LogHandler(id=default, level=warning, destination=console, status=started)\n",
+    ),
+    ("log handlers start file", 0, "log handler file started\n"),
+    ("log handlers stop file", 0, "log handler file stopped\n"),
+    ("log handlers stop none", 1, "[error] failed to stop log handler none: there is no log handler of that id\n"),
+    ("log handlers set-level file debug", 0, "debug\n"),
+    ("log handlers set-level none debug", 1, "[error] there is no log handler of that id\n"),
+    ("alarms history clear", 0, "the past alarms are deleted\n"),
+    ("alarms deactivate disk_sync_failed", 0, "alarm disk_sync_failed is cleared\n"),
+    ("alarms deactivate x", 1, "[error] there is no alarm x\n"),
+    ("trace list", 0, "Trace(clientid=c1, level=debug, destination=\"log/c1.log\")\n"),
+    ("trace start client c2 log/c2.log", 0, "trace clientid c2 successfully\n"),
+    ("trace start client c2 log/c2.log debug", 0, "trace clientid c2 successfully\n"),
+    ("trace start client c1 log/c1.log", 1, "[error] trace clientid c1: it is traced already\n"),
+    ("trace start topic a/# a.log", 0, "trace topic a/# successfully\n"),
+    ("trace start topic a/# a.log debug", 0, "trace topic a/# successfully\n"),
+    ("trace start ip_address ::1 a.log", 0, "trace ip_address ::1 successfully\n"),
+    ("trace start ip_address ::1 a.log info", 0, "trace ip_address ::1 successfully\n"),
+    ("trace stop topic a/#", 0, "stop tracing topic a/# successfully\n"),
+    ("trace stop ip_address ::1", 0, "stop tracing ip_address ::1 successfully\n"),
+    (
+        "traces list",
+        0,
+        "Trace(bell: clientid=c1, stopped, LogSize:#{'emqx@s1.emqx.io' => 0})\n\
+         Trace(door: clientid=c1, running, LogSize:#{'emqx@s1.emqx.io' => 80})\n",
+    ),
+    ("traces start new client c2", 0, "Cluster_trace clientid c2 new successfully\n"),
+    ("traces start new client c2 60", 0, "Cluster_trace clientid c2 new successfully\n"),
+    ("traces start new client c2 soon", 1, "[error] soon is no number of seconds\n"),
+    ("traces start door client c2", 1, "[error] Cluster_trace door clientid=c2 {already_existed,<<\"door\">>}\n"),
+    ("traces start new topic a/#", 0, "Cluster_trace topic a/# new successfully\n"),
+    ("traces start new topic a/# 60", 0, "Cluster_trace topic a/# new successfully\n"),
+    ("traces start new ip_address ::1", 0, "Cluster_trace ip_address ::1 new successfully\n"),
+    ("traces start new ip_address ::1 60", 0, "Cluster_trace ip_address ::1 new successfully\n"),
+    ("traces stop door", 0, "Stop cluster_trace door successfully\n"),
+    ("traces delete door", 0, "Del cluster_trace door successfully\n"),
+    ("traces delete none", 1, "[error] Del cluster_trace none: not_found\n"),
+    ("message follow a/# soon", 1, "Error: soon is no number of seconds\n"),
+    ("trace stop client c2", 1, "[error] stop tracing clientid c2: there is no trace of clientid c2\n"),
+];
+
+/// The cases whose output is put together.
+fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
+    let load =
+        "cpu/load1               : 0.25\ncpu/load5               : 0.10\ncpu/load15              : 0.01\n";
+    let memory = "memory/total            : 19000000\nmemory/used             : 18000000\n";
+    let process = "process/limit           : 63000\nprocess/count           : 5\n";
+    let io = "io/max_fds              : 1048576\nio/active_fds           : 12\n";
+    let ports = "ports/count             : 3\nports/limit             : 1048576\n";
+    let all = [load, memory, process, io, ports].concat();
+    let levels = "debug, info, notice, warning, error, critical, alert, emergency";
+    let exported = format!(
+        "The emqx data has been successfully exported to {}.\n",
+        harness.node.data_dir.join("backup/a.json").display()
+    );
+    let followed = format!(
+        "{}.001 a/b\\n from c1, QoS 1, 2 bytes\n      0.250 ms emqx@s1.emqx.io: c1 has published it\n      \
+         1.500 ms emqx@s1.emqx.io: no client subscribes to its topic\n",
+        local_time(1_582_249_657_001)
+    );
+    let next_start = "It counts from the next start of the node.\n";
+    let telemetry = harness.run("telemetry get data").1;
+    assert!(telemetry.contains("\"emqx_version\": \"4.4.19\""), "{telemetry}");
+    vec![
+        ("cluster join emqx@s2.emqx.io", 0, format!("Join the cluster successfully.\n{STATUS_LINE}")),
+        (
+            "cluster join emqx@s4.emqx.io",
+            0,
+            format!(
+                "Join the cluster successfully.\n{STATUS_LINE}The former cluster could not be told that this node has left it: no \
+                 answer from 'emqx@s5.emqx.io'.\nThis node goes on trying while it runs. Until then they list it as stopped; \
+                 `emqx_ctl cluster force-leave` on one of them ends that.\n"
+            ),
+        ),
+        (
+            "cluster force-leave emqx@s2.emqx.io",
+            0,
+            format!("Remove the node from cluster successfully.\n{STATUS_LINE}"),
+        ),
+        ("cluster heal", 0, format!("Heal the cluster successfully.\n{STATUS_LINE}")),
+        ("clients list", 0, format!("{CLIENT_LINE}{DISCONNECTED_LINE}")),
+        (
+            "modules unload emqx_mod_delayed",
+            0,
+            format!("Module emqx_mod_delayed unloaded successfully.\n{next_start}"),
+        ),
+        (
+            "plugins unload emqx_retainer",
+            0,
+            format!("Plugin emqx_retainer unloaded successfully.\n{next_start}"),
+        ),
+        (
+            "plugins reload emqx_retainer",
+            0,
+            format!("Plugin emqx_retainer reloaded successfully.\n{next_start}"),
+        ),
+        ("telemetry get data", 0, telemetry),
+        ("data export", 0, exported.clone()),
+        ("data export --retained", 0, exported),
+        ("vm", 0, all.clone()),
+        ("vm all", 0, all),
+        ("vm load", 0, load.into()),
+        ("vm memory", 0, memory.into()),
+        ("vm process", 0, process.into()),
+        ("vm io", 0, io.into()),
+        ("vm ports", 0, ports.into()),
+        (
+            "log set-level loud",
+            1,
+            format!(
+                "[error] set overall log level failed: loud is no level of the log; there are {levels}\n"
+            ),
+        ),
+        ("log primary-level x", 1, format!("[error] x is no level of the log; there are {levels}\n")),
+        (
+            "alarms list",
+            0,
+            format!("disk_sync_failed since {}\n  The disk has failed.\n", local_time(1_582_249_657_000)),
+        ),
+        (
+            "alarms history",
+            0,
+            format!(
+                "partition from {} to {}\n  Partition occurs at node e@h\n",
+                local_time(1_582_249_657_000),
+                local_time(1_582_249_718_000)
+            ),
+        ),
+        ("message follow a/#", 0, followed.clone()),
+        ("message follow a/# 5", 0, followed.clone()),
+        ("message follow-client c1", 0, followed.clone()),
+        ("message follow-client c1 5", 0, followed),
+    ]
+}
+
+#[test]
+fn commands_have_the_texts_and_exit_statuses_of_4_4() {
+    let harness = Harness::canned(ANSWERS);
+    let mut cases = composed_cases(&harness);
+    cases.extend(CASES.iter().map(|&(line, status, text)| (line, status, text.to_owned())));
+    for (line, status, text) in &cases {
+        assert_eq!(harness.run(line), (*status, text.clone(), String::new()), "emqx_ctl {line}");
+        // With --json the exit status is the same, and only failures have `error` and `message`.
+        let (json_status, document) = harness.run_json(line);
+        assert_eq!(json_status, *status, "emqx_ctl {line} --json: {document}");
+        let failed = document["error"].is_string() && document["message"].is_string();
+        assert_eq!(failed, *status == 1, "emqx_ctl {line} --json: {document}");
+    }
+    for command in commands() {
+        let covered = cases.iter().any(|(line, ..)| {
+            let words: Vec<&str> = line.split(' ').collect();
+            command.matches(&words).is_some()
+        });
+        assert!(covered, "no case for {}", command.words);
+    }
+}

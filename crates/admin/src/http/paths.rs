@@ -1,0 +1,21 @@
+//! The paths that each port has.
+
+use auth::AccountKind;
+
+/// Paths without login.
+pub(crate) const OPEN: [&str; 5] =
+    ["/status", "/ready", "/metrics", "/api/v4/emqx_prometheus", "/api/v4/auth"];
+
+/// Paths under `/api/v4` that only the users of the dashboard have.
+const USERS_ONLY: [&str; 3] = ["/api/v4/apps", "/api/v4/users", "/api/v4/change_pwd"];
+
+/// True if the port on which accounts of this kind log in has the path.
+pub(crate) fn has_path(kind: AccountKind, path: &str) -> bool {
+    let for_users = kind == AccountKind::User;
+    match path {
+        "/status" => !for_users,
+        // Such a trace writes to any file that the node may write.
+        path if path.starts_with("/api/v4/log/traces") => false,
+        path => for_users || !USERS_ONLY.iter().any(|hidden| path.starts_with(hidden)),
+    }
+}

@@ -1,0 +1,247 @@
+//! The ports of operators: the HTTP API and the dashboard. They have a thread of their own, so that long answers delay neither
+//! clients nor the cluster.
+//!
+//! A port that cannot be opened does not keep the node from serving clients.
+
+use std::io;
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use auth::AccountKind;
+use axum::Router;
+use config::{HttpListener, HttpTls, ListenAddress};
+use net::listen;
+use net::tls::installation::{self, Certificate};
+use net::tls::{self, TlsFiles};
+use node::control::message::ControlHandle;
+use node::listeners::explain;
+use parking_lot::Mutex;
+use platform::file_versions::FileVersions;
+use tokio::runtime::Handle;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinHandle;
+
+use super::connections::{self, Limits};
+
+/// Interval of the attempts to open a port.
+const RETRY_EVERY: Duration = Duration::from_secs(1);
+
+/// A port of operators, open or not.
+pub struct HttpPort {
+    pub listener: HttpListener,
+    pub connections: Arc<AtomicU64>,
+    pub is_open: AtomicBool,
+    certificate: Mutex<Option<Certificate>>,
+}
+
+impl HttpPort {
+    fn new(listener: HttpListener) -> Arc<HttpPort> {
+        Arc::new(HttpPort {
+            listener,
+            connections: Arc::default(),
+            is_open: AtomicBool::new(false),
+            certificate: Mutex::default(),
+        })
+    }
+
+    fn note_certificate(&self) {
+        let HttpListener { name, tls, .. } = &self.listener;
+        if let Some(certificate) = tls.as_ref().and_then(|tls| installation::read(name, &tls.certfile)) {
+            *self.certificate.lock() = Some(certificate);
+        }
+    }
+}
+
+/// The ports and their thread.
+pub struct HttpPorts {
+    control: ControlHandle,
+    thread: Handle,
+    /// Each port with the task that accepts its connections.
+    served: Mutex<Vec<(Arc<HttpPort>, JoinHandle<()>)>>,
+    stop: Arc<Notify>,
+}
+
+impl HttpPorts {
+    /// Starts the thread, without ports.
+    pub fn new(control: ControlHandle) -> io::Result<HttpPorts> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (thread, stop) = (runtime.handle().clone(), Arc::new(Notify::new()));
+        let ports = HttpPorts { control, thread, served: Mutex::default(), stop: stop.clone() };
+        thread::Builder::new().name("http".into()).spawn(move || runtime.block_on(stop.notified()))?;
+        Ok(ports)
+    }
+
+    /// Closes all ports, and ends the thread.
+    pub fn stop(&self) {
+        self.stop.notify_one();
+    }
+
+    pub fn list(&self) -> Vec<Arc<HttpPort>> {
+        self.served.lock().iter().map(|(port, _)| port.clone()).collect()
+    }
+
+    /// The certificates of the open HTTPS ports.
+    pub fn certificates(&self) -> Vec<Certificate> {
+        self.list().iter().filter_map(|port| port.certificate.lock().clone()).collect()
+    }
+
+    /// Checks that [`HttpPorts::replace`] can open its ports.
+    ///
+    /// # Errors
+    /// A text for the operator.
+    pub fn check(&self, kind: AccountKind, listeners: &[HttpListener]) -> Result<(), String> {
+        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+            let HttpListener { name, address, .. } = listener;
+            let is_own = self.served.lock().iter().any(|(old, _)| {
+                kind_of(&old.listener) == kind && old.listener.address.port() == address.port()
+            });
+            if let Err(error) = bind(&HttpPort::new(listener.clone()))
+                && !(is_own && error.kind() == io::ErrorKind::AddrInUse)
+            {
+                return Err(format!(
+                    "{name} on {address}: {}",
+                    explain(&error, &ListenAddress::Socket(*address))
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Replaces the ports of one kind of accounts. A port with the same settings stays open, unless it has certificates to read again.
+    /// Requests that are in progress get their answers.
+    pub async fn replace(
+        &self,
+        kind: AccountKind,
+        listeners: &[HttpListener],
+        router: impl Fn(AccountKind) -> Router,
+    ) {
+        let stays =
+            |old: &HttpListener| kind_of(old) != kind || (old.tls.is_none() && listeners.contains(old));
+        let closed: Vec<_> = self.served.lock().extract_if(.., |(port, _)| !stays(&port.listener)).collect();
+        for (port, task) in closed {
+            task.abort();
+            // The address is free when the task has ended.
+            let _ = task.await;
+            self.control.deactivate(&format!("listener_closed/{}", port.listener.name));
+        }
+        for listener in listeners.iter().filter(|listener| kind_of(listener) == kind) {
+            if !self.served.lock().iter().any(|(port, _)| port.listener == *listener) {
+                self.open(listener, &router);
+            }
+        }
+    }
+
+    /// Serves a port. If its address is free, the port is open when this returns.
+    pub fn open(&self, listener: &HttpListener, router: impl Fn(AccountKind) -> Router) {
+        let (port, router) = (HttpPort::new(listener.clone()), router(kind_of(listener)));
+        let files = FileVersions::of(&tls_files(listener));
+        let opened = try_open(&port, &self.control);
+        let task = self.thread.spawn(serve(port.clone(), opened, files, router, self.control.clone()));
+        self.served.lock().push((port, task));
+    }
+}
+
+fn kind_of(listener: &HttpListener) -> AccountKind {
+    if listener.for_users { AccountKind::User } else { AccountKind::Application }
+}
+
+/// Opens a port as soon as that is possible.
+async fn open_when_free(port: &HttpPort, control: &ControlHandle) -> (TcpListener, Limits) {
+    loop {
+        tokio::time::sleep(RETRY_EVERY).await;
+        if let Some(opened) = try_open(port, control) {
+            return opened;
+        }
+    }
+}
+
+/// Opens a port. If that is not possible, an alarm reports the reason.
+fn try_open(port: &HttpPort, control: &ControlHandle) -> Option<(TcpListener, Limits)> {
+    let HttpListener { name, address, .. } = &port.listener;
+    let alarm = format!("listener_closed/{name}");
+    let why = match bind(port) {
+        Ok(opened) => {
+            port.is_open.store(true, Ordering::Relaxed);
+            tracing::info!(listener = name, %address, "an HTTP port is open");
+            port.note_certificate();
+            control.deactivate(&alarm);
+            return Some(opened);
+        }
+        Err(error) => explain(&error, &ListenAddress::Socket(*address)),
+    };
+    let message = format!("{name} on {address} is closed: {why}. It opens when that is mended");
+    control.activate(&alarm, serde_json::json!({ "reason": why }), message);
+    None
+}
+
+async fn serve(
+    port: Arc<HttpPort>,
+    opened: Option<(TcpListener, Limits)>,
+    files: FileVersions,
+    router: Router,
+    control: ControlHandle,
+) {
+    let (socket, limits) = match opened {
+        Some(opened) => opened,
+        None => open_when_free(&port, &control).await,
+    };
+    let never = renew_certificates(&port, files, limits.tls.clone());
+    if let Err(error) = connections::serve(socket, router, limits, never).await {
+        tracing::error!(listener = port.listener.name, %error, "an HTTP port cannot be polled");
+    }
+}
+
+/// Replaces the configuration of an HTTPS port whenever its files change. Never returns.
+async fn renew_certificates(
+    port: &HttpPort,
+    mut files: FileVersions,
+    current: Option<watch::Sender<Arc<rustls::ServerConfig>>>,
+) {
+    let listener = &port.listener;
+    let (Some(tls), Some(current)) = (&listener.tls, current) else { return std::future::pending().await };
+    loop {
+        tls::watch::changed(&mut files, || tls_files(listener)).await;
+        let outcome = server_tls(tls).map(|config| {
+            current.send_replace(config);
+            port.note_certificate();
+        });
+        tls::watch::report(&listener.name, outcome.map_err(|why| why.to_string()));
+    }
+}
+
+fn tls_files(listener: &HttpListener) -> Vec<PathBuf> {
+    listener
+        .tls
+        .iter()
+        .flat_map(|tls| [&tls.certfile, &tls.keyfile].into_iter().chain(&tls.cacertfile))
+        .cloned()
+        .collect()
+}
+
+fn bind(HttpPort { listener, connections, .. }: &HttpPort) -> io::Result<(TcpListener, Limits)> {
+    let tls = listener.tls.as_ref().map(server_tls).transpose()?.map(watch::Sender::new);
+    let socket = listen::bind_exclusive(listener.address)?;
+    // Connections inherit the option. The system then closes those whose clients do not read.
+    socket2::SockRef::from(&socket).set_tcp_user_timeout(Some(listener.send_timeout))?;
+    let connections = connections.clone();
+    Ok((socket, Limits { connections_max: listener.connections_max, connections, tls }))
+}
+
+fn server_tls(tls: &HttpTls) -> io::Result<Arc<rustls::ServerConfig>> {
+    if [&tls.certfile, &tls.keyfile].into_iter().any(|file| file.as_os_str().is_empty()) {
+        return Err(io::Error::other("certfile and keyfile are not both set"));
+    }
+    let files = TlsFiles {
+        certfile: tls.certfile.clone(),
+        keyfile: tls.keyfile.clone(),
+        cacertfile: tls.cacertfile.clone(),
+        verify_peer: tls.verify_peer,
+        peer_required: tls.fail_if_no_peer_cert,
+        versions: tls.tls_versions.clone(),
+    };
+    tls::server(&files).map_err(io::Error::other)
+}

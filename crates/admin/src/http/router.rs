@@ -1,0 +1,139 @@
+//! Routes HTTP requests to the endpoints.
+
+use std::sync::Arc;
+
+use auth::AccountKind;
+use axum::Router;
+use axum::extract::{DefaultBodyLimit, Request as HttpRequest, State};
+use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodFilter, get, on, post};
+
+use super::authentication::{self, Authenticator};
+use super::pages;
+use super::paths::{OPEN, has_path};
+use super::socket::HostUser;
+use crate::api::audit;
+use crate::api::topics::endpoints;
+use crate::audit::change::Details;
+use crate::rest::endpoint::Endpoint;
+use crate::rest::refusal::{Code, http_error};
+use crate::rest::request::{self, Request};
+use crate::rest::silent;
+use crate::state::Admin;
+
+/// Largest body of a request on the Unix socket, in bytes.
+const SOCKET_BODY_BYTES_MAX: usize = 64 * 1024;
+
+/// Largest body of a request, in bytes, as in 4.4. Bodies are only read after the login.
+const BODY_BYTES_MAX: usize = 8_000_000;
+
+/// Largest body of a login, which anybody may send.
+const LOGIN_BYTES_MAX: usize = 16 * 1024;
+
+/// The HTTP service of a port on which accounts of this kind log in.
+pub fn for_port(admin: &Arc<Admin>, kind: AccountKind) -> Router {
+    let for_users = kind == AccountKind::User;
+    let authenticator = Arc::new(Authenticator::new(admin.clone(), kind));
+    let mut router = routes(admin, |path| has_path(kind, path));
+    if for_users {
+        let login = post(authentication::check_login)
+            .get(authentication::current_login)
+            .delete(authentication::end_login);
+        let login = login.layer(DefaultBodyLimit::max(LOGIN_BYTES_MAX)).with_state(authenticator.clone());
+        router = router
+            .route("/api/v4/auth", login)
+            .route("/", get(pages::page))
+            .route("/static/{*path}", get(pages::page));
+    }
+    router
+        .fallback(pages::not_found)
+        .method_not_allowed_fallback(pages::not_found)
+        .layer(from_fn_with_state(authenticator, authentication::admit))
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+}
+
+/// The HTTP service of the Unix socket.
+pub fn for_socket(admin: &Arc<Admin>) -> Router {
+    routes(admin, |_| true)
+        .fallback(no_such_path)
+        .method_not_allowed_fallback(no_such_method)
+        .layer(from_fn_with_state(admin.clone(), audited))
+        .layer(DefaultBodyLimit::max(SOCKET_BODY_BYTES_MAX))
+}
+
+/// Writes the changes by the owner of the node to the audit.
+async fn audited(State(admin): State<Arc<Admin>>, request: HttpRequest, next: Next) -> Response {
+    let (method, path) = (request.method().clone(), request.uri().path().to_owned());
+    let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
+    let answer = next.run(request).await;
+    if !audit::is_change(&method, &path) {
+        return answer;
+    }
+    let author = audit::Author { account, from: "socket".to_owned() };
+    audit::record(&admin, author, &method, &path, answer).await
+}
+
+/// The endpoints whose paths are selected.
+fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
+    let mut router = Router::new();
+    for endpoint in endpoints().filter(|endpoint| is_here(endpoint.path)) {
+        let respond = move |State(admin), http| respond(endpoint, admin, http);
+        let method =
+            MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
+        let mut route = on(method, respond);
+        if endpoint.path.starts_with("/api/v4/data/") {
+            // Exports may be as long as on the ports.
+            route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+        }
+        router = router.route(endpoint.path, route);
+    }
+    router.with_state(admin.clone())
+}
+
+async fn respond(endpoint: &Endpoint, admin: Arc<Admin>, http: HttpRequest) -> Response {
+    let is_classic = request::is_classic(&http);
+    // For 4.4 it is no deletion to clear the ACL cache or the limits of a client.
+    let is_of_client = |word: &&str| http.uri().path().ends_with(*word);
+    let is_delete =
+        http.method() == Method::DELETE && !["/acl_cache", "/ratelimit", "/quota"].iter().any(is_of_client);
+    let is_change = audit::is_change(http.method(), http.uri().path());
+    let row_limit = admin.node.settings().management.row_limit;
+    let request = match Request::read(http, admin.node.name.clone(), row_limit).await {
+        Err(_) if is_classic => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
+        Err(response) => return response,
+        Ok(request) => request,
+    };
+    let details = if is_change { request.body().ok().and_then(Details::of) } else { None };
+    let outcome = match filters(endpoint).map_or(Ok(()), |filters| request.check_filters(filters)) {
+        Ok(()) => silent::noting((endpoint.handler)(&admin, request)).await,
+        Err(refusal) => Err(refusal),
+    };
+    let mut response = match outcome {
+        Ok(answer) if is_classic => answer.into_classic(),
+        Err(refusal) if is_classic => refusal.into_classic(is_delete),
+        answer => answer.into_response(),
+    };
+    // The layer that writes the audit knows the account, but does not see the body.
+    if let Some(details) = details {
+        response.extensions_mut().insert(details);
+    }
+    response
+}
+
+/// The filters of an endpoint that reads or deletes a collection. `None` for other endpoints, whose query string selects nothing.
+fn filters(Endpoint { method, path, types, .. }: &Endpoint) -> Option<&'static [&'static str]> {
+    let is_collection = types.has_pages || !path.ends_with('}');
+    let selects = [Method::GET, Method::DELETE].contains(method) && !OPEN.contains(path);
+    (is_collection && selects).then_some(types.query)
+}
+
+async fn no_such_path() -> Response {
+    http_error(StatusCode::NOT_FOUND, Code::Unknown, "not_found", "there is no such path")
+}
+
+async fn no_such_method() -> Response {
+    let message = "that path has other methods";
+    http_error(StatusCode::METHOD_NOT_ALLOWED, Code::Unknown, "method_not_allowed", message)
+}

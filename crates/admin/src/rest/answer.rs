@@ -1,0 +1,159 @@
+//! Answers to requests that succeed: JSON in the envelope of the REST API v4, or text.
+
+use axum::body::Body;
+use axum::http::StatusCode;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::page::{Listing, Page};
+use super::refusal::{Code, Refusal, Result, json_response};
+use super::request::Scope;
+use super::silent;
+
+#[derive(Debug)]
+pub enum Answer {
+    /// A change was made.
+    Done,
+    /// A complete JSON document.
+    Json(Vec<u8>),
+    Text(StatusCode, String),
+    /// A ZIP archive with this file name.
+    Archive(String, Body),
+}
+
+/// The data of a change that needs no other answer.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Done {
+    /// `ok`.
+    pub result: String,
+}
+
+#[derive(Serialize)]
+struct Envelope<'a, T, M> {
+    code: u16,
+    data: &'a T,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    meta: Option<M>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct PageMeta<'a> {
+    page: usize,
+    limit: usize,
+    /// -1 if it is not told.
+    count: i64,
+    hasnext: bool,
+    /// Lists that 4.4 has too have this field only if a node is missing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    silent: Option<&'a [String]>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "GatheredMeta")]
+pub(super) struct SilentMeta<'a> {
+    silent: &'a [String],
+}
+
+impl Answer {
+    /// `{"code":0,"data":{"result":"ok"}}`, and on the ports `{"code":0}`.
+    pub fn ok() -> Result<Answer> {
+        Ok(Answer::Done)
+    }
+
+    /// [`Answer::ok`] if the change was made, and otherwise the refusal.
+    pub fn ok_if(is_done: bool, refusal: Refusal) -> Result<Answer> {
+        if is_done { Answer::ok() } else { Err(refusal) }
+    }
+
+    /// The response on a port, as in 4.4.
+    pub fn into_classic(self) -> Response {
+        match self {
+            Answer::Done => json_response(StatusCode::OK, br#"{"code":0}"#.to_vec()),
+            other => other.into_response(),
+        }
+    }
+
+    /// `{"code":0,"data":…}`, with `"meta":{"silent":[…]}` if the part of a member is missing.
+    pub fn data<T: Serialize>(data: &T) -> Result<Answer> {
+        let silent = silent::noted();
+        let meta = (!silent.is_empty()).then_some(SilentMeta { silent: &silent });
+        Answer::enveloped(&Envelope { code: 0, data, meta })
+    }
+
+    /// `{"code":0,"data":[…],"meta":{"silent":[…]}}`.
+    pub fn of_cluster<T: Serialize>(items: &[T]) -> Result<Answer> {
+        Answer::enveloped(&Envelope {
+            code: 0,
+            data: &items,
+            meta: Some(SilentMeta { silent: &silent::noted() }),
+        })
+    }
+
+    /// `{"code":0,"data":[…],"meta":…}`.
+    pub fn list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
+        let silent = silent::noted();
+        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
+        Answer::list_with(listing, page, i64::try_from(listing.count).unwrap_or(i64::MAX), silent)
+    }
+
+    /// The same with the names of silent nodes in any case.
+    pub fn cluster_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
+        let count = i64::try_from(listing.count).unwrap_or(i64::MAX);
+        Answer::list_with(listing, page, count, Some(&silent::noted()))
+    }
+
+    /// The same for a filtered list on a port: as in 4.4 its count is -1.
+    pub fn filtered_list<T: Serialize>(listing: &Listing<T>, page: Page) -> Result<Answer> {
+        let silent = silent::noted();
+        let silent = Some(&*silent).filter(|silent| !silent.is_empty());
+        Answer::list_with(listing, page, -1, silent)
+    }
+
+    fn list_with<T: Serialize>(
+        listing: &Listing<T>,
+        page: Page,
+        count: i64,
+        silent: Option<&[String]>,
+    ) -> Result<Answer> {
+        let hasnext = page.skip().saturating_add(listing.items.len()) < listing.count
+            && (page.limit == 0 || !listing.items.is_empty());
+        let meta = PageMeta { page: page.page, limit: page.limit, count, hasnext, silent };
+        Answer::enveloped(&Envelope { code: 0, data: &listing.items, meta: Some(meta) })
+    }
+
+    /// One item of each node: a list of rows for the cluster, the item itself for a single node.
+    pub fn by_node<T: Serialize, R: Serialize>(
+        scope: &Scope,
+        mut items: Vec<(String, T)>,
+        row: impl Fn((String, T)) -> R,
+    ) -> Result<Answer> {
+        match scope {
+            Scope::Cluster => Answer::data(&items.into_iter().map(row).collect::<Vec<_>>()),
+            Scope::ThisNode | Scope::Node(_) => Answer::data(&items.pop().map(|(_, item)| item)),
+        }
+    }
+
+    fn enveloped<T: Serialize, M: Serialize>(envelope: &Envelope<'_, T, M>) -> Result<Answer> {
+        serde_json::to_vec(envelope).map(Answer::Json).map_err(|error| {
+            Refusal::new(Code::Unknown, "failed", format!("the answer cannot be written: {error}"))
+        })
+    }
+}
+
+impl IntoResponse for Answer {
+    fn into_response(self) -> Response {
+        match self {
+            Answer::Done => json_response(StatusCode::OK, br#"{"code":0,"data":{"result":"ok"}}"#.to_vec()),
+            Answer::Json(body) => json_response(StatusCode::OK, body),
+            Answer::Text(status, text) => (status, text).into_response(),
+            Answer::Archive(name, body) => {
+                let disposition = format!("attachment; filename=\"{name}\"");
+                let headers =
+                    [(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())];
+                (headers, body).into_response()
+            }
+        }
+    }
+}

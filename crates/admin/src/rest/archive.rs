@@ -1,0 +1,141 @@
+//! ZIP archives that are written while the client reads them, so that no file has to fit into memory.
+
+use std::io::{self, BufWriter, Write};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use axum::body::{Body, Bytes};
+use flate2::Compression;
+use flate2::write::DeflateEncoder;
+use hyper::body::Frame;
+use rawzip::time::UtcDateTime;
+use rawzip::{CompressionMethod, ZipArchiveWriter};
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
+
+/// Archives that are written at a time. Each needs a thread.
+static WRITERS: Semaphore = Semaphore::const_new(4);
+
+/// Bytes that are sent at a time.
+const PIECE_BYTES: usize = 64 << 10;
+
+/// Time limit for a client that does not read.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Writes the files of an archive, in a thread that may block.
+pub(crate) struct ArchiveWriter {
+    archive: ZipArchiveWriter<BufWriter<PieceWriter>>,
+    /// For answers of the node.
+    pub runtime: Handle,
+}
+
+impl ArchiveWriter {
+    /// Adds a file that was changed at `modified`, in seconds since 1970. `next` returns its parts, and `None` at its end.
+    pub fn add_file(
+        &mut self,
+        name: &str,
+        modified: u64,
+        mut next: impl FnMut(&Handle) -> io::Result<Option<String>>,
+    ) -> io::Result<()> {
+        let file = self.archive.new_file(name).compression_method(CompressionMethod::DEFLATE);
+        let file = file.last_modified(UtcDateTime::from_unix(modified.cast_signed()));
+        let (mut entry, config) = file.start().map_err(io::Error::other)?;
+        let mut writer = config.wrap(DeflateEncoder::new(&mut entry, Compression::default()));
+        while let Some(part) = next(&self.runtime)? {
+            writer.write_all(part.as_bytes())?;
+        }
+        let (encoder, sums) = writer.finish().map_err(io::Error::other)?;
+        encoder.finish()?;
+        entry.finish(sums).map_err(io::Error::other)?;
+        Ok(())
+    }
+}
+
+/// Returns the body with the archive that `write` makes; `None` if too many are written now. After an error the client misses the
+/// end of the body.
+pub(crate) fn archive(
+    write: impl FnOnce(&mut ArchiveWriter) -> io::Result<()> + Send + 'static,
+) -> Option<Body> {
+    let permit = WRITERS.try_acquire().ok()?;
+    let (pieces, body) = mpsc::channel(2);
+    let runtime = Handle::current();
+    tokio::task::spawn_blocking(move || {
+        let out = PieceWriter { pieces: pieces.clone(), runtime: runtime.clone() };
+        let archive = ZipArchiveWriter::new(BufWriter::with_capacity(PIECE_BYTES, out));
+        let mut writer = ArchiveWriter { archive, runtime };
+        let finish = |writer: ArchiveWriter| writer.archive.finish().map_err(io::Error::other)?.flush();
+        if let Err(error) = write(&mut writer).and_then(|()| finish(writer)) {
+            tracing::warn!(%error, "a download ended early");
+            let _ = pieces.try_send(Err(error));
+        }
+        drop(permit);
+    });
+    Some(Body::new(Pieces(body)))
+}
+
+struct Pieces(mpsc::Receiver<io::Result<Bytes>>);
+
+impl hyper::body::Body for Pieces {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        self.0.poll_recv(cx).map(|piece| piece.map(|piece| piece.map(Frame::data)))
+    }
+}
+
+/// Sends bytes to a [`Pieces`].
+struct PieceWriter {
+    pieces: mpsc::Sender<io::Result<Bytes>>,
+    runtime: Handle,
+}
+
+impl Write for PieceWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let sent = async {
+            tokio::time::timeout(SEND_TIMEOUT, self.pieces.send(Ok(Bytes::copy_from_slice(bytes)))).await
+        };
+        match self.runtime.block_on(sent) {
+            Ok(Ok(())) => Ok(bytes.len()),
+            _ => Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client does not read it")),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+
+    use http_body_util::BodyExt;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn the_files_of_an_archive_can_be_read() {
+        let body = archive(|writer| {
+            let mut parts = vec!["b\n".repeat(100_000), "a\n".to_owned()];
+            writer.add_file("first.log", 1_582_249_658, |_| Ok(parts.pop()))?;
+            writer.add_file("empty.log", 1_582_249_658, |_| Ok(None))
+        });
+        let bytes = body.expect("few archives").collect().await.expect("it is complete").to_bytes();
+        assert!(bytes.len() < 2_000, "{} bytes", bytes.len());
+        let archive = rawzip::ZipArchive::from_slice(&bytes).expect("a ZIP archive");
+        let mut texts = Vec::new();
+        for entry in archive.entries() {
+            let entry = entry.expect("an entry");
+            let date = entry.last_modified();
+            assert_eq!((date.year(), date.month(), date.day()), (2020, 2, 21));
+            let name = String::from_utf8_lossy(entry.file_path().as_ref()).into_owned();
+            let data = archive.get_entry(entry.wayfinder()).expect("a file");
+            let mut text = String::new();
+            flate2::read::DeflateDecoder::new(data.data()).read_to_string(&mut text).expect("a text");
+            texts.push((name, text.len()));
+        }
+        assert_eq!(texts, [("first.log".into(), 200_002), ("empty.log".into(), 0)]);
+    }
+}

@@ -1,0 +1,39 @@
+//! A row of the table of endpoints, and the macro that writes such tables.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use axum::http::Method;
+
+use super::answer::Answer;
+use super::refusal::Result;
+use super::request::Request;
+use super::schema::Types;
+use crate::state::Admin;
+
+pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// A method and a path of the REST API.
+pub struct Endpoint {
+    pub method: Method,
+    pub path: &'static str,
+    /// Full sentences for `GET /api/v4` and the reference page.
+    pub description: &'static str,
+    pub handler: fn(&Arc<Admin>, Request) -> BoxFuture<'_, Result<Answer>>,
+    pub types: Types,
+}
+
+/// A list of endpoints. Each row is `METHOD "path" handler(argument), "description" (Body) -> Answer where ["field"];`. The types are
+/// for the OpenAPI document, the fields are those of the query string. Argument, body and fields are optional.
+macro_rules! endpoint_table {
+    ($($method:ident $path:literal $handler:ident $(($argument:expr))?, $description:literal $(($body:ty))? -> $answer:ty $(where $query:expr)?;)*) => {
+        &[$($crate::rest::endpoint::Endpoint {
+            method: axum::http::Method::$method,
+            path: $path,
+            description: $description,
+            handler: |admin, request| Box::pin($handler(admin, $($argument,)? request)),
+            types: $crate::rest::schema::Types::of::<$answer>()$(.body::<$body>())?$(.query(&$query))?,
+        }),*]
+    };
+}
+pub(crate) use endpoint_table;

@@ -1,0 +1,210 @@
+//! Queries to the nodes of the cluster, for requests that are not about this node alone.
+//!
+//! Nodes exchange JSON: a query is `"Name"`, `{"Name":field}` or `{"Name":[fields]}`. Versions that run in one cluster must agree on
+//! it. A node does not reply to a query that it does not know.
+
+use std::time::Duration;
+
+use cluster::{Cause, NodeName};
+use node::Node;
+use node::control::message::ControlCommand;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use super::endpoint::BoxFuture;
+use super::refusal::{Refusal, Result};
+use super::request::Scope;
+use super::silent;
+use crate::state::Admin;
+
+/// Usual time limit for the reply of another node.
+pub const TIMEOUT: Duration = Duration::from_secs(5);
+/// Limit for a reply to another node, in bytes.
+pub const REPLY_BYTES_MAX: usize = 1 << 20;
+
+/// A query to one node. [`query_table`] implements it.
+pub trait Query: Serialize + DeserializeOwned + Clone + Send + Sync + 'static {
+    /// The name in JSON, which is unique among all topics.
+    const NAME: &str;
+    type Reply: Serialize + DeserializeOwned + Send;
+
+    /// This node's reply.
+    fn reply(self, admin: &Admin) -> impl Future<Output = Self::Reply> + Send;
+}
+
+/// Declares the queries of a topic, and their list `QUERIES`. Each row is `"Name" Type(field: Type) -> Reply = |admin| reply;`.
+macro_rules! query_table {
+    ($($(#[$doc:meta])* $name:literal $query:ident $(($($field:ident: $type:ty),+))? -> $reply:ty = |$admin:pat_param| $body:expr;)*) => {
+        pub(super) const QUERIES: &[$crate::rest::query::Responder] = &[$($crate::rest::query::Responder::of::<$query>()),*];
+        $(
+            $(#[$doc])*
+            #[derive(Clone, serde::Serialize, serde::Deserialize)]
+            pub(super) struct $query $(($(pub $type),+))?;
+
+            impl $crate::rest::query::Query for $query {
+                const NAME: &str = $name;
+                type Reply = $reply;
+
+                async fn reply(self, $admin: &$crate::state::Admin) -> $reply {
+                    $(let $query($($field),+) = self;)?
+                    $body
+                }
+            }
+        )*
+    };
+}
+pub(crate) use query_table;
+
+/// Replies to one kind of query from other nodes.
+pub struct Responder {
+    pub name: &'static str,
+    /// Takes the fields of a query. `None` if they are invalid.
+    pub reply: fn(&Admin, Value) -> BoxFuture<'_, Option<Vec<u8>>>,
+    /// Reads the fields of a query, and encodes the query again.
+    #[cfg(test)]
+    pub round_trip: fn(Value) -> Vec<u8>,
+}
+
+impl Responder {
+    pub const fn of<Q: Query>() -> Responder {
+        Responder {
+            name: Q::NAME,
+            reply: |admin, fields| {
+                Box::pin(
+                    async move { serde_json::to_vec(&Q::deserialize(fields).ok()?.reply(admin).await).ok() },
+                )
+            },
+            #[cfg(test)]
+            round_trip: |fields| encode(&Q::deserialize(fields).expect(Q::NAME)),
+        }
+    }
+}
+
+fn encode<Q: Query>(query: &Q) -> Vec<u8> {
+    let has_fields = size_of::<Q>() > 0;
+    let json = if has_fields { json!({Q::NAME: query}) } else { json!(Q::NAME) };
+    json.to_string().into_bytes()
+}
+
+/// Returns the name and the fields of a query.
+pub fn decode(body: &[u8]) -> Option<(String, Value)> {
+    match serde_json::from_slice(body).ok()? {
+        Value::String(name) => Some((name, Value::Null)),
+        Value::Object(query) if query.len() == 1 => query.into_iter().next(),
+        _ => None,
+    }
+}
+
+/// The reply of a node, or the reason why there is none.
+type Outcome<Q> = std::result::Result<<Q as Query>::Reply, Cause>;
+
+/// Sends a query to another node at once. The result is `None` if the name is invalid or this node stops.
+pub fn send<Q: Query>(
+    node: &Node,
+    to: &str,
+    limit: Duration,
+    query: &Q,
+) -> impl Future<Output = Option<Outcome<Q>>> + use<Q> {
+    let body = encode(query);
+    let ask = |name| node.control.ask(|reply| ControlCommand::AskMember { name, body, limit, reply });
+    let sent = NodeName::parse(to).ok().map(ask);
+    async move {
+        Some(
+            sent?.await.ok()?.and_then(|body| serde_json::from_slice(&body).map_err(|_| Cause::NotSupported)),
+        )
+    }
+}
+
+/// Names of the running nodes in a scope. The answer to the present request names the other members as silent.
+pub async fn nodes_in(node: &Node, scope: Scope) -> Vec<String> {
+    match scope {
+        Scope::ThisNode => vec![node.name.clone()],
+        Scope::Node(name) => vec![name],
+        Scope::Cluster => {
+            let status = node.status().await;
+            silent::note(status.stopped_nodes);
+            status.running_nodes
+        }
+    }
+}
+
+/// Queries the nodes in a scope at the same time. Returns the name and the outcome of each.
+pub async fn try_all<Q: Query>(
+    admin: &Admin,
+    scope: Scope,
+    limit: Duration,
+    query: Q,
+) -> Result<Vec<(String, Outcome<Q>)>> {
+    let (node, is_cluster) = (&admin.node, scope == Scope::Cluster);
+    let start = |name: String| ((name != node.name).then(|| send(node, &name, limit, &query)), name);
+    let pending: Vec<_> = nodes_in(node, scope).await.into_iter().map(start).collect();
+    let mut outcomes = Vec::new();
+    for (sent, name) in pending {
+        let outcome = match sent {
+            None => Ok(query.clone().reply(admin).await),
+            Some(sent) => sent.await.ok_or_else(|| Refusal::node_down(&name))?,
+        };
+        match outcome {
+            // A member may leave while it is queried.
+            Err(Cause::NodeNotInCluster) if !is_cluster => return Err(Refusal::node_down(&name)),
+            Err(_) => silent::note([name.clone()]),
+            Ok(_) => {}
+        }
+        outcomes.push((name, outcome));
+    }
+    Ok(outcomes)
+}
+
+/// Returns the replies of the nodes in a scope, with their names. If the scope is a single node, its silence is an error.
+pub async fn all<Q: Query>(admin: &Admin, scope: Scope, query: Q) -> Result<Vec<(String, Q::Reply)>> {
+    let is_cluster = scope == Scope::Cluster;
+    let mut replies = Vec::new();
+    for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
+        match outcome {
+            Ok(reply) => replies.push((node, reply)),
+            Err(cause) if is_cluster => tracing::warn!(%node, %cause, "a member did not answer"),
+            Err(_) => return Err(Refusal::node_down(&node)),
+        }
+    }
+    Ok(replies)
+}
+
+/// Returns the replies of all running nodes.
+pub async fn cluster<Q: Query>(admin: &Admin, query: Q) -> Result<Vec<Q::Reply>> {
+    Ok(all(admin, Scope::Cluster, query).await?.into_iter().map(|(_, reply)| reply).collect())
+}
+
+/// Returns the reply of a single node.
+pub async fn one<Q: Query>(admin: &Admin, node: Scope, query: Q) -> Result<Q::Reply> {
+    let reply = all(admin, node, query).await?.pop();
+    reply.map(|(_, reply)| reply).ok_or_else(|| Refusal::node_down(&admin.node.name))
+}
+
+/// Requests a change of one client. Returns true if a node has made it, and false if no node has the client.
+pub async fn change_client(admin: &Admin, scope: Scope, query: impl Query<Reply = bool>) -> Result<bool> {
+    Ok(find_client(admin, scope, query, |is_done| *is_done).await?.is_some())
+}
+
+/// Returns the reply of the node that has a client; `None` if no node has it. If a member is down or does not reply this is
+/// unknown, which is an error.
+pub async fn find_client<Q: Query>(
+    admin: &Admin,
+    scope: Scope,
+    query: Q,
+    has_client: impl Fn(&Q::Reply) -> bool,
+) -> Result<Option<Q::Reply>> {
+    let mut silent =
+        if scope == Scope::Cluster { admin.node.status().await.stopped_nodes } else { Vec::new() };
+    for (node, outcome) in try_all(admin, scope, TIMEOUT, query).await? {
+        match outcome {
+            Ok(reply) if has_client(&reply) => return Ok(Some(reply)),
+            Ok(_) => {}
+            Err(_) => silent.push(node),
+        }
+    }
+    let Some(node) = silent.first() else { return Ok(None) };
+    let verb = if silent.len() == 1 { "does" } else { "do" };
+    let message = format!("{} {verb} not answer, and the client may be there", silent.join(", "));
+    Err(Refusal { message, ..Refusal::node_down(node) })
+}

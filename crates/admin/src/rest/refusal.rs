@@ -1,0 +1,154 @@
+//! Errors of the API.
+//!
+//! As in 4.4 a refused request is answered with `{"code":N,"message":…}` and status 200. On the Unix socket FlockMQ adds
+//! `error`, one word for programs, and `node`. On the ports `message` is that word, and the answer has no other fields. Only
+//! malformed HTTP requests get a status of 400 or more.
+
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use serde::Serialize;
+use serde_json::json;
+
+pub type Result<T> = std::result::Result<T, Refusal>;
+
+/// Error numbers of the REST API v4.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Code {
+    /// Another node did not answer.
+    RpcFailed = 101,
+    /// An error without a number of its own.
+    Unknown = 102,
+    /// An error that has no number in 4.4: the answer on the ports has only the message.
+    Unnumbered = 0,
+    /// An error for which the answer on the ports has a word in place of the number, as in the API of traces.
+    Word = 1,
+    /// A field of the request is missing.
+    MissingParameter = 107,
+    /// A field of the request has an invalid value.
+    BadParameter = 108,
+    /// The body is not JSON.
+    NotJson = 109,
+    /// No client has that id.
+    ClientOffline = 112,
+    /// The topic or topic filter is invalid.
+    BadTopic = 115,
+    /// The QoS is not 0, 1 or 2.
+    BadQos = 116,
+}
+
+/// The reason why a request was refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Refusal {
+    pub code: Code,
+    /// One word for programs.
+    pub error: String,
+    /// A sentence for people.
+    pub message: String,
+    /// The node that the error is about, if it is about one.
+    pub node: Option<String>,
+}
+
+impl Refusal {
+    /// A refusal that names no node.
+    pub fn new(code: Code, error: impl Into<String>, message: impl Into<String>) -> Refusal {
+        Refusal { code, error: error.into(), message: message.into(), node: None }
+    }
+
+    /// A refusal with a message of 4.4 and no number.
+    pub fn classic(message: impl Into<String>) -> Refusal {
+        let message = message.into();
+        Refusal::new(Code::Unnumbered, message.clone(), message)
+    }
+
+    /// The response on a port, as in 4.4. There, what does not exist can be deleted, and few refusals have a number.
+    pub fn into_classic(self, is_delete: bool) -> Response {
+        let code = self.code as u16;
+        let json = match (self.code, self.error.as_str()) {
+            (Code::Word, word) => json!({"code": word, "message": self.message}),
+            (Code::NotJson, _) => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
+            (code, "not_found") if is_delete && code != Code::Unnumbered => json!({"code": 0}),
+            (Code::BadParameter, "bad_parameter") => json!({"code": code, "message": self.message}),
+            (Code::Unknown, "bad_keepalive") => json!({"code": code, "message": self.message}),
+            (Code::Unknown, "nodedown") => json!({"code": code, "message": "nodedown"}),
+            (Code::Unknown | Code::Unnumbered, word)
+            | (Code::BadParameter, word @ ("existed" | "noexisted" | "not_found")) => {
+                json!({"message": word})
+            }
+            (_, word) => json!({"code": code, "message": word}),
+        };
+        json_response(StatusCode::OK, json.to_string().into_bytes())
+    }
+
+    /// A field of the request has an invalid value.
+    pub fn bad_parameter(message: impl Into<String>) -> Refusal {
+        Refusal::new(Code::BadParameter, "bad_parameter", message)
+    }
+
+    /// The work was cut off, because the node stops.
+    pub fn stopping() -> Refusal {
+        Refusal::new(Code::Unknown, "failed", "the node stops")
+    }
+
+    /// The named object does not exist.
+    pub fn not_found(message: impl Into<String>) -> Refusal {
+        Refusal::new(Code::Unknown, "not_found", message)
+    }
+
+    /// The node is not a running member of the cluster.
+    pub fn node_down(node: &str) -> Refusal {
+        Refusal {
+            code: Code::Unknown,
+            error: "nodedown".into(),
+            message: format!("{node} is not a running member of this cluster"),
+            node: Some(node.into()),
+        }
+    }
+
+    /// No client has that id.
+    pub fn no_client(clientid: &str) -> Refusal {
+        Refusal::new(Code::ClientOffline, "not_found", format!("there is no client {clientid}"))
+    }
+}
+
+/// Runs slow work, such as hashing a password, on a thread of its own.
+pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| Refusal::stopping())
+}
+
+#[derive(Serialize)]
+struct RefusalJson<'a> {
+    code: u16,
+    message: &'a str,
+    error: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node: Option<&'a str>,
+}
+
+impl IntoResponse for Refusal {
+    fn into_response(self) -> Response {
+        refusal_response(StatusCode::OK, &self)
+    }
+}
+
+/// The answer to a malformed HTTP request.
+pub fn http_error(status: StatusCode, code: Code, error: &str, message: &str) -> Response {
+    refusal_response(status, &Refusal::new(code, error, message))
+}
+
+fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
+    let json = RefusalJson {
+        code: match refusal.code {
+            Code::Unnumbered | Code::Word => Code::Unknown as u16,
+            code => code as u16,
+        },
+        message: &refusal.message,
+        error: &refusal.error,
+        node: refusal.node.as_deref(),
+    };
+    json_response(status, serde_json::to_vec(&json).expect("strings and numbers always become JSON"))
+}
+
+pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response {
+    (status, [(CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()
+}

@@ -1,0 +1,250 @@
+//! Requests to the API: the parts of the path, the query and the body.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use auth::AccountKind;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Path, Query, Request as HttpRequest};
+use axum::http::{Method, StatusCode};
+use axum::response::Response;
+use serde::de::{Deserialize, DeserializeOwned, Deserializer};
+use serde_json::Value;
+
+use super::page::Page;
+use super::refusal::{Code, Refusal, Result, http_error};
+
+/// The name that stands for the node that answers, in a path. Node names contain an `@`, so none is equal to it.
+const SELF: &str = "self";
+
+/// Time limit for receiving a request's body.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Fields of a query that are no filters: pages, and the names that HTTP libraries add to get past caches.
+const NO_FILTERS: [&str; 8] = ["_page", "_limit", "_", "_t", "t", "ts", "timestamp", "nocache"];
+
+/// The nodes that a request is about.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Scope {
+    /// The node that answers the request.
+    ThisNode,
+    /// A member of the cluster, by name. If it does not answer, the request fails with [`Refusal::node_down`].
+    Node(String),
+    /// All running nodes.
+    Cluster,
+}
+
+/// Marks a request whose answer must have the exact form of EMQ X 4.4, with the accounts of its port.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Classic(pub AccountKind);
+
+/// True if the answer must have the exact form of EMQ X 4.4.
+pub(crate) fn is_classic(http: &HttpRequest) -> bool {
+    http.extensions().get::<Classic>().is_some()
+}
+
+/// A request to one endpoint.
+#[derive(Debug)]
+pub(crate) struct Request {
+    /// Name of the node that answers.
+    own_name: String,
+    /// Items per page if the request names no limit.
+    row_limit: usize,
+    path: HashMap<String, String>,
+    query: HashMap<String, String>,
+    body: Bytes,
+    /// The accounts of the port that the request came in by. `None`: the Unix socket.
+    pub port: Option<AccountKind>,
+}
+
+impl Request {
+    /// Reads an HTTP request. The error is the response to a malformed one.
+    pub async fn read(
+        http: HttpRequest,
+        own_name: String,
+        row_limit: usize,
+    ) -> std::result::Result<Request, Response> {
+        let port = http.extensions().get::<Classic>().map(|Classic(kind)| *kind);
+        let (mut parts, body) = http.into_parts();
+        let bad =
+            |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
+        let Path(path) =
+            Path::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+        let path = with_dots(path, parts.uri.path());
+        let Query::<Vec<(String, String)>>(query) =
+            Query::from_request_parts(&mut parts, &()).await.map_err(|error| bad(error.body_text()))?;
+        let body_selects = port.is_some() && [Method::GET, Method::DELETE].contains(&parts.method);
+        let body = Bytes::from_request(HttpRequest::from_parts(parts, body), &());
+        let (status, text) = match tokio::time::timeout(BODY_TIMEOUT, body).await {
+            Ok(Ok(body)) => {
+                // On the ports filters may be in the body too, as in 4.4. The first field of a name counts.
+                let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
+                let query = query.into_iter().chain(in_body).rev().collect();
+                return Ok(Request { own_name, row_limit, path, query, body, port });
+            }
+            Ok(Err(error)) => (error.status(), error.body_text()),
+            Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),
+        };
+        Err(http_error(status, Code::BadParameter, "bad_request", &text))
+    }
+
+    /// True on the ports, where clients of EMQ X 4.4 expect its answers. On the Unix socket answers say more.
+    pub fn is_classic(&self) -> bool {
+        self.port.is_some()
+    }
+
+    /// The node in the path. Without one the request is about the whole cluster.
+    pub fn scope(&self) -> Scope {
+        self.path.get("node").map_or(Scope::Cluster, |name| self.node_named(Some(name)))
+    }
+
+    /// The node in the path, or the one that answers.
+    pub fn one_node(&self) -> Scope {
+        self.node_named(self.path.get("node").map(String::as_str))
+    }
+
+    /// The node of that name, or the one that answers.
+    pub fn node_named(&self, name: Option<&str>) -> Scope {
+        let other = name.filter(|name| *name != SELF && *name != self.own_name);
+        other.map_or(Scope::ThisNode, |name| Scope::Node(name.into()))
+    }
+
+    /// A parameter of the path. Empty if this path does not have it.
+    pub fn path_part(&self, name: &str) -> String {
+        self.path.get(name).cloned().unwrap_or_default()
+    }
+
+    /// A parameter that only some paths of a handler have.
+    pub fn optional_path_part(&self, name: &str) -> Option<String> {
+        self.path.get(name).cloned()
+    }
+
+    /// A field of the query string.
+    pub fn query(&self, name: &str) -> Option<&str> {
+        self.query.get(name).map(String::as_str)
+    }
+
+    /// A number in the query string. An empty text is none.
+    pub fn number(&self, name: &str) -> Result<Option<u64>> {
+        let parse = |text: &str| {
+            let wrong = |_| Refusal::bad_parameter(format!("{name} must be a number, not {text}"));
+            text.parse().map_err(wrong)
+        };
+        self.query(name).filter(|text| !text.is_empty()).map(parse).transpose()
+    }
+
+    /// Refuses a filter that the endpoint does not have. The caller would take all items for the selected ones.
+    pub fn check_filters(&self, known: &[&str]) -> Result<()> {
+        let is_unknown = |name: &&str| !known.contains(name) && !NO_FILTERS.contains(name);
+        let Some(name) = self.query.keys().map(String::as_str).filter(is_unknown).min() else {
+            return Ok(());
+        };
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        Err(Refusal::bad_parameter(format!("unknown filter {name}; this path has {known}")))
+    }
+
+    /// `_page` and `_limit` of the query string.
+    pub fn page(&self) -> Result<Page> {
+        self.page_of(self.row_limit)
+    }
+
+    /// The same with another default for `_limit`.
+    pub fn page_of(&self, limit: usize) -> Result<Page> {
+        let is_negative =
+            self.query("_page").and_then(|text| text.parse().ok()).is_some_and(i64::is_negative);
+        let page = if is_negative { 0 } else { self.count("_page", 1)? };
+        let limit = self.count("_limit", limit)?.min(self.row_limit.max(Page::LIMIT_MAX));
+        Ok(Page { page, limit })
+    }
+
+    fn count(&self, name: &str, default: usize) -> Result<usize> {
+        Ok(self.number(name)?.map_or(default, |number| usize::try_from(number).unwrap_or(usize::MAX)))
+    }
+
+    /// The JSON of the body.
+    pub fn body<T: DeserializeOwned>(&self) -> Result<T> {
+        self.merged_body().and_then(serde_json::from_value).map_err(|error| {
+            let text = error.to_string();
+            match error.classify() {
+                serde_json::error::Category::Data if text.starts_with("missing field") => {
+                    Refusal::new(Code::MissingParameter, "missing_parameter", text)
+                }
+                serde_json::error::Category::Data => Refusal::bad_parameter(text),
+                _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
+            }
+        })
+    }
+
+    /// The items of a body that is a list; `None` if it is one item.
+    pub fn items(&self) -> Result<Option<Vec<Value>>> {
+        Ok(match self.body()? {
+            Value::Array(items) => Some(items),
+            _ => None,
+        })
+    }
+
+    /// On the ports, fields may be in the query too, as in 4.4. There they count more than in the body.
+    fn merged_body(&self) -> serde_json::Result<Value> {
+        if !self.is_classic() {
+            return serde_json::from_slice(&self.body);
+        }
+        let body = if self.body.is_empty() {
+            Value::Object(Default::default())
+        } else {
+            serde_json::from_slice(&self.body)
+                .or_else(|_| serde_json::from_slice(&with_escaped_white_space(&self.body)))?
+        };
+        let Value::Object(mut fields) = body else { return Ok(body) };
+        fields.extend(self.query.iter().map(|(name, text)| (name.clone(), Value::from(text.as_str()))));
+        Ok(Value::Object(fields))
+    }
+}
+
+/// Reads the segments `=.` and `=..` as the names `.` and `..`, which browsers remove from a path even if they are encoded. The name
+/// `=.` itself is written `%3D.`.
+fn with_dots(mut parameters: HashMap<String, String>, raw_path: &str) -> HashMap<String, String> {
+    for name in parameters.values_mut() {
+        if matches!(name.as_str(), "=." | "=..") && raw_path.split('/').any(|segment| segment == name) {
+            name.remove(0);
+        }
+    }
+    parameters
+}
+
+/// Returns the fields of a JSON object like those of a query.
+fn fields_as_text(body: &[u8]) -> Vec<(String, String)> {
+    let fields: serde_json::Map<String, Value> = serde_json::from_slice(body).unwrap_or_default();
+    let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    fields
+        .into_iter()
+        .filter(|(_, value)| !value.is_null())
+        .map(|(name, value)| (name, text(value)))
+        .collect()
+}
+
+/// Escapes line ends and tabs inside of strings. Shell scripts put them there, and 4.4 accepts that.
+fn with_escaped_white_space(json: &[u8]) -> Vec<u8> {
+    let (mut out, mut in_string) = (Vec::with_capacity(json.len()), false);
+    let mut bytes = json.iter().copied();
+    while let Some(byte) = bytes.next() {
+        in_string ^= byte == b'"';
+        match byte {
+            b'\\' => out.extend([byte].into_iter().chain(bytes.next())),
+            b'\n' if in_string => out.extend(br"\n"),
+            b'\r' if in_string => out.extend(br"\r"),
+            b'\t' if in_string => out.extend(br"\t"),
+            _ => out.push(byte),
+        }
+    }
+    out
+}
+
+/// Reads a field whose `null` differs from its absence.
+pub(crate) fn present<'de, D: Deserializer<'de>>(field: D) -> std::result::Result<Option<Value>, D::Error> {
+    Value::deserialize(field).map(Some)
+}
+
+/// Reads one item of a list in a body.
+pub(crate) fn item<T: DeserializeOwned>(item: Value) -> Result<T> {
+    serde_json::from_value(item).map_err(|error| Refusal::bad_parameter(error.to_string()))
+}

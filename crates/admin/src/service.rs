@@ -1,0 +1,144 @@
+//! Starts and stops the administration of a node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use discovery::DiscoveryHandle;
+use node::Node;
+use node::control::Control;
+use node::control::message::ControlCommand;
+use node::ready::StartError;
+use observe::metrics::Metrics;
+use tokio::sync::{Notify, oneshot};
+use tokio::task::{JoinHandle, JoinSet, spawn_local};
+
+use crate::access::accounts::Accounts;
+use crate::access::users;
+use crate::api::{certificates, cluster_traces, measured, message_trace, monitor, topics};
+use crate::audit::Audit;
+use crate::http::ports::HttpPorts;
+use crate::http::{router, socket};
+use crate::load_history::LoadHistory;
+use crate::plugins::Plugins;
+use crate::plugins::handle::PluginsHandle;
+use crate::state::Admin;
+use crate::transfer::{Transfer, backups};
+
+/// Time for the requests that are in progress when the node stops.
+const STOP_LIMIT: Duration = Duration::from_secs(1);
+
+/// The running administration: the Unix socket, the HTTP ports, the replies to other nodes, and the background tasks.
+pub struct Service {
+    admin: Arc<Admin>,
+    stop_socket: oneshot::Sender<()>,
+    socket: JoinHandle<()>,
+    /// Tasks that may be cut off at any point.
+    tasks: JoinSet<()>,
+}
+
+impl Service {
+    /// Starts everything. Must be called on the control thread, before `control` runs.
+    pub fn start(
+        node: &Arc<Node>,
+        metrics: Arc<Metrics>,
+        discovery: Arc<DiscoveryHandle>,
+        control: &mut Control,
+    ) -> Result<Service, StartError> {
+        let settings = node.settings();
+        let data_dir = &settings.node.data_dir;
+        let socket = socket::bind(data_dir)
+            .map_err(|e| StartError(format!("The control socket in {}: {e}", data_dir.display())))?;
+        let http_ports = HttpPorts::new(node.control.clone())
+            .map_err(|e| StartError(format!("The thread of the HTTP ports cannot start: {e}")))?;
+        let (plugins, plugin_requests) = PluginsHandle::new();
+        let admin = Arc::new(Admin {
+            node: node.clone(),
+            publisher: node.publisher(),
+            metrics,
+            dialer: control.dialer(),
+            discovery,
+            accounts: Accounts::new(node.clone()),
+            dashboard_sessions: Default::default(),
+            audit: Audit::open(settings.log.audit.as_ref()),
+            http_ports,
+            plugins,
+            transfer: Transfer::new(node.clone()),
+            load: LoadHistory::new(node.name.clone()).into(),
+            traces: Default::default(),
+            topic_rates: Default::default(),
+            is_other_better: Default::default(),
+        });
+        serve_peers(admin.clone(), control);
+        let (stop_socket, stopped) = oneshot::channel();
+        let stopped = async { stopped.await.unwrap_or(()) };
+        let socket = spawn_local(socket::serve(socket, router::for_socket(&admin), stopped));
+        for listener in &settings.management.listeners {
+            admin.http_ports.open(listener, |kind| router::for_port(&admin, kind));
+        }
+
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(Plugins { admin: admin.clone(), router: router::for_port }.run(plugin_requests));
+        tasks.spawn_local(recreate_configured(admin.clone(), control.is_alone()));
+        tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
+        tasks.spawn_local(measured::keep_applied(admin.clone()));
+        tasks.spawn_local(monitor::record_steps(admin.clone()));
+        tasks.spawn_local(monitor::copy_peer_steps(admin.clone()));
+        tasks.spawn_local(certificates::watch_expiry(admin.clone()));
+        if let Some(schedule) = settings.backups {
+            tasks.spawn_local(backups::make(schedule, admin.transfer.clone(), node.control.clone()));
+        }
+        Ok(Service { admin, stop_socket, socket, tasks })
+    }
+
+    /// Returns a function that reads the message trace of this node.
+    pub fn traced_messages(&self) -> impl AsyncFn() -> Vec<observe::traced_message::FollowedMessage> + use<> {
+        let admin = self.admin.clone();
+        async move || message_trace::local_messages(&admin).await.messages
+    }
+
+    /// Creates the MQTT users of the configuration. Clients must not connect before that.
+    pub async fn create_configured_users(&self) {
+        users::create_configured(&self.admin.node).await;
+    }
+
+    /// Begins to create the applications of `management.bootstrap_apps_file`.
+    pub fn create_configured_applications(&mut self) {
+        let admin = self.admin.clone();
+        self.tasks.spawn_local(async move { admin.accounts.create_configured().await });
+    }
+
+    /// Ends the background tasks. The API still answers while the node stops.
+    pub fn abort_tasks(&mut self) {
+        self.tasks.abort_all();
+    }
+
+    /// Closes the socket and the ports.
+    pub async fn stop(self) {
+        drop(self.stop_socket);
+        let _ = tokio::time::timeout(STOP_LIMIT, self.socket).await;
+        self.admin.http_ports.stop();
+    }
+}
+
+/// Registers this node's replies to the queries of other nodes.
+fn serve_peers(admin: Arc<Admin>, control: &mut Control) {
+    control.serve_with(Box::new(move |request, query| {
+        let admin = admin.clone();
+        spawn_local(async move {
+            if let Some((responder, fields)) = topics::responder(&query)
+                && let Some(body) = (responder.reply)(&admin, fields).await
+            {
+                admin.node.control.tell(ControlCommand::Respond { request, body });
+            }
+        });
+    }));
+}
+
+/// Creates the users and applications of the configuration again each time that this node has left a cluster and deleted its data.
+async fn recreate_configured(admin: Arc<Admin>, is_alone: Arc<Notify>) {
+    loop {
+        is_alone.notified().await;
+        users::create_configured(&admin.node).await;
+        admin.accounts.create_configured().await;
+    }
+}

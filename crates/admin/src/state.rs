@@ -1,0 +1,40 @@
+//! The state that endpoints, queries and background tasks share.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use discovery::DiscoveryHandle;
+use node::Node;
+use node::control::Dialer;
+use observe::metrics::Metrics;
+use parking_lot::Mutex;
+
+use crate::access::accounts::Accounts;
+use crate::audit::Audit;
+use crate::http::ports::HttpPorts;
+use crate::http::sessions::Sessions;
+use crate::load_history::LoadHistory;
+use crate::plugins::handle::PluginsHandle;
+use crate::traces::OpenTraces;
+use crate::transfer::Transfer;
+
+/// The handle of the node, and the parts of the administration that have state.
+pub struct Admin {
+    pub node: Arc<Node>,
+    pub publisher: node::Publisher,
+    pub metrics: Arc<Metrics>,
+    pub dialer: Dialer,
+    pub discovery: Arc<DiscoveryHandle>,
+    pub accounts: Accounts,
+    pub dashboard_sessions: Mutex<Sessions>,
+    pub audit: Audit,
+    pub http_ports: HttpPorts,
+    pub plugins: PluginsHandle,
+    pub transfer: Transfer,
+    pub load: Mutex<LoadHistory>,
+    /// Locked until all shards know a change, so that they get the changes in order.
+    pub traces: tokio::sync::Mutex<OpenTraces>,
+    pub topic_rates: Mutex<crate::traces::TopicRates>,
+    /// Time and result of the last check whether another member would serve clients better. Locked while the members are queried.
+    pub is_other_better: tokio::sync::Mutex<Option<(Instant, bool)>>,
+}
