@@ -46,8 +46,8 @@ pub use links::{LinkState, MemberLink};
 use peer::Peer;
 use phase::{AfterWipe, Phase};
 use state::LocalState;
+pub use state::Vacancy;
 pub use state::{Discovery, StartError};
-pub use vacancy::Vacancy;
 
 /// Interval of the periodic checks (silent peers, heartbeats), in milliseconds.
 const TICK: u64 = 200;

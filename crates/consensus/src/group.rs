@@ -10,13 +10,15 @@ mod lead;
 mod loads;
 mod reads;
 mod report;
-mod room;
+mod shortage;
 mod snapshots;
 mod stopping;
 mod verify;
 
 use bytes::Bytes;
 
+use crate::capacity::Capacity;
+use crate::clock::Clock;
 use crate::codec::{self, Raw};
 use crate::engine::{Engine, TICK_MS};
 use crate::frame::{Frame, Marks, RaftMessage, Regard, Status};
@@ -28,14 +30,12 @@ use crate::notes::{Heard, Moment, Notes};
 use crate::peers::Peers;
 use crate::proposals::Proposals;
 use crate::{Effect, Event, Fork, Machine, NodeKey, Now, Recovery, Standing, Uptime};
-use apply::Clock;
 use checkpoints::Checkpoints;
 use install::Incoming;
 use lead::Leadership;
 use loads::Loads;
 use reads::Reads;
 pub use report::{Report, Role};
-pub use room::{Room, Shortage};
 
 /// Milliseconds between two statuses while nothing changes.
 const STATUS_MS: u64 = 200;
@@ -100,7 +100,7 @@ pub struct Group<M: Machine, T> {
     contradicted: Option<(u64, u64)>,
     /// See [`Group::set_may_found`].
     may_found: bool,
-    room: Room,
+    room: Capacity,
     /// The bytes of a snapshot for which the disk has no room.
     unfit_snapshot: Option<u64>,
     /// At the last tick.
@@ -144,7 +144,7 @@ impl<M: Machine, T> Group<M, T> {
             was_only_copy: false,
             contradicted: None,
             may_found: true,
-            room: Room::default(),
+            room: Capacity::default(),
             unfit_snapshot: None,
             lacked_disk: false,
             marks: Marks::default(),

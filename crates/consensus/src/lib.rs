@@ -7,6 +7,9 @@
 
 mod archive;
 mod blob;
+mod budget;
+mod capacity;
+mod clock;
 pub mod codec;
 mod effect;
 mod engine;
@@ -28,10 +31,11 @@ mod recovery;
 
 pub use blob::{Blob, Contents, Draft, Live, Moves, Written};
 pub use bytes::Bytes;
+pub use capacity::{Capacity, Shortage};
 pub use effect::{Checkpoint, Effect, Event, Read};
 pub use format_1::Conversion;
 pub use frame::Marks;
-pub use group::{Group, Report, Role, Room, Setup, Shortage};
+pub use group::{Group, Report, Role, Setup};
 pub use id::NodeKey;
 pub use journal::RECORD_HEADER_BYTES;
 pub use lineage::Fork;

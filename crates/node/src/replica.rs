@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker::replicated::{Batch, CopyAnswer, CopyQuery, Output, Replica, Sessions};
 use config::{SessionDurability, Settings};
-use consensus::{Fork, Now, Recovery, Room, Setup, Standing, Uptime};
+use consensus::{Fork, Now, Recovery, Capacity, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 
@@ -111,7 +111,7 @@ impl Host {
 
     /// An import pauses before it costs the room that publishers need.
     pub fn may_import(&self) -> bool {
-        let Room { disk_free, disk_reserve, .. } = self.journal.state().room;
+        let Capacity { disk_free, disk_reserve, .. } = self.journal.state().room;
         disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
     }
 
@@ -180,7 +180,7 @@ impl Host {
         let Some((replica, _)) = &mut self.running else { return };
         let (disk, backlog_max) =
             (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
-        replica.set_room(Room { backlog_max, is_writable: disk.error.is_none(), ..disk.room });
+        replica.set_capacity(Capacity { backlog_max, is_writable: disk.error.is_none(), ..disk.room });
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
     }
 

@@ -15,7 +15,9 @@ pub mod operations;
 pub mod oracle;
 pub mod process;
 pub mod quorum;
+mod seeds;
 pub mod shard_io;
+mod topics;
 pub mod traffic;
 pub mod world;
 
@@ -25,24 +27,11 @@ use cluster::{Command, Outcome};
 use rand::RngExt;
 
 use oracle::Counts;
+pub use seeds::{EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED};
 use world::{Event, World};
 
 /// Default length of the chaos phase, in milliseconds of simulated time.
 pub const CHAOS: u64 = 25_000;
-/// First seed of the runs in which clients also use exclusive subscriptions.
-pub const EXCLUSIVE: u64 = 1 << 32;
-/// First seed of the runs in which sessions are on the disk of their node.
-pub const STORED: u64 = 1 << 33;
-/// First seed of the runs of [`operations`].
-pub const OPERATIONS: u64 = 3 << 32;
-/// First seed of the runs of [`quorum`].
-pub const QUORUM: u64 = 1 << 34;
-/// First seed of those runs of [`quorum`] in which a client's messages arrive together, so that they make bursts.
-pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
-/// First seed of those runs of [`quorum`] that begin with operator stories.
-pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
-/// First seed of those runs of [`quorum`] in which two nodes may go on alone.
-pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
 /// Time for the cluster to recover after the chaos phase, in milliseconds.
 const RECOVERY: u64 = 95_000;
 

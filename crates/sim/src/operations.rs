@@ -7,15 +7,10 @@ use rand::RngExt;
 
 use crate::client::Client;
 use crate::oracle::Session;
+use crate::topics::{JOBS, ORDERS, READINGS};
 use crate::world::World;
 use crate::{check, traffic};
 
-/// Topic with a live subscriber, and with two consumers that stay away. One of them has its session on the host that dies.
-pub const READINGS: &str = "o/readings/1";
-/// Topic of the client that loses its host and connects elsewhere.
-pub const ORDERS: &str = "o/orders/1";
-/// Topic of a shared group.
-pub const JOBS: &str = "j/1";
 const GROUP: &str = "$share/workers/j/1";
 /// Milliseconds between two steps. Each step publishes to all three topics.
 const STEP_MS: u64 = 20;

@@ -298,7 +298,7 @@ fn report(world: &mut World, client: usize, host: usize, clean: bool, event: Cli
             delivered(world, client, &topic, &payload, qos, retain);
         }
         ClientEvent::Acknowledged { message } => world.oracle.acknowledged(message),
-        ClientEvent::Rejected { message } => check::live::refused(&mut world.oracle, message),
+        ClientEvent::Rejected { message } => check::accepted::refused(&mut world.oracle, message),
         ClientEvent::Subscribed(filters) => {
             for (filter, _) in filters {
                 world.oracle.subscribed(client, &filter, now);

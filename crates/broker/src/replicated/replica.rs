@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use consensus::{
-    Bytes, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Room, Setup, Standing,
-    codec,
+    Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Setup,
+    Standing, codec,
 };
 
 use super::copies::Copying;
@@ -168,8 +168,8 @@ impl Replica {
         self.has_old_member = has_old_member;
     }
 
-    pub fn set_room(&mut self, room: Room) {
-        self.group.set_room(room);
+    pub fn set_capacity(&mut self, room: Capacity) {
+        self.group.set_capacity(room);
     }
 
     /// See [`Group::set_may_found`].

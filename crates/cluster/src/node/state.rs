@@ -6,7 +6,6 @@ use std::fmt;
 use rand::RngExt;
 use rand::rngs::StdRng;
 
-use super::Vacancy;
 use crate::id::{ClusterId, Incarnation, NodeId};
 use crate::member::{Member, Members, State};
 use crate::name::NodeName;
@@ -79,6 +78,17 @@ impl fmt::Display for StartError {
 }
 
 impl std::error::Error for StartError {}
+
+/// The place of an absent member that has the name of this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Vacancy {
+    /// The cluster that misses the member.
+    pub cluster: ClusterId,
+    /// The identity of the member.
+    pub id: NodeId,
+    /// The other members, the one that has reported the vacancy first. Never empty.
+    pub members: Vec<NodeName>,
+}
 
 /// A notice to the members of a former cluster that this node has left it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -7,17 +7,6 @@ use super::membership::read_members;
 use super::*;
 use crate::wire::{Reader, put};
 
-/// The place of an absent member that has the name of this node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Vacancy {
-    /// The cluster that misses the member.
-    pub cluster: ClusterId,
-    /// The identity of the member.
-    pub id: NodeId,
-    /// The other members, the one that has reported the vacancy first. Never empty.
-    pub members: Vec<NodeName>,
-}
-
 /// The member set of another cluster, and the members that serve.
 struct Roster {
     cluster: ClusterId,

@@ -1,32 +1,14 @@
-//! Committed entries on their way into the machine, and the clock of the log.
+//! Committed entries are applied to the machine.
 
 use raft::eraftpb::{Entry, EntryType};
 
 use super::Group;
+use crate::clock::Clock;
 use crate::entry::{Applier, Process};
 use crate::{Machine, Now, Setup, codec};
 
 /// A span of the archive is this part of [`Setup::log_bytes`].
 const SPANS: u64 = 32;
-
-/// The time of the log as this node would write it: that of the latest entry, and the monotonic time since.
-#[derive(Default)]
-pub(super) struct Clock {
-    time: u64,
-    set_at: u64,
-    /// Entries up to this one are older than the setting.
-    index: u64,
-}
-
-impl Clock {
-    pub fn new(index: u64, time: u64, now: Now) -> Clock {
-        Clock { time, set_at: now.at, index }
-    }
-
-    pub fn read(&self, now: Now) -> u64 {
-        self.time.saturating_add(now.at.saturating_sub(self.set_at))
-    }
-}
 
 impl<M: Machine, T> Group<M, T> {
     /// Runs one round of Raft. Returns false if there was nothing to do.

@@ -7,33 +7,6 @@ use crate::{Machine, Now, Read};
 /// The log on disk may be so many times [`crate::Setup::log_bytes`] for a running replica, however small the state is. The log in
 /// memory, and that for an absent replica, is that part of it.
 const RUNNING_FACTOR: u64 = 8;
-/// Bytes of credit that can be saved.
-const BURST_BYTES: i64 = 8 << 20;
-
-/// A token bucket for the bytes that a leader sends from its disk. The growth of the log fills it too, so a replica always gains.
-#[derive(Default)]
-pub(super) struct Budget {
-    bytes: i64,
-    /// The time and the end of the journal at the last refill.
-    refilled: Option<(u64, u64)>,
-}
-
-impl Budget {
-    pub fn has_credit(&self) -> bool {
-        self.bytes >= 0
-    }
-
-    pub fn spend(&mut self, bytes: u64) {
-        self.bytes -= bytes as i64;
-    }
-
-    fn refill(&mut self, rate: Option<u64>, now: u64, end: u64) {
-        let (time, earlier) = self.refilled.replace((now, end)).unwrap_or((now, end));
-        let Some(rate) = rate else { return self.bytes = 0 };
-        let gain = rate.saturating_mul(now.saturating_sub(time)).div_ceil(1_000) + (end - earlier);
-        self.bytes = self.bytes.saturating_add_unsigned(gain).min(BURST_BYTES.max((rate / 10) as i64));
-    }
-}
 
 impl<M: Machine, T> Group<M, T> {
     pub(super) fn send_archived(&mut self, now: Now) {

@@ -5,8 +5,8 @@ use std::cmp::Reverse;
 use raft::eraftpb::EntryType;
 
 use super::Group;
-use super::apply::Clock;
 use super::checkpoints::Checkpoints;
+use crate::clock::Clock;
 use crate::engine::Engine;
 use crate::frame::Status;
 use crate::id::{GroupId, ReplicaId};

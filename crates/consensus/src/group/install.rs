@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use raft::eraftpb::EntryType;
 
 use super::Group;
-use super::apply::Clock;
 use super::snapshots::PATIENCE_MS;
+use crate::clock::Clock;
 use crate::engine::Engine;
 use crate::frame::{Frame, Part};
 use crate::id::ReplicaId;

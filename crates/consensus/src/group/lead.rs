@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use super::Group;
-use super::catch_up::Budget;
 use super::snapshots::Outgoing;
 use crate::archive::Span;
+use crate::budget::Budget;
 use crate::codec::Raw;
 use crate::engine::Engine;
 use crate::id::ReplicaId;

@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::Group;
-use super::catch_up::Budget;
 use super::verify::Verification;
 use crate::blob::total;
+use crate::budget::Budget;
 use crate::codec::{self, Raw};
 use crate::frame::{Frame, Part};
 use crate::id::ReplicaId;

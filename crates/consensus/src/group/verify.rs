@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use super::Group;
-use super::catch_up::Budget;
+use crate::budget::Budget;
 use crate::{Blob, Image, Live, Machine, NodeKey};
 
 const LOAD_BYTES: u64 = 1 << 20;

@@ -1,6 +1,6 @@
 //! PUBACK, PUBREC, PUBREL and PUBCOMP (§3.4 to §3.7).
 
-use super::{kind, put_packet};
+use super::header::{kind, put_packet};
 use crate::codec::property::on;
 use crate::codec::{Properties, Reader, Writer};
 use crate::{Reason, Version};

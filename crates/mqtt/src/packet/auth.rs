@@ -1,6 +1,6 @@
 //! AUTH (§3.15), which exists only in MQTT 5.0.
 
-use super::{kind, put_packet};
+use super::header::{kind, put_packet};
 use crate::Reason;
 use crate::codec::property::on;
 use crate::codec::{Properties, Reader, Writer};

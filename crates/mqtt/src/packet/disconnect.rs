@@ -1,6 +1,6 @@
 //! DISCONNECT (§3.14).
 
-use super::{kind, put_packet};
+use super::header::{kind, put_packet};
 use crate::codec::property::on;
 use crate::codec::{Properties, Property, Reader, Writer};
 use crate::reason::CLIENT_DISCONNECT;

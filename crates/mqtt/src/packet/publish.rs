@@ -1,7 +1,7 @@
 //! PUBLISH (§3.3).
 
 use super::connect::check_response_topic;
-use super::kind;
+use super::header::kind;
 use crate::codec::property::on;
 use crate::codec::{Properties, Property, Reader, Writer, varint_len};
 use crate::{MessageRef, QoS, Reason, Version};

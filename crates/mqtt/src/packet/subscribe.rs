@@ -1,6 +1,6 @@
 //! SUBSCRIBE (§3.8).
 
-use super::{kind, put_packet};
+use super::header::{kind, put_packet};
 use crate::codec::property::on;
 use crate::codec::{Properties, Property, Reader, Writer};
 use crate::{QoS, Reason, Version};

@@ -3,6 +3,7 @@
 //! Tags of the form `[MQTT-…]` name statements of 5.0, or of 3.1.1 if `(3.1.1)` follows.
 
 use super::*;
+use crate::codec::Writer;
 use crate::codec::{PACKET_BYTES_MAX, Properties, Property, frame, frame_of};
 use crate::{Epoch, MessageRef, QoS};
 

@@ -1,6 +1,6 @@
 //! UNSUBSCRIBE (§3.10).
 
-use super::{kind, put_packet};
+use super::header::{kind, put_packet};
 use crate::codec::property::on;
 use crate::codec::{Properties, Reader, Writer};
 use crate::{Reason, Version};

@@ -14,7 +14,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::{fs, io, thread};
 
 use broker::replicated::Sessions;
-use consensus::{Effect, Recovery, Room};
+use consensus::{Capacity, Effect, Recovery};
 use parking_lot::Mutex;
 use platform::disk::Callback;
 use store::segments::{self, Catalog, Segments};
@@ -36,7 +36,7 @@ pub enum Job {
 pub struct DiskState {
     /// The reason why writes fail now.
     pub error: Option<String>,
-    pub room: Room,
+    pub room: Capacity,
 }
 
 pub struct Journal {

@@ -1,17 +1,13 @@
-//! An absent member never stops traffic between the living: no publisher is refused, live subscribers get everything, and nothing waits
+//! An absent member never stops traffic between the living: live subscribers get everything, and nothing waits
 //! for a client that has gone elsewhere.
 
-use crate::operations::{JOBS, ORDERS, Operations, READINGS};
+use crate::operations::Operations;
 use crate::oracle::Oracle;
+use crate::topics::{JOBS, ORDERS, READINGS};
 use crate::world::World;
 
 /// Milliseconds before the death of a host in which a job may reach its node and not its worker.
 const DYING_MS: u64 = 100;
-
-/// A node has answered a PUBLISH with an error. No run is short of memory or has quotas, so there is no reason for that.
-pub fn refused(oracle: &mut Oracle, message: u64) {
-    oracle.violate("live", format!("message {message} {:?} was refused", oracle.messages.get(&message)));
-}
 
 /// To be called while the dead host is still a member.
 pub fn while_absent(world: &mut World, operations: &Operations) {

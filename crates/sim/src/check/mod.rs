@@ -1,5 +1,6 @@
 //! Properties that must always hold, one in each file.
 
+pub mod accepted;
 pub mod acked;
 pub mod converged;
 pub mod exclusive;

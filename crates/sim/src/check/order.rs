@@ -15,7 +15,7 @@ pub fn delivered(oracle: &mut Oracle, client: usize, message: u64, qos: QoS) {
         || known.is_repeated
         || session.may_be_stale
         || known.topic.starts_with("s/")
-        || known.topic == crate::operations::JOBS
+        || known.topic == crate::topics::JOBS
     {
         return;
     }

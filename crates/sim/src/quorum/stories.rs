@@ -3,7 +3,7 @@
 
 use broker::SessionDurability;
 use broker::replicated::Sessions;
-use consensus::{NodeKey, Room};
+use consensus::{Capacity, NodeKey};
 use rand::RngExt;
 use rand::seq::SliceRandom;
 
@@ -160,13 +160,16 @@ impl World {
         self.run_for(NOTICE_MS);
         let before = self.history.counts.dismissed;
         // Nodes that are short of disk keep less log for others, so this one may need a snapshot. It has missed the frames.
-        self.set_room(0..self.hosts.len(), Room { disk_free: 0, disk_reserve: 1, ..Room::default() });
+        self.set_capacity(
+            0..self.hosts.len(),
+            Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },
+        );
         self.cuts = (0..self.hosts.len()).map(|other| (other, n)).collect();
         self.hosts[n].paused_until = self.now + 500;
         self.at(self.now + 500, super::Event::Input(n, Input::Wake));
         self.run_for(500);
         self.cuts.clear();
-        self.set_room(0..self.hosts.len(), Room::default());
+        self.set_capacity(0..self.hosts.len(), Capacity::default());
         self.run_for(NOTICE_MS);
         assert_eq!(self.history.counts.dismissed, before, "a short stall disconnects nobody");
     }
@@ -177,19 +180,19 @@ impl World {
             world.hosts[n].figures(world.now).is_some_and(|f| f.queued > 0)
         });
         let short = [
-            Room { backlog_max: Some(0), ..Room::default() },
-            Room { disk_free: 0, disk_reserve: 1, ..Room::default() },
+            Capacity { backlog_max: Some(0), ..Capacity::default() },
+            Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },
         ];
-        for room in [short[self.rng.random_range(0..2)], Room::default()] {
-            self.set_room(n..n + 1, room);
+        for room in [short[self.rng.random_range(0..2)], Capacity::default()] {
+            self.set_capacity(n..n + 1, room);
             self.run_for(NOTICE_MS);
             assert!(self.is_healthy(), "a shortage does not cost the quorum");
         }
     }
 
-    fn set_room(&mut self, hosts: std::ops::Range<usize>, room: Room) {
+    fn set_capacity(&mut self, hosts: std::ops::Range<usize>, room: Capacity) {
         let processes = self.hosts[hosts].iter_mut().flat_map(|host| &mut host.process);
-        processes.for_each(|process| process.replica.set_room(room));
+        processes.for_each(|process| process.replica.set_capacity(room));
     }
 
     fn await_stop(&mut self, hosts: &[usize]) {

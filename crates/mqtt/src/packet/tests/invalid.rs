@@ -1,9 +1,15 @@
 //! Invalid packets, each with the reason for which it is refused.
 
 use super::*;
+use Version::{V5, V311};
 
 const MALFORMED: Reason = Reason::MalformedPacket;
 const PROTOCOL: Reason = Reason::ProtocolError;
+const CONNECT5: &str = "00044d515454 05";
+const USER: &str = "0001 75";
+
+/// A name, the version, the first byte, the body in hex, and the reason.
+type Case = (&'static str, Version, u8, String, Reason);
 
 /// [MQTT-1.5.4-1] [MQTT-1.5.4-2] [MQTT-1.5.5-1] [MQTT-2.2.1-3] [MQTT-3.1.2-3] [MQTT-3.1.2-9]
 /// [MQTT-3.1.2-11] [MQTT-3.1.2-12] [MQTT-3.1.2-13] [MQTT-3.1.2-16] [MQTT-3.1.2-17] [MQTT-3.1.2-18]
@@ -20,13 +26,18 @@ const PROTOCOL: Reason = Reason::ProtocolError;
 /// [MQTT-4.7.1-1] (3.1.1) [MQTT-4.7.3-1] (3.1.1) [MQTT-4.7.3-2] (3.1.1)
 #[test]
 fn invalid_packets_are_refused_with_the_right_reason() {
-    use Version::{V5, V311};
-    let connect5 = "00044d515454 05";
-    let user = "0001 75";
-    let table: Vec<(&str, Version, u8, String, Reason)> = [
-        // CONNECT
+    for (name, version, first, body, expected) in
+        [connect_fields(), connect_properties(), other_packets()].concat()
+    {
+        let bytes = with_body(first, &hex(&body));
+        assert_eq!(decode(version, &bytes).err(), Some(expected), "{version:?} {first:#x} {name}");
+    }
+}
+
+fn connect_fields() -> Vec<Case> {
+    vec![
         ("reserved flag", V311, 0x10, "00044d515454 04 03 003c 0001 61".into(), MALFORMED),
-        ("reserved flag", V5, 0x10, format!("{connect5} 03 003c 00 0001 61"), MALFORMED),
+        ("reserved flag", V5, 0x10, format!("{CONNECT5} 03 003c 00 0001 61"), MALFORMED),
         ("will QoS 3", V311, 0x10, "00044d515454 04 1e 003c 0001 61 0001 77 0001 6d".into(), MALFORMED),
         ("will QoS without will", V311, 0x10, "00044d515454 04 0a 003c 0001 61".into(), MALFORMED),
         ("will retain without will", V311, 0x10, "00044d515454 04 22 003c 0001 61".into(), MALFORMED),
@@ -41,9 +52,9 @@ fn invalid_packets_are_refused_with_the_right_reason() {
             MALFORMED,
         ),
         ("user name missing", V311, 0x10, "00044d515454 04 82 003c 0001 61".into(), MALFORMED),
-        ("client id not UTF-8", V5, 0x10, format!("{connect5} 02 003c 00 0002 c328"), MALFORMED),
+        ("client id not UTF-8", V5, 0x10, format!("{CONNECT5} 02 003c 00 0002 c328"), MALFORMED),
         ("client id missing", V311, 0x10, "00044d515454 04 02 003c".into(), MALFORMED),
-        ("client id missing", V5, 0x10, format!("{connect5} 02 003c 00"), MALFORMED),
+        ("client id missing", V5, 0x10, format!("{CONNECT5} 02 003c 00"), MALFORMED),
         // The field of the flag that is set, followed by a field whose flag is not set.
         (
             "will without flag",
@@ -56,34 +67,39 @@ fn invalid_packets_are_refused_with_the_right_reason() {
             "will without flag",
             V5,
             0x10,
-            format!("{connect5} 02 003c 00 0001 61 00 0001 77 0001 6d"),
+            format!("{CONNECT5} 02 003c 00 0001 61 00 0001 77 0001 6d"),
             MALFORMED,
         ),
         ("user name without flag", V311, 0x10, "00044d515454 04 02 003c 0001 61 0001 75".into(), MALFORMED),
-        ("user name without flag", V5, 0x10, format!("{connect5} 02 003c 00 0001 61 0001 75"), MALFORMED),
+        ("user name without flag", V5, 0x10, format!("{CONNECT5} 02 003c 00 0001 61 0001 75"), MALFORMED),
         (
             "password without flag",
             V311,
             0x10,
-            format!("00044d515454 04 82 003c 0001 61 {user} 0001 70"),
+            format!("00044d515454 04 82 003c 0001 61 {USER} 0001 70"),
             MALFORMED,
         ),
         (
             "password without flag",
             V5,
             0x10,
-            format!("{connect5} 82 003c 00 0001 61 {user} 0001 70"),
+            format!("{CONNECT5} 82 003c 00 0001 61 {USER} 0001 70"),
             MALFORMED,
         ),
         // Flags that are set although the packet ends before their fields.
         ("will topic missing", V311, 0x10, "00044d515454 04 06 003c 0001 61".into(), MALFORMED),
-        ("will topic missing", V5, 0x10, format!("{connect5} 06 003c 00 0001 61 00"), MALFORMED),
-        ("will properties missing", V5, 0x10, format!("{connect5} 06 003c 00 0001 61"), MALFORMED),
+        ("will topic missing", V5, 0x10, format!("{CONNECT5} 06 003c 00 0001 61 00"), MALFORMED),
+    ]
+}
+
+fn connect_properties() -> Vec<Case> {
+    vec![
+        ("will properties missing", V5, 0x10, format!("{CONNECT5} 06 003c 00 0001 61"), MALFORMED),
         ("will payload missing", V311, 0x10, "00044d515454 04 06 003c 0001 61 0001 77".into(), MALFORMED),
-        ("will payload missing", V5, 0x10, format!("{connect5} 06 003c 00 0001 61 00 0001 77"), MALFORMED),
-        ("user name missing", V5, 0x10, format!("{connect5} 82 003c 00 0001 61"), MALFORMED),
-        ("password missing", V311, 0x10, format!("00044d515454 04 c2 003c 0001 61 {user}"), MALFORMED),
-        ("password missing", V5, 0x10, format!("{connect5} c2 003c 00 0001 61 {user}"), MALFORMED),
+        ("will payload missing", V5, 0x10, format!("{CONNECT5} 06 003c 00 0001 61 00 0001 77"), MALFORMED),
+        ("user name missing", V5, 0x10, format!("{CONNECT5} 82 003c 00 0001 61"), MALFORMED),
+        ("password missing", V311, 0x10, format!("00044d515454 04 c2 003c 0001 61 {USER}"), MALFORMED),
+        ("password missing", V5, 0x10, format!("{CONNECT5} c2 003c 00 0001 61 {USER}"), MALFORMED),
         (
             "will topic not UTF-8",
             V311,
@@ -95,14 +111,14 @@ fn invalid_packets_are_refused_with_the_right_reason() {
             "will topic not UTF-8",
             V5,
             0x10,
-            format!("{connect5} 06 003c 00 0001 61 00 0001 ff 0000"),
+            format!("{CONNECT5} 06 003c 00 0001 61 00 0001 ff 0000"),
             MALFORMED,
         ),
         ("user name not UTF-8", V311, 0x10, "00044d515454 04 82 003c 0001 61 0001 ff".into(), MALFORMED),
-        ("user name not UTF-8", V5, 0x10, format!("{connect5} 82 003c 00 0001 61 0001 ff"), MALFORMED),
-        ("will QoS 3", V5, 0x10, format!("{connect5} 1e 003c 00 0001 61 00 0001 77 0000"), MALFORMED),
-        ("will QoS without will", V5, 0x10, format!("{connect5} 0a 003c 00 0001 61"), MALFORMED),
-        ("will retain without will", V5, 0x10, format!("{connect5} 22 003c 00 0001 61"), MALFORMED),
+        ("user name not UTF-8", V5, 0x10, format!("{CONNECT5} 82 003c 00 0001 61 0001 ff"), MALFORMED),
+        ("will QoS 3", V5, 0x10, format!("{CONNECT5} 1e 003c 00 0001 61 00 0001 77 0000"), MALFORMED),
+        ("will QoS without will", V5, 0x10, format!("{CONNECT5} 0a 003c 00 0001 61"), MALFORMED),
+        ("will retain without will", V5, 0x10, format!("{CONNECT5} 22 003c 00 0001 61"), MALFORMED),
         ("bytes after the end", V311, 0x10, "00044d515454 04 02 003c 0001 61 00".into(), MALFORMED),
         ("empty", V5, 0x10, "".into(), MALFORMED),
         (
@@ -117,64 +133,69 @@ fn invalid_packets_are_refused_with_the_right_reason() {
             "session expiry twice",
             V5,
             0x10,
-            format!("{connect5} 02 003c 0a 1100000001 1100000001 0001 61"),
+            format!("{CONNECT5} 02 003c 0a 1100000001 1100000001 0001 61"),
             PROTOCOL,
         ),
-        ("receive maximum 0", V5, 0x10, format!("{connect5} 02 003c 03 210000 0001 61"), PROTOCOL),
-        ("maximum packet size 0", V5, 0x10, format!("{connect5} 02 003c 05 2700000000 0001 61"), PROTOCOL),
-        ("request problem information 2", V5, 0x10, format!("{connect5} 02 003c 02 1702 0001 61"), PROTOCOL),
-        ("unknown property", V5, 0x10, format!("{connect5} 02 003c 02 0401 0001 61"), MALFORMED),
-        ("property of another packet", V5, 0x10, format!("{connect5} 02 003c 02 0100 0001 61"), PROTOCOL),
+        ("receive maximum 0", V5, 0x10, format!("{CONNECT5} 02 003c 03 210000 0001 61"), PROTOCOL),
+        ("maximum packet size 0", V5, 0x10, format!("{CONNECT5} 02 003c 05 2700000000 0001 61"), PROTOCOL),
+        ("request problem information 2", V5, 0x10, format!("{CONNECT5} 02 003c 02 1702 0001 61"), PROTOCOL),
+        ("unknown property", V5, 0x10, format!("{CONNECT5} 02 003c 02 0401 0001 61"), MALFORMED),
+        ("property of another packet", V5, 0x10, format!("{CONNECT5} 02 003c 02 0100 0001 61"), PROTOCOL),
         (
             "properties longer than the packet",
             V5,
             0x10,
-            format!("{connect5} 02 003c 7f 1100000001 0001 61"),
+            format!("{CONNECT5} 02 003c 7f 1100000001 0001 61"),
             MALFORMED,
         ),
         (
             "property longer than the list",
             V5,
             0x10,
-            format!("{connect5} 02 003c 03 1100000001 0001 61"),
+            format!("{CONNECT5} 02 003c 03 1100000001 0001 61"),
             MALFORMED,
         ),
-        ("property length not minimal", V5, 0x10, format!("{connect5} 02 003c 8000 0001 61"), MALFORMED),
+        ("property length not minimal", V5, 0x10, format!("{CONNECT5} 02 003c 8000 0001 61"), MALFORMED),
         (
             "property length of five bytes",
             V5,
             0x10,
-            format!("{connect5} 02 003c ffffffff01 0001 61"),
+            format!("{CONNECT5} 02 003c ffffffff01 0001 61"),
             MALFORMED,
         ),
         (
             "property identifier not minimal",
             V5,
             0x10,
-            format!("{connect5} 02 003c 06 918000000001 0001 61"),
+            format!("{CONNECT5} 02 003c 06 918000000001 0001 61"),
             MALFORMED,
         ),
         (
             "authentication data without method",
             V5,
             0x10,
-            format!("{connect5} 02 003c 04 16000161 0001 61"),
+            format!("{CONNECT5} 02 003c 04 16000161 0001 61"),
             PROTOCOL,
         ),
         (
             "will delay outside the will",
             V5,
             0x10,
-            format!("{connect5} 02 003c 05 1800000001 0001 61"),
+            format!("{CONNECT5} 02 003c 05 1800000001 0001 61"),
             PROTOCOL,
         ),
         (
             "response topic with wildcard in will",
             V5,
             0x10,
-            format!("{connect5} 06 003c 00 0001 61 05 08000261 2b 0001 77 0000"),
+            format!("{CONNECT5} 06 003c 00 0001 61 05 08000261 2b 0001 77 0000"),
             PROTOCOL,
         ),
+    ]
+}
+
+fn other_packets() -> Vec<Case> {
+    vec![
         // PUBLISH
         ("empty", V311, 0x30, "".into(), MALFORMED),
         ("topic longer than the packet", V311, 0x30, "ffff 616263".into(), MALFORMED),
@@ -239,9 +260,4 @@ fn invalid_packets_are_refused_with_the_right_reason() {
         ("reason without properties", V5, 0xF0, "18".into(), MALFORMED),
         ("unknown reason", V5, 0xF0, "01 00".into(), PROTOCOL),
     ]
-    .into();
-    for (name, version, first, body, expected) in table {
-        let bytes = with_body(first, &hex(&body));
-        assert_eq!(decode(version, &bytes).err(), Some(expected), "{version:?} {first:#x} {name}");
-    }
 }

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use consensus::{Bytes, Effect, Room};
+use consensus::{Bytes, Capacity, Effect};
 use parking_lot::Mutex;
 use store::segments::Segments;
 
@@ -19,7 +19,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const STAMP_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of records after which the free space is looked at sooner.
 const LOOK_BYTES: usize = 1 << 20;
-/// See [`Room::disk_reserve`]. It is a tenth of a small disk.
+/// See [`Capacity::disk_reserve`]. It is a tenth of a small disk.
 const RESERVE_BYTES: u64 = 128 << 20;
 /// A file of this size is deleted when other programs have filled the disk, so that consumers can still take their messages.
 const BALLAST: &str = "replica.ballast";
@@ -104,7 +104,8 @@ impl Writer {
 
     /// Gives spare files back while the disk is short, and keeps the ballast while it is not.
     fn look(&mut self) {
-        let (Room { disk_free, disk_reserve, .. }, ballast) = (self.measure(), self.data_dir.join(BALLAST));
+        let (Capacity { disk_free, disk_reserve, .. }, ballast) =
+            (self.measure(), self.data_dir.join(BALLAST));
         if disk_free < 2 * disk_reserve {
             self.persist(|segments| segments.catalog.remove_spare_files());
             self.measure();
@@ -116,14 +117,14 @@ impl Writer {
     }
 
     /// The ballast counts as free, as it goes when a write needs its room.
-    fn measure(&self) -> Room {
+    fn measure(&self) -> Capacity {
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
-        let room = rustix::fs::statvfs(&self.data_dir).map_or(Room::default(), |disk| Room {
+        let room = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
             disk_free: disk.f_bavail * disk.f_frsize + ballast,
             disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
-            ..Room::default()
+            ..Capacity::default()
         });
-        let room = Room { journal_bytes: self.segments.catalog.bytes(), ..room };
+        let room = Capacity { journal_bytes: self.segments.catalog.bytes(), ..room };
         self.state.lock().room = room;
         room
     }

@@ -1,41 +1,14 @@
-//! Room on disk and in memory. The user of the group stops adding to the state while a checkpoint still fits, as only a checkpoint
+//! Shortage of disk space or memory. The user of the group stops adding to the state while a checkpoint still fits, as only a checkpoint
 //! gives the space of the log back.
 
 use super::Group;
-use crate::{Machine, NodeKey, Now};
+use crate::{Capacity, Machine, Now, Shortage};
 
 /// Bytes that stay free while a checkpoint is written.
 const SLACK_BYTES: u64 = 2 << 20;
 
-/// The resources of this node.
-#[derive(Clone, Copy, Debug)]
-pub struct Room {
-    pub disk_free: u64,
-    /// Bytes of all files of the journal.
-    pub journal_bytes: u64,
-    /// The last write has not failed.
-    pub is_writable: bool,
-    /// Bytes that stay free beside a checkpoint, for the entries that shrink the state.
-    pub disk_reserve: u64,
-    /// While memory is short: the [`crate::Size::backlog`] from which the machine counts as the cause.
-    pub backlog_max: Option<u64>,
-}
-
-impl Default for Room {
-    fn default() -> Room {
-        Room { disk_free: u64::MAX, journal_bytes: 0, is_writable: true, disk_reserve: 0, backlog_max: None }
-    }
-}
-
-/// The reason why the state must not grow, with the node that lacks the room.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shortage {
-    Disk(NodeKey),
-    Memory(NodeKey),
-}
-
 impl<M: Machine, T> Group<M, T> {
-    pub fn set_room(&mut self, room: Room) {
+    pub fn set_capacity(&mut self, room: Capacity) {
         self.room = room;
     }
 

@@ -1,0 +1,29 @@
+//! The rate at which a leader sends from its disk.
+
+/// Bytes of credit that can be saved.
+const BURST_BYTES: i64 = 8 << 20;
+
+/// A token bucket for the bytes that a leader sends from its disk. The growth of the log fills it too, so a replica always gains.
+#[derive(Default)]
+pub(crate) struct Budget {
+    bytes: i64,
+    /// The time and the end of the journal at the last refill.
+    refilled: Option<(u64, u64)>,
+}
+
+impl Budget {
+    pub fn has_credit(&self) -> bool {
+        self.bytes >= 0
+    }
+
+    pub fn spend(&mut self, bytes: u64) {
+        self.bytes -= bytes as i64;
+    }
+
+    pub fn refill(&mut self, rate: Option<u64>, now: u64, end: u64) {
+        let (time, earlier) = self.refilled.replace((now, end)).unwrap_or((now, end));
+        let Some(rate) = rate else { return self.bytes = 0 };
+        let gain = rate.saturating_mul(now.saturating_sub(time)).div_ceil(1_000) + (end - earlier);
+        self.bytes = self.bytes.saturating_add_unsigned(gain).min(BURST_BYTES.max((rate / 10) as i64));
+    }
+}

@@ -1,0 +1,36 @@
+//! The disk space and memory that a node has left.
+
+use crate::NodeKey;
+
+/// The resources of this node.
+#[derive(Clone, Copy, Debug)]
+pub struct Capacity {
+    pub disk_free: u64,
+    /// Bytes of all files of the journal.
+    pub journal_bytes: u64,
+    /// The last write has not failed.
+    pub is_writable: bool,
+    /// Bytes that stay free beside a checkpoint, for the entries that shrink the state.
+    pub disk_reserve: u64,
+    /// While memory is short: the [`crate::Size::backlog`] from which the machine counts as the cause.
+    pub backlog_max: Option<u64>,
+}
+
+impl Default for Capacity {
+    fn default() -> Capacity {
+        Capacity {
+            disk_free: u64::MAX,
+            journal_bytes: 0,
+            is_writable: true,
+            disk_reserve: 0,
+            backlog_max: None,
+        }
+    }
+}
+
+/// The reason why the state must not grow, with the node that lacks the room.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shortage {
+    Disk(NodeKey),
+    Memory(NodeKey),
+}

@@ -1,0 +1,16 @@
+//! The ranges of seeds. Each range selects another kind of run.
+
+/// First seed of the runs in which clients also use exclusive subscriptions.
+pub const EXCLUSIVE: u64 = 1 << 32;
+/// First seed of the runs in which sessions are on the disk of their node.
+pub const STORED: u64 = 1 << 33;
+/// First seed of the runs of [`operations`].
+pub const OPERATIONS: u64 = 3 << 32;
+/// First seed of the runs of [`quorum`].
+pub const QUORUM: u64 = 1 << 34;
+/// First seed of those runs of [`quorum`] in which a client's messages arrive together, so that they make bursts.
+pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
+/// First seed of those runs of [`quorum`] that begin with operator stories.
+pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
+/// First seed of those runs of [`quorum`] in which two nodes may go on alone.
+pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
