@@ -3,6 +3,7 @@
 pub mod dial;
 pub mod http;
 pub mod listen;
+pub mod pipe;
 pub mod proxy;
 pub mod socket;
 pub mod stream;

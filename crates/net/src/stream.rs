@@ -1,10 +1,11 @@
-//! The byte stream of a client over TCP or a Unix socket, with or without TLS and WebSocket. It is driven by hand on a
+//! The byte stream of a client over TCP or a Unix socket, with or without TLS and WebSocket, or in memory. It is driven by hand on a
 //! non-blocking socket, so that it can move between threads and an idle one has no buffer. MQTT packets are unknown here.
 
 use std::io::{self, IoSlice, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 
+use crate::pipe::ServerEnd;
 use crate::proxy::{self, ProxyInfo};
 use crate::socket::Socket;
 use crate::tls::listener::StreamTls;
@@ -24,6 +25,8 @@ pub enum Stream {
     Wire(Wire),
     /// MQTT in binary WebSocket messages.
     Web(Box<WebStream>),
+    /// MQTT from a task of this process.
+    Pipe(ServerEnd),
 }
 
 /// Protocols between the socket and MQTT.
@@ -110,7 +113,7 @@ impl Stream {
         Some(socket.as_fd())
     }
 
-    /// Returns the socket, for registration with a poll; `None` after a failed WebSocket upgrade.
+    /// Returns the socket, for registration with a poll; `None` for a pipe, and after a failed WebSocket upgrade.
     pub fn socket(&mut self) -> Option<&mut Socket> {
         match self {
             Stream::AwaitingProxy(waiting) => waiting.socket.as_mut(),
@@ -120,7 +123,7 @@ impl Stream {
 
     fn wire(&mut self) -> Option<&mut Wire> {
         match self {
-            Stream::AwaitingProxy(_) => None,
+            Stream::AwaitingProxy(_) | Stream::Pipe(_) => None,
             Stream::Wire(wire) => Some(wire),
             Stream::Web(web) => web.wire(),
         }
@@ -140,13 +143,14 @@ impl Stream {
             Stream::AwaitingProxy(_) => Err(io::ErrorKind::WouldBlock.into()),
             Stream::Wire(wire) => wire.read_within(buffer, EMPTY_RECORDS_MAX),
             Stream::Web(web) => web.read(buffer),
+            Stream::Pipe(pipe) => pipe.read(buffer),
         }
     }
 
     /// Returns whether a read that has not filled its buffer may have left input, which a poll of the socket does not announce.
     pub fn may_hold_more(&self) -> bool {
         match self {
-            Stream::AwaitingProxy(_) => false,
+            Stream::AwaitingProxy(_) | Stream::Pipe(_) => false,
             Stream::Wire(wire) => wire.may_hold_more(),
             Stream::Web(web) => web.may_hold_more(),
         }
@@ -163,13 +167,14 @@ impl Stream {
             Stream::AwaitingProxy(_) => Err(io::ErrorKind::WouldBlock.into()),
             Stream::Wire(wire) => wire.write_vectored(pieces),
             Stream::Web(web) => web.write(pieces),
+            Stream::Pipe(pipe) => pipe.write(pieces),
         }
     }
 
     /// Sends output that the layers hold. Returns true if nothing is left.
     pub fn flush(&mut self) -> io::Result<bool> {
         match self {
-            Stream::AwaitingProxy(_) => Ok(true),
+            Stream::AwaitingProxy(_) | Stream::Pipe(_) => Ok(true),
             Stream::Wire(wire) => wire.push(),
             Stream::Web(web) => web.push(),
         }

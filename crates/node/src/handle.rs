@@ -2,17 +2,21 @@
 
 mod publish;
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use config::Settings;
+use net::pipe::ClientEnd;
 use parking_lot::RwLock;
+use platform::Clock;
 use tokio::sync::watch;
 
 use crate::alarms::problems::Problems;
 use crate::control::message::{ControlCommand, ControlHandle};
-use crate::drop_alarms::NodeDrops;
+use crate::drop_alarms::{self, NodeDrops};
+use crate::listener::Listener;
 use crate::listeners::Listeners;
 use crate::settings::LiveSettings;
 use crate::shard::Shared;
@@ -20,6 +24,9 @@ use crate::shard::message::{Reply, ShardCommand, ShardHandle, home};
 use crate::status::ClusterStatus;
 
 pub use publish::{Busy, Publisher, Receipt};
+
+/// Time for clients to take their last bytes when the node stops.
+const DRAIN_LIMIT: Duration = Duration::from_secs(4);
 
 /// The part of its life that a node is in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,8 +50,8 @@ pub struct Node {
     pub problems: Problems,
     phase: RwLock<Phase>,
     settings: watch::Sender<Arc<Settings>>,
-    /// Number of publishers so far.
-    publishers: AtomicUsize,
+    /// Number of publishers and sessions so far.
+    turns: AtomicUsize,
 }
 
 impl Node {
@@ -63,7 +70,7 @@ impl Node {
             shared,
             drops: Arc::default(),
             problems,
-            publishers: AtomicUsize::new(0),
+            turns: AtomicUsize::new(0),
             phase: RwLock::new(Phase::Starting),
             settings: watch::Sender::new(Arc::new(settings.clone())),
         }
@@ -98,15 +105,59 @@ impl Node {
         self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
     }
 
-    /// Returns a new publisher. Publishers take the shards in turn, and shard 0 last, because it also drives the replica.
+    /// Returns a new publisher.
     pub fn publisher(&self) -> Publisher {
-        let number = self.publishers.fetch_add(1, Ordering::Relaxed) + 1;
-        Publisher { shard: self.shards[number % self.shards.len()].clone() }
+        Publisher { shard: self.next_shard().clone() }
     }
 
     /// Returns the publisher for messages about a client: that of its home shard.
     pub fn publisher_about(&self, client: &str) -> Publisher {
         Publisher { shard: self.shards[home(client, self.shards.len())].clone() }
+    }
+
+    /// Opens a connection without a socket. The caller speaks MQTT on it, beginning with CONNECT. Authentication, the ACL and the
+    /// limits of the listener and its zone apply as for any client.
+    ///
+    /// # Errors
+    /// The word for the limit that refuses the client.
+    pub fn open_session(
+        &self,
+        listener: &Arc<Listener>,
+        peer: SocketAddr,
+    ) -> Result<ClientEnd, &'static str> {
+        let second = Clock::epoch().0 / 1_000;
+        if self.phase() != Phase::Running {
+            return Err("not_running");
+        }
+        if !listener.may_accept(second) {
+            return Err("max_conn_rate");
+        }
+        listener.admit(peer.ip(), second)?;
+        Ok(self.next_shard().connect(listener.clone(), peer, None))
+    }
+
+    /// Closes the listeners, tells all clients that the node stops, and waits until they have taken their last bytes.
+    pub async fn drain(&self) {
+        self.listeners.close_quic();
+        for shard in &self.shards {
+            let _ = shard.ask(ShardCommand::Drain).await;
+        }
+        let all_are_flushed = async {
+            while self.ask_all(ShardCommand::Unflushed).await.iter().any(|count| *count > 0) {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        if tokio::time::timeout(DRAIN_LIMIT, all_are_flushed).await.is_err() {
+            tracing::warn!("some clients did not take their last bytes and are cut off");
+        }
+        self.listeners.end_quic().await;
+        self.listeners.remove_socket_files();
+        drop_alarms::report_last(&self.drops, &self.shards, &self.control).await;
+    }
+
+    /// Takes the shards in turn, and shard 0 last, because it also drives the replica.
+    fn next_shard(&self) -> &ShardHandle {
+        &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
     }
 
     /// Queries the home shard of a client id. `None` if the shard is stopping.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use broker::replicated::{Batch, CopyAnswer, CopyQuery, Output, Replica, Sessions};
 use config::{SessionDurability, Settings};
-use consensus::{Fork, Now, Recovery, Capacity, Setup, Standing, Uptime};
+use consensus::{Capacity, Fork, Now, Recovery, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
 use tokio::sync::oneshot;
 

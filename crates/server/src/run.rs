@@ -45,8 +45,6 @@ pub use examine::{Findings, examine};
 pub use import::{Stored, import};
 use node::settings::broker_settings;
 
-/// Time for clients to take their last bytes when the node stops.
-const DRAIN_LIMIT: Duration = Duration::from_secs(4);
 
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
@@ -293,11 +291,7 @@ impl RunningNode {
         replica::ask(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
 
         stop::waits_for("clients to take their last messages");
-        self.listeners.close_quic();
-        drain(&self.shards).await;
-        self.listeners.end_quic().await;
-        self.listeners.remove_socket_files();
-        node::drop_alarms::report_last(&self.node.drops, &self.shards, &self.node.control).await;
+        self.node.drain().await;
         let has_heirs = self.shared.delayed.has_copies
             && self.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
         if !has_heirs && let count @ 1.. = self.shared.delayed.count() {
@@ -365,26 +359,4 @@ fn accept_peers(
     let local = move || local.read().clone().expect("the control thread has set the identity");
     let (bus, clock, control) = (dialer.bus.clone(), shared.clock.clone(), shared.control.sender.clone());
     Ok(spawn_local(control::accept(socket, bus, local, clock, control, discovery.clone())))
-}
-
-/// Closes the listeners, tells all clients that the node stops, and waits until they have taken their last bytes.
-async fn drain(shards: &[ShardHandle]) {
-    for shard in shards {
-        let _ = shard.ask(ShardCommand::Drain).await;
-    }
-    let all_are_flushed = async {
-        loop {
-            let mut unflushed = 0;
-            for shard in shards {
-                unflushed += shard.ask(ShardCommand::Unflushed).await.unwrap_or(0);
-            }
-            if unflushed == 0 {
-                return;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
-    if tokio::time::timeout(DRAIN_LIMIT, all_are_flushed).await.is_err() {
-        tracing::warn!("some clients did not take their last bytes and are cut off");
-    }
 }

@@ -1,12 +1,10 @@
 //! MQTT over QUIC: one connection with one stream of the client, ALPN `mqtt` (ADR 0005).
 //!
-//! QUIC runs on threads of its own. Each client's stream is connected to a shard by a pair of Unix sockets, so that the shard
-//! serves it like any other client. The sockets have small buffers. Together with QUIC's flow control they provide back-pressure
-//! in both directions.
+//! QUIC runs on threads of its own. A pipe in memory connects each client's stream to a shard, which serves it like any other client.
+//! The limits of the pipe and the flow control of QUIC provide back-pressure in both directions.
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,20 +16,16 @@ use quinn::{
 };
 use rustls::pki_types::CertificateDer;
 use socket2::SockRef;
-use tokio::io::Interest;
 use tokio::runtime::Runtime;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::listener::Listener;
-use crate::shard::message::{Adopted, ShardHandle, ShardMessage};
+use crate::shard::message::ShardHandle;
 use config::ListenAddress;
-use net::socket::Socket;
-use net::stream::Stream;
+use net::pipe::ClientEnd;
 use net::tls::identity::Names;
 use net::tls::listener::ServerTls;
-use net::wire::Wire;
 use platform::Clock;
-use platform::host::for_client;
 
 /// Maximum bytes of datagrams that are kept of a connection before its handshake begins.
 const INITIAL_BYTES: u64 = 16 << 10;
@@ -40,9 +34,6 @@ const WINDOW_BYTES_UNANSWERED: u32 = 4 << 10;
 const WINDOW_BYTES: u32 = 256 << 10;
 /// Maximum bytes to a client that await acknowledgement. Each piece of output costs some 64 bytes more.
 const SEND_BYTES: u64 = 128 << 10;
-/// Size of the kernel's buffers in the pipe, to the shard and from it.
-const PIPE_BYTES_IN: usize = 8 << 10;
-const PIPE_BYTES_OUT: usize = 64 << 10;
 /// Maximum bytes that are relayed at once.
 const CHUNK_BYTES: usize = 16 << 10;
 /// Number of unfinished handshakes from which on clients must validate their address (Retry).
@@ -296,7 +287,7 @@ impl Client {
         &self,
         connecting: Connecting,
         handshake: Handshake,
-    ) -> Result<(Connection, SendStream, RecvStream, tokio::net::UnixStream), &'static str> {
+    ) -> Result<(Connection, SendStream, RecvStream, ClientEnd), &'static str> {
         let handshake_failed = |error: quinn::ConnectionError| {
             tracing::debug!(listener = %self.listener.id, peer = %self.peer, %error, "a client was refused");
             "ssl_error"
@@ -311,20 +302,8 @@ impl Client {
             .await
             .map_err(|_| "idle_timeout")?
             .map_err(|_| "tcp_closed")?;
-        let (near, far) = pipe().map_err(|error| {
-            tracing::warn!(listener = %self.listener.id, %error, "cannot accept a client");
-            "pipe_error"
-        })?;
-        let near = tokio::net::UnixStream::from_std(near).map_err(|_| "pipe_error")?;
-        let socket = Socket::from(mio::net::UnixStream::from_std(far));
-        self.shard.sender.send(ShardMessage::Adopt(Box::new(Adopted {
-            stream: Stream::Wire(Wire::plain(socket)),
-            listener: self.listener.clone(),
-            peer: self.peer,
-            names: self.names(&connection),
-            bytes: Vec::new(),
-        })));
-        Ok((connection, send, recv, near))
+        let pipe = self.shard.connect(self.listener.clone(), self.peer, self.names(&connection));
+        Ok((connection, send, recv, pipe))
     }
 
     /// Returns the names in the client's certificate.
@@ -334,92 +313,48 @@ impl Client {
     }
 }
 
-/// Creates the pair of sockets between QUIC and a shard.
-fn pipe() -> io::Result<(UnixStream, UnixStream)> {
-    let (near, far) = UnixStream::pair()?;
-    let (near, far) = (for_client(near)?, for_client(far)?);
-    near.set_nonblocking(true)?;
-    far.set_nonblocking(true)?;
-    SockRef::from(&near).set_send_buffer_size(PIPE_BYTES_IN)?;
-    SockRef::from(&far).set_send_buffer_size(PIPE_BYTES_OUT)?;
-    Ok((near, far))
-}
-
 /// Relays bytes in both directions until the shard has closed the connection and the client has got everything, or is gone.
-async fn relay(
-    connection: &Connection,
-    mut send: SendStream,
-    mut recv: RecvStream,
-    pipe: &tokio::net::UnixStream,
-) {
-    let in_ = async {
-        // An end or error of the stream closes the input of the shard, which then closes its side.
-        let _ = relay_input(&mut recv, pipe).await;
-        let _ = SockRef::from(pipe).shutdown(std::net::Shutdown::Write);
+async fn relay(connection: &Connection, mut send: SendStream, mut recv: RecvStream, pipe: &ClientEnd) {
+    let input = async {
+        while let Ok(Some(chunk)) = recv.read_chunk(CHUNK_BYTES, true).await {
+            if pipe.send(&chunk.bytes).await.is_err() {
+                break;
+            }
+        }
+        // The shard answers by closing its side.
+        pipe.finish();
         std::future::pending::<()>().await;
     };
-    let out = async {
+    let output = async {
         let _ = relay_output(connection, &mut send, pipe).await;
         if send.finish().is_ok() {
             let _ = timeout(LINGER, send.stopped()).await;
         }
     };
     tokio::select! {
-        () = in_ => {}
-        () = out => {}
+        () = input => {}
+        () = output => {}
     }
 }
 
-async fn relay_input(recv: &mut RecvStream, pipe: &tokio::net::UnixStream) -> io::Result<()> {
-    while let Some(chunk) = recv.read_chunk(CHUNK_BYTES, true).await? {
-        let mut rest = &chunk.bytes[..];
-        while !rest.is_empty() {
-            pipe.writable().await?;
-            match pipe.try_write(rest) {
-                Ok(count) => rest = &rest[count..],
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
-                Err(e) => return Err(e),
-            }
-        }
-    }
-    Ok(())
-}
-
-/// Returns once the shard has closed the connection. A client that takes no output could otherwise keep it for ever, as flow
-/// control has no time limit.
-async fn closed_by_shard(pipe: &tokio::net::UnixStream) {
-    loop {
-        tokio::time::sleep(LINGER).await;
-        if pipe.ready(Interest::WRITABLE).await.is_ok_and(|ready| ready.is_write_closed()) {
-            return;
-        }
-    }
-}
-
-async fn relay_output(
-    connection: &Connection,
-    send: &mut SendStream,
-    pipe: &tokio::net::UnixStream,
-) -> io::Result<()> {
+async fn relay_output(connection: &Connection, send: &mut SendStream, pipe: &ClientEnd) -> io::Result<()> {
     let mut is_answered = false;
-    loop {
-        pipe.readable().await?;
-        // Allocated for each piece, so that an idle client has no buffer.
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        match pipe.try_read_buf(&mut chunk) {
-            Ok(0) => return Ok(()),
-            // `write_all` copies the bytes. Otherwise many unacknowledged pieces of a few bytes would each keep a buffer of full
-            // size.
-            Ok(_) => tokio::select! {
+    while let Ok(bytes) = pipe.receive().await {
+        for chunk in bytes.chunks(CHUNK_BYTES) {
+            // A client that takes no output could keep the connection for ever, as flow control has no time limit.
+            let overdue = async {
+                pipe.closed().await;
+                tokio::time::sleep(LINGER).await;
+            };
+            tokio::select! {
                 biased;
-                written = send.write_all(&chunk) => written?,
-                () = closed_by_shard(pipe) => return Err(io::ErrorKind::TimedOut.into()),
-            },
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => continue,
-            Err(e) => return Err(e),
+                written = send.write_all(chunk) => written?,
+                () = overdue => return Err(io::ErrorKind::TimedOut.into()),
+            }
         }
         if !std::mem::replace(&mut is_answered, true) {
             connection.set_receive_window(VarInt::from_u32(WINDOW_BYTES));
         }
     }
+    Ok(())
 }

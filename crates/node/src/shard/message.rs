@@ -31,6 +31,7 @@ use crate::measure::{Measuring, Slow, TopicCounts};
 use crate::replica::ReplicaMessage;
 use crate::trace::Trace;
 use net::listen::ListenSocket;
+use net::pipe::{ClientEnd, pipe};
 use net::socket::SocketTraffic;
 use net::stream::Stream;
 use net::tls::identity::Names;
@@ -58,6 +59,8 @@ pub enum ShardMessage {
     Adopt(Box<Adopted>),
     /// A connection that moves to the home shard of its client id.
     Move(Box<Adopted>, Box<Login>),
+    /// The pipe of this connection can be read or written.
+    PipeReady(u32),
     /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
     HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
     /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
@@ -365,6 +368,19 @@ impl ShardHandle {
         let (reply, answer) = oneshot::channel();
         self.tell(command(reply));
         answer
+    }
+
+    /// Connects a client that the listener has admitted. From now on the shard counts its end.
+    pub(crate) fn connect(
+        &self,
+        listener: Arc<Listener>,
+        peer: SocketAddr,
+        names: Option<Arc<Names>>,
+    ) -> ClientEnd {
+        let (client, server) = pipe();
+        let adopted = Adopted { stream: Stream::Pipe(server), listener, peer, names, bytes: Vec::new() };
+        self.sender.send(ShardMessage::Adopt(Box::new(adopted)));
+        client
     }
 
     /// Sends a command that has no answer.

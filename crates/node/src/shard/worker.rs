@@ -310,6 +310,7 @@ impl Worker {
                 let at = self.insert(*conn, now);
                 self.queue_login(at, login);
             }
+            ShardMessage::PipeReady(at) => self.pipe_ready(at),
             ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
             ShardMessage::Forwards { from, frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
@@ -409,22 +410,45 @@ impl Worker {
                 }
                 token if token >= LISTENERS => self.pending_conns.add_listener(token - LISTENERS),
                 token => {
-                    let Some(conn) = self.conns.get_mut(token) else { continue };
-                    if event.is_writable() && conn.write_blocked {
-                        conn.write_blocked = false;
-                        self.write_blocked.remove(&(token as u32));
-                        self.effects.writable_again(token as u32);
+                    if event.is_writable() {
+                        self.note_writable(token as u32);
                     }
-                    // The end may come together with the last bytes. No later event repeats it.
-                    conn.read_closed |= event.is_read_closed();
-                    if (event.is_readable() || event.is_read_closed() || event.is_error())
-                        && !conn.in_read_queue
-                    {
-                        conn.in_read_queue = true;
-                        self.read_queue.push(token as u32);
+                    if event.is_readable() || event.is_read_closed() || event.is_error() {
+                        self.note_readable(token as u32, event.is_read_closed());
                     }
                 }
             }
+        }
+    }
+
+    /// The connection may have moved or ended since its pipe has signalled.
+    fn pipe_ready(&mut self, at: u32) {
+        if let Some(Conn { stream: net::stream::Stream::Pipe(pipe), .. }) = self.conns.get(at as usize) {
+            let has_ended = pipe.rearm();
+            self.note_writable(at);
+            self.note_readable(at, has_ended);
+        }
+    }
+
+    #[inline(always)]
+    fn note_writable(&mut self, at: u32) {
+        if let Some(conn) = self.conns.get_mut(at as usize)
+            && conn.write_blocked
+        {
+            conn.write_blocked = false;
+            self.write_blocked.remove(&at);
+            self.effects.writable_again(at);
+        }
+    }
+
+    #[inline(always)]
+    fn note_readable(&mut self, at: u32, has_ended: bool) {
+        let Some(conn) = self.conns.get_mut(at as usize) else { return };
+        // The end may come together with the last bytes. No later event repeats it.
+        conn.read_closed |= has_ended;
+        if !conn.in_read_queue {
+            conn.in_read_queue = true;
+            self.read_queue.push(at);
         }
     }
 

@@ -100,6 +100,10 @@ impl Worker {
             return;
         }
         conn.watched = Some(wanted);
+        if let net::stream::Stream::Pipe(pipe) = &conn.stream {
+            let own = self.effects.siblings[self.number].sender.clone();
+            return pipe.watch(move || own.send(ShardMessage::PipeReady(at)));
+        }
         let (registry, token) = (self.poll.registry(), Token(at as usize));
         let outcome = conn.stream.socket().map(|socket| match before {
             None => registry.register(socket, token, wanted),

@@ -58,8 +58,8 @@ impl Worker {
             self.conns.remove(at as usize);
         self.write_blocked.remove(&at);
         if let Phase::Pending(pending) = phase
-            && let Some(socket) = stream.socket()
-            && (watched.is_none() || self.poll.registry().deregister(socket).is_ok())
+            && (watched.is_none()
+                || stream.socket().is_none_or(|socket| self.poll.registry().deregister(socket).is_ok()))
         {
             let PendingConnection { peer, names, .. } = *pending;
             return Some(Box::new(Adopted { stream, listener, peer, names, bytes }));
