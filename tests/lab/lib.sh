@@ -43,6 +43,8 @@ end_lab() {
 node() {
 	local h=$1 name=$2
 	shift 2
+	# A new node would wait for a cluster that knows its name. Only tests of a replaced machine need that.
+	[[ $* == *cluster.discovery* || $* == *cluster.join_wait* ]] || set -- "$@" cluster.join_wait=1ms
 	make_node "$DIR/$h" "$name" node.cookie=cookie-of-the-lab log.level=info "$@"
 }
 

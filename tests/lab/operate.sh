@@ -26,7 +26,7 @@ nodes() { # N : creates two new nodes with the N-th block of settings
 	for h in s1 s2; do
 		end_node "$DIR/$h" 2>/dev/null || true
 		rm -rf "${DIR:?}/$h"
-		node $h "${NAMES:-emqx@$h.emqx.io}"
+		node $h "${NAMES:-emqx@$h.emqx.io}" cluster.join_wait=5s
 		while read -r line; do
 			line=${line//etcd.emqx.io/$svc}
 			set_key "$DIR/$h/etc/emqx.conf" "${line%% =*}" "${line#*= }"

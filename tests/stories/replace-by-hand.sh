@@ -13,9 +13,11 @@ expect_trouble partition s1 s2
 clients settle
 
 step "a new machine gets its name and address"
+settings+=(cluster.join_wait=5s) # the default
 install_nodes s3
 plug s3
 start_nodes s3
+expect_refusal s3 plant/state
 expect_trouble node_not_joined s3
 is_unready s3
 

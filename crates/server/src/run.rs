@@ -3,6 +3,7 @@
 
 mod announce;
 mod examine;
+mod first_start;
 mod import;
 mod prepare;
 mod reaper;
@@ -45,7 +46,6 @@ pub use examine::{Findings, examine};
 pub use import::{Stored, import};
 use node::settings::broker_settings;
 
-
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
     tls::install_provider();
@@ -66,10 +66,11 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
     let mut stop_signal = std::pin::pin!(stop::wanted());
     let mut prepared = PreparedNode::new(&settings).await?;
     let stored_sessions = std::mem::take(&mut prepared.stored_sessions);
+    let first_wait = prepared.first_wait;
     let (mut node, first_round) = RunningNode::start(prepared, &settings)?;
     tokio::select! {
         () = &mut stop_signal => {}
-        has_all_crls = node.prepare_for_clients(&settings, first_round, stored_sessions) => {
+        has_all_crls = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => {
             node.admit_clients(&settings, &ready, has_all_crls).await;
             stop_signal.await;
         }
@@ -193,9 +194,14 @@ impl RunningNode {
     async fn prepare_for_clients(
         &self,
         settings: &Settings,
+        first_wait: Duration,
         first_round: FirstRound,
         stored_sessions: Vec<StoredSession>,
     ) -> bool {
+        if !first_wait.is_zero() {
+            tracing::info!(time = ?first_wait, "the node is new: clients wait in case a cluster knows its name");
+            tokio::time::sleep(first_wait).await;
+        }
         // A join disconnects all clients, so clients wait until discovery has had its chance to join.
         if let Some(first_round) = first_round {
             let limit = settings.cluster.join_wait;

@@ -3,6 +3,7 @@
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use broker::StoredSession;
 use broker::routes::Interest;
@@ -16,6 +17,7 @@ use platform::inbox::Inbox;
 use store::Store;
 use tokio::sync::Notify;
 
+use super::first_start;
 use super::settings::{cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
@@ -49,6 +51,8 @@ pub(super) struct PreparedNode {
     pub replica: Box<Host>,
     /// Sessions of the last run.
     pub stored_sessions: Vec<StoredSession>,
+    /// See [`first_start::wait`].
+    pub first_wait: Duration,
 }
 
 impl PreparedNode {
@@ -95,6 +99,7 @@ impl PreparedNode {
         let saved = SavedState::read(&settings.node.data_dir).map_err(StartError)?;
         let setup = cluster_setup(settings, name.clone(), &saved);
         control::refuse_copy(&setup, &bus, &clock).await.map_err(StartError)?;
+        let first_wait = first_start::wait(settings, &name, &saved);
         let parts = Parts {
             setup,
             saved,
@@ -127,6 +132,7 @@ impl PreparedNode {
             discovery,
             replica,
             stored_sessions,
+            first_wait,
         })
     }
 }
