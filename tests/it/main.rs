@@ -58,6 +58,7 @@ mod quic;
 mod quorum;
 mod real_client;
 mod renewal;
+mod rest_api;
 mod rest_of_4_4;
 mod retained;
 mod returning;

@@ -84,7 +84,7 @@ pub struct NodeMonitor {
     pub step: u64,
     /// End of the last step, in milliseconds since 1970.
     pub end: u64,
-    /// The values of each figure, the oldest first; `null` where there is none. All have the same length. Messages and bytes are per
+    /// The values of each metric, the oldest first; `null` where there is none. All have the same length. Messages and bytes are per
     /// second.
     pub series: BTreeMap<String, Vec<Option<f64>>>,
 }
@@ -227,6 +227,7 @@ mod tests {
         let all = hour.after(0, "e@h");
         assert_eq!((all.step, all.end), (10_000, 1_050_100));
         assert_eq!(all.series["received"], [Some(10.0), Some(0.0), None, None, Some(20.0)]);
+        assert_eq!(serde_json::json!(all)["series"]["received"].to_string(), "[10.0,0.0,null,null,20.0]");
         assert_eq!(all.series["bytes_out"].last(), Some(&Some(200.0)));
         let has_delivery: Vec<bool> = all.series["delivery_ms_p99"].iter().map(Option::is_some).collect();
         assert_eq!(has_delivery, [true, false, false, false, true]);

@@ -1,9 +1,13 @@
-//! Fuzzing of the input of a node other than MQTT: configurations, Erlang terms, and the handshake between nodes. As a plain test
-//! each target has a fixed number of runs; `make fuzz SECONDS=n` runs each for that time.
+//! Fuzzing of the input of a node other than MQTT: the control socket, configurations, Erlang terms, and the handshake between nodes.
+//! As a plain test each target has a fixed number of runs; `make fuzz SECONDS=n` runs each for that time.
 #![allow(clippy::unwrap_used, reason = "a test that meets what it does not expect has to fail there")]
 
+#[path = "fuzz/control_socket.rs"]
+mod control_socket;
 #[path = "../../mqtt/tests/fuzz/harness.rs"]
 mod harness;
+#[path = "../../auth/tests/back_ends/process/ports.rs"]
+mod ports;
 
 use std::path::Path;
 

@@ -97,9 +97,14 @@ async fn change(admin: &Admin, list: ModuleList, request: Request) -> Result<Ans
     let Some(change) = ModuleChange::parse(&word) else {
         return Err(Refusal::not_found(format!("{word} is none of load, unload, reload")));
     };
-    let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
     let query = ChangeModule(list, request.path_part("name"), change);
-    for (name, changed) in query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await? {
+    summary(query::try_all(admin, scope(&request), CHANGE_LIMIT, query).await?, &request)
+}
+
+/// Combines the results of a change on several nodes.
+fn summary(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Request) -> Result<Answer> {
+    let (mut is_changed, mut is_later, mut refusal) = (false, false, None);
+    for (name, changed) in results {
         // A silent node may still accept an old secret, so its silence is no success.
         let silent = |_| ModuleChanged::refused("nodedown", format!("{name} has not confirmed the change"));
         match changed.unwrap_or_else(silent) {
@@ -129,5 +134,20 @@ async fn change_local(admin: &Admin, list: ModuleList, name: &str, change: Modul
     match ROWS.iter().position(|row| row.list() == list && row.name == name) {
         Some(row) => admin.plugins.change(row, change).await,
         None => ModuleChanged::refused("not_found", format!("FlockMQ has no {name}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_answer_says_if_an_earlier_release_changes_only_at_its_next_start() {
+        let results =
+            [ModuleChanged::Now, ModuleChanged::AtNextStart].map(|result| ("e@h".into(), Ok(result)));
+        let answer = summary(results.into(), &crate::tests::request("").await);
+        assert!(
+            matches!(answer, Ok(Answer::Json(json)) if json == br#"{"code":0,"data":{"result":"next_start"}}"#)
+        );
     }
 }

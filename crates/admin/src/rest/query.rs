@@ -97,7 +97,7 @@ pub fn decode(body: &[u8]) -> Option<(String, Value)> {
 }
 
 /// The reply of a node, or the reason why there is none.
-type Outcome<Q> = std::result::Result<<Q as Query>::Reply, Cause>;
+pub type Outcome<Q> = std::result::Result<<Q as Query>::Reply, Cause>;
 
 /// Sends a query to another node at once. The result is `None` if the name is invalid or this node stops.
 pub fn send<Q: Query>(
