@@ -360,7 +360,7 @@ fn rights_set_by_command_may_depend_on_the_qos_and_the_retain_flag_and_are_expor
         assert_eq!([2, 1].map(|qos| joe.subscribe_code("t", qos, vec![])), [NOT_AUTHORIZED, 1]);
         node.ctl(&["acl", "list"]).has("action = pub access = deny only = retained)");
         node.ctl(&["acl", "explain", "c", "publish", "t", "qos1,retained"])
-            .has("deny: A right of its user name, for t (retained).");
+            .has("deny: An ACL rule of its user name, for t (retained).");
     };
     check(&node);
     let exported = node.ctl(&["data", "export"]);
@@ -414,7 +414,7 @@ fn users_and_rights_are_imported_from_an_export_of_4_4() {
     let file = file.display().to_string();
     assert_eq!(
         node.ctl(&["users", "import", &file]).ok(),
-        "Imported 1 users (0 were here already) and 3 rights."
+        "Imported 1 users (0 were here already) and 3 ACL rules."
     );
     let mut joe = node.connect("a").login("joe", "public").open();
     assert_eq!(joe.publish_with("x/1", "x", 1, false, vec![]), NOT_AUTHORIZED);

@@ -32,8 +32,9 @@ fn data(node: &Node, path: &str) -> Value {
     send(node, &format!("GET {path}")).json()["data"].take()
 }
 
-/// Runs lines of `REQUEST => PATTERN`. A request without a pattern must succeed. SELF is the name of the node.
+/// Runs lines of `REQUEST => PATTERN`. A request without a pattern must succeed. SELF is the name of the node, VERSION its version.
 fn check(node: &Node, script: &str) {
+    let script = script.replace("VERSION", env!("CARGO_PKG_VERSION"));
     for line in script.replace("SELF", &node.name).trim().lines().map(str::trim) {
         let (request, pattern) = line.split_once(" => ").unwrap_or((line, r#"{"code":0}"#));
         let answer = send(node, request);
@@ -135,7 +136,7 @@ fn a_node_describes_itself() {
         &node,
         r#"
         GET brokers => {"data":[{"node_status":"Running"}]}
-        GET brokers/SELF => {"data":{"version":"4.4.19"}}
+        GET brokers/SELF => {"data":{"version":"VERSION"}}
         GET brokers/none@127.0.0.1 => {"code":102,"error":"nodedown"}
         GET stats => {"data":[{"stats":{"connections.count":1}}]}
         GET nodes/self/stats => {"data":{"connections.count":1}}
@@ -148,7 +149,7 @@ fn a_node_describes_itself() {
         POST cluster/force-leave {"node":"SELF"} => {"data":{"result":"ignored"}}
         PUT telemetry/status {"enabled":true} => {"error":"not_supported"}
         PUT telemetry/status {} => {"error":"missing_required_params"}
-        GET telemetry/data => {"data":{"emqx_version":"4.4.19","nodes_uuid":[]}}
+        GET telemetry/data => {"data":{"emqx_version":"VERSION","nodes_uuid":[]}}
         "#,
     );
     let (report, modules) = (data(&node, "telemetry/data"), data(&node, "modules"));

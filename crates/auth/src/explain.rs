@@ -85,7 +85,7 @@ pub(crate) fn entry(kind: Kind, entry: &AclEntry) -> String {
         Kind::PeerHost | Kind::All => "all clients",
     };
     let only = if entry.only.is_none() { String::new() } else { format!(" ({})", entry.only) };
-    format!("A right of {of}, for {}{only}.", entry.topic)
+    format!("An ACL rule of {of}, for {}{only}.", entry.topic)
 }
 
 pub(crate) fn grant(who: &Subject<'_>) -> String {
@@ -93,7 +93,7 @@ pub(crate) fn grant(who: &Subject<'_>) -> String {
     if is_superuser {
         "It logged in as a superuser, which may do everything."
     } else {
-        "The rights in its token decide."
+        "The ACL in its token decides."
     }
     .into()
 }

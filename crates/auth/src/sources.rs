@@ -121,7 +121,7 @@ impl Sources {
             AclSource::BuiltIn => {
                 let lists = self.lists.read();
                 let Some((kind, entry)) = lists.first(who, operation, topic) else {
-                    let text = || "No right that was granted or denied by command applies.".into();
+                    let text = || "No ACL rule that was added by command applies.".into();
                     trail.note(Source::AclEntry, None, text);
                     return None;
                 };

@@ -6,13 +6,13 @@ import { KnownPassword, Login } from "./login.js";
 import { Dialogs } from "./parts/dialog.js";
 import { Preferences } from "./parts/preferences.js";
 import { translations } from "./reported.js";
-import { rooms } from "./rooms.js";
 import { href, useRoute } from "./route.js";
 import { store, useStore } from "./store.js";
 import { render, useEffect, useRef } from "./vendor/preact.js";
+import { views } from "./views.js";
 import { language, t } from "./words.js";
 
-/** True if there is room for the navigation beside the page. */
+/** True if there is space for the navigation beside the page. */
 const wide = store(false);
 const media = matchMedia("(min-width: 801px)");
 media.addEventListener("change", () => wide.set(media.matches));
@@ -36,12 +36,12 @@ function Dashboard() {
 /** @param {{ who: { username: string, role: string } }} props */
 function Shell({ who }) {
   const { parts } = useRoute();
-  const room = rooms.find((one) => one.path === (parts[0] ?? "")) ?? rooms[0];
+  const view = views.find((one) => one.path === (parts[0] ?? "")) ?? views[0];
   const isWide = useStore(wide);
   const menu = useRef(/** @type {HTMLDetailsElement | null} */ (null));
   useEffect(() => {
     if (menu.current) menu.current.open = isWide;
-  }, [room, isWide]);
+  }, [view, isWide]);
   const place = parts.join("/");
   const last = useRef(place);
   useEffect(() => {
@@ -56,11 +56,11 @@ function Shell({ who }) {
     <a class="skip" href="#main" onClick=${skip}>${t("Skip to the content")}</a>
     <aside>
       <details ref=${menu} open=${isWide}>
-        <summary><img src="./static/icon.svg" alt="" /> FlockMQ <span class="here">${room.title()}</span></summary>
+        <summary><img src="./static/icon.svg" alt="" /> FlockMQ <span class="here">${view.title()}</span></summary>
         <nav aria-label=${t("Pages")}>
-          ${rooms.map(
+          ${views.map(
             (one) =>
-              html`<a href=${href(one.path ? [one.path] : [])} aria-current=${one === room ? "page" : undefined}>${one.title()}</a>`,
+              html`<a href=${href(one.path ? [one.path] : [])} aria-current=${one === view ? "page" : undefined}>${one.title()}</a>`,
           )}
         </nav>
         <footer>
@@ -70,7 +70,7 @@ function Shell({ who }) {
         </footer>
       </details>
     </aside>
-    <main id="main" tabindex="-1"><${KnownPassword} /><${room.page} key=${room.path} parts=${parts.slice(1)} /></main>
+    <main id="main" tabindex="-1"><${KnownPassword} /><${view.page} key=${view.path} parts=${parts.slice(1)} /></main>
   `;
 }
 

@@ -166,7 +166,7 @@ function unreachable(url) {
 
 /** Says in plain words why the node refused something. @param {{ code?: number | string, message: string }} error */
 function reasonOf({ code, message }) {
-  const notAllowed = t("The node does not allow it: a right is missing, the client is banned, or it has to log in.");
+  const notAllowed = t("The node does not allow it: the ACL denies it, the client is banned, or it has to log in.");
   const wrongPassword = t("User name or password is wrong.");
   const wrongId = t("The node does not accept this client id.");
   /** @type {Record<string, string>} */

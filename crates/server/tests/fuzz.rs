@@ -7,6 +7,7 @@ mod control_socket;
 #[path = "../../mqtt/tests/fuzz/harness.rs"]
 mod harness;
 #[path = "../../auth/tests/back_ends/process/ports.rs"]
+#[allow(dead_code, reason = "other tests use the rest")]
 mod ports;
 
 use std::path::Path;

@@ -1,4 +1,4 @@
-// Passwords, rights and bans of devices, and their lines in the audit log.
+// Passwords, ACL rules and bans of devices, and their lines in the audit log.
 import assert from "node:assert/strict";
 import { a, act, b, click, connect, get, mayConnect, mayPublish, open, page, row, send, shows, step, submit } from "./browser.js";
 
@@ -15,7 +15,7 @@ await step("passwords of devices are added, changed and removed", async () => {
   }
 });
 
-await step("a right holds for those whom the form names, and for nobody else", async () => {
+await step("an ACL rule holds for those whom the form names, and for nobody else", async () => {
   const clients = [await connect(a, "joe"), await connect(a, "c2", { username: "joe" }), await connect(a, "c3")];
   const allowed = () => Promise.all(clients.map((client) => mayPublish(client, "safe/1")));
   const right = { topic: "safe/#", action: ["pub"], access: ["deny"] };
@@ -24,7 +24,7 @@ await step("a right holds for those whom the form names, and for nobody else", a
   await submit({ ...right, holder: ["clientid"] });
   await shows("Enter the client id or user name");
   await submit({ holder: ["$all"], name: "joe" });
-  await shows("A right for everybody has no name.");
+  await shows("An ACL rule for everybody has no name.");
   await click("Cancel");
   assert.deepEqual(await allowed(), [true, true, true]);
   for (const [holder, name, expected] of [

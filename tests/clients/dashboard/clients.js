@@ -58,7 +58,7 @@ await step("denials are counted and explained", async () => {
   for (const qos of [1, 2]) await sensor.publishAsync(`locked/${qos}`, "x", { qos });
   await open("clients/sensor");
   await page.locator(".health.bad", { hasText: /Denied publishes: 72\..*locked\/2/ }).waitFor();
-  await shows("Denied. A right of all clients, for locked/#.");
+  await shows("Denied. An ACL rule of all clients, for locked/#.");
   await inChinese(() => showsChinese("clients/sensor", "针对所有客户端的访问规则"));
   await fill({ topic: "free" }, card("Check access"));
   await shows("Allowed.");
@@ -76,7 +76,7 @@ await step("denials are counted and explained", async () => {
   await send("POST", "acl", { clientid: "keeper", topic: "state", action: "pub", access: "deny", retain: true });
   await assert.rejects((await connect(a, "keeper")).publishAsync("state", "x", { qos: 1, retain: true }));
   await open("clients/keeper");
-  await shows("Denied. A right of its client id");
+  await shows("Denied. An ACL rule of its client id");
 });
 
 await step("Try MQTT connects, subscribes and publishes", async () => {

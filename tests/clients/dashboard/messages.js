@@ -42,11 +42,11 @@ await step("messages are followed, traced and counted", async () => {
   await receiver.subscribeAsync("way/1", { qos: 1 });
   await until(async () => (await get("routes/way%2F1")).length === 1);
   await open("traces/messages");
-  await act("Follow messages", page, { subject: "way/#" });
+  await act("Trace messages", page, { subject: "way/#" });
   await open("traces/log");
   await act("Start a log trace", page, { name: "packets", subject: "sender" });
   await open("traces/metrics");
-  await act("Measure a topic", page, { topic: "way/1" });
+  await act("Add topic metrics", page, { topic: "way/1" });
   await sender.publishAsync("way/1", "x", { qos: 1 });
   await until(() => receiver.got.length === 1);
   await open("traces/metrics");
@@ -121,7 +121,7 @@ await step("dropped messages lead to their reason and their client", async () =>
     await inChinese(() => showsChinese("alarms", "订阅者队列已满"));
     await until(async () => (await get("nodes/self/monitor"))[0].series.dropped.at(-1) > 0);
     await open("");
-    await page.locator(".figure.warn").getByRole("link", { name: "Clients" }).click();
+    await page.locator(".metric.warn").getByRole("link", { name: "Clients" }).click();
     await shows("1 found");
     await page.getByRole("link", { name: "stuck" }).click();
     await shows("its queue is full and drops messages");

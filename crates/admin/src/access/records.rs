@@ -1,4 +1,4 @@
-//! Writing the records of bans, users and rights, which all nodes replicate.
+//! Writing the records of bans, users and ACL rules, which all nodes replicate.
 
 use std::time::Duration;
 

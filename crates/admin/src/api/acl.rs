@@ -1,4 +1,4 @@
-//! Rights of clients and users to publish and subscribe (the ACL of `emqx_ctl acl`), and the cache of their decisions.
+//! The ACL rules of `emqx_ctl acl`, and the cache of their decisions.
 
 use auth::{AclEntry, Action, Kind, Restriction, is_name};
 use broker::access::{CachedAnswer, Verdict};
@@ -17,16 +17,16 @@ use crate::rest::{
 };
 use crate::state::Admin;
 
-/// Default of `_limit` for the rights of one kind of holder, as in 4.4.
+/// Default of `_limit` for the rules of one kind of holder, as in 4.4.
 const CLASSIC_LIMIT: usize = 50;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/acl" rights, "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRight> where FILTERS;
-    GET "/api/v4/acl/{kind}" rights, "Lists the rights of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRight> where FILTERS;
-    GET "/api/v4/acl/{kind}/{name}" rights, "Lists the rights of one client id or user." -> Listing<ListedRight> where FILTERS;
-    POST "/api/v4/acl" grant, "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<RightJson>) -> OneOrMore<GrantedRight>;
-    DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes a right of everybody." -> Done;
-    DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes a right of a client id or user." -> Done;
+    GET "/api/v4/acl" rules, "Lists the ACL rules that were added by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username." -> Listing<ListedRule> where FILTERS;
+    GET "/api/v4/acl/{kind}" rules, "Lists the ACL rules of client ids (clientid), of users (username) or of everybody ($all)." -> Listing<ListedRule> where FILTERS;
+    GET "/api/v4/acl/{kind}/{name}" rules, "Lists the ACL rules of one client id or user." -> Listing<ListedRule> where FILTERS;
+    POST "/api/v4/acl" grant, "Adds an ACL rule. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them." (OneOrMore<AclRule>) -> OneOrMore<GrantedRule>;
+    DELETE "/api/v4/acl/$all/topic/{topic}" revoke, "Removes an ACL rule of everybody." -> Done;
+    DELETE "/api/v4/acl/{kind}/{name}/topic/{topic}" revoke, "Removes an ACL rule of a client id or user." -> Done;
     DELETE "/api/v4/acl-cache" clear_cache, "Clears the ACL caches on all nodes." -> Done;
     DELETE "/api/v4/nodes/{node}/acl-cache" clear_cache, "Clears the ACL caches on one node." -> Done;
     GET "/api/v4/clients/{clientid}/acl_cache" cache, "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache." -> Vec<CachedDecision>;
@@ -51,9 +51,10 @@ pub struct CachedDecision {
     pub updated_time: u64,
 }
 
-/// `GET /acl`: a right of a client id or user. With neither it is a right of everybody.
+/// `GET /acl`: a rule of a client id or user. With neither it is a rule of everybody.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub struct RightJson {
+#[schemars(rename = "RightJson")]
+pub struct AclRule {
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub clientid: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none", default)]
@@ -66,20 +67,20 @@ pub struct RightJson {
     pub only: Restriction,
 }
 
-impl RightJson {
-    pub fn new(kind: Kind, name: &str, right: &AclEntry) -> RightJson {
+impl AclRule {
+    pub fn new(kind: Kind, name: &str, rule: &AclEntry) -> AclRule {
         let name = || Some(name.to_owned());
-        RightJson {
+        AclRule {
             clientid: (kind == Kind::ClientId).then(name).flatten(),
             username: (kind == Kind::Username).then(name).flatten(),
-            topic: right.topic.clone(),
-            action: right.action,
-            access: if right.allow { "allow" } else { "deny" }.to_owned(),
-            only: right.only.clone(),
+            topic: rule.topic.clone(),
+            action: rule.action,
+            access: if rule.allow { "allow" } else { "deny" }.to_owned(),
+            only: rule.only.clone(),
         }
     }
 
-    /// Kind and name of the client id or user that has the right. The name of everybody is empty.
+    /// Kind and name of the client id or user that has the rule. The name of everybody is empty.
     pub fn holder(&self) -> (Kind, &str) {
         match (&self.clientid, &self.username) {
             (Some(id), _) => (Kind::ClientId, id),
@@ -89,28 +90,30 @@ impl RightJson {
     }
 }
 
-/// A right in a list. Like in 4.4, everybody has a name there.
+/// A rule in a list. Like in 4.4, everybody has a name there.
 #[derive(Serialize, JsonSchema)]
-struct ListedRight {
+#[schemars(rename = "ListedRight")]
+struct ListedRule {
     #[serde(flatten)]
-    right: RightJson,
-    /// `$all`, if it is a right of everybody.
+    rule: AclRule,
+    /// `$all`, if it is a rule of everybody.
     #[serde(skip_serializing_if = "Option::is_none")]
     all: Option<&'static str>,
 }
 
-/// The result for a right of a request.
+/// The result for a rule of a request.
 #[derive(Serialize, JsonSchema)]
-struct GrantedRight {
-    /// The fields of the right as they were sent, and `all` if it is for everybody.
+#[schemars(rename = "GrantedRight")]
+struct GrantedRule {
+    /// The fields of the rule as they were sent, and `all` if it is for everybody.
     #[serde(flatten)]
     fields: Map<String, Value>,
     /// `ok`, or for example `{error,action}`.
     result: String,
 }
 
-impl GrantedRight {
-    fn new(item: &Value, outcome: &Result<()>) -> GrantedRight {
+impl GrantedRule {
+    fn new(item: &Value, outcome: &Result<()>) -> GrantedRule {
         let names = ["clientid", "username", "topic", "action", "access", "qos", "retain"];
         let mut fields: Map<_, _> =
             names.into_iter().filter_map(|name| Some((name.to_owned(), item.get(name)?.clone()))).collect();
@@ -126,10 +129,10 @@ impl GrantedRight {
                 format!("{{error,{}}}", invalid_field(item).map_or(&*refusal.error, |(field, _)| field))
             }
         };
-        GrantedRight { fields, result }
+        GrantedRule { fields, result }
     }
 
-    /// The refusal of a single right in 4.4: an Erlang map.
+    /// The refusal of a single rule in 4.4: an Erlang map.
     fn into_refusal(mut self) -> Refusal {
         self.fields.insert("result".to_owned(), self.result.into());
         self.fields.sort_keys();
@@ -152,11 +155,11 @@ fn is_for_all(item: &Value) -> bool {
     item.get("clientid").is_none() && item.get("username").is_none()
 }
 
-/// Returns the first invalid part of a right by its name in 4.4, with a sentence.
+/// Returns the first invalid part of a rule by its name in 4.4, with a sentence.
 fn invalid_field(item: &Value) -> Option<(&'static str, &'static str)> {
     let text = |name: &str| item[name].as_str().unwrap_or_default();
     let has_holder = is_for_all(item) || is_name(text("clientid")) || is_name(text("username"));
-    // A misspelt `username` or `clientid` must not give the right to everybody.
+    // A misspelt `username` or `clientid` must not give the rule to everybody.
     let is_misspelt =
         |name: &String| ["user", "client", "login", "who"].iter().any(|it| name.to_lowercase().contains(it));
     let means_one = is_for_all(item) && item.as_object().is_some_and(|fields| fields.keys().any(is_misspelt));
@@ -179,7 +182,7 @@ fn parse_holder(word: &str) -> Result<Kind> {
     }
 }
 
-async fn rights(admin: &Admin, request: Request) -> Result<Answer> {
+async fn rules(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map(|word| parse_holder(&word)).transpose()?;
     let name = request.optional_path_part("name");
     let is_list_of_4_4 = request.is_classic() && kind.is_some() && name.is_none();
@@ -190,7 +193,7 @@ async fn rights(admin: &Admin, request: Request) -> Result<Answer> {
         kind.is_none_or(|kind| kind == *of) && name.as_deref().is_none_or(|name| name == *who)
     };
     let all: Vec<_> = lists.acl().into_iter().filter(matches).collect();
-    let all = all.into_iter().map(|(kind, name, rule)| listed(RightJson::new(kind, name, rule)));
+    let all = all.into_iter().map(|(kind, name, rule)| listed(AclRule::new(kind, name, rule)));
     let is_filtered = FILTERS.iter().any(|filter| request.query(filter).is_some());
     let mut listing = if is_filtered { Page { page: 1, limit: usize::MAX } } else { page }.of(all);
     drop(lists);
@@ -201,30 +204,30 @@ async fn rights(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::list(&listing, page)
 }
 
-/// Fields that select rights, and parts of names.
+/// Fields that select rules, and parts of names.
 const FILTERS: [&str; 7] =
     ["clientid", "username", "topic", "action", "access", "_like_clientid", "_like_username"];
 
-fn is_wanted(right: &Value, request: &Request) -> bool {
+fn is_wanted(rule: &Value, request: &Request) -> bool {
     FILTERS.iter().all(|filter| {
         let Some(wanted) = request.query(filter) else { return true };
         match filter.strip_prefix("_like_") {
-            Some(field) => right[field].as_str().is_some_and(|text| text.contains(wanted)),
-            None => right[*filter] == wanted,
+            Some(field) => rule[field].as_str().is_some_and(|text| text.contains(wanted)),
+            None => rule[*filter] == wanted,
         }
     })
 }
 
-fn listed(right: RightJson) -> ListedRight {
-    let all = (right.holder().0 == Kind::All).then_some("$all");
-    ListedRight { right, all }
+fn listed(rule: AclRule) -> ListedRule {
+    let all = (rule.holder().0 == Kind::All).then_some("$all");
+    ListedRule { rule, all }
 }
 
 async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     let Some(items) = request.items()? else {
         let item: Value = request.body()?;
         let outcome = grant_one(&admin.node, &item).await;
-        let granted = GrantedRight::new(&item, &outcome);
+        let granted = GrantedRule::new(&item, &outcome);
         return match outcome {
             Ok(()) if request.is_classic() => Answer::data(&granted),
             Ok(()) => Answer::ok(),
@@ -234,7 +237,7 @@ async fn grant(admin: &Admin, request: Request) -> Result<Answer> {
     };
     let mut results = Vec::new();
     for item in items {
-        results.push(GrantedRight::new(&item, &grant_one(&admin.node, &item).await));
+        results.push(GrantedRule::new(&item, &grant_one(&admin.node, &item).await));
     }
     // As in 4.4, the last one comes first.
     results.reverse();
@@ -245,29 +248,29 @@ async fn grant_one(node: &Node, item: &Value) -> Result<()> {
     if let Some((_, sentence)) = invalid_field(item) {
         return Err(Refusal::bad_parameter(sentence));
     }
-    let right: RightJson = request::item(item.clone())?;
-    if right.clientid.is_some() && right.username.is_some() {
+    let rule: AclRule = request::item(item.clone())?;
+    if rule.clientid.is_some() && rule.username.is_some() {
         return Err(Refusal::bad_parameter("either clientid or username"));
     }
-    if right.topic.contains('\0') || mqtt::topic::ParsedFilter::parse(&right.topic, None).is_none() {
-        return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{} is no topic filter", right.topic)));
+    if rule.topic.contains('\0') || mqtt::topic::ParsedFilter::parse(&rule.topic, None).is_none() {
+        return Err(Refusal::new(Code::BadTopic, "bad_topic", format!("{} is no topic filter", rule.topic)));
     }
-    if right.action == Action::Sub && right.only.retain.is_some() {
+    if rule.action == Action::Sub && rule.only.retain.is_some() {
         return Err(Refusal::bad_parameter("only a right to publish can depend on the retain flag"));
     }
-    let allow = right.access == "allow";
-    let (kind, name) = right.holder();
-    // The newest right decides. So this one must be newer than the others, even if the clock of another node is ahead.
+    let allow = rule.access == "allow";
+    let (kind, name) = rule.holder();
+    // The newest rule decides. So this one must be newer than the others, even if the clock of another node is ahead.
     let newest = node
         .shared
         .access_control
         .lists()
         .acl_of_holder(kind, name)
         .first()
-        .map_or(0, |right| right.created_at);
+        .map_or(0, |rule| rule.created_at);
     let created_at = Clock::epoch().0.max(newest.saturating_add(1));
-    let records = right.action.each().iter().map(|action| {
-        let (topic, only) = (right.topic.clone(), right.only.clone());
+    let records = rule.action.each().iter().map(|action| {
+        let (topic, only) = (rule.topic.clone(), rule.only.clone());
         let record = AclEntry { topic, action: *action, allow, only, created_at };
         (record.key(kind, name), Some(json!(record)))
     });
@@ -277,8 +280,8 @@ async fn grant_one(node: &Node, item: &Value) -> Result<()> {
 async fn revoke(admin: &Admin, request: Request) -> Result<Answer> {
     let kind = request.optional_path_part("kind").map_or(Ok(Kind::All), |word| parse_holder(&word))?;
     let (node, name, topic) = (&admin.node, request.path_part("name"), request.path_part("topic"));
-    let key = |right: &AclEntry| (right.key(kind, &name), None);
-    let matches = |right: &&AclEntry| right.topic == topic;
+    let key = |rule: &AclEntry| (rule.key(kind, &name), None);
+    let matches = |rule: &&AclEntry| rule.topic == topic;
     let records: Vec<_> = node
         .shared
         .access_control

@@ -73,7 +73,7 @@ pub struct Client {
     pub counts: ClientCounts,
 }
 
-/// The figures of a client. An older node sends fewer.
+/// The metrics of a client. An older node sends fewer.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct ClientCounts {

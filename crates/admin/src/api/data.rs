@@ -22,7 +22,7 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 const READ_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/data/export" export, "Writes users, rights, bans and accounts to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
+    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans and accounts to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
     GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Bare<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename." (UploadBody) -> Stored;

@@ -24,7 +24,7 @@ query_table! {
     "FoundLog" Found -> bool = |admin| replica::ask(&admin.node.shards, ReplicaMessage::Found).await == Some(true);
 }
 
-/// The progress of the persistent sessions on their way to a quorum of disks.
+/// The progress of the replication of persistent sessions to a quorum of disks.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Adoption {
     /// Sessions that are not replicated yet.

@@ -215,12 +215,12 @@ fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step
 async fn explain_publish(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {
     let qos = QoS::from_bits(attempt.qos).unwrap_or(QoS::AtMostOnce);
     let mut steps = vec![limits(check_publish(&attempt.topic, qos, attempt.retain, zone), zone)];
-    // A delayed message needs the right for both topics.
+    // A delayed message needs permission for both topics.
     let delayed = broker::delayed_target(&attempt.topic).filter(|_| node.settings().modules.delayed);
     let topics = [Some(attempt.topic.as_str()), delayed].into_iter().flatten();
     let operation = Operation::Publish { qos, retain: attempt.retain };
     let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
-    steps.extend(explain_rights(node, attempt, wanted, zone).await);
+    steps.extend(explain_acl(node, attempt, wanted, zone).await);
     steps
 }
 
@@ -230,12 +230,12 @@ async fn explain_subscribe(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> 
     let mut steps = vec![limits(subscribed.map(drop), zone)];
     if let Ok(filter) = filter {
         let operation = Operation::Subscribe { qos: QoS::from_bits(attempt.qos).unwrap_or_default() };
-        steps.extend(explain_rights(node, attempt, vec![(operation, filter)], zone).await);
+        steps.extend(explain_acl(node, attempt, vec![(operation, filter)], zone).await);
     }
     steps
 }
 
-async fn explain_rights(
+async fn explain_acl(
     node: &Node,
     attempt: &Attempt,
     wanted: Vec<(Operation, String)>,
@@ -257,8 +257,8 @@ async fn explain_rights(
             ..(*connected).clone()
         };
     }
-    let question = AclRequest { client: client.into(), zone: zone.clone(), wanted };
-    node.shared.access_control.explain_acl(question, grant).await
+    let query = AclRequest { client: client.into(), zone: zone.clone(), wanted };
+    node.shared.access_control.explain_acl(query, grant).await
 }
 
 /// Returns the address of the client. Rules for single addresses do not match an unknown one.

@@ -13,7 +13,7 @@ use crate::rest::schema::OfCluster;
 use crate::rest::{Answer, Endpoint, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
-/// Time limit for the answer of a node whose round trip is measured. It is shorter than that of the question for the links.
+/// Time limit for the answer of a node whose round trip is measured. It is shorter than that of the query for the links.
 const ECHO_LIMIT: Duration = Duration::from_secs(1);
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
@@ -56,7 +56,7 @@ async fn local_links(node: &Node) -> Vec<Link> {
     links
 }
 
-/// Measures the time of a question to a connected node and its answer, in milliseconds.
+/// Measures the time of a query to a connected node and its answer, in milliseconds.
 fn start_echo(node: &Node, link: &Link) -> Option<tokio::task::JoinHandle<Option<f64>>> {
     let began = Instant::now();
     let answer =

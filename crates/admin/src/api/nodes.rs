@@ -168,7 +168,7 @@ async fn nodes(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&running.chain(stopped).collect::<Vec<_>>())
 }
 
-/// The refusal of 4.4 for the figures of a node that is down has no number.
+/// The refusal of 4.4 for the metrics of a node that is down has no number.
 fn unnumbered(refusal: Refusal) -> Refusal {
     if refusal.error == "nodedown" { Refusal { code: Code::Unnumbered, ..refusal } } else { refusal }
 }

@@ -1,4 +1,4 @@
-//! The settings of a node, with the places where their values come from.
+//! The settings of a node, with the sources of their values.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::state::Admin;
 const ERRORS_MAX: usize = 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and places. Secrets are ******." -> Vec<SettingJson>;
+    GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and sources. Secrets are ******." -> Vec<SettingJson>;
     GET "/api/v4/nodes/{node}/settings" settings, "Lists the settings of one node." -> Vec<SettingJson>;
     GET "/api/v4/nodes/{node}/settings/pending" pending, "Reads the configuration files of one node, and lists the edits that are not in effect yet." -> PendingSettings;
 };
@@ -48,7 +48,7 @@ pub struct SettingJson {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct PendingSettings {
     pub edits: Vec<PendingSetting>,
-    /// Places of errors with which the node would not start; then there are no `edits`. `emqx check_conf` has their texts, which may
+    /// Locations of errors with which the node would not start; then there are no `edits`. `emqx check_conf` has their texts, which may
     /// quote a secret.
     pub errors: Vec<String>,
 }
@@ -88,19 +88,21 @@ fn compare(values: &Values, root: &Path) -> PendingSettings {
         in_files: in_files.value,
         source: source(in_files.origin),
     };
-    let place = |problem: Problem| match problem.origin {
-        None => problem.key.or_else(|| syntax_error_place(&problem.text)).unwrap_or_else(|| "etc".to_owned()),
+    let location = |problem: Problem| match problem.origin {
+        None => {
+            problem.key.or_else(|| syntax_error_location(&problem.text)).unwrap_or_else(|| "etc".to_owned())
+        }
         origin => source(origin),
     };
     let (edits, errors) = match config::load(root, &Environment::of_process()) {
         Ok(files) => (values.edited(&files.values).into_iter().map(edit).collect(), Vec::new()),
-        Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(place).collect()),
+        Err(problems) => (Vec::new(), problems.0.into_iter().take(ERRORS_MAX).map(location).collect()),
     };
     PendingSettings { edits, errors }
 }
 
-/// A syntax error has its place only in its text, whose form is that of EMQ X.
-fn syntax_error_place(text: &str) -> Option<String> {
+/// A syntax error has its location only in its text, whose form is that of EMQ X.
+fn syntax_error_location(text: &str) -> Option<String> {
     let (file, rest) = text.strip_prefix("Syntax error in ")?.split_once(" after line ")?;
     Some(format!("{file}:{}", rest.split(' ').next()?))
 }

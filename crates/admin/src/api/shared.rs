@@ -21,7 +21,7 @@ const STEP: usize = 16;
 const ANSWER_MEMBERS_MAX: usize = 10_000;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/shared" shared, "Lists the shared groups of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
+    GET "/api/v4/shared" shared, "Lists the shared subscriptions of the cluster with their members, at most 1,000 on each node." -> Listing<SharedGroup>;
 };
 
 query_table! {

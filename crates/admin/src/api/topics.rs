@@ -110,7 +110,7 @@ mod tests {
             r#""EndFollowing""#,
             r#""FollowedMessages""#,
             r#""ReadClock""#,
-            r#"{"ReadTrace":["door",0,1000]}"#,
+            r#"{"ReadTrace":["pump",0,1000]}"#,
             r#""ExportFiles""#,
             r#"{"ImportFile":["a.json",{}]}"#,
             r#""Changes""#,

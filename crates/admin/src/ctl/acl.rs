@@ -1,4 +1,4 @@
-//! Commands about rights to publish and subscribe: `acl`.
+//! Commands about ACL rules: `acl`.
 
 use auth::{Action, Restriction};
 use hyper::Method;
@@ -9,7 +9,7 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use super::users::change;
-use crate::api::acl::RightJson;
+use crate::api::acl::AclRule;
 use crate::api::explain::Explanation;
 use crate::rest::answer::Done;
 
@@ -38,19 +38,19 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "acl cache-clean <ClientId>" => clear_cache_of_client, "Clears acl cache for given client";
 };
 
-fn right_line(right: &RightJson) -> String {
-    let holder = match (&right.clientid, &right.username) {
+fn rule_line(rule: &AclRule) -> String {
+    let holder = match (&rule.clientid, &rule.username) {
         (Some(id), _) => format!("clientid = <<\"{}\">>", plain(id)),
         (None, Some(name)) => format!("username = <<\"{}\">>", plain(name)),
         (None, None) => "$all".to_owned(),
     };
-    let action = match right.action {
+    let action = match rule.action {
         Action::Pub => "pub",
         Action::Sub => "sub",
         Action::PubSub => "pubsub",
     };
-    let (topic, access) = (plain(&right.topic), &right.access);
-    let only = if right.only.is_none() { String::new() } else { format!(" only = {}", right.only) };
+    let (topic, access) = (plain(&rule.topic), &rule.access);
+    let only = if rule.only.is_none() { String::new() } else { format!(" only = {}", rule.only) };
     format!("Acl({holder} topic = <<\"{topic}\">> action = {action} access = {access}{only})\n")
 }
 
@@ -60,9 +60,9 @@ fn restriction(call: &Call<'_>, n: usize) -> Result<Restriction, Failure> {
     read.map_err(|why| Failure::message("bad_parameter", &why, format!("Error: {why}\n")))
 }
 
-/// Lists all rights, or those of a holder: `/clientid`, `/clientid/c1`.
+/// Lists all rules, or those of a holder: `/clientid`, `/clientid/c1`.
 fn list(call: &mut Call<'_>, holder: &str) -> Outcome {
-    call.print_list(&format!("/api/v4/acl{holder}"), right_line)
+    call.print_list(&format!("/api/v4/acl{holder}"), rule_line)
 }
 
 fn show(call: &mut Call<'_>, kind: &str) -> Outcome {
@@ -70,7 +70,7 @@ fn show(call: &mut Call<'_>, kind: &str) -> Outcome {
     list(call, &holder)
 }
 
-/// Adds a right of a client id or user, or with `None` of everybody. Only the former have a name as their first argument.
+/// Adds a rule of a client id or user, or with `None` of everybody. Only the former have a name as their first argument.
 fn add(call: &mut Call<'_>, kind: Option<&str>) -> Outcome {
     let first = usize::from(kind.is_some());
     let (action, access) = (call.arg(first + 1), call.arg(first + 2));
@@ -85,7 +85,7 @@ fn add(call: &mut Call<'_>, kind: Option<&str>) -> Outcome {
     change(call, Method::POST, "/api/v4/acl", Some(body))
 }
 
-/// Removes a right. The arguments are a topic, with the name of the client id or user before it.
+/// Removes an ACL rule. The arguments are a topic, with the name of the client id or user before it.
 fn delete(call: &mut Call<'_>, kind: &str) -> Outcome {
     let args: Vec<String> = call.args.iter().map(|word| path_part(word)).collect();
     let path = match args.as_slice() {

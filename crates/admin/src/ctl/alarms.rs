@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use hyper::Method;
+use platform::format::local_time;
 use serde_json::json;
 
 use super::command::{Call, Command, command_table};
@@ -10,7 +11,6 @@ use super::failure::Outcome;
 use super::term::plain;
 use crate::api::alarms::{AlarmJson, NodeAlarms};
 use crate::rest::answer::Done;
-use platform::format::local_time;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "alarms list" => list, "List the alarms that go on, on this node";

@@ -3,6 +3,7 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use hyper::Method;
+use platform::format::local_time;
 use serde_json::json;
 
 use super::api_client::path_part;
@@ -11,7 +12,6 @@ use super::failure::{Failure, Outcome};
 use super::term::plain;
 use super::users::change;
 use crate::api::bans::Banned;
-use platform::format::local_time;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "banned list" => list, "List the banned";

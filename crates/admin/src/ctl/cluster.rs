@@ -4,6 +4,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hyper::Method;
+use node::doctor::{Finding, Verdict};
+use platform::format;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -12,8 +14,6 @@ use super::command::{Call, Command, command_table};
 use super::failure::{Failure, FailureMessage, Outcome, Refused};
 use super::term::{atom, cluster_status, plain};
 use crate::api::cluster::{ClusterChange, ClusterReport, Discovery, JoinPlan};
-use node::doctor::{Finding, Verdict};
-use platform::format;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "cluster join <Node>" => join, "Join the cluster";

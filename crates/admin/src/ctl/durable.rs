@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use hyper::Method;
+use node::status::{QueueStatus, ReplicaStatus, Role};
+use platform::format::{size, uptime};
 use serde_json::json;
 
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use crate::api::durable::{Adoption, Founding, NodeDurable};
-use node::status::{QueueStatus, ReplicaStatus, Role};
-use platform::format::{size, uptime};
 
 pub(super) const COMMANDS: &[Command] = command_table! {
     "durable status" => status, "Show the sessions on the disk of each node, their leader and quorum";

@@ -10,20 +10,20 @@ use super::term::plain;
 use crate::rest::answer::Done;
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "topic-metrics list" => list, "Show the messages of the measured topics";
-    "topic-metrics add <Topic>" => add, "Measure a topic on all nodes";
-    "topic-metrics delete <Topic>" => delete, "End the measurement of a topic";
+    "topic-metrics list" => list, "Show the topic metrics";
+    "topic-metrics add <Topic>" => add, "Collect the metrics of a topic on all nodes";
+    "topic-metrics delete <Topic>" => delete, "Stop collecting the metrics of a topic";
 };
 
 fn list(call: &mut Call<'_>) -> Outcome {
     let topics: Vec<Value> = call.api.get("/api/v4/topic-metrics")?;
     let line = |topic: &Value| {
-        let figure = |name: &str| {
+        let metric = |name: &str| {
             let metrics = &topic["metrics"];
             format!("{} ({}/s)", metrics[format!("{name}.count")], metrics[format!("{name}.rate")])
         };
         let name = plain(topic["topic"].as_str().unwrap_or_default());
-        let [received, sent, dropped] = ["messages.in", "messages.out", "messages.dropped"].map(figure);
+        let [received, sent, dropped] = ["messages.in", "messages.out", "messages.dropped"].map(metric);
         format!("{name}: in {received}, out {sent}, dropped {dropped}\n")
     };
     call.print(&topics, topics.iter().map(line).collect::<String>())

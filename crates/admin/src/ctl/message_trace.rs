@@ -1,31 +1,31 @@
-//! Commands that follow messages through the cluster: `message`.
+//! Commands that trace messages through the cluster: `message`.
 
 use std::collections::HashSet;
 use std::fmt::Write;
 use std::time::Duration;
 
 use hyper::Method;
+use observe::traced_message::{FollowedMessage, FollowedStep};
+use platform::format::local_time;
 use serde_json::json;
 
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
 use crate::api::message_trace::FollowedMessages;
-use observe::traced_message::{FollowedMessage, FollowedStep};
-use platform::format::local_time;
 
 /// Interval between two looks at the steps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub(super) const COMMANDS: &[Command] = command_table! {
-    "message follow <Topic>" => |call| follow(call, "topic"), "Show what becomes of the messages of a topic filter; seconds may follow (60)";
-    "message follow <Topic> <Seconds>" => |call| follow(call, "topic"), "";
-    "message follow-client <ClientId>" => |call| follow(call, "clientid"), "Show what becomes of the messages from and to a client; seconds may follow (60)";
-    "message follow-client <ClientId> <Seconds>" => |call| follow(call, "clientid"), "";
+    "message follow <Topic>" => |call| trace(call, "topic"), "Trace the messages of a topic filter; seconds may follow (60)";
+    "message follow <Topic> <Seconds>" => |call| trace(call, "topic"), "";
+    "message follow-client <ClientId>" => |call| trace(call, "clientid"), "Trace the messages from and to a client; seconds may follow (60)";
+    "message follow-client <ClientId> <Seconds>" => |call| trace(call, "clientid"), "";
 };
 
 /// Prints the steps as they happen; with `--json` all of them at the end.
-fn follow(call: &mut Call<'_>, kind: &str) -> Outcome {
+fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
     let seconds = call.args.get(1).copied().unwrap_or("60");
     let seconds: u64 = seconds.parse().map_err(|_| {
         let message = format!("{} is no number of seconds", plain(seconds));

@@ -51,7 +51,7 @@ fn metrics(call: &mut Call<'_>) -> Outcome {
 }
 
 fn print_figures(call: &mut Call<'_>, path: &str) -> Outcome {
-    let figures: BTreeMap<String, u64> = call.api.get(path)?;
-    let text: String = figures.iter().map(|(name, value)| format!("{name:<30}: {value}\n")).collect();
-    call.print(&figures, text)
+    let metrics: BTreeMap<String, u64> = call.api.get(path)?;
+    let text: String = metrics.iter().map(|(name, value)| format!("{name:<30}: {value}\n")).collect();
+    call.print(&metrics, text)
 }

@@ -1,6 +1,7 @@
 //! Commands about traces of clients, topics and addresses: `trace` for this node, `traces` for all nodes.
 
 use hyper::Method;
+use platform::format::rfc3339;
 use serde_json::{Value, json};
 
 use super::api_client::path_part;
@@ -10,7 +11,6 @@ use super::term::{atom, plain};
 use crate::api::cluster_traces::ClusterTraceJson;
 use crate::api::traces::TraceJson;
 use crate::rest::answer::Done;
-use platform::format::rfc3339;
 
 /// Duration of a trace on all nodes without an argument for it, in seconds.
 const SECONDS_DEFAULT: u64 = 900;

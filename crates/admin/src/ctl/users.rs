@@ -14,7 +14,7 @@ use super::api_client::path_part;
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::acl::RightJson;
+use crate::api::acl::AclRule;
 use crate::api::users::UserJson;
 use crate::rest::answer::Done;
 
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "users add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
     "users update <Username> <NewPassword>" => |call| update(call, USERNAMES), "Update username auth rule";
     "users del <Username>" => |call| delete(call, USERNAMES), "Delete username auth rule";
-    "users scram <Username> <NewPassword>" => scram, "Change a password, and allow logins by SCRAM";
+    "users scram <Username> <NewPassword>" => scram, "Change a password, and allow authentication by SCRAM";
     "users import <File>" => import, "Import users and acls of an export of EMQ X 4.4";
     "user list" => |call| list(call, USERNAMES), "List username auth rules";
     "user add <Username> <Password>" => |call| add(call, USERNAMES), "Add username auth rule";
@@ -68,7 +68,7 @@ fn delete(call: &mut Call<'_>, path: &str) -> Outcome {
     change(call, Method::DELETE, &path, None)
 }
 
-/// Requests a change of users, rights or bans. Refusals get the texts of 4.4.
+/// Requests a change of users, ACL rules or bans. Refusals get the texts of 4.4.
 pub(super) fn change(call: &mut Call<'_>, method: Method, path: &str, body: Option<Value>) -> Outcome {
     match call.api.send::<Done>(method, path, body) {
         Ok(done) => call.print(&done, "ok\n"),
@@ -80,7 +80,7 @@ pub(super) fn change(call: &mut Call<'_>, method: Method, path: &str, body: Opti
     }
 }
 
-/// Imports users and rights from a file of 4.4's `emqx_ctl data export`.
+/// Imports users and ACL rules from a file of 4.4's `emqx_ctl data export`.
 fn import(call: &mut Call<'_>) -> Outcome {
     let file = call.arg(0);
     let error = |reason: String| {
@@ -102,17 +102,17 @@ fn import(call: &mut Call<'_>) -> Outcome {
             Err(failure) => return Err(failure),
         }
     }
-    // The newest right decides: in 4.4 by its time, here by the order of creation.
-    let mut rights: Vec<_> = data.rights.iter().collect();
-    rights.sort_by_key(|(_, right)| right.created_at);
-    for ((kind, name, ..), right) in &rights {
-        let right = RightJson::new(*kind, name, right);
-        call.api.send::<Done>(Method::POST, "/api/v4/acl", Some(json!(right)))?;
+    // The newest rule decides: in 4.4 by its time, here by the order of creation.
+    let mut rules: Vec<_> = data.rights.iter().collect();
+    rules.sort_by_key(|(_, rule)| rule.created_at);
+    for ((kind, name, ..), rule) in &rules {
+        let rule = AclRule::new(*kind, name, rule);
+        call.api.send::<Done>(Method::POST, "/api/v4/acl", Some(json!(rule)))?;
     }
-    let rights = rights.len();
-    let document = json!({"users": users, "users_known_already": known, "rights": rights});
+    let rules = rules.len();
+    let document = json!({"users": users, "users_known_already": known, "rights": rules});
     call.print(
         &document,
-        format!("Imported {users} users ({known} were here already) and {rights} rights.\n"),
+        format!("Imported {users} users ({known} were here already) and {rules} ACL rules.\n"),
     )
 }

@@ -29,13 +29,13 @@ fn all(call: &mut Call<'_>) -> Outcome {
 }
 
 fn print_group(call: &mut Call<'_>, prefix: &str, group: fn(Vm) -> Map<String, Value>) -> Outcome {
-    let figures = group(call.api.get("/api/v4/vm")?);
-    call.print(&figures, group_text(prefix, &figures))
+    let metrics = group(call.api.get("/api/v4/vm")?);
+    call.print(&metrics, group_text(prefix, &metrics))
 }
 
-/// A line `prefix/name: value` for each figure, with the colons in one column.
-fn group_text(prefix: &str, figures: &Map<String, Value>) -> String {
+/// A line `prefix/name: value` for each metric, with the colons in one column.
+fn group_text(prefix: &str, metrics: &Map<String, Value>) -> String {
     let width = 23 - prefix.len();
     let value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    figures.iter().map(|(name, figure)| format!("{prefix}/{name:<width$}: {}\n", value(figure))).collect()
+    metrics.iter().map(|(name, metric)| format!("{prefix}/{name:<width$}: {}\n", value(metric))).collect()
 }

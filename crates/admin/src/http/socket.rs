@@ -2,7 +2,6 @@
 //! and has limits against callers that send too much or nothing.
 
 use std::ffi::OsString;
-
 use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};

@@ -21,14 +21,14 @@ type Prepare = for<'a> fn(&'a Plugins, &'a Change) -> Prepared<'a>;
 
 #[rustfmt::skip]
 pub static ROWS: &[Plugin] = &[
-    plugin("emqx_auth_http", "auth", "Logins and rights by a web service", access::back_end),
-    plugin("emqx_auth_jwt", "auth", "Logins and rights by JSON Web Tokens", access::back_end),
-    plugin("emqx_auth_ldap", "auth", "Logins and rights from LDAP", access::back_end),
-    plugin("emqx_auth_mnesia", "auth", "Users and rights in the cluster", access::built_in),
-    plugin("emqx_auth_mongo", "auth", "Logins and rights from MongoDB", access::back_end),
-    plugin("emqx_auth_mysql", "auth", "Logins and rights from MySQL", access::back_end),
-    plugin("emqx_auth_pgsql", "auth", "Logins and rights from PostgreSQL", access::back_end),
-    plugin("emqx_auth_redis", "auth", "Logins and rights from Redis", access::back_end),
+    plugin("emqx_auth_http", "auth", "Authentication and ACL by a web service", access::back_end),
+    plugin("emqx_auth_jwt", "auth", "Authentication and ACL by JSON Web Tokens", access::back_end),
+    plugin("emqx_auth_ldap", "auth", "Authentication and ACL from LDAP", access::back_end),
+    plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::built_in),
+    plugin("emqx_auth_mongo", "auth", "Authentication and ACL from MongoDB", access::back_end),
+    plugin("emqx_auth_mysql", "auth", "Authentication and ACL from MySQL", access::back_end),
+    plugin("emqx_auth_pgsql", "auth", "Authentication and ACL from PostgreSQL", access::back_end),
+    plugin("emqx_auth_redis", "auth", "Authentication and ACL from Redis", access::back_end),
     plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
     plugin("emqx_management", "feature", "HTTP API for applications", features::management),
     plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::reads_live_settings),

@@ -134,7 +134,7 @@ impl Transfer {
         self.progress.lock().total += entries as u64;
     }
 
-    /// Writes an export. Its users, rights, bans and accounts are those of one moment. Retained messages are read one after the other.
+    /// Writes an export. Its users, ACL rules, bans and accounts are those of one moment. Retained messages are read one after the other.
     pub fn export(&self, with_retained: bool) -> Result<Export, Failure> {
         self.run("export", || {
             let (name, at) = self.exports.new_name(now_secs());

@@ -1,4 +1,4 @@
-/** The question before a ban. */
+/** The confirmation before a ban. */
 
 import { account, request } from "../api.js";
 import { t } from "../words.js";

@@ -1,4 +1,4 @@
-/** Questions before a change, forms for a change, and notes about its result. */
+/** Confirmations before a change, forms for a change, and notes about its result. */
 
 import { html } from "../html.js";
 import { store, useStore } from "../store.js";
@@ -12,17 +12,17 @@ import { t } from "../words.js";
  */
 
 /**
- * A question. Its `action` runs while the dialog is open; its error is shown there, so that nothing that was typed is lost.
+ * A prompt. Its `action` runs while the dialog is open; its error is shown there, so that nothing that was typed is lost.
  * @typedef {{ title: string, text?: unknown, fields?: Field[], yes: string, isDanger?: boolean,
- *   action?: (values: Record<string, string>) => Promise<unknown> }} Question Without an action it only tells something.
+ *   action?: (values: Record<string, string>) => Promise<unknown> }} Prompt Without an action it only tells something.
  */
 
-const question = store(/** @type {Question | null} */ (null));
+const current = store(/** @type {Prompt | null} */ (null));
 const notes = store(/** @type {{ id: number, text: string, isError: boolean }[]} */ ([]));
 let lastNote = 0;
 
-/** Opens a dialog. @param {Question} asked */
-export const ask = (asked) => question.set(asked);
+/** Opens a dialog. @param {Prompt} asked */
+export const ask = (asked) => current.set(asked);
 
 /** Shows a short text for some seconds. @param {string} text @param {{ isError?: boolean }} [options] */
 export function note(text, { isError = false } = {}) {
@@ -31,7 +31,7 @@ export function note(text, { isError = false } = {}) {
   setTimeout(() => notes.set(notes.value.filter((one) => one.id !== id)), isError ? 10_000 : 4000);
 }
 
-/** Runs a change without a question, and tells its result. @param {Promise<unknown>} change @param {string} done */
+/** Runs a change without a confirmation, and tells its result. @param {Promise<unknown>} change @param {string} done */
 export async function change(change, done) {
   try {
     await change;
@@ -76,7 +76,7 @@ export function valuesOf(form) {
 
 /** The place of the open dialog and of the notes. */
 export function Dialogs() {
-  const asked = useStore(question);
+  const asked = useStore(current);
   return html`
     ${asked && html`<${Dialog} key=${asked} asked=${asked} />`}
     <div class="notes" aria-live="polite">
@@ -85,21 +85,21 @@ export function Dialogs() {
   `;
 }
 
-/** @param {{ asked: Question }} props */
+/** @param {{ asked: Prompt }} props */
 function Dialog({ asked }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [state, setState] = useState({ isBusy: false, error: "" });
   useEffect(() => {
     if (!dialog.current?.open) dialog.current?.showModal();
   }, []);
-  const close = () => question.set(null);
+  const close = () => current.set(null);
   const submit = async (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     const values = valuesOf(/** @type {HTMLFormElement} */ (event.target));
     setState({ isBusy: true, error: "" });
     try {
       await asked.action?.(values);
-      if (question.value === asked) close();
+      if (current.value === asked) close();
     } catch (error) {
       setState({ isBusy: false, error: /** @type {Error} */ (error).message });
     }

@@ -37,9 +37,9 @@ export function Card({ title, note, actions, wide, children }) {
 /** A short word about a state. The word says it too, not only the colour. @param {{ kind?: "good" | "bad" | "warn" | "plain", children?: unknown }} props */
 export const Badge = ({ kind = "plain", children }) => html`<span class="badge ${kind}">${children}</span>`;
 
-/** A figure with its name. @param {{ label: string, value: unknown, note?: unknown, kind?: string }} props */
-export const Figure = ({ label, value, note, kind = "" }) => html`
-  <div class="figure ${kind}"><span class="label">${label}</span><strong>${value}</strong><span class="note">${note}</span></div>
+/** A metric with its name. @param {{ label: string, value: unknown, note?: unknown, kind?: string }} props */
+export const Metric = ({ label, value, note, kind = "" }) => html`
+  <div class="metric ${kind}"><span class="label">${label}</span><strong>${value}</strong><span class="note">${note}</span></div>
 `;
 
 /** Facts about one thing, as pairs of a name and a value. @param {{ rows: [string, unknown][] }} props */
@@ -57,7 +57,7 @@ export function Meter({ value, limit, label }) {
 }
 
 /**
- * The error of an answer, or a sign that it is on its way. The element around it always stays: Preact puts what follows a
+ * The error of an answer, or a sign that it is loading. The element around it always stays: Preact puts what follows a
  * component into the wrong place if the component becomes empty at the same time.
  * @param {{ of: { error?: string, data?: unknown } }} props
  */

@@ -44,7 +44,7 @@ export const cluster = {
   "Download or delete it on the dashboard of this node.": "请在该节点的 Dashboard 中下载或删除。",
   "Upload a file": "上传文件",
   "Make a backup": "创建备份",
-  "A backup has the users, rights and bans of devices, and the accounts of operators, with hashes of their passwords.":
+  "A backup has the users, ACL rules and bans of devices, and the accounts of operators, with hashes of their passwords.":
     "备份包含设备的用户、访问规则和黑名单，以及 Dashboard 用户和应用的账号（含密码哈希）。",
   "It does not have settings, certificates and acl.conf (keep the directory etc of each node), sessions, waiting and delayed messages.":
     "备份不包含配置、证书和 acl.conf（请另行保存每个节点的 etc 目录），也不包含会话、待发送的消息和延迟消息。",
@@ -59,7 +59,7 @@ export const cluster = {
     "同名条目会被文件中的值覆盖，其他条目会被添加，不会删除任何条目。Dashboard 账号（包括您的账号）会使用文件中的密码。",
   "{name} is imported": "{name} 已导入",
   "users of devices": "设备用户",
-  rights: "访问规则",
+  "ACL rules": "访问规则",
   bans: "黑名单",
   applications: "应用",
   "users of the dashboard": "Dashboard 用户",
@@ -101,10 +101,10 @@ export const cluster = {
   Voter: "投票成员",
   Learner: "学习者",
   "No vote yet": "尚无投票权",
-  "No room for a copy": "空间不足以容纳副本",
+  "No space for a copy": "空间不足以容纳副本",
   "Goes on alone": "单独运行",
   "Importing messages": "正在导入消息",
-  "Client or shared group": "客户端或共享组",
+  "Client or shared subscription": "客户端或共享组",
   "Oldest message": "最旧消息",
   "When full": "队列满时",
   "Refuses publishers": "拒绝发布者",
@@ -128,7 +128,7 @@ export const cluster = {
   "Automatic discovery": "自动发现",
   "Nodes are joined by hand: cluster.discovery is manual.": "节点需手动加入：cluster.discovery 为 manual。",
   Strategy: "策略",
-  "Last question": "最近查询",
+  "Last query": "最近查询",
   Answered: "响应时间",
   "{time} ago": "{time}前",
   "Nodes that were found": "发现的节点",
@@ -239,12 +239,12 @@ export const cluster = {
   "The disk does not answer": "磁盘无响应",
   "Publishers wait if their messages have to be stored.": "消息需要存储的发布者会等待。",
   "Check dmesg and the storage system. The node goes on by itself.": "请检查 dmesg 和存储系统。节点会自动恢复。",
-  "A shipped setting for rights has never worked": "默认的权限设置从未生效",
-  "A login system is also asked about rights, and has never answered. The other sources decide.":
+  "A shipped ACL setting has never worked": "默认的权限设置从未生效",
+  "An authentication back end also gets ACL queries, and has never answered. The other sources decide.":
     "节点也向某个认证系统查询权限，但从未得到响应。权限由其他来源决定。",
-  "If the system is for logins only, remove the line that the alarm names, and reload the plugin.":
+  "If the back end is for authentication only, remove the line that the alarm names, and reload the plugin.":
     "如果该系统仅用于认证，请删除告警中指出的那一行，然后重新加载插件。",
-  "A login system does not answer": "认证系统无响应",
+  "An authentication back end does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",
   "Check that it runs, and that this node reaches it. The alarm has its last error.":
@@ -294,12 +294,12 @@ export const cluster = {
   "That is this node.": "这是本节点。",
   "Join {node}?": "加入 {node}？",
   "{node} leaves the cluster with {others}.": "{node} 将离开与 {others} 组成的集群。",
-  "The users, bans and rights of the cluster replace those of this node.": "本节点的用户、黑名单和访问规则将被集群的替换。",
+  "The users, bans and ACL rules of the cluster replace those of this node.": "本节点的用户、黑名单和访问规则将被集群的替换。",
   "A copy of the deleted data remains in {path} on the node.": "已删除数据的副本保留在节点的 {path}。",
   "Join and delete this data": "加入并删除这些数据",
   "{node} has joined.": "{node} 已加入。",
   "Leave the cluster?": "离开集群？",
-  "{node} goes on alone and empty, with the users of its configuration. The other nodes keep retained messages, users, bans and rights.":
+  "{node} goes on alone and empty, with the users of its configuration. The other nodes keep retained messages, users, bans and ACL rules.":
     "{node} 将清空数据并独立运行，只保留配置文件中的用户。保留消息、用户、黑名单和访问规则仍在其他节点上。",
   "{node} has left the cluster.": "{node} 已离开集群。",
   "For a node that is gone for good. A node that is only stopped returns by itself when it starts.":

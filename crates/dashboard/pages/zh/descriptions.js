@@ -579,7 +579,7 @@ export const descriptions = {
   "Unsubscribes the clients of a list.": "批量取消订阅。",
   "Lists the topic filters and the nodes that have subscribers for them.": "列出主题过滤器及有其订阅者的节点。",
   "Lists the nodes that have subscribers for one topic filter.": "列出有某主题过滤器订阅者的节点。",
-  "Lists the shared groups of the cluster with their members, at most 1,000 on each node.":
+  "Lists the shared subscriptions of the cluster with their members, at most 1,000 on each node.":
     "列出集群的共享组及其成员，每个节点最多 1,000 个。",
   "Publishes a message. Fields: topic or topics (separated by commas), payload, encoding (plain, base64), qos, retain, clientid, properties, user_properties, return (asks for message ids).":
     "发布消息。字段：topic 或 topics (以逗号分隔)、payload、encoding (plain、base64)、qos、retain、clientid、properties、user_properties、return (返回消息 ID)。",
@@ -623,15 +623,15 @@ export const descriptions = {
     "添加用户。字段：username、password 或 EMQ X 4.4 导出的 password_hash；也可以是列表。",
   "Changes the password of a user. Fields: password.": "修改用户密码。字段：password。",
   "Removes a user.": "删除用户。",
-  "Lists the rights that were granted or denied by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username.":
+  "Lists the ACL rules that were added by command. Filters: clientid, username, topic, action, access, _like_clientid, _like_username.":
     "列出通过命令添加的访问规则。过滤：clientid、username、topic、action、access、_like_clientid、_like_username。",
-  "Lists the rights of client ids (clientid), of users (username) or of everybody ($all).":
+  "Lists the ACL rules of client ids (clientid), of users (username) or of everybody ($all).":
     "列出客户端 ID（clientid）、用户（username）或所有人（$all）的访问规则。",
-  "Lists the rights of one client id or user.": "列出某客户端 ID 或用户的访问规则。",
-  "Grants or denies a right. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them.":
+  "Lists the ACL rules of one client id or user.": "列出某客户端 ID 或用户的访问规则。",
+  "Adds an ACL rule. Fields: clientid or username (neither means everybody), topic, action (pub, sub, pubsub), access (allow, deny), and to restrict it qos and retain; or a list of them.":
     "添加访问规则。字段：clientid 或 username（都没有表示所有人）、topic、action（pub、sub、pubsub）、access（allow、deny），可用 qos 和 retain 限定；也可以是列表。",
-  "Removes a right of everybody.": "删除适用于所有人的访问规则。",
-  "Removes a right of a client id or user.": "删除客户端 ID 或用户的访问规则。",
+  "Removes an ACL rule of everybody.": "删除适用于所有人的访问规则。",
+  "Removes an ACL rule of a client id or user.": "删除客户端 ID 或用户的访问规则。",
   "Clears the ACL caches on all nodes.": "清空所有节点的 ACL 缓存。",
   "Clears the ACL caches on one node.": "清空指定节点的 ACL 缓存。",
   "Lists the cached decisions about one client, on any node. Rules that hold for all topics need no cache.":
@@ -675,7 +675,7 @@ export const descriptions = {
   "Switches a plugin on all running nodes; on the Unix socket on this node. `change` is load, unload or reload. It counts at once; load and reload read the file of the plugin.":
     "在所有运行中节点上切换插件；经 Unix 套接字时只针对本节点。`change` 为 load、unload 或 reload。立即生效；load 和 reload 会读取插件的配置文件。",
   "Switches a plugin on one node.": "在指定节点上切换插件。",
-  "Lists the settings of this node with their values, defaults and places. Secrets are ******.":
+  "Lists the settings of this node with their values, defaults and sources. Secrets are ******.":
     "列出本节点的配置及其值、默认值和来源。密钥显示为 ******。",
   "Lists the settings of one node.": "列出指定节点的配置。",
   "Reads the configuration files of one node, and lists the edits that are not in effect yet.":
@@ -729,7 +729,7 @@ export const descriptions = {
     "列出各运行节点到其他成员的连接，及其延迟和积压的消息。",
   "Lists the last 100 events of the cluster that this node has seen, the latest first.":
     "列出本节点看到的最近 100 个集群事件，最新的在前。",
-  "Writes users, rights, bans and accounts to a file in data/backup. With ?retained=true also the retained messages.":
+  "Writes users, ACL rules, bans and accounts to a file in data/backup. With ?retained=true also the retained messages.":
     "把用户、访问规则、封禁和账号写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
   "Returns the text of a file of this node.": "返回本节点某文件的内容。",

@@ -108,7 +108,7 @@ fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
         data = database.read_all();
         report.running = process_with(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
-        // An export has the users, rights and bans of all files.
+        // An export has the users, ACL rules and bans of all files.
         let of_export = arguments.export.is_some();
         if of_export { &mut report.notes } else { &mut report.unreadable }.extend(database.unreadable);
         report.database = Some(database.dir);

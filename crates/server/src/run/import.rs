@@ -44,7 +44,7 @@ impl Stored {
     pub fn rows(&self) -> [(&'static str, usize); 7] {
         [
             ("users", self.users),
-            ("rights", self.rights),
+            ("ACL rules", self.rights),
             ("bans", self.bans),
             ("retained messages", self.retained_messages),
             ("delayed messages", self.delayed_messages),

@@ -148,13 +148,13 @@ const CASES: &[(&str, u8, &str)] = &[
     (
         "acl explain c1 publish t/1",
         0,
-        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No right applies.\n  \
+        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
          acl.conf    deny    acl.conf line 12: {deny,all}\n",
     ),
     (
         "acl explain c1 subscribe t/+",
         0,
-        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No right applies.\n  \
+        "deny: acl.conf line 12: {deny,all}\n  right       ignore  No ACL rule applies.\n  \
          acl.conf    deny    acl.conf line 12: {deny,all}\n",
     ),
     ("acl cache-clean all", 0, "ACL cache drain start OK\n"),
@@ -231,18 +231,18 @@ const CASES: &[(&str, u8, &str)] = &[
         "traces list",
         0,
         "Trace(bell: clientid=c1, stopped, LogSize:#{'emqx@s1.emqx.io' => 0})\n\
-         Trace(door: clientid=c1, running, LogSize:#{'emqx@s1.emqx.io' => 80})\n",
+         Trace(pump: clientid=c1, running, LogSize:#{'emqx@s1.emqx.io' => 80})\n",
     ),
     ("traces start new client c2", 0, "Cluster_trace clientid c2 new successfully\n"),
     ("traces start new client c2 60", 0, "Cluster_trace clientid c2 new successfully\n"),
     ("traces start new client c2 soon", 1, "[error] soon is no number of seconds\n"),
-    ("traces start door client c2", 1, "[error] Cluster_trace door clientid=c2 {already_existed,<<\"door\">>}\n"),
+    ("traces start pump client c2", 1, "[error] Cluster_trace pump clientid=c2 {already_existed,<<\"pump\">>}\n"),
     ("traces start new topic a/#", 0, "Cluster_trace topic a/# new successfully\n"),
     ("traces start new topic a/# 60", 0, "Cluster_trace topic a/# new successfully\n"),
     ("traces start new ip_address ::1", 0, "Cluster_trace ip_address ::1 new successfully\n"),
     ("traces start new ip_address ::1 60", 0, "Cluster_trace ip_address ::1 new successfully\n"),
-    ("traces stop door", 0, "Stop cluster_trace door successfully\n"),
-    ("traces delete door", 0, "Del cluster_trace door successfully\n"),
+    ("traces stop pump", 0, "Stop cluster_trace pump successfully\n"),
+    ("traces delete pump", 0, "Del cluster_trace pump successfully\n"),
     ("traces delete none", 1, "[error] Del cluster_trace none: not_found\n"),
     ("message follow a/# soon", 1, "Error: soon is no number of seconds\n"),
     ("trace stop client c2", 1, "[error] stop tracing clientid c2: there is no trace of clientid c2\n"),

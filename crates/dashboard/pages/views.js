@@ -1,26 +1,26 @@
 /** All pages, in the order of the navigation. */
 
-import { Access } from "./rooms/access.js";
-import { Accounts } from "./rooms/accounts.js";
-import { Alarms } from "./rooms/alarms.js";
-import { Api } from "./rooms/api.js";
-import { Backups } from "./rooms/backups.js";
-import { Clients } from "./rooms/clients.js";
-import { Cluster } from "./rooms/cluster.js";
-import { Listeners } from "./rooms/listeners.js";
-import { Overview } from "./rooms/overview.js";
-import { Plugins } from "./rooms/plugins.js";
-import { Settings } from "./rooms/settings.js";
-import { Topics } from "./rooms/topics.js";
-import { Traces } from "./rooms/traces.js";
-import { Try } from "./rooms/try.js";
+import { Access } from "./views/access.js";
+import { Accounts } from "./views/accounts.js";
+import { Alarms } from "./views/alarms.js";
+import { Api } from "./views/api.js";
+import { Backups } from "./views/backups.js";
+import { Clients } from "./views/clients.js";
+import { Cluster } from "./views/cluster.js";
+import { Listeners } from "./views/listeners.js";
+import { Overview } from "./views/overview.js";
+import { Plugins } from "./views/plugins.js";
+import { Settings } from "./views/settings.js";
+import { Topics } from "./views/topics.js";
+import { Traces } from "./views/traces.js";
+import { Try } from "./views/try.js";
 import { t } from "./words.js";
 
 /**
  * `page` gets the parts of the address after `path`.
  * @type {{ path: string, title: () => string, page: (props: { parts: string[] }) => unknown }[]}
  */
-export const rooms = [
+export const views = [
   { path: "", title: () => t("Overview"), page: Overview },
   { path: "clients", title: () => t("Clients"), page: Clients },
   { path: "topics", title: () => t("Topics"), page: Topics },

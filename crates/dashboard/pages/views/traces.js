@@ -4,16 +4,16 @@ import { html } from "../html.js";
 import { Page, Tabs } from "../parts/page.js";
 import { href } from "../route.js";
 import { t } from "../words.js";
-import { FollowedMessage, FollowedMessages } from "./follow.js";
 import { LogFile, LogTraces } from "./log-traces.js";
 import { SlowSubscriptions, TopicMetrics } from "./measured.js";
+import { TracedMessage, TracedMessages } from "./message-trace.js";
 
 /** @param {{ parts: string[] }} props */
 export function Traces({ parts: [tab = "messages", name] }) {
-  if (tab === "messages" && name !== undefined) return html`<${FollowedMessage} id=${name} />`;
+  if (tab === "messages" && name !== undefined) return html`<${TracedMessage} id=${name} />`;
   if (tab === "log" && name !== undefined) return html`<${LogFile} name=${name} />`;
   const tabs = {
-    messages: { title: t("Follow messages"), list: FollowedMessages },
+    messages: { title: t("Message trace"), list: TracedMessages },
     log: { title: t("Log traces"), list: LogTraces },
     metrics: { title: t("Topic metrics"), list: TopicMetrics },
     slow: { title: t("Slow subscriptions"), list: SlowSubscriptions },

@@ -15,8 +15,8 @@ import { t } from "../words.js";
  */
 
 /**
- * The question is in the address, so that it can be sent to a colleague. A client that no node knows needs a user name and an address.
- * Without a question it explains the last denial.
+ * The query is in the address, so that it can be sent to a colleague. A client that no node knows needs a user name and an address.
+ * Without a query it explains the last denial.
  * @param {{ id: string, isKnown: boolean, denied?: import("./clients.js").Denials }} props
  */
 export function Why({ id, isKnown, denied }) {

@@ -35,7 +35,7 @@ export function TopicMetrics() {
   const found = useAnswer("topic-metrics");
   const add = () =>
     ask({
-      title: t("Measure a topic"),
+      title: t("Add topic metrics"),
       text: t("The nodes count its messages from now on."),
       fields: [{ name: "topic", label: t("Topic"), required: true, note: t("Without wildcards") }],
       yes: t("Measure"),
@@ -49,7 +49,7 @@ export function TopicMetrics() {
       request("DELETE", `topic-metrics/${segment(topic)}`).then(found.reload),
       t("{topic} is no longer measured.", { topic }),
     );
-  const figure = (/** @type {string} */ title, /** @type {string} */ name) => ({
+  const metric = (/** @type {string} */ title, /** @type {string} */ name) => ({
     title,
     isNumber: true,
     by: (/** @type {Metrics} */ one) => one.metrics[`${name}.rate`] ?? 0,
@@ -59,18 +59,18 @@ export function TopicMetrics() {
   /** @type {import("../parts/table.js").Column<Metrics>[]} */
   const columns = [
     { title: t("Topic"), by: (one) => one.topic, cell: (one) => topicText(one.topic) },
-    figure(t("In per second (total)"), "messages.in"),
-    figure(t("Out per second (total)"), "messages.out"),
-    figure(t("Dropped per second (total)"), "messages.dropped"),
+    metric(t("In per second (total)"), "messages.in"),
+    metric(t("Out per second (total)"), "messages.out"),
+    metric(t("Dropped per second (total)"), "messages.dropped"),
   ];
   if (may("operator"))
     columns.push({ title: "", cell: (one) => html`<button onClick=${() => remove(one.topic)}>${t("Remove")}</button>` });
   return html`
-    <div class="actions">${found.data && may("operator") && html`<button class="main" onClick=${add}>${t("Measure a topic")}</button>`}</div>
+    <div class="actions">${found.data && may("operator") && html`<button class="main" onClick=${add}>${t("Add topic metrics")}</button>`}</div>
     <${ModuleState} module="emqx_mod_topic_metrics" of=${found} />
     <${Silent} silent=${found.meta?.silent} />
     <${Table} caption=${t("Topic metrics")} rows=${found.data} columns=${columns} id=${(/** @type {Metrics} */ one) => one.topic}
-      empty=${t("No topic is measured.")} />
+      empty=${t("There are no topic metrics.")} />
   `;
 }
 

@@ -5,7 +5,7 @@ import { bytes, duration, number, short, time } from "../format.js";
 import { html } from "../html.js";
 import { Chart } from "../parts/chart.js";
 import { nodeNames } from "../parts/names.js";
-import { Badge, Card, Figure, Meter, Page, Silent, State } from "../parts/page.js";
+import { Badge, Card, Meter, Metric, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { href } from "../route.js";
 import { useMemo } from "../vendor/preact.js";
@@ -34,7 +34,7 @@ export function Overview() {
       <${State} of=${members} />
       ${members.data && !members.error && html`<${Health} members=${members.data} alarms=${alarms.data ? groups : undefined} />`}
       <${Silent} silent=${monitor.meta?.silent} />
-      ${history && html`<${Figures} history=${history} />`}
+      ${history && html`<${Metrics} history=${history} />`}
       ${
         groups.length > 0 &&
         html`<${Card} title=${t("Alarms")} actions=${html`<a href=${href(["alarms"])}>${t("All alarms")}</a>`} wide><${Alarms} alarms=${groups} /><//>`
@@ -82,18 +82,18 @@ function Alarms({ alarms }) {
 /** @typedef {{ times: number[], series: Record<string, (number | null)[]> }} Past */
 
 /** @param {{ history: Past }} props */
-function Figures({ history }) {
+function Metrics({ history }) {
   const now = (/** @type {string} */ name) => history.series[name]?.at(-1);
   const dropped = now("dropped") ?? 0;
   const causes =
     dropped > 0 &&
     html`· <a href=${href(["alarms"])}>${t("Alarms")}</a> · <a href=${href(["clients"], { _gte_mqueue_dropped: 1 })}>${t("Clients")}</a>`;
   return html`
-    <div class="figures">
-      <${Figure} label=${t("Connected clients")} value=${number(now("connections"))} />
-      <${Figure} label=${t("Messages in")} value=${short(now("received"))} note=${t("per second")} />
-      <${Figure} label=${t("Messages out")} value=${short(now("sent"))} note=${t("per second")} />
-      <${Figure} label=${t("Dropped")} value=${short(dropped)} note=${html`${t("per second")} ${causes}`} kind=${dropped > 0 ? "warn" : ""} />
+    <div class="metrics">
+      <${Metric} label=${t("Connected clients")} value=${number(now("connections"))} />
+      <${Metric} label=${t("Messages in")} value=${short(now("received"))} note=${t("per second")} />
+      <${Metric} label=${t("Messages out")} value=${short(now("sent"))} note=${t("per second")} />
+      <${Metric} label=${t("Dropped")} value=${short(dropped)} note=${html`${t("per second")} ${causes}`} kind=${dropped > 0 ? "warn" : ""} />
     </div>
   `;
 }
@@ -135,10 +135,10 @@ const uptimeOf = (text) =>
 
 /** @param {{ nodes?: Node[], stats?: Stats[] }} props */
 function Nodes({ nodes, stats = [] }) {
-  const figure = (/** @type {Node} */ node, /** @type {string} */ name) =>
+  const metric = (/** @type {Node} */ node, /** @type {string} */ name) =>
     stats.find((one) => one.node === node.node)?.stats[name] ?? 0;
   const memory = (/** @type {Node} */ node) => {
-    const [used, limit] = [figure(node, "memory.used"), figure(node, "memory.limit")];
+    const [used, limit] = [metric(node, "memory.used"), metric(node, "memory.limit")];
     return html`${bytes(used)} <${Meter} value=${used} limit=${limit} label=${t("Memory")} /> <small>${bytes(limit)}</small>`;
   };
   const ifRunning = (/** @type {(node: Node) => unknown} */ cell) => (/** @type {Node} */ node) =>

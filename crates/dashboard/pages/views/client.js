@@ -16,8 +16,8 @@ import { translated } from "../reported.js";
 import { href } from "../route.js";
 import { useEffect, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
-import { follow } from "./follow.js";
 import { startTrace } from "./log-traces.js";
+import { traceMessages } from "./message-trace.js";
 import { Why } from "./why.js";
 
 /**
@@ -94,7 +94,7 @@ function healthOf(client) {
 function Actions({ id, client, reload }) {
   if (!may("operator")) return null;
   return html`
-    <button onClick=${() => follow({ clientid: id })}>${t("Follow messages")}</button>
+    <button onClick=${() => traceMessages({ clientid: id })}>${t("Trace messages")}</button>
     <button onClick=${() => startTrace({ clientid: id })}>${t("Log trace")}</button>
     ${client && html`<button class="danger" onClick=${() => kick(client, reload)}>${kickWord(client)}</button>`}
     <button class="danger" onClick=${() => ban(id, client, reload)}>${t("Ban")}</button>

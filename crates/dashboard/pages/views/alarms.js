@@ -61,7 +61,7 @@ function OneKind({ group: { kind, alarms }, reload }) {
   if (may("operator")) {
     columns.push({ title: "", cell: (one) => html`<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>` });
   }
-  const more = kind.more && html`<a href=${href([kind.more.room])}>${kind.more.title}</a>`;
+  const more = kind.more && html`<a href=${href([kind.more.view])}>${kind.more.title}</a>`;
   return html`
     <${Card} title=${kind.title} note=${html`<code>${kind.name}</code>`} actions=${more} wide>
       ${kind.text && html`<p>${kind.text} <b>${kind.todo}</b></p>`}
@@ -73,7 +73,7 @@ function OneKind({ group: { kind, alarms }, reload }) {
 /** @param {Alarm} alarm */
 const idOf = (alarm) => JSON.stringify([alarm.node, alarm.name, alarm.activate_at]);
 
-/** The name of the thing that the alarm is about, and the figures. @param {Alarm} alarm */
+/** The name of the thing that the alarm is about, and the metrics. @param {Alarm} alarm */
 function detailsOf({ name, details }) {
   /** @param {unknown} value @returns {string} */
   const textOf = (value) => {
@@ -81,10 +81,10 @@ function detailsOf({ name, details }) {
     if (Array.isArray(value)) return value.map(textOf).join(", ");
     return value && typeof value === "object" ? Object.values(value).map(textOf).join(": ") : String(value);
   };
-  const figures = Object.entries(details ?? {}).map(
+  const metrics = Object.entries(details ?? {}).map(
     ([key, value]) => `${key} ${key === "reason" ? translated(textOf(value)) : textOf(value)}`,
   );
-  return [name.split("/").slice(1).join("/"), ...figures].filter(Boolean).join(" · ");
+  return [name.split("/").slice(1).join("/"), ...metrics].filter(Boolean).join(" · ");
 }
 
 /** @param {Alarm} alarm @param {() => void} then */

@@ -102,7 +102,7 @@ function Files() {
   return html`
     <${Page} title=${t("Backups")} actions=${actions}>
       <${Card}>
-        <p>${t("A backup has the users, rights and bans of devices, and the accounts of operators, with hashes of their passwords.")}</p>
+        <p>${t("A backup has the users, ACL rules and bans of devices, and the accounts of operators, with hashes of their passwords.")}</p>
         <p>${t("It does not have settings, certificates and acl.conf (keep the directory etc of each node), sessions, waiting and delayed messages.")}</p>
       <//>
       <${Card} title=${t("Files")}>
@@ -151,7 +151,7 @@ function importFile({ filename, node }) {
 const kindName = (kind) =>
   ({
     users: t("users of devices"),
-    rights: t("rights"),
+    rights: t("ACL rules"),
     bans: t("bans"),
     applications: t("applications"),
     "dashboard users": t("users of the dashboard"),

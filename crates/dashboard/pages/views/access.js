@@ -1,4 +1,4 @@
-/** Devices that may log in, their rights, and bans. */
+/** Authentication of devices, their ACL rules, and bans. */
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
@@ -16,16 +16,16 @@ import { t } from "../words.js";
 /**
  * @typedef {"username" | "clientid"} Kind
  * @typedef {{ username?: string, clientid?: string, created_at_ms: number }} Login
- * @typedef {{ username?: string, clientid?: string, topic: string, action: "pub" | "sub" | "pubsub", access: "allow" | "deny" }} Right
+ * @typedef {{ username?: string, clientid?: string, topic: string, action: "pub" | "sub" | "pubsub", access: "allow" | "deny" }} AclRule
  * @typedef {{ as: "clientid" | "username" | "peerhost", who: string, by: string, reason: string, at: number, until: number | null }} Ban
  */
 
 /** @param {{ parts: string[] }} props */
 export function Access({ parts: [tab = "users"] }) {
   const tabs = {
-    users: { title: t("Users"), page: html`<${Logins} key="users" kind="username" />` },
-    clientids: { title: t("Client ids"), page: html`<${Logins} key="clientids" kind="clientid" />` },
-    rights: { title: t("Rights"), page: html`<${Rights} />` },
+    users: { title: t("Users"), page: html`<${Passwords} key="users" kind="username" />` },
+    clientids: { title: t("Client ids"), page: html`<${Passwords} key="clientids" kind="clientid" />` },
+    rights: { title: t("ACL"), page: html`<${AclRules} />` },
     bans: { title: t("Bans"), page: html`<${Bans} />` },
   };
   const current = /** @type {keyof typeof tabs} */ (tab in tabs ? tab : "users");
@@ -46,7 +46,7 @@ const buttons = (isAllowed, cell) =>
   isAllowed ? [{ title: "", cell: (/** @type {Row} */ row) => html`<div class="actions">${cell(row)}</div>` }] : [];
 
 /** Names with a password. @param {{ kind: Kind }} props */
-function Logins({ kind }) {
+function Passwords({ kind }) {
   const path = `auth_${kind}`;
   /** @type {import("../answer.js").Live<Login[]>} */
   const found = usePage(path);
@@ -111,24 +111,24 @@ function Logins({ kind }) {
   `;
 }
 
-function Rights() {
+function AclRules() {
   const { of = "", name = "" } = useRoute().query;
   const hasName = of === "clientid" || of === "username";
-  /** @type {import("../answer.js").Live<Right[]>} */
+  /** @type {import("../answer.js").Live<AclRule[]>} */
   const found = usePage(["acl", of, hasName && segment(name)].filter(Boolean).join("/"));
   const holders = { clientid: t("one client id"), username: t("one user"), $all: t("everybody") };
   const actions = { pubsub: t("publish and subscribe"), pub: t("publish"), sub: t("subscribe") };
   const access = { allow: t("allowed"), deny: t("denied") };
   const add = () =>
     ask({
-      title: t("Add a right"),
+      title: t("Add an ACL rule"),
       fields: [
         { name: "holder", label: t("For"), type: "select", choices: choices(holders), value: of },
         {
           name: "name",
           label: t("Client id or user name"),
           value: hasName ? name : "",
-          note: t("Needed unless the right is for everybody."),
+          note: t("Needed unless the rule is for everybody."),
         },
         {
           name: "topic",
@@ -142,29 +142,29 @@ function Rights() {
       yes: t("Add"),
       action: async ({ holder, name, topic, action, access }) => {
         if (holder === "$all" && name)
-          throw new Error(t("A right for everybody has no name. Remove the name, or choose one client id or one user."));
+          throw new Error(t("An ACL rule for everybody has no name. Remove the name, or choose one client id or one user."));
         if (holder !== "$all" && !name) throw new Error(t("Enter the client id or user name, or choose everybody."));
         await request("POST", "acl", { body: { ...(holder !== "$all" && { [holder]: name }), topic, action, access } });
-        note(t("The right is in effect."));
+        note(t("The ACL rule is in effect."));
         found.reload();
       },
     });
-  const remove = (/** @type {Right} */ { clientid, username, topic }) => {
+  const remove = (/** @type {AclRule} */ { clientid, username, topic }) => {
     const holder = clientid ?? username ?? t("everybody");
     const path = clientid ? `clientid/${segment(clientid)}` : username ? `username/${segment(username)}` : "$all";
     ask({
-      title: t("Remove the rights of {holder} for {topic}?", { holder, topic }),
+      title: t("Remove the ACL rules of {holder} for {topic}?", { holder, topic }),
       text: t("Both are removed, to publish and to subscribe. The next rule that matches decides then."),
       yes: t("Remove"),
       isDanger: true,
       action: async () => {
         await request("DELETE", `acl/${path}/topic/${segment(topic)}`);
-        note(t("The rights are removed."));
+        note(t("The ACL rules are removed."));
         found.reload();
       },
     });
   };
-  /** @type {import("../parts/table.js").Column<Right>[]} */
+  /** @type {import("../parts/table.js").Column<AclRule>[]} */
   const columns = [
     {
       title: t("For"),
@@ -183,17 +183,17 @@ function Rights() {
     },
     ...buttons(
       may("administrator"),
-      (/** @type {Right} */ one) => html`<button class="danger" onClick=${() => remove(one)}>${t("Remove")}</button>`,
+      (/** @type {AclRule} */ one) => html`<button class="danger" onClick=${() => remove(one)}>${t("Remove")}</button>`,
     ),
   ];
   /** @type {import("../parts/dialog.js").Field[]} */
-  const fields = [{ name: "of", label: t("Rights of"), type: "select", choices: anyOf(holders) }];
+  const fields = [{ name: "of", label: t("Rules of"), type: "select", choices: anyOf(holders) }];
   if (hasName) fields.push({ name: "name", label: of === "clientid" ? t("Client id") : t("User name") });
   return html`
-    <${Card} title=${t("Rights")} actions=${may("administrator") && html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
-      <p class="note">${t("The first match decides: rights of the client id, of the user, of everybody, then the file acl.conf of the node.")}</p>
+    <${Card} title=${t("ACL")} actions=${may("administrator") && html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
+      <p class="note">${t("The first match decides: ACL rules of the client id, of the user, of everybody, then the file acl.conf of the node.")}</p>
       <${Filters} fields=${fields} />
-      <${Rows} of=${found} caption=${t("Rights")} columns=${columns} empty=${t("No such right. The file acl.conf decides.")} />
+      <${Rows} of=${found} caption=${t("ACL")} columns=${columns} empty=${t("No such ACL rule. The file acl.conf decides.")} />
     <//>
   `;
 }

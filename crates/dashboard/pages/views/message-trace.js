@@ -1,4 +1,4 @@
-/** Follow messages: where did a message go, and where did it stop? */
+/** Message trace: where did a message go, and where did it stop? */
 
 import { useAnswer } from "../answer.js";
 import { may, request } from "../api.js";
@@ -21,10 +21,10 @@ import { t } from "../words.js";
  *   clock_skew_ms?: Record<string, number | null>, lost_steps?: number }} Trace `clock_skew_ms` is how far the clock of a node is ahead.
  */
 
-/** Asks, and starts to follow the messages of a topic or a client. @param {{ topic?: string, clientid?: string }} [subject] */
-export function follow({ topic, clientid } = {}) {
+/** Asks, and starts to trace the messages of a topic or a client. @param {{ topic?: string, clientid?: string }} [subject] */
+export function traceMessages({ topic, clientid } = {}) {
   ask({
-    title: t("Follow messages"),
+    title: t("Trace messages"),
     text: t("Records the way of each message over all nodes. It replaces the messages that are recorded now."),
     fields: [
       {
@@ -42,7 +42,7 @@ export function follow({ topic, clientid } = {}) {
         choices: choices({ 60: t("1 minute"), 300: t("5 minutes"), 600: t("10 minutes") }),
       },
     ],
-    yes: t("Follow"),
+    yes: t("Start the trace"),
     action: async ({ type, subject, seconds }) => {
       await request("POST", "messages/trace", { body: { [type]: subject, seconds: Number(seconds) } });
       location.hash = href(["traces", "messages"]);
@@ -61,7 +61,7 @@ function useTrace() {
   return found;
 }
 
-export function FollowedMessages() {
+export function TracedMessages() {
   const found = useTrace();
   const trace = found.data;
   const [held, setHeld] = useState(/** @type {Trace | undefined} */ (undefined));
@@ -79,7 +79,7 @@ export function FollowedMessages() {
       <p class="message"><span role="status">${trace && state}</span> ${isHeld && t("The list stands still while the pointer is on it.")}</p>
       <div class="actions">
         ${trace?.running && may("operator") && html`<button onClick=${stop}>${t("Stop")}</button>`}
-        ${may("operator") && html`<button class="main" onClick=${() => follow(trace?.topic ? { topic: trace.topic } : { clientid: trace?.clientid ?? undefined })}>${t("Follow messages")}</button>`}
+        ${may("operator") && html`<button class="main" onClick=${() => traceMessages(trace?.topic ? { topic: trace.topic } : { clientid: trace?.clientid ?? undefined })}>${t("Trace messages")}</button>`}
       </div>
     </div>
     <${State} of=${found} />
@@ -142,11 +142,11 @@ function Result({ steps }) {
     const count = steps.filter((one) => one.step === step && isEnd(one)).length;
     return count ? [html`<${Badge} kind=${kind}>${nameOf(step)}${count > 1 && ` × ${number(count)}`}<//> `] : [];
   });
-  return badges.length ? badges : html`<${Badge}>${t("under way")}<//>`;
+  return badges.length ? badges : html`<${Badge}>${t("in flight")}<//>`;
 }
 
 /** The way of one message: a column for each node, from top to bottom in time. @param {{ id: string }} props */
-export function FollowedMessage({ id }) {
+export function TracedMessage({ id }) {
   const found = useTrace();
   const message = found.data?.messages.find((one) => one.id === id);
   const skews = found.data?.clock_skew_ms ?? {};

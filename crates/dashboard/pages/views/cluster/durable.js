@@ -29,7 +29,7 @@ function role(replica) {
 /** @param {Replica} replica */
 function health(replica) {
   if (replica.unfit_snapshot_bytes) {
-    return html`<${Badge} kind="bad">${t("No room for a copy")}<//> ${bytes(replica.unfit_snapshot_bytes)}`;
+    return html`<${Badge} kind="bad">${t("No space for a copy")}<//> ${bytes(replica.unfit_snapshot_bytes)}`;
   }
   const total = replica.snapshot_total_bytes ? ` / ${bytes(replica.snapshot_total_bytes)}` : "";
   if (replica.snapshot_bytes !== null) return `${t("Getting a copy")}: ${bytes(replica.snapshot_bytes)}${total}`;
@@ -73,7 +73,7 @@ function Queues({ nodes }) {
   const about = { size: bytes(replica.queued_bytes), age: duration(age_ms), name };
   /** @type {import("../../parts/table.js").Column<Queue>[]} */
   const columns = [
-    { title: t("Client or shared group"), cell: (one) => html`<code>${one.name}</code>` },
+    { title: t("Client or shared subscription"), cell: (one) => html`<code>${one.name}</code>` },
     { title: t("Messages"), isNumber: true, cell: (one) => number(one.messages) },
     { title: t("Size"), isNumber: true, cell: fill },
     { title: t("Oldest message"), isNumber: true, cell: (one) => duration(one.age_ms) },

@@ -1,4 +1,4 @@
-/** Questions before a change of the cluster. They say what would be lost. */
+/** Confirmations before a change of the cluster. They say what would be lost. */
 
 import { request, segment } from "../../api.js";
 import { number } from "../../format.js";
@@ -58,7 +58,7 @@ export function askJoin(own, then) {
         text: html`
           ${data.leaves.length > 0 && html`<p>${t("{node} leaves the cluster with {others}.", { node: own, others: data.leaves.join(", ") })}</p>`}
           <${Losses} loss=${data} />
-          <p>${t("The users, bans and rights of the cluster replace those of this node.")}</p>
+          <p>${t("The users, bans and ACL rules of the cluster replace those of this node.")}</p>
           <p>${t("A copy of the deleted data remains in {path} on the node.", { path: data.backup })}</p>
         `,
         yes: t("Join and delete this data"),
@@ -75,7 +75,7 @@ export async function askLeave(own, then) {
   ask({
     title: t("Leave the cluster?"),
     text: html`
-      <p>${t("{node} goes on alone and empty, with the users of its configuration. The other nodes keep retained messages, users, bans and rights.", { node: own })}</p>
+      <p>${t("{node} goes on alone and empty, with the users of its configuration. The other nodes keep retained messages, users, bans and ACL rules.", { node: own })}</p>
       ${loss && html`<${Losses} loss=${loss} />`}
     `,
     yes: t("Leave the cluster"),

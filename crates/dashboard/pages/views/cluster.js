@@ -195,7 +195,7 @@ function DiscoveryCard() {
             [t("Strategy"), discovery.strategy],
             ...(answer
               ? [
-                  [t("Last question"), answer.asked],
+                  [t("Last query"), answer.asked],
                   [t("Answered"), t("{time} ago", { time: duration(answer.age_ms) })],
                 ]
               : []),

@@ -29,7 +29,7 @@ export function Topics({ parts: [tab = "subscriptions", name] }) {
     routes: { title: t("Routes"), list: Routes },
     retained: { title: t("Retained"), list: RetainedTopics },
     delayed: { title: t("Delayed"), list: DelayedMessages },
-    shared: { title: t("Shared groups"), list: Groups },
+    shared: { title: t("Shared subscriptions"), list: Groups },
   };
   const current = /** @type {keyof typeof tabs} */ (tab in tabs ? tab : "subscriptions");
   const titles = Object.entries(tabs).map(([name, { title }]) => ({ name, title }));
@@ -49,7 +49,7 @@ function Subscriptions() {
   /** @type {import("../parts/dialog.js").Field[]} */
   const more = [
     { name: "topic", label: t("Topic filter") },
-    { name: "share", label: t("Shared group") },
+    { name: "share", label: t("Shared subscription group") },
     { name: "qos", label: t("QoS"), type: "select", choices: anyOf(QOS) },
   ];
   /** @type {import("../parts/table.js").Column<Subscription>[]} */
@@ -150,5 +150,5 @@ function Groups() {
         ${members.length > MEMBERS && t("and {n} more", { n: number(members.length - MEMBERS) })}`,
     },
   ];
-  return html`<${List} path="shared" caption=${t("Shared groups")} columns=${() => columns} empty=${t("There is no shared group.")} />`;
+  return html`<${List} path="shared" caption=${t("Shared subscriptions")} columns=${() => columns} empty=${t("There is no shared subscription.")} />`;
 }

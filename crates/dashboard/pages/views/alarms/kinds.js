@@ -5,14 +5,14 @@ import { t } from "../../words.js";
 
 /**
  * @typedef {{ title: string, text: string, todo: string, more?: Page }} Kind
- * @typedef {{ room: string, title: string }} Page A page that shows more.
+ * @typedef {{ view: string, title: string }} Page A page that shows more.
  */
 
 /** The kinds by the first part of an alarm's name, the most urgent first. @returns {Record<string, Kind>} */
 function kinds() {
-  const cluster = { room: "cluster", title: t("Show the cluster") };
-  const listeners = { room: "listeners", title: t("Show the listeners") };
-  const clients = { room: "clients", title: t("Show the clients") };
+  const cluster = { view: "cluster", title: t("Show the cluster") };
+  const listeners = { view: "listeners", title: t("Show the listeners") };
+  const clients = { view: "clients", title: t("Show the clients") };
   return {
     node_not_joined: {
       title: t("A node has not joined its cluster"),
@@ -174,14 +174,14 @@ function kinds() {
       todo: t("Free some space: old logs, backups and traces first."),
     },
     login_back_end_down: {
-      title: t("A login system does not answer"),
+      title: t("An authentication back end does not answer"),
       text: t("Clients that only this system knows are refused. Connected ones stay."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
     },
     shipped_acl_unanswered: {
-      title: t("A shipped setting for rights has never worked"),
-      text: t("A login system is also asked about rights, and has never answered. The other sources decide."),
-      todo: t("If the system is for logins only, remove the line that the alarm names, and reload the plugin."),
+      title: t("A shipped ACL setting has never worked"),
+      text: t("An authentication back end also gets ACL queries, and has never answered. The other sources decide."),
+      todo: t("If the back end is for authentication only, remove the line that the alarm names, and reload the plugin."),
     },
     data_lane_lag: {
       title: t("Messages between nodes are late"),
