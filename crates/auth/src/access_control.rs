@@ -94,7 +94,7 @@ impl AccessControl {
                 Some(new) => {
                     let trial =
                         |line| Trial::new(new, line, &settings.node.data_dir, current.version.clone());
-                    all.push(self.thread()?.open(new.clone(), source.shipped_rights().and_then(trial)));
+                    all.push(self.thread()?.open(new.clone(), source.shipped_acl().and_then(trial)));
                 }
                 None => all.extend(current.back_ends.iter().find(|old| old.name() == source.name).cloned()),
             }
@@ -160,7 +160,7 @@ pub fn check_plugins(settings: &Settings) -> Result<(), String> {
     if missing.is_empty() {
         return Ok(());
     }
-    let list = settings.values.entry("plugins.loaded_file").map_or("data/loaded_plugins", |(path, _)| path);
+    let list = &settings.modules.plugin_file.shown;
     let (names, are) = (missing.join(", "), if missing.len() == 1 { "is" } else { "are" });
     Err(format!(
         "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \

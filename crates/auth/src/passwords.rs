@@ -37,8 +37,7 @@ impl LegacyHash {
 
     /// Returns the algorithm that the settings name.
     pub fn of(settings: &Settings) -> LegacyHash {
-        let word = settings.values.entry("auth.mnesia.password_hash").map(|(word, _)| word);
-        word.and_then(LegacyHash::parse).unwrap_or(LegacyHash::Sha256)
+        LegacyHash::parse(&settings.access.password_hash).expect("the setting allows only these names")
     }
 
     /// Returns the algorithm of that name.
@@ -141,10 +140,7 @@ pub enum UserHash {
 
 impl UserHash {
     pub fn of(settings: &Settings) -> UserHash {
-        match settings.values.entry("auth.mnesia.new_passwords") {
-            Some(("sha256", _)) => UserHash::Sha256,
-            _ => UserHash::Argon2id,
-        }
+        if settings.access.new_passwords == "sha256" { UserHash::Sha256 } else { UserHash::Argon2id }
     }
 
     /// Returns `None` if the password is too long.

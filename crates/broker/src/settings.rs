@@ -1,10 +1,8 @@
 //! The settings of the whole broker. The settings of a listener's clients are in [`config::Zone`].
 
-use std::time::Duration;
+use config::{Access, AclCacheRules, Broker, Retainer, SharedStrategy};
 
-use config::{AclCacheRules, SharedStrategy};
-
-/// The settings of the whole broker. The defaults are those of the files that EMQ X 4.4.19 ships.
+/// The part of the configuration that a shard acts on. The defaults are those of the shipped files.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Settings {
     /// Strategy of shared groups (`broker.shared_subscription_strategy`).
@@ -27,18 +25,25 @@ pub struct Settings {
     pub acl_cache: Option<AclCacheRules>,
 }
 
-impl Default for Settings {
-    fn default() -> Settings {
+impl Settings {
+    /// Returns the settings of a broker without delayed messages and replicated sessions.
+    pub fn new(broker: &Broker, retainer: &Retainer, access: &Access) -> Settings {
         Settings {
-            shared_strategy: SharedStrategy::Random,
-            group_strategies: Vec::new(),
-            shared_ack: false,
-            registry: true,
+            shared_strategy: broker.shared_strategy,
+            group_strategies: broker.shared_strategy_of.clone().into_iter().collect(),
+            shared_ack: broker.shared_dispatch_ack,
+            registry: broker.enable_session_registry,
             delayed: false,
             replicates: false,
-            retains: true,
-            clears_unseen: false,
-            acl_cache: Some(AclCacheRules { entries_max: 32, ttl: Duration::from_secs(60) }),
+            retains: retainer.enabled,
+            clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
+            acl_cache: access.acl_cache,
         }
+    }
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings::new(&Broker::default(), &Retainer::default(), &Access::default())
     }
 }

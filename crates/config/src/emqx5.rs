@@ -1,6 +1,6 @@
 //! Help for users with a configuration of EMQX 5: detection of its files, and the names of its keys in 4.x.
 
-use super::rows::declared;
+use crate::groups::declared;
 
 /// Keys of EMQX 5 and the keys of 4.x with the same meaning. `*` stands for one word that the user has chosen, the same on both sides.
 /// The first match counts.
@@ -55,7 +55,7 @@ const KEYS: &[(&str, &str)] = &[
 ];
 
 /// Returns the key of 4.x with the meaning of a key of EMQX 5.
-pub(super) fn name_in_4(key: &str) -> Option<String> {
+pub(crate) fn name_in_4(key: &str) -> Option<String> {
     // Elements of a list have a number, such as `authentication.1.backend`.
     let key = if key.starts_with("authentication.") { "authentication" } else { key };
     let key = if key.starts_with("authorization.sources.") { "authorization.sources" } else { key };
@@ -76,7 +76,7 @@ pub(super) fn name_in_4(key: &str) -> Option<String> {
 }
 
 /// Returns the number of the first line that opens a block in braces, as in files of EMQX 5 (HOCON).
-pub(super) fn first_block(text: &str) -> Option<usize> {
+pub(crate) fn first_block(text: &str) -> Option<usize> {
     let opens = |line: &str| {
         let line = line.trim();
         let rest = line.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "_-.\"".contains(c));

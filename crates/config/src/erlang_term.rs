@@ -51,7 +51,7 @@ const DEPTH_MAX: usize = 64;
 /// Parses all terms of a text.
 ///
 /// # Errors
-/// The place of the first syntax error.
+/// The position of the first syntax error.
 pub fn parse(text: &str) -> Result<Vec<Term>, TermError> {
     Ok(parse_lines(text)?.into_iter().map(|(_, term)| term).collect())
 }
@@ -59,7 +59,7 @@ pub fn parse(text: &str) -> Result<Vec<Term>, TermError> {
 /// Parses all terms, each with the number of its first line.
 ///
 /// # Errors
-/// The place of the first syntax error.
+/// The position of the first syntax error.
 pub fn parse_lines(text: &str) -> Result<Vec<(usize, Term)>, TermError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let mut parser = Parser { letters: text.chars().collect(), at: 0 };

@@ -1,21 +1,21 @@
 //! The configuration of a node: `etc/emqx.conf`, `etc/plugins/*.conf` and `EMQX_…` variables.
 //!
-//! Each setting is declared once, as a row in `rows/` or `zone.rs`. [`load`] checks everything and returns either the typed [`Settings`] or all
+//! Each setting is declared once, as a row in `settings/TOPIC.rs`. [`load`] checks everything and returns either the typed [`Settings`] or all
 //! problems. The crate only reads the configuration; the other crates act on it.
 #![forbid(unsafe_code)]
 
-mod check;
 mod emqx5;
+mod environment;
 pub mod erlang_term;
-mod input;
+mod groups;
+mod lines;
 mod listing;
 mod load;
-mod log_level;
+mod overrides;
 mod problem;
-mod read;
+mod reader;
 #[cfg(test)]
 mod reference;
-mod rows;
 mod session_risks;
 mod settings;
 pub mod shipped;
@@ -27,31 +27,45 @@ pub mod text_file;
 pub mod value;
 mod values;
 mod warnings;
-mod zone;
 
-pub use check::node_name;
-pub use input::{EPMD_PORT, Environment};
+pub use environment::{EPMD_PORT, Environment};
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{Section, load, locate_node, reload};
-pub use log_level::Level;
 pub use problem::{Origin, Problem, Problems};
-pub use rows::GROUPS;
-pub use settings::*;
-pub use suggest::nearest_word;
-pub use switches::{Switch, SwitchFile, Switches};
-pub use table::{Effect, Group, Kind, Row};
-pub use value::{ListenAddress, Rate, Secret};
-pub use values::Values;
-pub use zone::{
+pub use settings::Settings;
+pub use settings::access::{Access, AclCacheRules, BuiltInUser};
+pub use settings::alarms::{AlarmActions, Alarms, HostAlarms};
+pub use settings::back_ends::http::{HttpBackEnd, HttpRequest};
+pub use settings::back_ends::jwt::JwtBackEnd;
+pub use settings::back_ends::ldap::{LdapBackEnd, LdapFilter};
+pub use settings::back_ends::mongo::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers};
+pub use settings::back_ends::redis::{RedisBackEnd, RedisCommands, RedisServers};
+pub use settings::back_ends::server::{BackEndTls, ServerAddress};
+pub use settings::back_ends::sql::SqlBackEnd;
+pub use settings::back_ends::{BackEndSettings, BackEndSource, BackEnds, ShippedLine};
+pub use settings::broker::{Broker, SharedStrategy};
+pub use settings::cluster::{
+    AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,
+    K8sDiscovery, McastDiscovery, ProtoDist, StaticDiscovery,
+};
+pub use settings::listener::{AccessRule, Listener, Origins, Protocol, WebSocket};
+pub use settings::log::{Audit, Level, Log, LogTo};
+pub use settings::management::{FirstAccount, HttpListener, HttpTls, Management};
+pub use settings::modules::{Modules, SlowSubscriptions};
+pub use settings::monitoring::{OpenTelemetry, PushGateway};
+pub use settings::node::{Backups, MemoryLimit, Node, node_name, port_offset};
+pub use settings::retainer::Retainer;
+pub use settings::tls::{
+    CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers,
+};
+pub use settings::zone::{
     Anonymous, DefaultPriority, DenyAction, Overflow, QueueLimit, SessionDurability, Verdict, Zone,
 };
-
-/// Returns true if these are the cipher suites of the shipped files.
-pub fn are_shipped_ciphers(names: &[String]) -> bool {
-    let rows = GROUPS.iter().flat_map(|group| group.rows);
-    let mut lists = rows.filter(|row| row.key.ends_with(".ciphers")).flat_map(Row::shipped_lines);
-    lists.any(|(_, list)| value::list(list) == names)
-}
+pub use suggest::nearest_word;
+pub use switches::{Switch, SwitchFile, Switches};
+pub use table::Effect;
+pub use value::{ListenAddress, Rate, Secret};
+pub use values::Values;
 
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,13 @@
-//! The settings as operators see them: each with its value, its default and its place.
+//! The settings as operators see them: each with its value, its default and its origin.
 
 use std::collections::BTreeSet;
 
-use super::problem::Origin;
-use super::rows::{GROUPS, declared};
-use super::table::{Effect, Row};
-use super::value::without_login;
-use super::values::Values;
+use crate::groups::{all_rows, declared};
+use crate::problem::Origin;
+use crate::settings::Settings;
+use crate::table::{Effect, Row};
+use crate::value::without_login;
+use crate::values::Values;
 
 /// Text in place of a secret.
 const HIDDEN: &str = "******";
@@ -18,7 +19,7 @@ pub struct ListedSetting {
     /// `None`: it is not set, and has no default.
     pub value: Option<String>,
     pub default: Option<&'static str>,
-    /// Place of the line or variable; `None`: the default counts.
+    /// The line or variable; `None`: the default counts.
     pub origin: Option<Origin>,
     pub has_effect: bool,
     pub description: String,
@@ -34,11 +35,11 @@ pub struct EditedSetting {
 impl Values {
     /// Returns the keys that are set, and those with an effect that are not, sorted. Secrets are hidden.
     pub fn listed(&self) -> Vec<ListedSetting> {
-        let set = self.places().filter_map(|(key, value, origin)| {
+        let set = self.with_origins().filter_map(|(key, value, origin)| {
             let (_, row) = declared(key)?;
             Some(listed(key, row, Some(value), Some(origin.clone())))
         });
-        let unset = GROUPS.iter().flat_map(|group| group.rows).filter(|row| {
+        let unset = all_rows().filter(|row| {
             row.effect == Effect::Works && !row.key.contains('$') && self.entry(row.key).is_none()
         });
         let mut all: Vec<ListedSetting> =
@@ -51,7 +52,7 @@ impl Values {
     /// Returns true if the value is not the one that a node has with the shipped files.
     pub fn is_changed(&self, key: &str) -> bool {
         let Some((_, row)) = declared(key) else { return false };
-        let shipped = row.shipped_lines().find(|(name, _)| *name == key).map(|(_, value)| value);
+        let shipped = Values::shipped().text(key);
         // A zone without a line takes the value of `mqtt.…`, so there the default may be a change too.
         let is_added = shipped.is_none() && row.key.contains('$');
         is_added || (!self.is_as_shipped(key) && self.or_default(key, row) != shipped.or(row.default))
@@ -83,26 +84,56 @@ impl Values {
         keys.into_iter().filter_map(edited).collect()
     }
 
+    /// Returns the keys that are set and have no effect, grouped by the reason.
+    pub fn without_effect(&self) -> Vec<(Effect, Vec<&str>)> {
+        let mut found: Vec<(Effect, Vec<&str>)> = Vec::new();
+        for (key, _) in self.iter() {
+            let Some((_, row)) = declared(key) else { continue };
+            if row.effect == Effect::Works {
+                continue;
+            }
+            match found.iter_mut().find(|(effect, _)| *effect == row.effect) {
+                Some((_, keys)) => keys.push(key),
+                None => found.push((row.effect, vec![key])),
+            }
+        }
+        found
+    }
+
+    /// Returns the plugin whose file holds the key, or `core`.
+    pub fn group_of(&self, key: &str) -> &'static str {
+        declared(key).map_or("core", |(group, _)| group)
+    }
+
     fn or_default(&self, key: &str, row: &Row) -> Option<&str> {
         self.entry(key).map(|(value, _)| value).or(row.default)
     }
 }
 
+impl Settings {
+    /// Returns true if a user may expect an effect of the key: it is in `etc/emqx.conf`, its plugin is on, or its value is not the shipped one.
+    /// EMQ X does not read the files of plugins that are off.
+    pub fn matters(&self, key: &str) -> bool {
+        let group = self.values.group_of(key);
+        let on = group == "core" || self.modules.plugins.is_listed_on(group);
+        on || !self.values.is_as_shipped(key)
+    }
+}
+
 fn listed(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> ListedSetting {
     let is_secret = is_secret(key);
-    let description: Vec<&str> = row.doc.iter().map(|line| line.trim()).collect();
     ListedSetting {
         key: key.to_owned(),
         value: value.map(|value| if is_secret { HIDDEN.to_owned() } else { without_logins(value) }),
         default: row.default.map(|default| if is_secret { HIDDEN } else { default }),
         origin,
         has_effect: row.effect == Effect::Works,
-        description: description.join(" "),
+        description: row.doc.to_owned(),
     }
 }
 
 /// Returns true if the name of a key says that its value may be a secret. So new keys are hidden without a further line.
-pub(super) fn is_secret(key: &str) -> bool {
+pub(crate) fn is_secret(key: &str) -> bool {
     const SECRETS: [&str; 6] = ["password", "secret", "cookie", "token", "header", "credential"];
     const HARMLESS: [&str; 3] = ["password_hash", "password_field", "password.attributetype"];
     SECRETS.iter().any(|word| key.contains(word)) && !HARMLESS.iter().any(|end| key.ends_with(end))
@@ -122,7 +153,7 @@ mod tests {
     use crate::{Environment, load};
 
     #[test]
-    fn each_setting_has_a_value_and_a_place_and_no_secret_is_shown() {
+    fn each_setting_has_a_value_and_an_origin_and_no_secret_is_shown() {
         let root = tempfile::tempdir().unwrap();
         let lines = "node.name = a@127.0.0.1\nnode.cookie = hidden-1\n\
                      cluster.etcd.server = http://joe:hidden-2@a:1,http://b:2\n\

@@ -5,21 +5,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use super::check;
-use super::emqx5;
-use super::input::{self, Environment};
-use super::listing::is_secret;
-use super::problem::{Origin, Phase, Problem, Problems};
-use super::read;
-use super::rows::{GROUPS, declared};
-use super::settings::{Modules, Settings};
-use super::shipped;
-use super::suggest;
-use super::table::file_of;
-use super::text_file;
-use super::value;
-use super::values::Values;
-use super::warnings;
+use crate::environment::Environment;
+use crate::groups::{GROUPS, all_rows, declared, file_of, rows_of};
+use crate::listing::is_secret;
+use crate::overrides::{SECRET_FILE, overrides};
+use crate::problem::{Origin, Phase, Problem, Problems};
+use crate::reader::Reader;
+use crate::settings::Settings;
+use crate::settings::modules::Modules;
+use crate::values::Values;
+use crate::warnings::warnings;
+use crate::{emqx5, lines, shipped, suggest, text_file, value};
 
 /// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins and the variables.
 ///
@@ -75,7 +71,9 @@ pub fn reload(
             let shown = plugin_file(&running.values, plugin);
             // Without its file a back end would check nobody, so a file that has vanished is an error.
             let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if *file == shown);
-            if loader.has_file(&shown) || running.values.places().any(|(_, _, origin)| is_from_it(origin)) {
+            if loader.has_file(&shown)
+                || running.values.with_origins().any(|(_, _, origin)| is_from_it(origin))
+            {
                 loader.plugin_file(plugin, &shown);
             }
         }
@@ -128,10 +126,15 @@ impl Loader<'_> {
         self.substitute(&is_new);
         self.secret_files(&is_new);
         self.check_types();
-        let Loader { root, values, files, mut problems } = self;
-        check::ranges(&values, &mut problems);
-        let settings = read::settings(root, files, &values, environment, running, &mut problems);
-        if problems.is_empty() { Ok(settings) } else { Err(Problems(problems)) }
+        let reader = Reader::new(self.root, &self.values, self.problems);
+        for row in all_rows() {
+            if let Some(why) = row.check.and_then(|check| check(self.values.text(row.key)?)) {
+                reader.invalid(row.key, &why);
+            }
+        }
+        let settings = Settings::read(&reader, environment, running);
+        reader.finish()?;
+        Ok(Settings { files: self.files, warnings: warnings(&self.values, environment), ..settings })
     }
 
     fn problem(&mut self, phase: Phase, origin: Option<Origin>, key: Option<&str>, text: String) {
@@ -149,7 +152,7 @@ impl Loader<'_> {
             }
             let Some(text) = self.text_of(&shown, origin) else { continue };
             self.files.push(shown.clone());
-            let lines = input::lines(&text, &shown);
+            let lines = lines::parse(&text, &shown);
             // A valid file of 4.x may contain braces too, so the lines must also have errors.
             if !lines.problems.is_empty()
                 && let Some(line) = emqx5::first_block(&text)
@@ -185,7 +188,7 @@ impl Loader<'_> {
 
     fn plugin_file(&mut self, plugin: &str, shown: &str) {
         let Some(text) = self.text_of(shown, None) else { return };
-        let lines = input::lines(&text, shown);
+        let lines = lines::parse(&text, shown);
         self.problems.extend(lines.problems);
         for (path, line) in lines.includes {
             let origin = Origin::Line { file: shown.to_owned(), line };
@@ -222,9 +225,7 @@ impl Loader<'_> {
     }
 
     fn belongs(&self, key: &str, group: &str) -> bool {
-        let rows =
-            GROUPS.iter().filter(|candidate| candidate.name == group).flat_map(|candidate| candidate.rows);
-        declared(key).is_some_and(|(owner, _)| owner == group) || rows.into_iter().any(|row| row.matches(key))
+        declared(key).is_some_and(|(owner, _)| owner == group) || rows_of(group).any(|row| row.matches(key))
     }
 
     fn unknown(&mut self, key: &str, group: &str, origin: Origin) {
@@ -248,7 +249,7 @@ impl Loader<'_> {
     }
 
     fn environment(&mut self, environment: &Environment) {
-        for (key, value, name) in environment.overrides() {
+        for (key, value, name) in overrides(environment) {
             if value.is_empty() {
                 self.values.entries.remove(&key);
             } else {
@@ -260,9 +261,7 @@ impl Loader<'_> {
     /// Replaces each secret that names its file, `file://PATH`, by the text of that file.
     fn secret_files(&mut self, is_new: impl Fn(&str) -> bool) {
         for (key, (value, _)) in &self.values.entries {
-            if let Some(path) =
-                value.strip_prefix(input::SECRET_FILE).filter(|_| is_secret(key) && is_new(key))
-            {
+            if let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key) && is_new(key)) {
                 self.values.secret_files.insert(key.clone(), self.root.join(path));
             }
         }
@@ -297,7 +296,7 @@ impl Loader<'_> {
         }
         let raw = self.values.entry(key).map_or("", |(value, _)| value);
         let mut value = raw.to_owned();
-        for other in input::references(raw) {
+        for other in lines::references(raw) {
             if path.iter().any(|step| step == other) {
                 path.push(other.to_owned());
                 return Err(format!("Circular RHS substitutions: {}", path.join(" -> ")));
@@ -321,7 +320,7 @@ impl Loader<'_> {
         for (key, (text, origin)) in &self.values.entries {
             let Some((_, row)) = declared(key) else { continue };
             if let Err(why) = value::check(row.kind, text) {
-                found.push((origin.clone(), key.clone(), why + warnings::remedy(text)));
+                found.push((origin.clone(), key.clone(), why + value::remedy(text)));
             }
         }
         for (origin, key, why) in found {

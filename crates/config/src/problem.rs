@@ -1,8 +1,8 @@
-//! Errors in a configuration, each with its place, and the text that shows all of them.
+//! Errors in a configuration, each with its origin, and the text that shows all of them.
 
 use std::fmt;
 
-/// Place where a value was set.
+/// The line or variable that has set a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// A line of a file.
@@ -57,7 +57,7 @@ impl Phase {
 /// An error in the configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Problem {
-    /// Place of the wrong value, if there is one.
+    /// Origin of the wrong value, if there is one.
     pub origin: Option<Origin>,
     /// Key of the wrong value, if there is one.
     pub key: Option<String>,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use super::rows::GROUPS;
-use super::table::{Effect, Row, file_of, split_words};
+use crate::groups::{GROUPS, all_rows, file_of};
+use crate::problem::Origin;
+use crate::table::{Effect, Kind, Row, split_words};
+use crate::values::Values;
 
 const INTRODUCTION: &str = "\
 # Settings
@@ -30,7 +32,7 @@ value is named if it differs. Each list begins with the reason.
 pub fn page() -> String {
     let mut out = INTRODUCTION.to_owned();
     let mut title = "";
-    for group in GROUPS {
+    for group in GROUPS.iter() {
         for row in group.rows.iter().filter(|row| row.effect == Effect::Works) {
             if title != group.title {
                 title = group.title;
@@ -49,11 +51,44 @@ pub fn page() -> String {
     out
 }
 
+/// Returns the name of the type for the reference page.
+fn kind_name(kind: Kind) -> String {
+    let or = |kind: &str, words: &[&str]| format!("{kind}, or {}", words.join(", "));
+    match kind {
+        Kind::Atom => "word".into(),
+        Kind::Text => "text".into(),
+        Kind::File => "path".into(),
+        Kind::Flag => "on, off".into(),
+        Kind::Boolean => "true, false".into(),
+        Kind::OneOf(words) => words.join(", "),
+        Kind::Integer => "integer".into(),
+        Kind::Float => "number".into(),
+        Kind::Duration => "duration".into(),
+        Kind::Seconds => "duration in whole seconds".into(),
+        Kind::ByteSize => "size in bytes".into(),
+        Kind::Percent => "percentage".into(),
+        Kind::Address => "address:port".into(),
+        Kind::Listen => "port, address:port or /path".into(),
+        Kind::IntegerOrDuration => "integer or duration".into(),
+        Kind::IntegerOr(words) => or("integer", words),
+        Kind::ByteSizeOr(words) => or("size in bytes", words),
+        Kind::DurationOr(words) => or("duration", words),
+        Kind::Server => "host, port or address:port".into(),
+    }
+}
+
+/// Returns the lines of the shipped files that a row declares, in their order, as pairs of key and value.
+pub fn shipped_lines(row: &Row) -> Vec<(&'static str, &'static str)> {
+    let mut lines: Vec<_> = Values::shipped().with_origins().filter(|(key, ..)| row.matches(key)).collect();
+    lines.sort_by_key(|(_, _, origin)| if let Origin::Line { line, .. } = origin { *line } else { 0 });
+    lines.into_iter().map(|(key, value, _)| (key, value)).collect()
+}
+
 fn table_line(row: &Row) -> String {
-    let shipped: Vec<String> = row.ships.iter().map(|line| code(line)).collect();
+    let line = |(key, value)| if key == row.key { code(value) } else { code(&format!("{key} = {value}")) };
+    let shipped: Vec<String> = shipped_lines(row).into_iter().map(line).collect();
     let default = row.default.map(code).unwrap_or_default();
-    let description: Vec<&str> = row.doc.iter().map(|line| line.trim()).collect();
-    let cells = [code(row.key), row.kind.words(), default, shipped.join("<br>"), description.join(" ")];
+    let cells = [code(row.key), kind_name(row.kind), default, shipped.join("<br>"), row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
 }
 
@@ -92,7 +127,7 @@ fn list_entry(row: &Row) -> String {
         Some(default) => code(&format!("{} = {default}", row.key)),
         None => code(row.key),
     };
-    let differing = row.shipped_lines().filter(|(_, value)| Some(*value) != row.default);
+    let differing = shipped_lines(row).into_iter().filter(|(_, value)| Some(*value) != row.default);
     let shipped: Vec<String> = differing.map(|(key, value)| chosen_words(row, key) + &code(value)).collect();
     if shipped.is_empty() { setting } else { format!("{setting} (shipped: {})", shipped.join(", ")) }
 }
@@ -151,7 +186,7 @@ mod tests {
         let in_tables = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
         let in_lists = lists.split('`').skip(1).step_by(2).map(|code| code.split(" = ").next().unwrap());
         let listed: Vec<&str> = in_tables.chain(in_lists).collect();
-        let keys: BTreeSet<&str> = GROUPS.iter().flat_map(|group| group.rows).map(|row| row.key).collect();
+        let keys: BTreeSet<&str> = all_rows().map(|row| row.key).collect();
         for key in keys {
             assert_eq!(listed.iter().filter(|entry| **entry == key).count(), 1, "{key}");
         }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::settings::Settings;
-use super::zone::{Overflow, SessionDurability, Zone};
+use crate::settings::Settings;
+use crate::settings::zone::{Overflow, SessionDurability, Zone};
 
 impl Settings {
     /// Returns a line for each risk in the zones of the listeners, with its remedy. An explicit `memory` is a choice and has no line.

@@ -1,28 +1,27 @@
 //! Suggestions for keys that do not exist.
 
-use super::rows::GROUPS;
-use super::table::{Row, split_words};
+use crate::groups::{all_rows, rows_of};
+use crate::table::{Row, split_words};
 
 /// Returns the three keys of the group with the smallest edit distance to `key`. Among equal ones the first declared wins.
-pub(super) fn nearest(key: &str, group: &str) -> Vec<String> {
-    let rows = GROUPS.iter().filter(|candidate| candidate.name == group).flat_map(|candidate| candidate.rows);
-    ranked(key, rows).into_iter().map(|(_, candidate)| candidate).collect()
+pub(crate) fn nearest(key: &str, group: &str) -> Vec<String> {
+    ranked(key, rows_of(group)).into_iter().map(|(_, candidate)| candidate).collect()
 }
 
 /// Returns the nearest key of all groups, if at most a third of the letters differ. An underscore in place of a dot is not a difference,
 /// because variables often have one underscore where two would stand for a dot.
-pub(super) fn nearest_of_all(key: &str) -> Option<String> {
+pub(crate) fn nearest_of_all(key: &str) -> Option<String> {
     if let Some(same) = with_dots(key) {
         return Some(same);
     }
-    let (distance, candidate) = ranked(key, GROUPS.iter().flat_map(|group| group.rows)).into_iter().next()?;
+    let (distance, candidate) = ranked(key, all_rows()).into_iter().next()?;
     (distance <= key.len() / 3).then_some(candidate)
 }
 
 /// Returns the key that differs from `key` only by dots in place of underscores.
 fn with_dots(key: &str) -> Option<String> {
     let flat = |text: &str| text.replace('.', "_");
-    let found = GROUPS.iter().flat_map(|group| group.rows).filter_map(|row| {
+    let found = all_rows().filter_map(|row| {
         let Some((head, rest)) = row.key.split_once('$') else {
             return (flat(row.key) == flat(key)).then(|| (row.key.len(), row.key.to_owned()));
         };
@@ -43,8 +42,8 @@ fn ranked<'a>(key: &str, rows: impl Iterator<Item = &'a Row>) -> Vec<(usize, Str
         let limit = found.get(2).map_or(usize::MAX, |(third, _)| *third);
         let distance = distance(key, &candidate, limit);
         if distance < limit && found.iter().all(|(_, known)| *known != candidate) {
-            let place = found.partition_point(|(known, _)| *known <= distance);
-            found.insert(place, (distance, candidate));
+            let at = found.partition_point(|(known, _)| *known <= distance);
+            found.insert(at, (distance, candidate));
             found.truncate(3);
         }
     }

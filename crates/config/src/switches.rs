@@ -15,9 +15,11 @@ const ON_BY_DEFAULT: &[&str] =
 /// The file of a list of modules or plugins.
 #[derive(Debug, Clone)]
 pub struct SwitchFile {
+    /// The setting that names the file.
+    pub(crate) key: String,
     pub path: PathBuf,
     /// The path as the settings have it, for messages.
-    pub(crate) shown: String,
+    pub shown: String,
     pub(crate) shipped: &'static [(&'static str, bool)],
     /// Names that an environment variable switches on, whatever the file says.
     pub forced: BTreeSet<String>,
@@ -31,7 +33,7 @@ impl SwitchFile {
     pub fn read(&self) -> Result<Switches, String> {
         match crate::text_file::read(&self.path, Some('%')) {
             Ok(text) => Switches::parse(&text).map_err(|why| format!("{}: {why}", self.shown)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(self.as_shipped()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Switches::of(self.shipped)),
             Err(error) => Err(format!("{} cannot be read: {error}", self.shown)),
         }
     }
@@ -46,7 +48,7 @@ impl SwitchFile {
         if is_listed_so {
             return Ok(None);
         }
-        // The names of the variable keep their place before the new one, as the order of the list is the order of logins.
+        // The names of the variable keep their position before the new one, as the order of the list is the order of authentication.
         for forced in &self.forced {
             if all.find(forced).is_none() {
                 all.set(forced, Switch::Off);
@@ -54,11 +56,6 @@ impl SwitchFile {
         }
         all.change(name, switch);
         Ok(Some(all.to_string()))
-    }
-
-    pub(crate) fn as_shipped(&self) -> Switches {
-        let entry = |&(name, on): &(&str, bool)| (name.to_owned(), if on { Switch::On } else { Switch::Off });
-        Switches(self.shipped.iter().map(entry).collect())
     }
 }
 
@@ -77,6 +74,11 @@ pub enum Switch {
 pub struct Switches(Vec<(String, Switch)>);
 
 impl Switches {
+    pub(crate) fn of(entries: &[(&str, bool)]) -> Switches {
+        let entry = |&(name, on): &(&str, bool)| (name.to_owned(), if on { Switch::On } else { Switch::Off });
+        Switches(entries.iter().map(entry).collect())
+    }
+
     fn parse(text: &str) -> Result<Switches, String> {
         let mut all = Switches::default();
         for (name, on) in erlang_term::parse(text).map_err(|why| why.to_string())?.iter().filter_map(entry) {
@@ -115,7 +117,7 @@ impl Switches {
         self.0.push((name.to_owned(), switch));
     }
 
-    /// Sets an entry, which keeps its place.
+    /// Sets an entry, which keeps its position.
     pub(crate) fn set(&mut self, name: &str, switch: Switch) {
         match self.0.iter_mut().find(|(known, _)| known == name) {
             Some(entry) => entry.1 = switch,
@@ -160,6 +162,7 @@ mod tests {
     fn a_changed_list_keeps_its_order() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = SwitchFile {
+            key: "plugins.loaded_file".into(),
             path: dir.path().join("loaded_plugins"),
             shown: "loaded_plugins".into(),
             shipped: &[("z", true), ("a", true)],

@@ -1,11 +1,153 @@
-//! The form of a setting's declaration: one row with its key, type, default, shipped lines, effect and description.
+//! The form in which settings are declared: [`settings!`] and its rows.
 //!
-//! The rows are in `rows/`, by group. They serve the check of a configuration, the defaults, the suggestions for a mistyped key,
-//! and `docs/reference/settings.md`.
+//! The rows are in `settings/`, by topic. They yield the typed fields, the check of a configuration, the defaults, the suggestions for a
+//! mistyped key, and `docs/reference/settings.md`.
+
+/// Declares a structure of settings, with the functions `read` and `rows`. The parentheses hold the parameters of `read`.
+///
+/// ```text
+/// pub struct Node(reader, epmd: Option<u16>) {
+///     /// One key. The function converts it, and this comment is its description for users.
+///     shards: usize = number, ["node.shards": Integer = "0"];
+///     /// Several keys. The function gets them as an array, and each has a comment with its description.
+///     dist_listen: (u16, u16) = port_range, { "node.dist_listen_min": Integer; "node.dist_listen_max": Integer; };
+///     /// No key. Each expression may use the parameters and the fields above it.
+///     epmd: Option<u16> = epmd;
+/// }
+/// ```
+///
+/// The brackets hold a second row if a setting has another kind, default or description for some listeners or back ends.
+macro_rules! settings {
+    ($(
+        $(#[$attribute:meta])*
+        pub struct $name:ident($reader:ident $(, $input:ident: $input_type:ty)*) {
+            $($(#[doc = $doc:literal])* $field:ident: $type:ty = $value:expr $(, $rows:tt)?;)*
+        }
+    )*) => {$(
+        $(#[$attribute])*
+        pub struct $name {
+            $($(#[doc = $doc])* pub $field: $type,)*
+        }
+
+        impl $name {
+            pub(crate) fn read($reader: &$crate::reader::Reader $(, $input: $input_type)*) -> Self {
+                $(let $field: $type = settings!(@value $reader, $value $(, $rows)?);)*
+                Self { $($field),* }
+            }
+
+            pub(crate) fn rows() -> Vec<$crate::table::Row> {
+                const OF_FIELDS: &[&[$crate::table::Row]] = &[$(settings!(@rows [$($doc)*] $($rows)?)),*];
+                OF_FIELDS.concat()
+            }
+        }
+    )*};
+
+    (@value $reader:ident, $convert:expr, [$($row:tt)*]) => { $reader.one($crate::table::rows!($($row)*;), $convert) };
+    (@value $reader:ident, $combine:expr, {$($rows:tt)*}) => { $reader.several($crate::table::rows!($($rows)*), $combine) };
+    (@value $reader:ident, $value:expr) => { $value };
+
+    (@rows [$($doc:literal)*] [$($row:tt)*]) => { $crate::table::rows!($(#[doc = $doc])* $($row)*;) };
+    (@rows $doc:tt {$($rows:tt)*}) => { $crate::table::rows!($($rows)*) };
+    (@rows $doc:tt) => { &[] };
+}
+pub(crate) use settings;
+
+/// Makes an array of [`Row`]s from `"key": Kind = "default" else "general key" = "its default" where check => Effect("why");`.
+/// Only the key and the kind are required.
+macro_rules! rows {
+    ($(
+        $(#[doc = $doc:literal])*
+        $key:literal: $kind:ident $([$($word:literal),+])? $(= $default:literal)?
+        $(else $general_key:literal $(= $general_default:literal)?)?
+        $(where $check:path)?
+        $(=> $effect:ident($why:expr))?;
+    )*) => {
+        &const { [$($crate::table::Row {
+            doc: concat!($($doc),*).trim_ascii(),
+            $(default: Some($default),)?
+            $(general_key: Some($general_key), $(general_default: Some($general_default),)?)?
+            $(check: Some($check),)?
+            $(effect: $crate::table::Effect::$effect($why),)?
+            ..$crate::table::Row::new($key, $crate::table::Kind::$kind $((&[$($word),+]))?)
+        }),*] }
+    };
+}
+pub(crate) use rows;
+
+/// Declaration of a setting.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Row {
+    /// The key. `$name` stands for a word that the user chooses, and `{tcp,ssl}` declares a key with each of these words.
+    pub key: &'static str,
+    pub kind: Kind,
+    /// Value if no line sets the key.
+    pub default: Option<&'static str>,
+    /// The key that counts for all zones without a line of their own.
+    pub general_key: Option<&'static str>,
+    pub general_default: Option<&'static str>,
+    /// A rule that a line must meet even if nothing reads it. With a general key it is the rule of that key.
+    pub check: Option<Check>,
+    pub effect: Effect,
+    /// The description. A setting without an effect has none.
+    pub doc: &'static str,
+}
+
+/// Returns the reason if a text of the right kind is invalid.
+type Check = fn(&str) -> Option<String>;
+
+impl Row {
+    pub const fn new(key: &'static str, kind: Kind) -> Row {
+        Row {
+            key,
+            kind,
+            default: None,
+            general_key: None,
+            general_default: None,
+            check: None,
+            effect: Effect::Works,
+            doc: "",
+        }
+    }
+
+    /// Returns true if the row declares `key`. Dots inside a word of `key` are written `\.`.
+    pub fn matches(&self, key: &str) -> bool {
+        let mut words = split_words(key);
+        self.key.split('.').all(|mine| words.next().is_some_and(|word| word_matches(mine, word)))
+            && words.next().is_none()
+    }
+}
+
+pub(crate) fn word_matches(declared: &str, word: &str) -> bool {
+    match declared.as_bytes().first() {
+        Some(b'$') => true,
+        Some(b'{') => declared.trim_matches(['{', '}']).split(',').any(|listed| listed == word),
+        _ => declared == word,
+    }
+}
+
+/// Returns the words of a key; `\.` is a dot inside a word.
+pub(crate) fn split_words(key: &str) -> impl Iterator<Item = &str> {
+    let mut rest = Some(key);
+    std::iter::from_fn(move || {
+        let text = rest?;
+        let bytes = text.as_bytes();
+        let end = (0..bytes.len()).find(|&i| bytes[i] == b'.' && (i == 0 || bytes[i - 1] != b'\\'));
+        match end {
+            Some(end) => {
+                rest = Some(&text[end + 1..]);
+                Some(&text[..end])
+            }
+            None => {
+                rest = None;
+                Some(text)
+            }
+        }
+    })
+}
 
 /// Type of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub(crate) enum Kind {
     /// Any text; in Erlang an atom.
     Atom,
     /// Any text.
@@ -14,6 +156,8 @@ pub enum Kind {
     File,
     /// `on` or `off`.
     Flag,
+    /// `true` or `false`.
+    Boolean,
     /// One of the listed words, in exactly this spelling.
     OneOf(&'static [&'static str]),
     /// A whole number with an optional sign.
@@ -44,33 +188,6 @@ pub enum Kind {
     Server,
 }
 
-impl Kind {
-    /// Returns the name of the type for the reference page.
-    pub fn words(self) -> String {
-        let or = |kind: &str, words: &[&str]| format!("{kind}, or {}", words.join(", "));
-        match self {
-            Kind::Atom => "word".into(),
-            Kind::Text => "text".into(),
-            Kind::File => "path".into(),
-            Kind::Flag => "on, off".into(),
-            Kind::OneOf(words) => words.join(", "),
-            Kind::Integer => "integer".into(),
-            Kind::Float => "number".into(),
-            Kind::Duration => "duration".into(),
-            Kind::Seconds => "duration in whole seconds".into(),
-            Kind::ByteSize => "size in bytes".into(),
-            Kind::Percent => "percentage".into(),
-            Kind::Address => "address:port".into(),
-            Kind::Listen => "port, address:port or /path".into(),
-            Kind::IntegerOrDuration => "integer or duration".into(),
-            Kind::IntegerOr(words) => or("integer", words),
-            Kind::ByteSizeOr(words) => or("size in bytes", words),
-            Kind::DurationOr(words) => or("duration", words),
-            Kind::Server => "host, port or address:port".into(),
-        }
-    }
-}
-
 /// Effect of a setting in FlockMQ.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
@@ -82,122 +199,8 @@ pub enum Effect {
     Later(&'static str),
 }
 
-/// Declaration of a setting.
-#[derive(Debug, Clone, Copy)]
-pub struct Row {
-    /// The key. A word that begins with `$` stands for a word that the user chooses.
-    pub key: &'static str,
-    /// Type of the value.
-    pub kind: Kind,
-    /// Value if no line sets the key.
-    pub default: Option<&'static str>,
-    /// Active lines of the shipped files: `key = value`, or only the value if the key has no free word.
-    pub ships: &'static [&'static str],
-    /// Effect of the setting.
-    pub effect: Effect,
-    /// Lines of the description. A setting without an effect has none.
-    pub doc: &'static [&'static str],
-}
-
-impl Row {
-    /// Returns true if the row declares `key`. Dots inside a word of `key` are written `\.`.
-    pub fn matches(&self, key: &str) -> bool {
-        let mut words = split_words(key);
-        let mut mine = self.key.split('.');
-        loop {
-            match (mine.next(), words.next()) {
-                (None, None) => return true,
-                (Some(mine), Some(word)) if mine == word || mine.starts_with('$') => {}
-                _ => return false,
-            }
-        }
-    }
-
-    /// Returns the active lines of the shipped files as pairs of key and value.
-    pub fn shipped_lines(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
-        let key = self.key;
-        self.ships.iter().map(move |line| match line.split_once(" = ") {
-            Some((name, value)) if key.contains('$') => (name, value),
-            _ => (key, *line),
-        })
-    }
-}
-
-/// Returns the words of a key; `\.` is a dot inside a word.
-pub fn split_words(key: &str) -> impl Iterator<Item = &str> {
-    let mut rest = Some(key);
-    std::iter::from_fn(move || {
-        let text = rest?;
-        let bytes = text.as_bytes();
-        let end = (0..bytes.len()).find(|&i| bytes[i] == b'.' && (i == 0 || bytes[i - 1] != b'\\'));
-        match end {
-            Some(end) => {
-                rest = Some(&text[end + 1..]);
-                Some(&text[..end])
-            }
-            None => {
-                rest = None;
-                Some(text)
-            }
-        }
-    })
-}
-
-/// A group of rows in one file: `etc/emqx.conf`, or the file of a plugin under `etc/plugins/`.
-#[derive(Debug, Clone, Copy)]
-pub struct Group {
-    /// Name of the plugin, or `core`.
-    pub name: &'static str,
-    /// Heading on the reference page.
-    pub title: &'static str,
-    /// Rows in the order of the reference page.
-    pub rows: &'static [Row],
-}
-
-/// Returns the path of the file for the keys of a group: `core`, or the name of a plugin.
-pub(crate) fn file_of(group: &str) -> String {
-    match group {
-        "core" => "etc/emqx.conf".to_owned(),
-        plugin => format!("etc/plugins/{plugin}.conf"),
-    }
-}
-
-/// Declares the rows of a section. A row has a doc comment, a key, a type, `= default`, `ships` with its shipped lines, and `=>`
-/// with an effect other than `Works`. If all rows of the section have the same such effect, it stands once before them.
-macro_rules! rows {
-    (
-        => $effect:ident($why:literal):
-        $($key:literal: $kind:ident $([$($word:literal),+])? $(= $default:literal)? $(ships $($ships:literal)+)?;)*
-    ) => {
-        $crate::table::rows! {
-            $($key: $kind $([$($word),+])? $(= $default)? $(ships $($ships)+)? => $effect($why);)*
-        }
-    };
-    ($(
-        $(#[doc = $doc:literal])*
-        $key:literal: $kind:ident $([$($word:literal),+])? $(= $default:literal)? $(ships $($ships:literal)+)? $(=> $effect:ident($why:literal))?;
-    )*) => {
-        &[$($crate::table::Row {
-            key: $key,
-            kind: $crate::table::Kind::$kind $((&[$($word),+]))?,
-            default: $crate::table::first(&[$($default)?]),
-            ships: &[$($($ships),+)?],
-            effect: $crate::table::effect(&[$($crate::table::Effect::$effect($why))?]),
-            doc: &[$($doc),*],
-        }),*]
-    };
-}
-pub(crate) use rows;
-
-/// Returns the only element, if there is one.
-pub(crate) const fn first(given: &[&'static str]) -> Option<&'static str> {
-    if given.is_empty() { None } else { Some(given[0]) }
-}
-
-/// Returns the only element, or `Works` if there is none.
-pub(crate) const fn effect(given: &[Effect]) -> Effect {
-    if given.is_empty() { Effect::Works } else { given[0] }
-}
+/// The most frequent reason for [`Effect::NoEffect`].
+pub(crate) const NO_ERLANG: &str = "there is no Erlang virtual machine here";
 
 #[cfg(test)]
 mod tests {
@@ -205,19 +208,19 @@ mod tests {
 
     #[test]
     fn a_free_word_matches_one_word_and_an_escaped_dot_stays_inside_it() {
-        let row = Row {
-            key: "zone.$name.mountpoint",
-            kind: Kind::Text,
-            default: None,
-            ships: &[],
-            effect: Effect::Works,
-            doc: &[""],
-        };
+        let row = Row::new("zone.$name.mountpoint", Kind::Text);
         assert!(row.matches("zone.external.mountpoint"));
         assert!(row.matches(r"zone.a\.b.mountpoint"));
         assert!(!row.matches("zone.a.b.mountpoint"));
         assert!(!row.matches("zone.mountpoint"));
         assert!(!row.matches("zone.x.mountpoint.y"));
         assert!(!row.matches(""));
+    }
+
+    #[test]
+    fn braces_match_each_of_their_words() {
+        let row = Row::new("listener.{tcp,wss}.$name", Kind::Listen);
+        assert!(row.matches("listener.tcp.a") && row.matches("listener.wss.a"));
+        assert!(!row.matches("listener.ws.a"));
     }
 }

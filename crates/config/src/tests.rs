@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use super::*;
+use crate::groups::{GROUPS, declared, rows_of};
+use crate::reader::Reader;
+use crate::reference::shipped_lines;
 
 /// An installation in a temporary directory.
 struct Installation {
@@ -47,17 +50,16 @@ fn repository() -> PathBuf {
 
 /// The active lines of a group's file as EMQ X 4.4.19 distributes it.
 fn shipped(group: &str) -> Vec<(String, String)> {
-    let rows = GROUPS.iter().filter(|candidate| candidate.name == group).flat_map(|candidate| candidate.rows);
-    rows.flat_map(|row| row.shipped_lines()).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    rows_of(group).flat_map(shipped_lines).map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 #[test]
 fn every_setting_of_4_4_is_declared_in_its_group() {
     let mut declared = BTreeSet::new();
-    for group in GROUPS {
-        for row in group.rows {
+    for group in GROUPS.iter() {
+        for row in &group.rows {
             assert!(declared.insert(format!("{} {}", group.name, row.key)), "{} is declared twice", row.key);
-            let is_described = !row.doc.concat().trim().is_empty();
+            let is_described = !row.doc.is_empty();
             assert_eq!(is_described, row.effect == Effect::Works, "{}", row.key);
         }
     }
@@ -69,14 +71,21 @@ fn every_setting_of_4_4_is_declared_in_its_group() {
 
 #[test]
 fn every_shipped_value_has_the_type_of_its_row() {
-    for group in GROUPS {
-        for row in group.rows {
-            for (key, value) in row.shipped_lines() {
+    for group in GROUPS.iter() {
+        for row in &group.rows {
+            for (key, value) in shipped_lines(row) {
                 assert!(row.matches(key), "{key}");
                 assert_eq!(value::check(row.kind, value), Ok(()), "{key} = {value}");
             }
         }
     }
+}
+
+/// Returns the keys of the rows that fill a field.
+fn used_keys(root: &Path, values: &Values) -> BTreeSet<&'static str> {
+    let reader = Reader::new(root, values, Vec::new());
+    Settings::read(&reader, &Environment::default(), None);
+    reader.findings.take().keys.iter().filter_map(|key| Some(declared(key)?.1.key)).collect()
 }
 
 #[test]
@@ -116,11 +125,7 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
         "auth.ldap.filters.1.key = a\nauth.ldap.filters.1.value = b\n",
     );
     let settings = installation.settings(&[]);
-    let mut used = read::used_keys(installation.dir.path(), &settings.values);
-    // Settings that other code reads: the loader, the hashing of passwords, and each discovery strategy. The rows of the zones always
-    // fill a field.
-    used.extend(["plugins.etc_dir", "auth.mnesia.password_hash", "auth.mnesia.new_passwords"]);
-    used.extend([zone::ACCESS, zone::MQTT, zone::ROWS].concat().iter().map(|row| row.key));
+    let mut used = used_keys(installation.dir.path(), &settings.values);
     for strategy in [
         "mcast\n",
         "dns\ncluster.dns.name = a\ncluster.dns.app = b\n",
@@ -128,9 +133,9 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
         "k8s\ncluster.k8s.apiserver = http://a\ncluster.k8s.service_name = a\ncluster.k8s.app_name = a\ncluster.k8s.namespace = a\n",
     ] {
         let one = Installation::with(&format!("cluster.discovery = {strategy}")).settings(&[]);
-        used.extend(read::used_keys(installation.dir.path(), &one.values));
+        used.extend(used_keys(installation.dir.path(), &one.values));
     }
-    for group in GROUPS {
+    for group in GROUPS.iter() {
         for row in group.rows.iter().filter(|row| row.effect == Effect::Works) {
             assert!(used.contains(row.key), "{} should work, but is not read", row.key);
         }
@@ -214,11 +219,11 @@ fn a_file_without_lines_for_sessions_means_those_of_4_4() {
 fn the_files_of_a_release_have_exactly_the_shipped_lines() {
     let active = |path: &str| -> BTreeSet<(String, String)> {
         let text = fs::read_to_string(repository().join("release").join(path)).unwrap();
-        let lines = input::lines(&text, path);
+        let lines = lines::parse(&text, path);
         assert_eq!(lines.problems, []);
         lines.settings.into_iter().map(|(key, value, _)| (key, value)).collect()
     };
-    for group in GROUPS {
+    for group in GROUPS.iter() {
         let path = if group.name == "core" {
             "etc/emqx.conf".into()
         } else {
@@ -266,7 +271,9 @@ fn a_login_in_the_url_of_etcd_is_used_and_not_shown() {
     for (conf, name, password) in [(etcd, "root", "hidden"), (&named, "other", "hidden too")] {
         let cluster = Installation::with(conf).settings(&[]).cluster;
         assert!(!format!("{cluster:?}").contains("hidden"), "{cluster:?}");
-        let Discovery::Etcd { servers, login, .. } = cluster.discovery else { panic!("it is etcd") };
+        let Discovery::Etcd(EtcdDiscovery { servers, login, .. }) = cluster.discovery else {
+            panic!("it is etcd")
+        };
         assert_eq!(servers, ["http://a:2379", "http://b:2379"]);
         assert_eq!(login, Some((name.to_owned(), Secret::new(password.to_owned()))));
     }
@@ -384,7 +391,7 @@ fn a_warning_about_quotes_does_not_show_the_value() {
         acl_file = etc/acl.conf\n";
     let warnings = Installation::with(conf).settings(&[("EMQX_LOG__DIR", "\"/tmp\"")]).warnings;
     assert_eq!(warnings.len(), 4, "{warnings:?}");
-    for (line, place) in [
+    for (line, start) in [
         (
             0,
             "environment EMQX_LOG__DIR: the pair of quotes around the value of log.dir is taken as part of it. Remove it",
@@ -393,7 +400,7 @@ fn a_warning_about_quotes_does_not_show_the_value() {
         (2, "etc/emqx.conf line 1: the pair of quotes around the value of node.data_dir"),
         (3, "etc/emqx.conf line 2: the pair of quotes around the value of zone.external.mountpoint"),
     ] {
-        assert!(warnings[line].starts_with(place), "{warnings:?}");
+        assert!(warnings[line].starts_with(start), "{warnings:?}");
     }
     assert!(!warnings.concat().contains("s3cret"));
     for wrong in ["allow_anonymous = \"false\"", "acl_nomatch = 'deny'", "listener.tcp.external = \"1883\""] {
@@ -643,6 +650,21 @@ fn random_text_causes_no_panic() {
         installation.file("etc/emqx.conf", &conf);
         let _ = installation.load(&[]).map_err(|problems| problems.to_string());
     }
+}
+
+#[test]
+fn each_http_listener_has_its_own_keys_and_defaults() {
+    let settings = Installation::with("").settings(&[
+        ("EMQX_MANAGEMENT__LISTENER__HTTP", "1"),
+        ("EMQX_MANAGEMENT__LISTENER__HTTPS", "2"),
+        ("EMQX_MANAGEMENT__LISTENER__HTTPS__SEND_TIMEOUT", "7s"),
+        ("EMQX_DASHBOARD__LISTENER__HTTP", "3"),
+        ("EMQX_DASHBOARD__LISTENER__HTTP__MAX_CLIENTS", "9"),
+        ("EMQX_DASHBOARD__LISTENER__HTTPS", "4"),
+    ]);
+    let numbers = |it: &HttpListener| (it.address.port(), it.connections_max, it.send_timeout.as_secs());
+    let all: Vec<_> = settings.management.listeners.iter().map(numbers).collect();
+    assert_eq!(all, [(1, 512, 15), (2, 64, 7), (3, 9, 15), (4, 64, 7)]);
 }
 
 #[test]

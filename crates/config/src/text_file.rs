@@ -4,7 +4,7 @@
 use std::io;
 use std::path::Path;
 
-use super::shipped;
+use crate::shipped;
 
 /// Reads a file as text with the line end `\n`. Lines that begin with `comment` may have any encoding. If the node uses the built-in
 /// configuration, that has the text.

@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::table::Kind;
+use crate::table::Kind;
 
 /// Address of a listener.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -72,10 +72,11 @@ impl fmt::Debug for Secret {
 ///
 /// # Errors
 /// A sentence with the reason.
-pub fn check(kind: Kind, text: &str) -> Result<(), String> {
+pub(crate) fn check(kind: Kind, text: &str) -> Result<(), String> {
     match kind {
         Kind::Atom | Kind::Text | Kind::File => Ok(()),
         Kind::Flag => flag(text).map(|_| ()),
+        Kind::Boolean => one_of(&["true", "false"], text),
         Kind::OneOf(words) => one_of(words, text),
         Kind::Integer => integer(text).map(|_| ()),
         Kind::Float => float(text).map(|_| ()),
@@ -108,13 +109,13 @@ pub fn check(kind: Kind, text: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// A sentence with the reason, as from all functions here.
-pub fn flag(text: &str) -> Result<bool, String> {
+pub(crate) fn flag(text: &str) -> Result<bool, String> {
     one_of(&["on", "off"], text)?;
     Ok(text == "on")
 }
 
 /// Checks that `text` is one of `words`.
-pub fn one_of(words: &[&str], text: &str) -> Result<(), String> {
+pub(crate) fn one_of(words: &[&str], text: &str) -> Result<(), String> {
     if words.contains(&text) {
         return Ok(());
     }
@@ -122,7 +123,7 @@ pub fn one_of(words: &[&str], text: &str) -> Result<(), String> {
 }
 
 /// Parses a whole number. A number of more than 64 bits becomes the largest or smallest one.
-pub fn integer(text: &str) -> Result<i64, String> {
+pub(crate) fn integer(text: &str) -> Result<i64, String> {
     let (negative, digits) = match text.as_bytes().first() {
         Some(b'-') => (true, &text[1..]),
         Some(b'+') => (false, &text[1..]),
@@ -135,8 +136,23 @@ pub fn integer(text: &str) -> Result<i64, String> {
     Ok(if negative { -magnitude } else { magnitude })
 }
 
+/// Parses a whole number that must fit into its type.
+pub(crate) fn number<T: TryFrom<i64>>(text: &str) -> Result<T, String> {
+    T::try_from(integer(text)?).map_err(|_| "is out of range".to_owned())
+}
+
+/// The check of a row for a whole number.
+pub(crate) fn between<const MIN: i64, const MAX: i64>(text: &str) -> Option<String> {
+    (!(MIN..=MAX).contains(&integer(text).ok()?)).then(|| format!("must be {MIN} to {MAX}"))
+}
+
+/// The check of a row for a whole number without an upper limit.
+pub(crate) fn not_negative(text: &str) -> Option<String> {
+    (integer(text).ok()? < 0).then(|| "must not be negative".to_owned())
+}
+
 /// Parses a decimal fraction or a whole number.
-pub fn float(text: &str) -> Result<f64, String> {
+pub(crate) fn float(text: &str) -> Result<f64, String> {
     let number = text.strip_prefix(['-', '+']).unwrap_or(text);
     let plain = match number.split_once('.') {
         Some((whole, fraction)) => all_digits(whole) && all_digits(fraction),
@@ -149,7 +165,7 @@ pub fn float(text: &str) -> Result<f64, String> {
 }
 
 /// Parses a sum of numbers with units (`f`ortnight, `w`, `d`, `h`, `m`, `s`, `ms`). The result is rounded up to milliseconds.
-pub fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let bad = || format!("Invalid duration value: {text}");
     let mut rest = text;
     let mut total_ms = 0.0_f64;
@@ -185,7 +201,7 @@ pub fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a number of bytes, or a number with `KB`, `MB` or `GB` (also `kb`, `mb`, `gb`). 1 KB is 1024 bytes.
-pub fn byte_size(text: &str) -> Result<u64, String> {
+pub(crate) fn byte_size(text: &str) -> Result<u64, String> {
     let units = [("KB", 10), ("kb", 10), ("MB", 20), ("mb", 20), ("GB", 30), ("gb", 30)];
     let unit = units.iter().find_map(|(unit, bits)| text.strip_suffix(unit).map(|digits| (digits, *bits)));
     let (digits, bits) = unit.unwrap_or((text, 0));
@@ -196,7 +212,7 @@ pub fn byte_size(text: &str) -> Result<u64, String> {
 }
 
 /// Parses `0%` to `100%`.
-pub fn percent(text: &str) -> Result<u8, String> {
+pub(crate) fn percent(text: &str) -> Result<u8, String> {
     let digits = text.strip_suffix('%').filter(|digits| all_digits(digits));
     let Some(digits) = digits else {
         return Err(format!("\"{text}\" cannot be converted to a(n) percent"));
@@ -208,7 +224,7 @@ pub fn percent(text: &str) -> Result<u8, String> {
 }
 
 /// Parses an address with a port behind the last colon. An IPv6 address may be in brackets.
-pub fn address(text: &str) -> Result<SocketAddr, String> {
+pub(crate) fn address(text: &str) -> Result<SocketAddr, String> {
     let bad = || format!("\"{text}\" cannot be converted to a(n) IP");
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let port = port_number(port).ok_or_else(bad)?;
@@ -217,7 +233,7 @@ pub fn address(text: &str) -> Result<SocketAddr, String> {
 }
 
 /// Parses a port, an address with a port, or an absolute path.
-pub fn listen(text: &str) -> Result<ListenAddress, String> {
+pub(crate) fn listen(text: &str) -> Result<ListenAddress, String> {
     if text.starts_with('/') {
         return Ok(ListenAddress::Path(PathBuf::from(text)));
     }
@@ -230,7 +246,7 @@ pub fn listen(text: &str) -> Result<ListenAddress, String> {
 }
 
 /// Splits a list at commas and blanks.
-pub fn list(text: &str) -> Vec<String> {
+pub(crate) fn list(text: &str) -> Vec<String> {
     text.split([',', ' ', '\t']).filter(|word| !word.is_empty()).map(str::to_owned).collect()
 }
 
@@ -270,6 +286,27 @@ pub fn rate(text: &str) -> Result<Rate, String> {
         return Err(bad());
     }
     Ok(Rate { amount: byte_size(amount).map_err(|_| bad())?, per })
+}
+
+/// Returns advice for a refused value with quotes or a comment, otherwise an empty text.
+pub(crate) fn remedy(value: &str) -> &'static str {
+    match value {
+        _ if is_quoted(value) => ". Remove the quotes",
+        _ if is_commented(value) => ". A comment needs a line of its own",
+        _ => "",
+    }
+}
+
+/// Returns true if a value seems to end with a comment. The comment is part of the value, because topics may contain `#`.
+pub(crate) fn is_commented(value: &str) -> bool {
+    value.contains(" #") || value.contains("\t#")
+}
+
+/// Returns true if a value is in quotes. Files of 4.x do not need quotes, and Docker does not remove them.
+pub(crate) fn is_quoted(value: &str) -> bool {
+    let pairs = [('"', '"'), ('\'', '\''), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
+    value.chars().count() > 1
+        && pairs.iter().any(|(open, close)| value.starts_with(*open) && value.ends_with(*close))
 }
 
 fn port_number(text: &str) -> Option<u16> {

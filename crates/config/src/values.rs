@@ -1,12 +1,12 @@
-//! The configuration as text: each key that is set, with its value and place.
+//! The configuration as text: each key that is set, with its value and origin.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::LazyLock;
 
-use super::problem::{Origin, Phase, Problem};
-use super::rows::declared;
-use super::table::Effect;
-use super::text_file;
+use crate::problem::{Origin, Phase, Problem};
+use crate::table::split_words;
+use crate::{lines, shipped, text_file};
 
 /// The keys that are set. Defaults are not in it.
 #[derive(Debug, Clone, Default)]
@@ -17,7 +17,26 @@ pub struct Values {
 }
 
 impl Values {
-    /// Returns the value and the place of a key that is set.
+    /// Returns the active lines of the shipped files.
+    pub(crate) fn shipped() -> &'static Values {
+        static SHIPPED: LazyLock<Values> = LazyLock::new(|| {
+            let mut values = Values::default();
+            for &(file, text) in shipped::FILES.iter().filter(|(file, _)| file.contains("/emqx")) {
+                for (key, value, line) in lines::parse(text, file).settings {
+                    values.entries.insert(key, (value, Origin::Line { file: file.to_owned(), line }));
+                }
+            }
+            values
+        });
+        &SHIPPED
+    }
+
+    /// Returns the value of a key that is set.
+    pub(crate) fn text(&self, key: &str) -> Option<&str> {
+        self.entry(key).map(|(text, _)| text)
+    }
+
+    /// Returns the value and the origin of a key that is set.
     pub fn entry(&self, key: &str) -> Option<(&str, &Origin)> {
         self.entries.get(key).map(|(value, origin)| (value.as_str(), origin))
     }
@@ -40,51 +59,38 @@ impl Values {
         problems
     }
 
-    /// Returns the keys that are set, in alphabetical order, with their values and places.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (&str, &str, &Origin)> {
+    /// Returns the keys that are set, in alphabetical order, with their values and origins.
+    pub(crate) fn with_origins(&self) -> impl Iterator<Item = (&str, &str, &Origin)> {
         self.entries.iter().map(|(key, (value, origin))| (key.as_str(), value.as_str(), origin))
     }
 
     /// Returns the keys that are set, in alphabetical order, with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.places().map(|(key, value, _)| (key, value))
+        self.with_origins().map(|(key, value, _)| (key, value))
     }
 
-    /// Returns the keys that are set and have no effect, grouped by the reason.
-    pub fn without_effect(&self) -> Vec<(Effect, Vec<&str>)> {
-        let mut found: Vec<(Effect, Vec<&str>)> = Vec::new();
-        for (key, _) in self.iter() {
-            let Some((_, row)) = declared(key) else { continue };
-            if row.effect == Effect::Works {
-                continue;
-            }
-            match found.iter_mut().find(|(effect, _)| *effect == row.effect) {
-                Some((_, keys)) => keys.push(key),
-                None => found.push((row.effect, vec![key])),
-            }
+    /// Returns the words that follow `prefix` in the keys that are set, such as the names of all listeners.
+    pub(crate) fn words_under(&self, prefix: &str) -> Vec<&str> {
+        let mut words = Vec::new();
+        for rest in self.entries.keys().filter_map(|key| key.strip_prefix(prefix)?.strip_prefix('.')) {
+            let new = split_words(rest).next().filter(|word| !words.contains(word));
+            words.extend(new);
         }
-        found
-    }
-
-    /// Returns the plugin whose file holds the key, or `core`.
-    pub fn group_of(&self, key: &str) -> &'static str {
-        declared(key).map_or("core", |(group, _)| group)
+        words
     }
 
     /// Returns true if the value is the one of the shipped files, which nobody has chosen.
     pub fn is_as_shipped(&self, key: &str) -> bool {
-        let shipped = declared(key).and_then(|(_, row)| row.shipped_lines().find(|(name, _)| *name == key));
-        shipped.is_some_and(|(_, value)| {
-            self.entry(key).is_some_and(|(mine, _)| mine == value || Some(mine) == packaged(value).as_deref())
-        })
+        let both = self.text(key).zip(Values::shipped().text(key));
+        both.is_some_and(|(mine, shipped)| mine == shipped || Some(mine) == packaged(shipped).as_deref())
     }
 }
 
 /// Returns the absolute path that the files of a package have in place of a shipped path.
 fn packaged(shipped: &str) -> Option<String> {
-    let places = [("etc", "/etc/emqx"), ("data", "/var/lib/emqx"), ("log", "/var/log/emqx")];
-    places.iter().find_map(|(dir, place)| {
+    let targets = [("etc", "/etc/emqx"), ("data", "/var/lib/emqx"), ("log", "/var/log/emqx")];
+    targets.iter().find_map(|(dir, target)| {
         let rest = shipped.strip_prefix(dir)?;
-        (rest.is_empty() || rest.starts_with('/')).then(|| format!("{place}{rest}"))
+        (rest.is_empty() || rest.starts_with('/')).then(|| format!("{target}{rest}"))
     })
 }

@@ -1,19 +1,21 @@
 //! Warnings about settings that are valid but probably a mistake: variables without a setting, and quotes or comments that are part of
 //! a value. As with EMQ X 4.4, they do not prevent a start.
 
-use super::emqx5;
-use super::input::{Environment, VARIABLES, key_of, secret_in_file};
-use super::rows::declared;
-use super::suggest;
-use super::table::Effect;
-use super::values::Values;
+use crate::emqx5;
+use crate::environment::Environment;
+use crate::groups::declared;
+use crate::overrides::{VARIABLES, key_of, secret_in_file};
+use crate::suggest;
+use crate::table::Effect;
+use crate::value::{is_commented, is_quoted};
+use crate::values::Values;
 
 /// Returns a line for each warning. No line contains a value, because values may be secret.
-pub(super) fn warnings(values: &Values, environment: &Environment) -> Vec<String> {
+pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String> {
     let variables =
         environment.variables().filter(|(name, value)| !is_known(name) && !is_of_a_service(name, value));
     let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable(name)).collect();
-    for (key, value, origin) in values.places() {
+    for (key, value, origin) in values.with_origins() {
         let works = declared(key).is_some_and(|(_, row)| row.effect == Effect::Works);
         let (mistake, remedy) = match value {
             _ if !works || values.is_as_shipped(key) => continue,
@@ -24,27 +26,6 @@ pub(super) fn warnings(values: &Values, environment: &Environment) -> Vec<String
         lines.push(format!("{origin}: {mistake} {key} is taken as part of it. {remedy}"));
     }
     lines
-}
-
-/// Returns advice for a refused value with quotes or a comment, otherwise an empty text.
-pub(super) fn remedy(value: &str) -> &'static str {
-    match value {
-        _ if is_quoted(value) => ". Remove the quotes",
-        _ if is_commented(value) => ". A comment needs a line of its own",
-        _ => "",
-    }
-}
-
-/// Returns true if a value seems to end with a comment. The comment is part of the value, because topics may contain `#`.
-fn is_commented(value: &str) -> bool {
-    value.contains(" #") || value.contains("\t#")
-}
-
-/// Returns true if a value is in quotes. Files of 4.x do not need quotes, and Docker does not remove them.
-fn is_quoted(value: &str) -> bool {
-    let pairs = [('"', '"'), ('\'', '\''), ('\u{201c}', '\u{201d}'), ('\u{2018}', '\u{2019}')];
-    value.chars().count() > 1
-        && pairs.iter().any(|(open, close)| value.starts_with(*open) && value.ends_with(*close))
 }
 
 fn unknown_variable(name: &str) -> Option<String> {

@@ -95,8 +95,8 @@ impl Strategy {
     ) -> Option<Strategy> {
         Some(match &settings.discovery {
             Discovery::Manual => return None,
-            Discovery::Static { seeds } => Strategy::Static(Static::new(seeds)),
-            Discovery::Mcast { addr, ports, iface, ttl, looped } => {
+            Discovery::Static(config::StaticDiscovery { seeds }) => Strategy::Static(Static::new(seeds)),
+            Discovery::Mcast(config::McastDiscovery { addr, ports, iface, ttl, looped }) => {
                 let config = mcast::Config {
                     group: *addr,
                     ports: ports.clone(),
@@ -111,8 +111,10 @@ impl Strategy {
                 };
                 Strategy::Mcast(Box::new(Mcast::new(config, codec)))
             }
-            Discovery::Dns { name, app, records } => Strategy::Dns(Dns::new(name, app, *records)),
-            Discovery::Etcd { servers, prefix, node_ttl, version, login, ssl } => {
+            Discovery::Dns(config::DnsDiscovery { name, app, records }) => {
+                Strategy::Dns(Dns::new(name, app, *records))
+            }
+            Discovery::Etcd(config::EtcdDiscovery { servers, prefix, node_ttl, version, login, ssl }) => {
                 Strategy::Etcd(Box::new(Etcd::new(etcd::Config {
                     servers: servers.clone(),
                     prefix: prefix.clone(),
@@ -124,7 +126,14 @@ impl Strategy {
                     ssl: ssl.clone(),
                 })))
             }
-            Discovery::K8s { apiserver, service_name, address_type, app_name, namespace, suffix } => {
+            Discovery::K8s(config::K8sDiscovery {
+                apiserver,
+                service_name,
+                address_type,
+                app_name,
+                namespace,
+                suffix,
+            }) => {
                 let naming = k8s::Naming {
                     app: app_name.clone(),
                     kind: *address_type,

@@ -93,8 +93,8 @@ impl Data {
             }
         }
         for row in rows("acl_mnesia").chain(own["restricted_rights"].as_array().into_iter().flatten()) {
-            match right(row, kind_of_all) {
-                Ok((holder, right)) => data.add_right(&holder, right),
+            match acl_entry(row, kind_of_all) {
+                Ok((holder, entry)) => data.add_acl_entry(&holder, entry),
                 Err(fault) => data.note(fault, &format!("right {}", name_of(row, "topic")))?,
             }
         }
@@ -220,7 +220,7 @@ fn user(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), User)>
     Ok((holder, user.ok_or(Fault::Skip("password"))?))
 }
 
-fn right(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), AclEntry)> {
+fn acl_entry(row: &Value, kind_of_all: Option<Kind>) -> Entry<((Kind, String), AclEntry)> {
     let allow = match (field(row, "access"), row.get("allow")) {
         (Some("deny"), _) | (_, Some(Value::Bool(false))) => false,
         (Some("allow"), _) | (_, Some(Value::Bool(true))) => true,

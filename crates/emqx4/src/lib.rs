@@ -30,7 +30,7 @@ pub use write::ExportWriter;
 pub struct Data {
     /// Users by kind and name.
     pub users: BTreeMap<(Kind, String), User>,
-    pub rights: BTreeMap<RightKey, AclEntry>,
+    pub acl: BTreeMap<AclKey, AclEntry>,
     /// Bans by kind and name, also those that have ended.
     pub bans: BTreeMap<(Kind, String), Ban>,
     /// Accounts of operators by kind and name.
@@ -55,8 +55,8 @@ pub struct Record {
     pub written_at: u64,
 }
 
-/// Holder, topic and action of a right. The holder `Kind::All` has an empty name.
-pub type RightKey = (Kind, String, String, Action, auth::Restriction);
+/// Holder, topic and action of an ACL entry. The holder `Kind::All` has an empty name.
+pub type AclKey = (Kind, String, String, Action, auth::Restriction);
 
 /// A user of `emqx_auth_mnesia`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -126,7 +126,7 @@ pub struct Delayed {
 impl Data {
     /// Returns the number of records.
     pub fn count(&self) -> usize {
-        self.bans.len() + self.accounts.len() + self.users.len() + self.rights.len()
+        self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
     }
 
     /// Returns the records in the order in which 4.4 imports them. An account with a plain secret takes some milliseconds.
@@ -150,33 +150,33 @@ impl Data {
             let user = auth::User { hash, scram: None, created_at: user.created_at };
             record("users", auth::User::key(*kind, name), json!(user), user.created_at)
         });
-        let rights = self.rights.iter().map(move |((kind, name, ..), right)| {
-            record("rights", right.key(*kind, name), json!(right), right.created_at)
+        let acl = self.acl.iter().map(move |((kind, name, ..), entry)| {
+            record("rights", entry.key(*kind, name), json!(entry), entry.created_at)
         });
         // The maps have no entry without a hash, so nothing is lost here.
-        bans.chain(accounts).chain(users).chain(rights).flatten()
+        bans.chain(accounts).chain(users).chain(acl).flatten()
     }
 
-    /// Adds the users, rights, bans and other things of `more` that are missing here.
+    /// Adds the users, ACL entries, bans and other things of `more` that are missing here.
     pub fn complete(&mut self, mut more: Data) {
         // `append` overwrites, so what is here goes last.
         more.users.append(&mut self.users);
-        more.rights.append(&mut self.rights);
+        more.acl.append(&mut self.acl);
         more.bans.append(&mut self.bans);
         more.accounts.append(&mut self.accounts);
-        (self.users, self.rights, self.bans) = (more.users, more.rights, more.bans);
+        (self.users, self.acl, self.bans) = (more.users, more.acl, more.bans);
         self.accounts = more.accounts;
         more.others.into_iter().for_each(|(kind, names)| self.others.entry(kind).or_default().extend(names));
         self.invalid.extend(more.invalid);
     }
 
-    /// Adds a right. Publishing and subscribing are separate; the later right replaces an earlier one.
-    fn add_right(&mut self, holder: &(Kind, String), right: AclEntry) {
-        for action in right.action.each() {
+    /// Adds an ACL entry. Publishing and subscribing are separate; the later ACL entry replaces an earlier one.
+    fn add_acl_entry(&mut self, holder: &(Kind, String), entry: AclEntry) {
+        for action in entry.action.each() {
             let (kind, name) = holder.clone();
-            let key = (kind, name, right.topic.clone(), *action, right.only.clone());
-            if self.rights.get(&key).is_none_or(|known| known.created_at <= right.created_at) {
-                self.rights.insert(key, AclEntry { action: *action, ..right.clone() });
+            let key = (kind, name, entry.topic.clone(), *action, entry.only.clone());
+            if self.acl.get(&key).is_none_or(|known| known.created_at <= entry.created_at) {
+                self.acl.insert(key, AclEntry { action: *action, ..entry.clone() });
             }
         }
     }

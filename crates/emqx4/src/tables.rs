@@ -39,14 +39,14 @@ impl Database {
         let mut data = Data::default();
         let users = self.read("emqx_user", Keys::Unique, |record| row(record, user));
         data.users = data.valid("user", users).collect();
-        // Early releases of 4.3 have a record for each right. Later ones move them to the second table while they run.
-        let old = self.read("emqx_acl", Keys::Shared, |record| row(record, old_right));
-        for (holder, right) in data.valid("right", old).flatten().collect::<Vec<_>>() {
-            data.add_right(&holder, right);
+        // Early releases of 4.3 have a record for each ACL entry. Later ones move them to the second table while they run.
+        let old = self.read("emqx_acl", Keys::Shared, |record| row(record, old_acl_entry));
+        for (holder, entry) in data.valid("right", old).flatten().collect::<Vec<_>>() {
+            data.add_acl_entry(&holder, entry);
         }
-        let new = self.read("emqx_acl2", Keys::Unique, |record| row(record, rights));
-        for (holder, rights) in data.valid("right", new).collect::<Vec<_>>() {
-            rights.into_iter().for_each(|right| data.add_right(&holder, right));
+        let new = self.read("emqx_acl2", Keys::Unique, |record| row(record, acl));
+        for (holder, acl) in data.valid("right", new).collect::<Vec<_>>() {
+            acl.into_iter().for_each(|entry| data.add_acl_entry(&holder, entry));
         }
         let bans = self.read("emqx_banned", Keys::Unique, |record| row(record, ban));
         data.bans = data.valid("ban", bans).collect();
@@ -132,27 +132,27 @@ fn user(record: &[Term]) -> Option<((Kind, String), User)> {
 type Holder = (Kind, String);
 
 /// `{emqx_acl, {Holder, Topic}, Action, Access, CreatedAt}`. The record that marks the beginning of the move to the other table is
-/// no right.
-fn old_right(record: &[Term]) -> Option<Option<(Holder, AclEntry)>> {
+/// no ACL entry.
+fn old_acl_entry(record: &[Term]) -> Option<Option<(Holder, AclEntry)>> {
     let [key, action, access, created_at] = record else { return None };
     if matches!(key, Term::Atom(_)) {
         return Some(None);
     }
     let [who, topic] = parts(key)? else { return None };
-    Some(Some((holder(who)?, right(access, action, topic, created_at)?)))
+    Some(Some((holder(who)?, acl_entry(access, action, topic, created_at)?)))
 }
 
 /// `{emqx_acl2, Holder, [{Access, Action, Topic, CreatedAt}]}`
-fn rights(record: &[Term]) -> Option<(Holder, Vec<AclEntry>)> {
+fn acl(record: &[Term]) -> Option<(Holder, Vec<AclEntry>)> {
     let [who, Term::List(rules)] = record else { return None };
     let rules = rules.iter().map(|rule| {
         let [access, action, topic, created_at] = parts(rule)? else { return None };
-        right(access, action, topic, created_at)
+        acl_entry(access, action, topic, created_at)
     });
     Some((holder(who)?, rules.collect::<Option<_>>()?))
 }
 
-fn right(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
+fn acl_entry(access: &Term, action: &Term, topic: &Term, created_at: &Term) -> Option<AclEntry> {
     let allow = match text(access)?.as_str() {
         "allow" => true,
         "deny" => false,

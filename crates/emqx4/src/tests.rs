@@ -163,16 +163,16 @@ fn a_database_is_read_with_its_last_transactions() {
         User { secret: b"salt5".to_vec(), created_at: 5 }
     );
 
-    let rights: Vec<String> = data
-        .rights
+    let acl: Vec<String> = data
+        .acl
         .iter()
-        .map(|((kind, name, topic, action, _), right)| {
-            assert_eq!((&right.topic, right.action), (topic, *action));
-            format!("{} {name} {topic} {action:?} {} {}", kind.word(), right.allow, right.created_at)
+        .map(|((kind, name, topic, action, _), entry)| {
+            assert_eq!((&entry.topic, entry.action), (topic, *action));
+            format!("{} {name} {topic} {action:?} {} {}", kind.word(), entry.allow, entry.created_at)
         })
         .collect();
     assert_eq!(
-        rights,
+        acl,
         [
             "username joe x Pub true 9",
             "username joe x Sub false 8",
@@ -271,10 +271,9 @@ fn exports_of_all_releases_are_read() {
     let data = Data::from_export(new).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "joe")]);
     assert_eq!(names(&data.bans), [(Kind::PeerHost, "10.0.0.1")]);
-    assert_eq!(data.rights.len(), 3);
+    assert_eq!(data.acl.len(), 3);
     assert!(
-        data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())]
-            .allow
+        data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())].allow
     );
     assert_eq!(data.others.keys().collect::<Vec<_>>(), ["rules"]);
     assert_eq!(data.invalid, [r#"ban {"peerhost":7} (field who)"#]);
@@ -288,8 +287,7 @@ fn exports_of_all_releases_are_read() {
     let data = Data::from_export(old).unwrap();
     assert_eq!(names(&data.users), [(Kind::ClientId, "c"), (Kind::Username, "joe")]);
     assert!(
-        data.rights[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())]
-            .allow
+        data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Sub, Default::default())].allow
     );
     let without_kind = Data::from_export(&old.replace("auth.mnesia.as", "x")).unwrap_err().to_string();
     assert!(without_kind.ends_with(r#"add "auth.mnesia.as": "username" to the file, or "clientid""#));
@@ -311,7 +309,7 @@ fn an_export_comes_back_as_it_was() {
     let clock = Arc::new(platform::Clock::new(cluster::NodeId([1; 16])));
     let mut access = AccessStore::open(&store, disk.disk(), clock, |_| {}).unwrap();
     let joe = auth::User { hash: passwords::hash(b"public").unwrap(), scram: None, created_at: 5 };
-    let right = |topic: &str, created_at| AclEntry {
+    let acl_entry = |topic: &str, created_at| AclEntry {
         topic: topic.to_owned(),
         action: Action::Pub,
         allow: true,
@@ -330,8 +328,8 @@ fn an_export_comes_back_as_it_was() {
     let night = Account { name: String::new(), expires_at: None, role: Role::Operator, ..viewer.clone() };
     let records = [
         (auth::User::key(Kind::Username, "joe"), json!(joe)),
-        (right("new", 8).key(Kind::All, ""), json!(right("new", 8))),
-        (right("old", 7).key(Kind::ClientId, "c"), json!(right("old", 7))),
+        (acl_entry("new", 8).key(Kind::All, ""), json!(acl_entry("new", 8))),
+        (acl_entry("old", 7).key(Kind::ClientId, "c"), json!(acl_entry("old", 7))),
         (Ban::key(Kind::PeerHost, "10.0.0.1"), json!(ban)),
         (Account::key(AccountKind::Application, "grafana"), json!(viewer)),
         (Account::key(AccountKind::User, "night"), json!(night)),
@@ -367,7 +365,7 @@ fn an_export_comes_back_as_it_was() {
     let data = Data::from_export(&text).unwrap();
     let same = legacy_hash(LegacyHash::Sha256, &data.users[&(Kind::Username, "joe".to_owned())].secret);
     assert_eq!(same, Some(joe.hash));
-    assert_eq!(data.rights.values().map(|right| right.created_at).collect::<Vec<_>>(), [7, 8]);
+    assert_eq!(data.acl.values().map(|entry| entry.created_at).collect::<Vec<_>>(), [7, 8]);
     assert_eq!(data.bans[&(Kind::PeerHost, "10.0.0.1".to_owned())], ban);
     let accounts: Vec<_> = data.accounts.into_values().map(|old| old.into_account().unwrap()).collect();
     assert_eq!(accounts, [viewer, night]);

@@ -1,4 +1,4 @@
-//! Writes exports in the form of EMQ X 4.4, a line for each entry. Things that 4.4 has no place for are under a key that
+//! Writes exports in the form of EMQ X 4.4, a line for each entry. Things that 4.4 has no field for are under a key that
 //! it ignores.
 
 use std::io::{self, Write};
@@ -34,12 +34,12 @@ impl<W: Write> ExportWriter<W> {
         date: &str,
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
-        // In 4.4 the order of rights decides which of them is the newest.
-        let mut rights = lists.acl();
-        rights.sort_by_key(|(_, _, right)| right.created_at);
-        // 4.4 would overlook a restriction, and grant the whole right.
-        let (rights, restricted): (Vec<_>, Vec<_>) =
-            rights.into_iter().partition(|(_, _, right)| right.only.is_none());
+        // In 4.4 the order of ACL entries decides which of them is the newest.
+        let mut acl = lists.acl();
+        acl.sort_by_key(|(_, _, entry)| entry.created_at);
+        // 4.4 would overlook a restriction, and grant the whole ACL entry.
+        let (acl, restricted): (Vec<_>, Vec<_>) =
+            acl.into_iter().partition(|(_, _, entry)| entry.only.is_none());
         let applications = || lists.accounts(AccountKind::Application);
         let users = || lists.accounts(AccountKind::User);
 
@@ -54,7 +54,7 @@ impl<W: Write> ExportWriter<W> {
                 json!({"login": name, "type": kind.word(), "password": password, "created_at": user.created_at})
             }),
         )?;
-        self.rows("acl_mnesia", rights.into_iter().map(right))?;
+        self.rows("acl_mnesia", acl.into_iter().map(acl_entry))?;
         let roles = |accounts: &mut dyn Iterator<Item = (&str, &Account)>| {
             accounts.map(|(name, account)| (name.to_owned(), json!(account.role))).collect::<Value>()
         };
@@ -63,7 +63,7 @@ impl<W: Write> ExportWriter<W> {
         let all = std::iter::from_fn(|| Some(messages()).filter(|next| !next.is_empty())).flatten();
         self.rows("retained", all.map(|message| retained(&message)))?;
         if !restricted.is_empty() {
-            self.rows("restricted_rights", restricted.into_iter().map(right))?;
+            self.rows("restricted_rights", restricted.into_iter().map(acl_entry))?;
         }
         writeln!(self.out, "\"roles\":{roles}}}}}")?;
         Ok(self.out)
@@ -102,17 +102,17 @@ fn dashboard_user((name, account): (&str, &Account)) -> Value {
     json!({"username": name, "password": password, "tags": account.description})
 }
 
-fn right((kind, name, right): (Kind, &str, &AclEntry)) -> Value {
-    let access = if right.allow { "allow" } else { "deny" };
+fn acl_entry((kind, name, entry): (Kind, &str, &AclEntry)) -> Value {
+    let access = if entry.allow { "allow" } else { "deny" };
     let mut row = json!({"type": kind.word()});
     if kind != Kind::All {
         row["type_value"] = json!(name);
     }
-    row["topic"] = json!(right.topic);
-    row["action"] = json!(right.action);
+    row["topic"] = json!(entry.topic);
+    row["action"] = json!(entry.action);
     row["access"] = json!(access);
-    row["created_at"] = json!(right.created_at);
-    if let (Some(row), Value::Object(only)) = (row.as_object_mut(), json!(right.only)) {
+    row["created_at"] = json!(entry.created_at);
+    if let (Some(row), Value::Object(only)) = (row.as_object_mut(), json!(entry.only)) {
         row.extend(only);
     }
     row

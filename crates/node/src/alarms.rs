@@ -93,7 +93,7 @@ impl Alarms {
 
     /// Sets the function that is called when an alarm is activated or deactivated.
     pub fn on_change(&mut self, publish: Box<dyn Fn(Alarm)>) {
-        self.publish = Some(publish).filter(|_| self.settings.publish);
+        self.publish = Some(publish).filter(|_| self.settings.actions.publish);
     }
 
     /// Activates an alarm, unless one of that name is active.
@@ -101,7 +101,7 @@ impl Alarms {
         if self.active.contains_key(name) || (self.active.len() >= ACTIVE_MAX && row_of(name).is_none()) {
             return;
         }
-        if self.settings.log {
+        if self.settings.actions.log {
             tracing::warn!("Alarm {name} is activated, {message}");
         }
         let activated_at = self.next_time();
@@ -138,7 +138,7 @@ impl Alarms {
     /// Deactivates an alarm. Returns `false` if none of that name is active.
     pub fn deactivate(&mut self, name: &str) -> bool {
         let Some(mut alarm) = self.active.remove(name) else { return false };
-        if self.settings.log {
+        if self.settings.actions.log {
             tracing::warn!("Alarm {name} is deactivated");
         }
         alarm.deactivated_at = Some(now().max(alarm.activated_at));

@@ -9,16 +9,9 @@ use tokio::sync::watch;
 pub type LiveSettings = watch::Receiver<Arc<Settings>>;
 
 pub fn broker_settings(settings: &Settings) -> broker::Settings {
-    let Settings { broker, modules, retainer, access, .. } = settings;
     broker::Settings {
-        shared_strategy: broker.shared_strategy,
-        group_strategies: broker.shared_strategy_of.clone().into_iter().collect(),
-        shared_ack: broker.shared_dispatch_ack,
-        registry: broker.enable_session_registry,
-        delayed: modules.delayed,
+        delayed: settings.modules.delayed,
         replicates: crate::replica::is_wanted(settings),
-        retains: retainer.enabled,
-        clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
-        acl_cache: access.acl_cache,
+        ..broker::Settings::new(&settings.broker, &settings.retainer, &settings.access)
     }
 }

@@ -103,7 +103,7 @@ fn import(call: &mut Call<'_>) -> Outcome {
         }
     }
     // The newest rule decides: in 4.4 by its time, here by the order of creation.
-    let mut rules: Vec<_> = data.rights.iter().collect();
+    let mut rules: Vec<_> = data.acl.iter().collect();
     rules.sort_by_key(|(_, rule)| rule.created_at);
     for ((kind, name, ..), rule) in &rules {
         let rule = AclRule::new(*kind, name, rule);

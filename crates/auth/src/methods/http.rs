@@ -48,7 +48,7 @@ impl WebService {
         Ok(WebService {
             login: open(&settings.login)?,
             superuser: open(&settings.superuser)?,
-            acl: open(&settings.right)?,
+            acl: open(&settings.acl)?,
             limits,
         })
     }

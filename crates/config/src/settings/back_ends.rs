@@ -1,56 +1,44 @@
-//! Settings of the systems that are asked who may connect and what clients may do.
+//! The back ends for authentication and ACL, a file for each, and the order in which they are asked.
 
-mod http;
-mod jwt;
-mod ldap;
-mod mongo;
-mod redis;
-mod sql;
+pub(crate) mod http;
+pub(crate) mod jwt;
+pub(crate) mod ldap;
+pub(crate) mod mongo;
+pub(crate) mod redis;
+pub(crate) mod server;
+pub(crate) mod sql;
 
 use std::path::PathBuf;
 
-pub use http::{HttpBackEnd, HttpRequest};
-pub use jwt::JwtBackEnd;
-pub use ldap::{LdapBackEnd, LdapFilter};
-pub use mongo::{MongoBackEnd, MongoQuery, MongoSelector, MongoServers};
-pub use redis::{RedisBackEnd, RedisCommands, RedisServers};
-pub use sql::SqlBackEnd;
+use self::http::HttpBackEnd;
+use self::jwt::JwtBackEnd;
+use self::ldap::LdapBackEnd;
+use self::mongo::MongoBackEnd;
+use self::redis::RedisBackEnd;
+use self::sql::SqlBackEnd;
+use super::sources::{source_name, source_words};
+use super::zone::Zones;
+use crate::problem::{Origin, Problems};
+use crate::reader::{Reader, string};
+use crate::switches::Switches;
+use crate::table::settings;
+use crate::values::Values;
 
-pub use crate::read::{BackEndSource, ShippedLine};
-
-/// The sources of logins and rights, by the names of 4.4: `mnesia` stands for the built-in users and rights, `file` for `acl_file`.
-pub const SOURCES: &[&str] = &["http", "jwt", "ldap", "mnesia", "mongo", "mysql", "pgsql", "redis", "file"];
-
-/// Other words for sources in the settings, and in the names of old plugins.
-const ALIASES: &[(&str, &str)] = &[
-    ("mongodb", "mongo"),
-    ("postgres", "pgsql"),
-    ("internal", "file"),
-    ("username", "mnesia"),
-    ("clientid", "mnesia"),
-];
-
-/// Returns the usual name of a source.
-pub fn source_name(word: &str) -> Option<&'static str> {
-    let word = ALIASES.iter().find(|(alias, _)| *alias == word).map_or(word, |(_, usual)| usual);
-    SOURCES.iter().find(|name| **name == word).copied()
-}
-
-/// Splits a list of sources at commas and blanks. `none` stands for an empty list.
-pub(crate) fn source_words(text: &str) -> impl Iterator<Item = &str> {
-    text.split([',', ' ', '\t']).filter(|word| !word.is_empty() && *word != "none")
-}
-
-/// The back ends that are switched on, and the order in which they are asked.
-#[derive(Debug, Clone, Default)]
-pub struct BackEnds {
-    /// In the order of `data/loaded_plugins`.
-    pub all: Vec<BackEndSource>,
-    /// The order in which the [`SOURCES`] are asked about logins and about rights.
-    pub auth_order: Vec<String>,
-    pub acl_order: Vec<String>,
-    /// After an error of a back end a client is refused, unless another back end lets it in (`auth.on_error`).
-    pub refuses_on_error: bool,
+settings! {
+    /// The back ends that are switched on, and the order of all sources.
+    #[derive(Debug, Clone, Default)]
+    pub struct BackEnds(reader, plugins: &Switches, for_auth: &[&str], for_acl: &[&str]) {
+        /// Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the
+        /// built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.
+        auth_order: Vec<String> = |it| order(&string(it), for_auth), ["auth_order": Text = "none"];
+        /// The same for authorization (ACL), with `file` for the rules of `acl_file`. These come last otherwise.
+        acl_order: Vec<String> = |it| order(&string(it), for_acl), ["acl_order": Text = "none"];
+        /// Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no
+        /// opinion, as in 4.4, and `allow_anonymous` may let everybody in.
+        refuses_on_error: bool = |it| !it.is("ignore"), ["auth.on_error": OneOf["deny", "ignore"] = "deny"];
+        /// In the order of `data/loaded_plugins`.
+        all: Vec<BackEndSource> = plugins.listed_on().filter_map(|plugin| BackEndSource::new(reader, plugin)).collect();
+    }
 }
 
 /// Settings of one back end.
@@ -65,45 +53,150 @@ pub enum BackEndSettings {
     Redis(RedisBackEnd),
 }
 
-/// Address of a server. Its name is looked up for each connection.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
-pub struct ServerAddress {
-    /// A name or an IP address, without brackets.
-    pub host: String,
-    pub port: u16,
+type ReadSettings = fn(&Reader) -> BackEndSettings;
+
+/// The plugin of each back end, with the function that reads its settings.
+const READERS: &[(&str, ReadSettings)] = &[
+    ("emqx_auth_http", |reader| BackEndSettings::Http(HttpBackEnd::read(reader).into())),
+    ("emqx_auth_jwt", |reader| BackEndSettings::Jwt(JwtBackEnd::read(reader))),
+    ("emqx_auth_ldap", |reader| BackEndSettings::Ldap(LdapBackEnd::read(reader))),
+    ("emqx_auth_mongo", |reader| BackEndSettings::Mongo(MongoBackEnd::read(reader).into())),
+    ("emqx_auth_mysql", |reader| BackEndSettings::Mysql(sql::mysql(reader).into())),
+    ("emqx_auth_pgsql", |reader| BackEndSettings::Pgsql(sql::pgsql(reader).into())),
+    ("emqx_auth_redis", |reader| BackEndSettings::Redis(RedisBackEnd::read(reader))),
+];
+
+/// The setting that makes each back end a source of ACL rules. The shipped files have a line for it.
+const ACL_KEYS: &[&str] = &[
+    "auth.http.acl_req.url",
+    "auth.mongo.acl_query.selector",
+    "auth.mysql.acl_query",
+    "auth.pgsql.acl_query",
+    "auth.redis.acl_cmd",
+];
+
+/// A setting that still has its shipped value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShippedLine {
+    pub key: &'static str,
+    pub origin: Origin,
 }
 
-impl ServerAddress {
-    /// Parses `HOST` or `HOST:PORT`. An IPv6 address with a port needs brackets.
-    pub fn parse(text: &str, default_port: u16) -> Option<ServerAddress> {
-        let (host, port) = match text.rsplit_once(':') {
-            Some((host, port)) if !host.contains(':') || host.ends_with(']') => (host, port.parse().ok()?),
-            _ => (text, default_port),
-        };
-        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        (!host.is_empty() && port != 0).then(|| ServerAddress { host: host.to_owned(), port })
+/// A back end that is switched on. Its settings can be read again when a file that they name has changed.
+#[derive(Debug, Clone)]
+pub struct BackEndSource {
+    /// The name in `auth_order`, such as `mysql`.
+    pub name: &'static str,
+    /// Files that the settings name: passwords and other secrets, keys, certificates.
+    pub files: Vec<PathBuf>,
+    root: PathBuf,
+    /// The lines of this back end.
+    values: Values,
+    read: ReadSettings,
+}
+
+impl BackEndSource {
+    /// Checks the settings of a plugin; `None` if it is no back end.
+    fn new(reader: &Reader, plugin: &str) -> Option<BackEndSource> {
+        let &(plugin, read) = READERS.iter().find(|(name, _)| *name == plugin)?;
+        reader.findings.borrow_mut().files.clear();
+        read(reader);
+        let mut files = reader.findings.borrow().files.clone();
+        files.sort();
+        files.dedup();
+        let name = plugin.trim_start_matches("emqx_auth_");
+        let prefix = format!("auth.{name}.");
+        let mut values = reader.values.clone();
+        values.entries.retain(|key, _| key.starts_with(&prefix));
+        values.secret_files.retain(|key, _| key.starts_with(&prefix));
+        Some(BackEndSource { name, files, root: reader.root.to_owned(), values, read })
+    }
+
+    /// Returns the line with the URL or query for the ACL, if nobody has changed it.
+    pub fn shipped_acl(&self) -> Option<ShippedLine> {
+        let values = &self.values;
+        let key = *ACL_KEYS.iter().find(|key| values.is_as_shipped(key))?;
+        // The query of MongoDB has several lines.
+        let is_chosen = |key: &str| key.starts_with("auth.mongo.acl_query.") && !values.is_as_shipped(key);
+        let origin = values.entry(key)?.1.clone();
+        (!values.iter().any(|(key, _)| is_chosen(key))).then_some(ShippedLine { key, origin })
+    }
+
+    /// Returns the settings, with the secrets that their files have now.
+    ///
+    /// # Errors
+    /// A secret cannot be read, or its text is not valid. One that has become empty may be half written.
+    pub fn settings(&self) -> Result<BackEndSettings, Problems> {
+        let mut values = self.values.clone();
+        let problems = values.read_secret_files(|_| true);
+        let reader = Reader::new(&self.root, &values, problems);
+        let settings = (self.read)(&reader);
+        let is_empty = |values: &Values, key| values.entry(key).is_some_and(|(text, _)| text.is_empty());
+        for key in values.secret_files.keys() {
+            if is_empty(&values, key) && !is_empty(&self.values, key) {
+                reader.invalid(key, "its file has become empty");
+            }
+        }
+        reader.finish().map(|()| settings)
     }
 }
 
-impl std::fmt::Display for ServerAddress {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
+/// The name of the built-in users.
+const BUILT_IN: &str = "mnesia";
+
+/// Returns whether a plugin is a back end that this version has.
+pub(super) fn is_back_end(plugin: &str) -> bool {
+    READERS.iter().any(|(name, _)| *name == plugin)
+}
+
+pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones) -> BackEnds {
+    let mut usual: Vec<&str> =
+        plugins.listed_on().filter_map(|name| name.strip_prefix("emqx_auth_")).map(usual_name).collect();
+    if !plugins.is_on("emqx_auth_mnesia") {
+        usual.retain(|name| *name != BUILT_IN);
+    } else if !usual.contains(&BUILT_IN) {
+        usual.insert(0, BUILT_IN);
+    }
+    let with_file = [usual.as_slice(), &["file"]].concat();
+    for zone in zones.values() {
+        check_switched_on(reader, &zone.name, "auth_sources", &zone.auth_sources, &usual);
+        check_switched_on(reader, &zone.name, "acl_sources", &zone.acl_sources, &with_file);
+    }
+    BackEnds::read(reader, plugins, &usual, &with_file)
+}
+
+/// Refuses a zone that asks a system which is switched off: its clients would be let in without that check.
+fn check_switched_on(reader: &Reader, zone: &str, setting: &str, named: &[String], usual: &[&str]) {
+    if let Some(name) = named.iter().find(|name| !usual.contains(&name.as_str())) {
+        let why = format!("it names {name}, which is not switched on");
+        reader.invalid(&format!("zone.{}.{setting}", zone.replace('.', "\\.")), &why);
+    }
+}
+
+/// Reads names, separated by commas or blanks. The rest of `usual` follows them.
+fn order(text: &str, usual: &[&str]) -> Vec<String> {
+    let named = source_words(text).map(usual_name);
+    let mut order: Vec<String> = Vec::new();
+    for name in named.chain(usual.iter().copied()) {
+        if !order.iter().any(|known| known == name) {
+            order.push(name.to_owned());
         }
     }
+    order
 }
 
-/// TLS to a back end.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct BackEndTls {
-    /// Certificates of the authorities that are believed. Without a file those of the system are.
-    pub cacertfile: Option<PathBuf>,
-    /// Certificate of the node, and its key.
-    pub certfile: Option<PathBuf>,
-    pub keyfile: Option<PathBuf>,
-    /// The server's certificate is checked.
-    pub verify: bool,
-    /// The name that the certificate must have; `None`: that of the server's address.
-    pub server_name_indication: Option<String>,
+fn usual_name(name: &str) -> &str {
+    source_name(name).unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn named_sources_come_first_and_the_others_in_their_usual_order() {
+        let order_of = |text: &str| order(text, &["mnesia", "http", "pgsql", "file"]).join(" ");
+        assert_eq!(order_of("none"), "mnesia http pgsql file");
+        assert_eq!(order_of("internal, postgres"), "file pgsql mnesia http");
+    }
 }

@@ -1,12 +1,162 @@
-//! The settings of listeners.
+//! The MQTT listeners. Their TLS settings are in `tls.rs`.
 
 use std::net::IpAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::value::{ListenAddress, Rate, Secret};
-use crate::zone::Zone;
+use super::tls::{CertPart, ListenerTls, RevocationPace};
+use super::zone::{Zone, Zones};
+use crate::reader::{
+    Reader, Setting, choice, duration, flag, list, nonzero, number, optional, rate, size, string,
+};
+use crate::table::{Row, rows, settings};
+use crate::value::{self, ListenAddress, Rate};
+use crate::values::Values;
+
+settings! {
+    /// `listener.PROTOCOL.NAME.*`.
+    #[derive(Debug, Clone)]
+    pub struct Listener(reader, protocol: Protocol, name: &str, zones: &Zones) {
+        /// Protocol below MQTT.
+        protocol: Protocol = protocol;
+        /// Name, such as `external`.
+        name: String = name.to_owned();
+        /// Address of a listener for MQTT over TCP: a port, an address with a port, or the absolute path of a Unix socket.
+        address: ListenAddress = |it| it.parse(value::listen).expect("only listeners with an address are read"), [
+            "listener.tcp.$name": Listen;
+            /// Address of a listener for MQTT over TLS: a port, an address with a port, or the absolute path of a Unix socket.
+            "listener.ssl.$name": Listen;
+            /// Address of a listener for MQTT over WebSocket: a port, an address with a port, or the absolute path of a Unix socket.
+            "listener.ws.$name": Listen;
+            /// Address of a listener for MQTT over WebSocket with TLS: a port, an address with a port, or the absolute path of a Unix
+            /// socket.
+            "listener.wss.$name": Listen;
+            /// Address of a listener for MQTT over QUIC: a UDP port, or an address with a port. A client opens one bidirectional
+            /// stream and speaks MQTT on it; the ALPN is `mqtt`.
+            "listener.quic.$name": Listen
+        ];
+        /// Maximum number of clients that are connected through this listener.
+        max_connections: usize = number, ["listener.{tcp,ssl,ws,wss,quic}.$name.max_connections": Integer = "1024"];
+        /// Maximum number of clients that connect per second.
+        max_conn_rate: Option<u32> = nonzero(number), ["listener.{tcp,ssl,ws,wss,quic}.$name.max_conn_rate": Integer];
+        /// Zone of the clients of this listener.
+        zone: Arc<Zone> = |it| Arc::clone(&zones[&string(it)]), ["listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text];
+        /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
+        rate_limit: Option<Rate> = rate, [
+            "listener.{tcp,ssl,ws,quic}.$name.rate_limit": Text = "undefined";
+            /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
+            "listener.wss.$name.rate_limit": Text
+        ];
+        /// Rule for the source addresses of connections: `allow all`, `deny 10.0.0.0/8`. The first matching rule counts, in the
+        /// order of their numbers. An address without a matching rule is accepted.
+        access: Vec<AccessRule> = access_rules, ["listener.{tcp,ssl,ws,wss,quic}.$name.access.$id": Text];
+        /// Maximum time until the PROXY header is complete; `None`: no PROXY protocol.
+        proxy_protocol: Option<Duration> = |it| proxy_timeout(it).filter(|_| protocol != Protocol::Quic), {
+            /// Reads the client's address from the PROXY protocol header of a load balancer, version 1 or 2.
+            "listener.{tcp,ssl,ws,wss}.$name.proxy_protocol": Flag;
+            /// Maximum time until that header is complete; 3 s without this line.
+            "listener.{tcp,ssl,ws,wss}.$name.proxy_protocol_timeout": Duration;
+        };
+        /// Maximum number of connections that wait to be accepted.
+        backlog: u32 = number, ["listener.{tcp,ssl,ws,wss}.$name.backlog": Integer = "1024"];
+        /// Maximum time that a client may read nothing while data waits for it.
+        send_timeout: Duration = duration, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout": Duration = "15s"];
+        /// Closes a client that exceeds `send_timeout`.
+        send_timeout_close: bool = flag, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout_close": Flag = "on"];
+        /// Receive buffer of the kernel for each socket.
+        recbuf: Option<usize> = optional(size), ["listener.{tcp,ssl,ws,wss,quic}.$name.recbuf": ByteSize];
+        /// Send buffer of the kernel for each socket.
+        sndbuf: Option<usize> = optional(size), ["listener.{tcp,ssl,ws,wss,quic}.$name.sndbuf": ByteSize];
+        /// Sends small packets at once (TCP_NODELAY).
+        nodelay: Option<bool> = optional(flag), ["listener.{tcp,ssl,ws,wss}.$name.nodelay": Boolean];
+        /// Takes the user name from the common name of the client certificate, which a load balancer sends by PROXY protocol
+        /// version 2.
+        peer_cert_as_username: Option<CertPart> = optional(cert_part), [
+            "listener.{tcp,ws}.$name.peer_cert_as_username": OneOf["cn"];
+            /// Takes the user name from the client certificate, not from the CONNECT: its common name (`cn`), its distinguished name
+            /// (`dn`), all of it in base64 (`crt`, `pem`), or its MD5 hash in hexadecimal (`md5`).
+            "listener.{ssl,wss,quic}.$name.peer_cert_as_username": OneOf["cn", "dn", "crt", "pem", "md5"]
+        ];
+        /// Takes the client id from the common name of the client certificate, which a load balancer sends by PROXY protocol
+        /// version 2.
+        peer_cert_as_clientid: Option<CertPart> = optional(cert_part), [
+            "listener.{tcp,ws}.$name.peer_cert_as_clientid": OneOf["cn"];
+            /// Takes the client id from the client certificate, not from the CONNECT; the values are those of
+            /// `peer_cert_as_username`.
+            "listener.{ssl,wss,quic}.$name.peer_cert_as_clientid": OneOf["cn", "dn", "crt", "pem", "md5"]
+        ];
+        /// `None` for TCP and WebSocket without TLS.
+        tls: Option<ListenerTls> = tls(reader, protocol, peer_cert_as_username.or(peer_cert_as_clientid));
+        /// `None` for other protocols.
+        websocket: Option<WebSocket> = matches!(protocol, Protocol::Ws | Protocol::Wss).then(|| WebSocket::read(reader));
+    }
+
+    /// WebSocket settings of a listener.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct WebSocket(reader) {
+        /// Path in the URL of the WebSocket.
+        path: String = string, ["listener.{ws,wss}.$name.mqtt_path": Text = "/mqtt"];
+        /// Refuses clients that name no subprotocol.
+        fail_if_no_subprotocol: bool = flag, ["listener.{ws,wss}.$name.fail_if_no_subprotocol": Boolean = "true"];
+        /// Accepted subprotocols, separated by commas.
+        subprotocols: Vec<String> = list,
+            ["listener.{ws,wss}.$name.supported_subprotocols": Text = "mqtt, mqtt-v3, mqtt-v3.1.1, mqtt-v5, mqttv3.1"];
+        /// HTTP header with the client's address from a proxy; the first address counts. Clients can forge it: let them connect
+        /// through the proxy only, or choose a name that they do not know. Ignored if `proxy_protocol` is on.
+        proxy_address_header: String = string, ["listener.{ws,wss}.$name.proxy_address_header": Text = "X-Forwarded-For"];
+        /// HTTP header with the client's port from a proxy, under the same conditions.
+        proxy_port_header: String = string, ["listener.{ws,wss}.$name.proxy_port_header": Text = "X-Forwarded-Port"];
+        /// Maximum time that a connection may be silent before its CONNECT.
+        idle_timeout: Option<Duration> = optional(duration), ["listener.{ws,wss}.$name.idle_timeout": Duration];
+        /// Maximum size of a WebSocket frame in bytes. Without this line and with 0: 16 MiB.
+        max_frame_size: Option<u64> = nonzero(|it| number::<i64>(it).try_into().unwrap_or(0)),
+            ["listener.{ws,wss}.$name.max_frame_size": Integer];
+        /// Check of the Origin header; `None`: off.
+        origins: Option<Origins> = origins, {
+            /// Checks the Origin header of browsers.
+            "listener.{ws,wss}.$name.check_origin_enable": Boolean = "false";
+            /// Accepts clients without an Origin header.
+            "listener.{ws,wss}.$name.allow_origin_absence": Boolean = "true";
+            /// Accepted origins, separated by commas.
+            "listener.{ws,wss}.$name.check_origins": Text;
+        };
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Listener::rows(), ListenerTls::rows(), WebSocket::rows(), RevocationPace::rows(), IGNORED.to_vec()]
+        .concat()
+}
+
+/// Reads the listeners that have an address. As in EMQ X, options without an address are ignored.
+pub(super) fn listeners(reader: &Reader, zones: &Zones) -> Vec<Listener> {
+    let read = |(protocol, name): (Protocol, &str)| {
+        let scope = ["listener", protocol.word(), name];
+        value::listen(reader.values.text(&scope.join("."))?).ok()?;
+        Some(Listener::read(&reader.under(&scope), protocol, name, zones))
+    };
+    names(reader.values).filter_map(read).collect()
+}
+
+/// Returns the zones that listeners name.
+pub(super) fn zone_names(values: &Values) -> impl Iterator<Item = &str> {
+    names(values)
+        .filter_map(|(protocol, name)| values.text(&format!("listener.{}.{name}.zone", protocol.word())))
+}
+
+fn names(values: &Values) -> impl Iterator<Item = (Protocol, &str)> {
+    Protocol::ALL.into_iter().flat_map(|protocol| {
+        let names = values.words_under(&format!("listener.{}", protocol.word()));
+        names.into_iter().map(move |name| (protocol, name))
+    })
+}
+
+impl Listener {
+    /// Returns the full name, such as `mqtt:tcp:external`.
+    pub fn full_name(&self) -> String {
+        format!("mqtt:{}:{}", self.protocol.word(), self.name)
+    }
+}
 
 /// Protocol of a listener. MQTT is on top of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -40,56 +190,6 @@ impl Protocol {
     }
 }
 
-/// Settings of a listener.
-#[derive(Debug, Clone)]
-pub struct Listener {
-    /// Protocol below MQTT.
-    pub protocol: Protocol,
-    /// Name, such as `external`.
-    pub name: String,
-    /// Address on which it listens.
-    pub address: ListenAddress,
-    /// Zone of its clients.
-    pub zone: Arc<Zone>,
-    /// Maximum number of connected clients.
-    pub max_connections: usize,
-    /// Maximum number of clients that connect per second.
-    pub max_conn_rate: Option<u32>,
-    /// Maximum number of connections that wait to be accepted.
-    pub backlog: u32,
-    /// Maximum number of bytes that a connection may send in a time.
-    pub rate_limit: Option<Rate>,
-    /// Rules for client addresses; the first match counts.
-    pub access: Vec<AccessRule>,
-    /// Maximum time until the PROXY header is complete; `None`: no PROXY protocol.
-    pub proxy_protocol: Option<Duration>,
-    /// Maximum time that a client may read nothing while data waits for it.
-    pub send_timeout: Duration,
-    /// True if a client that exceeds `send_timeout` is closed.
-    pub send_timeout_close: bool,
-    /// Receive buffer of the kernel, in bytes.
-    pub recbuf: Option<usize>,
-    /// Send buffer of the kernel, in bytes.
-    pub sndbuf: Option<usize>,
-    /// TCP_NODELAY; `None`: the server decides.
-    pub nodelay: Option<bool>,
-    /// Part of the client certificate that replaces the user name.
-    pub peer_cert_as_username: Option<CertPart>,
-    /// Part of the client certificate that replaces the client id.
-    pub peer_cert_as_clientid: Option<CertPart>,
-    /// TLS; `None` for TCP and WebSocket without TLS.
-    pub tls: Option<ListenerTls>,
-    /// WebSocket; `None` for other protocols.
-    pub websocket: Option<WebSocket>,
-}
-
-impl Listener {
-    /// Returns the full name, such as `mqtt:tcp:external`.
-    pub fn full_name(&self) -> String {
-        format!("mqtt:{}:{}", self.protocol.word(), self.name)
-    }
-}
-
 /// A rule for client addresses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct AccessRule {
@@ -116,127 +216,6 @@ impl AccessRule {
     }
 }
 
-/// Part of a client certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum CertPart {
-    /// Common name.
-    CommonName,
-    /// Distinguished name.
-    DistinguishedName,
-    /// Whole certificate, DER.
-    Der,
-    /// Whole certificate, PEM.
-    Pem,
-    /// MD5 hash of the DER bytes, in hexadecimal.
-    Md5,
-}
-
-/// TLS settings of a listener.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListenerTls {
-    /// A verified certificate lets a client in without a password.
-    pub certificate_is_login: bool,
-    /// Files of the certificate chains, each with the file of its private key.
-    pub certificates: Vec<(PathBuf, PathBuf)>,
-    /// File of the CA certificates that verify client certificates.
-    pub cacertfile: Option<PathBuf>,
-    /// True if clients are asked for a certificate, which is then verified.
-    pub verify_peer: bool,
-    /// True if a client without a certificate is refused.
-    pub fail_if_no_peer_cert: bool,
-    /// Versions of TLS; empty: 1.2 and 1.3.
-    pub versions: Vec<String>,
-    /// Cipher suites by their OpenSSL names; empty: all safe ones.
-    pub ciphers: Vec<String>,
-    /// True if the order of `ciphers` wins over the order of the client.
-    pub honor_cipher_order: bool,
-    /// True if clients may resume TLS sessions.
-    pub reuse_sessions: bool,
-    /// Maximum time for the handshake.
-    pub handshake_timeout: Duration,
-    /// Maximum number of intermediate certificates in the chain of a client.
-    pub depth: u8,
-    /// Number of trusted certificates at the end of `cacertfile`; `None`: all.
-    pub partial_chain: Option<usize>,
-    /// Extended key usages that a client certificate must have, as object identifiers.
-    pub ext_key_usage: Vec<String>,
-    /// Revocation lists; `None`: revocation is not checked.
-    pub revoked: Option<RevocationLists>,
-    /// OCSP stapling of the first certificate; `None`: off.
-    pub stapling: Option<Stapling>,
-    /// Password of the private key.
-    pub key_password: Option<Secret>,
-    /// Pre-shared keys; `None`: off.
-    pub psk: Option<Psk>,
-    /// True if outdated TLS is refused (`node.weak_tls`).
-    pub refuse_weak: bool,
-}
-
-/// Settings of pre-shared keys.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Psk {
-    /// Cipher suites by their OpenSSL names.
-    pub ciphers: Vec<String>,
-    /// File of identities and keys.
-    pub file: PathBuf,
-    /// Separator between identity and key.
-    pub delimiter: String,
-    /// False: the plugin `emqx_psk_file` is unloaded, and no key is valid.
-    pub is_loaded: bool,
-}
-
-/// Settings of OCSP stapling.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stapling {
-    /// URL of the OCSP responder.
-    pub url: String,
-    /// File of the issuer's certificate.
-    pub issuer: PathBuf,
-    /// Interval between requests.
-    pub every: Duration,
-    /// Maximum time for an answer.
-    pub limit: Duration,
-}
-
-/// Sources of revocation lists.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RevocationLists {
-    /// File of revocation lists.
-    pub file: Option<PathBuf>,
-    /// URLs of revocation lists.
-    pub urls: Vec<String>,
-}
-
-/// Intervals for the download of revocation lists.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RevocationPace {
-    /// Interval between requests.
-    pub every: Duration,
-    /// Maximum time for an answer.
-    pub limit: Duration,
-}
-
-/// WebSocket settings of a listener.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WebSocket {
-    /// Path in the URL, such as `/mqtt`.
-    pub path: String,
-    /// True if a client that names no subprotocol is refused.
-    pub fail_if_no_subprotocol: bool,
-    /// Accepted subprotocols.
-    pub subprotocols: Vec<String>,
-    /// HTTP header with the client's address from a proxy.
-    pub proxy_address_header: String,
-    /// HTTP header with the client's port from a proxy.
-    pub proxy_port_header: String,
-    /// Maximum time that a connection may be silent before its CONNECT.
-    pub idle_timeout: Option<Duration>,
-    /// Maximum size of a frame, in bytes.
-    pub max_frame_size: Option<u64>,
-    /// Check of the Origin header; `None`: off.
-    pub origins: Option<Origins>,
-}
-
 /// Check of the Origin header of browsers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Origins {
@@ -244,4 +223,110 @@ pub struct Origins {
     pub allow_absence: bool,
     /// Accepted origins.
     pub allowed: Vec<String>,
+}
+
+/// Reads rules such as `access.1 = allow 10.0.0.0/8`, in the order of their numbers.
+fn access_rules(setting: &Setting) -> Vec<AccessRule> {
+    let mut lines = setting.each();
+    lines.sort_by_key(|(id, _)| (id.parse::<u64>().unwrap_or(u64::MAX), *id));
+    let why = "must be allow or deny, and all, an address or a network such as 10.0.0.0/8";
+    lines.iter().filter_map(|(_, line)| line.parse(|text| rule(text).ok_or_else(|| why.into()))).collect()
+}
+
+/// Parses `allow` or `deny` with `all`, an address or a network.
+fn rule(text: &str) -> Option<AccessRule> {
+    let (verb, network) = text.split_once([' ', '\t'])?;
+    let allow = match verb {
+        "allow" => true,
+        "deny" => false,
+        _ => return None,
+    };
+    let network = network.trim();
+    if network == "all" {
+        return Some(AccessRule { allow, network: None });
+    }
+    let (ip, bits) = network.split_once('/').map_or((network, None), |(ip, bits)| (ip, Some(bits)));
+    let ip: IpAddr = ip.parse().ok()?;
+    let width = if ip.is_ipv4() { 32 } else { 128 };
+    let bits = bits.map_or(Some(width), |bits| bits.parse::<u8>().ok()).filter(|bits| *bits <= width)?;
+    Some(AccessRule { allow, network: Some((ip, bits)) })
+}
+
+fn proxy_timeout([on, timeout]: &[Setting; 2]) -> Option<Duration> {
+    flag(on).then(|| timeout.parse(value::duration).unwrap_or(Duration::from_secs(3)))
+}
+
+fn cert_part(setting: &Setting) -> CertPart {
+    use CertPart::{CommonName, Der, DistinguishedName, Md5, Pem};
+    choice([CommonName, DistinguishedName, Der, Pem, Md5])(setting)
+}
+
+fn tls(reader: &Reader, protocol: Protocol, identity: Option<CertPart>) -> Option<ListenerTls> {
+    match protocol {
+        Protocol::Tcp | Protocol::Ws => None,
+        Protocol::Ssl | Protocol::Wss => Some(ListenerTls::read(reader, identity)),
+        Protocol::Quic => Some(ListenerTls { psk: None, ..ListenerTls::read(reader, identity) }),
+    }
+}
+
+fn origins([on, absence, allowed]: &[Setting; 3]) -> Option<Origins> {
+    flag(on).then(|| Origins { allow_absence: flag(absence), allowed: list(allowed) })
+}
+
+const UNCOMPRESSED: &str =
+    "frames are not compressed: that costs memory for each connection, and every client can do without";
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "listener.{tcp,ssl,ws,wss,quic}.$name.acceptors": Integer = "8" => NoEffect("every core accepts and reads as much as is there");
+    "listener.{tcp,ssl,ws,wss,quic}.$name.active_n": Integer = "100" => NoEffect("every core accepts and reads as much as is there");
+    "listener.{tcp,ssl,ws,wss,quic}.$name.buffer": ByteSize => NoEffect("idle connections hold no buffer; busy ones share one");
+    "listener.{tcp,ssl,quic}.$name.high_watermark": ByteSize = "1MB" => NoEffect("idle connections hold no buffer; busy ones share one");
+    "listener.{tcp,ssl,ws,wss,quic}.$name.tune_buffer": Flag => NoEffect("idle connections hold no buffer; busy ones share one");
+    "listener.{tcp,ssl,quic}.$name.reuseaddr": Boolean => NoEffect("it is always on");
+    "listener.{ssl,wss,quic}.$name.dhfile": Text => NoEffect("finite-field key exchange is not offered");
+    "listener.{ssl,wss,quic}.$name.secure_renegotiate": Flag => NoEffect("renegotiation is never done");
+    "listener.{ssl,wss,quic}.$name.log_level": OneOf["emergency", "alert", "critical", "error", "warning", "notice", "info", "debug", "none", "all"] => NoEffect("log.level decides");
+    "listener.{ssl,quic}.$name.gc_after_handshake": Boolean = "false" => NoEffect("an idle connection holds no buffer");
+    "listener.{ssl,quic}.$name.hibernate_after": Duration = "undefined" => NoEffect("an idle connection holds no buffer");
+    "listener.quic.$name.proxy_protocol": Flag => NoEffect("load balancers announce nothing before QUIC");
+    "listener.quic.$name.proxy_protocol_timeout": Duration => NoEffect("load balancers announce nothing before QUIC");
+    "listener.quic.$name.backlog": Integer = "1024" => NoEffect("whoever has to wait tries again by itself");
+    "listener.quic.$name.nodelay": Boolean => NoEffect("QUIC never waits to fill a packet");
+    "listener.quic.$name.tls_versions": Text => NoEffect("QUIC is TLS 1.3, always");
+    "listener.quic.$name.psk_ciphers": Text => NoEffect("TLS 1.3, which QUIC speaks, has none");
+    "listener.{ws,wss}.$name.compress": Boolean => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.level": OneOf["none", "default", "best_compression", "best_speed"] => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.mem_level": Integer => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.strategy": OneOf["default", "filtered", "huffman_only", "rle"] => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.server_context_takeover": OneOf["takeover", "no_takeover"] => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.client_context_takeover": OneOf["takeover", "no_takeover"] => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.server_max_window_bits": Integer => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.deflate_opts.client_max_window_bits": Integer => NoEffect(UNCOMPRESSED);
+    "listener.{ws,wss}.$name.mqtt_piggyback": OneOf["single", "multiple"] = "multiple" => NoEffect("frames may hold any number of packets, and parts of packets");
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rule_matches_the_addresses_of_its_network() {
+        let cases = [
+            ("deny 10.0.0.0/8", "10.9.8.7", true),
+            ("deny 10.0.0.0/8", "11.0.0.1", false),
+            ("allow 10.0.0.1", "10.0.0.1", true),
+            ("allow 10.0.0.1", "10.0.0.0", false),
+            ("allow 0.0.0.0/0", "10.0.0.0", true),
+            ("allow 0.0.0.0/0", "fd77::1", false),
+            ("deny 10.0.0.0/8", "::ffff:10.9.8.7", true),
+            ("deny fd77::/16", "fd77:1::9", true),
+            ("deny fd77::/16", "fd78::", false),
+            ("deny all", "fd78::", true),
+        ];
+        for (text, address, fits) in cases {
+            let rule = rule(text).expect("a rule");
+            assert_eq!(rule.matches(address.parse().expect("an address")), fits, "{text} {address}");
+        }
+    }
 }

@@ -28,7 +28,7 @@ export const descriptions = {
   "Directory in etcd for the entries of the cluster.": "集群条目在 etcd 中的目录。",
   "Time after which etcd deletes the entry of a node that is down.": "节点宕机多久后 etcd 删除其条目。",
   "Version of the etcd API. auto: v3 if the server has it, otherwise v2.": "etcd API 版本。auto：服务器支持时用 v3，否则用 v2。",
-  "User name for etcd. Without this line the login in the URL of a server counts: `http://NAME:PASSWORD@HOST:2379`.":
+  "User name for etcd. Without this line the credentials in the URL of a server count: `http://NAME:PASSWORD@HOST:2379`.":
     "etcd 用户名。未设置时使用服务器 URL 中的凭据：`http://NAME:PASSWORD@HOST:2379`。",
   "Password for etcd.": "etcd 密码。",
   "File of the private key for TLS with etcd.": "与 etcd 建立 TLS 所用的私钥文件。",
@@ -63,7 +63,7 @@ export const descriptions = {
   "Address on which this node listens for its peers.": "本节点监听其他节点的地址。",
   "First port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的起始端口。",
   "Last port that this node tries for its peers, if `WITH_EPMD` is set.": "设置 `WITH_EPMD` 时，节点间通信尝试的结束端口。",
-  "Destination of the log. A node in the background (`emqx start`) has no console and writes to files.":
+  "Destination of log messages. A node in the background (`emqx start`) has no console and writes to files.":
     "日志输出位置。后台节点（`emqx start`）没有控制台，写入文件。",
   "Least severe level that is logged. `emqx_ctl log set-level` changes it at run time.":
     "记录的最低日志级别。可用 `emqx_ctl log set-level` 在运行时修改。",
@@ -83,7 +83,7 @@ export const descriptions = {
     "等待写入的日志条数上限。超出的被丢弃并计数。",
   "Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.":
     "认证时优先询问的后端，以逗号分隔：`http`、`jwt`、`ldap`、`mnesia`（内置用户）、`mongo`、`mysql`、`pgsql`、`redis`。其余按启用顺序排在后面。",
-  "The same for rights to publish and subscribe, with `file` for the rules of `acl_file`. These come last otherwise.":
+  "The same for authorization (ACL), with `file` for the rules of `acl_file`. These come last otherwise.":
     "发布和订阅授权的后端顺序，`file` 表示 `acl_file` 的规则，未列出时它排在最后。",
   "Effect of a back end that fails: `deny` refuses clients that no other back end lets in. With `ignore` the back end has no opinion, as in 4.4, and `allow_anonymous` may let everybody in.":
     "后端故障时的处理：`deny` 拒绝未被其他后端接受的客户端。`ignore` 与 4.4 一样忽略该后端，`allow_anonymous` 可能因此放行所有人。",
@@ -93,7 +93,7 @@ export const descriptions = {
   "Maximum number of cached decisions for each client.": "每个客户端缓存的判定数上限。",
   "`COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if `enable_flapping_detect` is on in its zone.":
     "`COUNT, TIME, BAN TIME`：Zone 开启 `enable_flapping_detect` 时，在 TIME 内连接 COUNT 次的客户端被封禁 BAN TIME。",
-  "Accepts clients that no login method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password.":
+  "Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if its client id has a password.":
     "接受所有认证方式都不认识的客户端。`false_quick_deny` 还会拒绝所有没有用户名的客户端，即使其客户端 ID 设有密码。",
   "Answer to a publish or subscribe that no access rule matches.": "没有访问规则匹配时对发布或订阅的判定。",
   "Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.":
@@ -125,7 +125,7 @@ export const descriptions = {
     "忽略用户名和密码：仅由 `allow_anonymous` 决定是否接受此 Zone 的客户端。",
   "The only systems that are asked whether a client of this zone may connect, in this order, with the names of `auth_order`. Without a name all are asked.":
     "此 Zone 认证时只按此顺序询问这些系统，名称同 `auth_order`。留空则询问全部。",
-  "The same for rights to publish and subscribe, with the names of `acl_order`.":
+  "The same for authorization (ACL), with the names of `acl_order`.":
     "此 Zone 的发布和订阅授权只询问这些系统，名称同 `acl_order`。",
   "Uses the user name as client id.": "用用户名作为客户端 ID。",
   "Maximum time until a new connection has sent its CONNECT.": "新连接发送 CONNECT 的时限。",
@@ -148,7 +148,7 @@ export const descriptions = {
     "队列已满时的处理方式：丢弃最旧的消息，或拒绝发布者。只有 `quorum` 会话可以拒绝。",
   "Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered first.":
     "队列中主题的优先级，如 `topic/1=10,topic/2=8`。优先级高的先投递。",
-  "Place of topics without a priority: before or after all others.": "未设优先级的主题排在最前还是最后。",
+  "Position of topics without a priority: before or after all others.": "未设优先级的主题排在最前还是最后。",
   "Queues QoS 0 messages too.": "QoS 0 消息也进入队列。",
   "`MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.":
     "`MESSAGES|SIZE`，如 `10000|64MB`：积压的消息数或字节数超限时，客户端失去连接和会话；0 表示不限。`default`：只受 `max_mqueue_len` 和节点内存限制。",
@@ -216,7 +216,7 @@ export const descriptions = {
     "用户名取自客户端证书而非 CONNECT：通用名（`cn`）、专有名称（`dn`）、整张证书的 base64（`crt`、`pem`）或其十六进制 MD5（`md5`）。",
   "Takes the client id from the client certificate, not from the CONNECT; the values are those of `peer_cert_as_username`.":
     "客户端 ID 取自客户端证书而非 CONNECT；取值同 `peer_cert_as_username`。",
-  "Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and one of the two settings above.":
+  "Lets clients in by their certificate alone, without a password. Needs `verify = verify_peer`, and `peer_cert_as_username` or `peer_cert_as_clientid`.":
     "仅凭证书接受客户端，无需密码。需要 `verify = verify_peer`，以及 `peer_cert_as_username` 或 `peer_cert_as_clientid`。",
   "Staples the OCSP status of the server certificate to the handshake.": "在握手中装订服务器证书的 OCSP 状态。",
   "URL of the OCSP responder.": "OCSP 响应器的 URL。",
@@ -278,7 +278,7 @@ export const descriptions = {
     "节点每秒从磁盘发给正在追赶的节点的字节数，不含新消息；0 表示不限。",
   "Choice of the member of a shared group that gets a message.": "共享组中选择接收成员的策略。",
   "`broker.shared_subscription_strategy` for one group.": "单个组的 `broker.shared_subscription_strategy`。",
-  "Sends a QoS 1 or 2 message for a shared group to a member that is connected and has room in its queue, if there is one.":
+  "Sends a QoS 1 or 2 message for a shared group to a member that is connected and has space in its queue, if there is one.":
     "共享组的 QoS 1、2 消息优先发给在线且队列未满的成员。",
   "Publishes a client as disconnected under `$SYS` when another connection discards its session.":
     "会话被另一连接丢弃时，在 `$SYS` 下发布客户端下线。",
@@ -301,7 +301,7 @@ export const descriptions = {
     "每个请求的头，如 `Authorization=Bearer TOKEN,NAME=VALUE`。不会在任何地方显示。",
   "Time between two requests.": "两次请求的间隔。",
   "Sends the metrics of `GET /metrics`.": "发送 `GET /metrics` 的指标。",
-  "Sends the messages that an operator follows, as spans.": "把被跟踪的消息作为 span 发送。",
+  "Sends the message traces, as spans.": "把被跟踪的消息作为 span 发送。",
   "URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.":
     "认证请求的 URL，`http` 或 `https`。未设置时不发起认证请求。",
   "Method of this request: `post` sends the parameters in the body, `get` behind the path.":
@@ -345,18 +345,19 @@ export const descriptions = {
     "`on`：令牌必须具有 `auth.jwt.verify_claims.NAME` 指定的声明。",
   "Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id. `aud` may be a list that has this text.":
     "此声明必须具有的值。`%u` 是用户名，`%c` 是客户端 ID。`aud` 可以是包含该值的列表。",
-  "Claim with the rights of the client: an object with lists of topic filters, `pub`, `sub` and `all`.":
+  "Claim with the ACL of the client: an object with lists of topic filters, `pub`, `sub` and `all`.":
     "携带客户端权限的声明：含主题过滤器列表 `pub`、`sub` 和 `all` 的对象。",
   "Addresses of the directory servers, separated by commas. The first that answers is used.":
     "目录服务器地址，以逗号分隔。使用第一个有响应的。",
   "Port of all servers. With `ssl = true` it is usually 636.": "所有服务器的端口。`ssl = true` 时通常为 636。",
   "Most connections for `bind_as_user`. One more carries all searches.":
     "`bind_as_user` 的最大连接数。另有一个连接承担所有搜索。",
-  "Account that searches for the clients. It needs the right to read their password hashes, except with `bind_as_user`.":
+  "Account that searches for the clients. It needs permission to read their password hashes, except with `bind_as_user`.":
     "搜索客户端所用的账号。除非使用 `bind_as_user`，它须有权读取密码哈希。",
   "Password of this account.": "此账号的密码。",
   "Time for an answer.": "响应时限。",
-  "Time limit for a new connection, with DNS, TLS and the login of the node.": "建立连接的时限，包括 DNS、TLS 和节点登录。",
+  "Time limit for a new connection, with DNS, TLS and the authentication of the node.":
+    "建立连接的时限，包括 DNS、TLS 和节点登录。",
   "`true`: TLS from the first byte (`ldaps`). STARTTLS is not available.":
     "`true`：从第一个字节起使用 TLS（`ldaps`）。不支持 STARTTLS。",
   "Certificate of the node, if the servers want one.": "节点的证书，服务器要求时使用。",
@@ -422,14 +423,14 @@ export const descriptions = {
   "Field that is `true` for a superuser.": "超级用户取值为 `true` 的字段。",
   "Fields that the document must have, as for passwords. Without a line nobody is a superuser.":
     "文档须匹配的字段，写法同密码查询。未设置时没有超级用户。",
-  "Collection with the rights: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.":
+  "Collection with the ACL: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.":
     "存放权限的集合：字段 `publish`、`subscribe` 和 `pubsub` 是主题过滤器列表。",
-  "Fields that a document with rights must have, as for passwords. Without a line nobody is asked about rights.":
+  "Fields that a document with ACL rules must have, as for passwords. Without a line the database is not used for authorization.":
     "权限文档须匹配的字段，写法同密码查询。未设置时不查询权限。",
-  "More selectors: the rights of all documents count that fit one of them.": "更多选择器：匹配其中任一个的文档的权限都生效。",
+  "More selectors: the ACL rules of all documents count that fit one of them.": "更多选择器：匹配其中任一个的文档的权限都生效。",
   "Address of the server. Of several, separated by commas, the first that answers is used.":
     "服务器地址。多个以逗号分隔，使用第一个有响应的。",
-  "Most connections to the server. Each answers one question at a time.": "到服务器的最大连接数。每个连接同时只处理一个查询。",
+  "Most connections to the server. Each runs one query at a time.": "到服务器的最大连接数。每个连接同时只处理一个查询。",
   "Account of the node in the database. It needs to read the tables of the queries, and nothing else.":
     "节点的数据库账号。只需要读取所查询的表。",
   "Name of the database.": "数据库名称。",
@@ -447,14 +448,12 @@ export const descriptions = {
   "Form of the stored hashes: `plain`, `md5`, `sha`, `sha256`, `sha512` or `bcrypt`, with a salt as in `salt,sha256` or `sha256,salt`, or `pbkdf2,MAC,ROUNDS,BYTES`.":
     "哈希的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`，加盐写作 `salt,sha256` 或 `sha256,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
   "Query that returns the integer 1 for a superuser, who may do everything.": "对超级用户返回整数 1 的查询。超级用户不受限制。",
-  "Query for the rights of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain, may follow. The last row that fits decides. Without the query the database is not asked about rights.":
+  "Query for the ACL of a client: the columns allow, ipaddr, username, clientid, access and topic; two more, qos and retain, may follow. The last row that fits decides. Without the query the database is not used for authorization.":
     "查询客户端权限：列 allow、ipaddr、username、clientid、access 和 topic，其后可加 qos 和 retain。最后一条匹配的行生效。未设置时不查询权限。",
   "Address of the server, or of a proxy such as PgBouncer. Of several, separated by commas, the first that answers is used.":
     "服务器或 PgBouncer 等代理的地址。多个以逗号分隔，使用第一个有响应的。",
   "Name of the database. Without it, the name of the user.": "数据库名称。未设置时同用户名。",
   "Time limit for an answer.": "响应时限。",
-  "Private key of the node, if the server wants a certificate.": "节点的私钥，服务器要求证书时使用。",
-  "Certificate for this key.": "此私钥对应的证书。",
   "Query for the password hash of a client, and the salt in a second column. A client without a row is unknown. Its names are `'%u'` (user name), `'%c'` (client id), `'%a'` (address), `'%C'` and `'%d'` (common name and subject of its certificate), always with the quotes.":
     "查询客户端的密码哈希，第二列为盐。没有结果行表示未知客户端。占位符须带引号：`'%u'`（用户名）、`'%c'`（客户端 ID）、`'%a'`（地址）、`'%C'` 和 `'%d'`（证书 CN 和主体）。",
   "Query that returns the boolean `true` for a superuser, who may do everything.":
@@ -475,7 +474,7 @@ export const descriptions = {
     "密码的存储形式：`plain`、`md5`、`sha`、`sha256`、`sha512` 或 `bcrypt`；有盐时前加 `salt,` 或后加 `,salt`；或 `pbkdf2,MAC,ROUNDS,BYTES`。",
   "Command that returns `1` for a superuser. A list, as from `HMGET`, makes none.":
     "对超级用户返回 `1` 的命令。返回列表（如 `HMGET`）不算。",
-  "Command that returns the rights of a client: topic filters, each with 1 (subscribe), 2 (publish) or 3 (both).":
+  "Command that returns the ACL of a client: topic filters, each with 1 (subscribe), 2 (publish) or 3 (both).":
     "返回客户端权限的命令：主题过滤器及 1（订阅）、2（发布）或 3（两者）。",
   "URL of a push gateway to which the node sends its metrics while the plugin `emqx_prometheus` is on. Without this line it sends none.":
     "启用插件 `emqx_prometheus` 时推送指标的 Pushgateway URL。未设置时不推送。",

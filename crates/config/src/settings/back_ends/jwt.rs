@@ -1,24 +1,67 @@
-//! Settings of login by a signed token.
+//! `etc/plugins/emqx_auth_jwt.conf`: authentication by a signed token (JWT).
 
 use std::path::PathBuf;
 use std::time::Duration;
 
+use super::server::time_limit;
+use crate::reader::{Setting, duration, flag, http_url, nonempty_secret, optional, path, string};
+use crate::table::{Row, rows, settings};
 use crate::value::Secret;
 
-/// `auth.jwt.*`.
-#[derive(Debug, Clone)]
-pub struct JwtBackEnd {
-    pub secret: Option<Secret>,
-    /// File with a public key.
-    pub pubkey: Option<PathBuf>,
-    /// URL of a key set, and the time after which it is fetched again.
-    pub jwks: Option<(Secret, Duration)>,
-    /// Time limit for fetching the key set.
-    pub jwks_timeout: Duration,
-    /// The token is the user name, not the password.
-    pub from_username: bool,
-    /// Claims with the texts that they must have, or `%u` or `%c`.
-    pub claims: Vec<(String, String)>,
-    /// Claim with the rights of the client.
-    pub acl_claim_name: String,
+settings! {
+    /// `auth.jwt.*`.
+    #[derive(Debug, Clone)]
+    pub struct JwtBackEnd(reader) {
+        /// Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows the shipped one: it does not count beside a public
+        /// key or a key set.
+        secret: Option<Secret> = nonempty_secret, ["auth.jwt.secret": Text];
+        /// URL of a key set, and the time after which it is fetched again.
+        jwks: Option<(Secret, Duration)> = key_set, {
+            /// URL of a key set (JWKS). Tokens that name one of its keys (`kid`) are checked with that key.
+            "auth.jwt.jwks": Text;
+            /// Time after which the node fetches the key set again. It also does so when a token names an unknown key.
+            "auth.jwt.jwks.refresh_interval": Duration = "5m";
+        };
+        /// Time limit for fetching the key set, with DNS and TLS.
+        jwks_timeout: Duration = time_limit, ["auth.jwt.jwks.timeout": Duration = "10s"];
+        /// Field of the CONNECT packet with the token: `password` or `username`.
+        from_username: bool = from_username, ["auth.jwt.from": Atom = "password"];
+        /// File with the public key of tokens that are signed with RSA, ECDSA or EdDSA, in PEM format.
+        pubkey: Option<PathBuf> = optional(path), ["auth.jwt.pubkey": Text];
+        /// Claims with the texts that they must have, or `%u` or `%c`.
+        claims: Vec<(String, String)> = claims, {
+            /// `on`: a token must have the claims of the lines `auth.jwt.verify_claims.NAME`.
+            "auth.jwt.verify_claims": Flag = "off";
+            /// Text that the claim of this name must have. `%u` is the user name of the client, `%c` its client id. `aud` may be
+            /// a list that has this text.
+            "auth.jwt.verify_claims.$name": Text;
+        };
+        /// Claim with the ACL of the client: an object with lists of topic filters, `pub`, `sub` and `all`.
+        acl_claim_name: String = string, ["auth.jwt.acl_claim_name": Text = "acl"];
+    }
 }
+
+pub(crate) fn rows() -> Vec<Row> {
+    [JwtBackEnd::rows(), IGNORED.to_vec()].concat()
+}
+
+fn key_set([url, refresh]: &[Setting; 2]) -> Option<(Secret, Duration)> {
+    let (url, interval) = (optional(http_url)(url), duration(refresh));
+    refresh.require(!interval.is_zero(), "must be more than 0");
+    Some((Secret::new(url?), interval))
+}
+
+fn from_username(setting: &Setting) -> bool {
+    setting.require(setting.is("password") || setting.is("username"), "must be password or username");
+    setting.is("username")
+}
+
+fn claims([on, claims]: &[Setting; 2]) -> Vec<(String, String)> {
+    let checked = claims.each().into_iter().filter(|_| flag(on));
+    checked.map(|(name, text)| (name.replace("\\.", "."), string(&text))).collect()
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "auth.jwt.signature_format": OneOf["raw", "der"] = "der" => NoEffect("it has none in 4.4 either: signatures have the format of RFC 7518");
+};

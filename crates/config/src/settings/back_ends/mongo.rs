@@ -1,39 +1,102 @@
-//! Settings of login and rights by MongoDB.
+//! `etc/plugins/emqx_auth_mongo.conf`: authentication and ACL by MongoDB.
 
 use std::time::Duration;
 
-use super::{BackEndTls, ServerAddress};
+use super::server::{BackEndTls, ServerAddress, addresses, hash_form, time_limit};
+use crate::reader::{Setting, flag, list, number, optional, secret, string};
+use crate::table::{Row, rows, settings};
 use crate::value::Secret;
 
-/// `auth.mongo.*`.
-#[derive(Debug, Clone)]
-pub struct MongoBackEnd {
-    pub servers: MongoServers,
-    /// Name of the replica set, if it is known.
-    pub replica_set: Option<String>,
-    /// Most connections to each server.
-    pub pool: u32,
-    /// User name and password of the node.
-    pub account: Option<(String, Secret)>,
-    /// Database with this account. `None`: `admin`.
-    pub auth_source: Option<String>,
-    pub database: String,
-    /// `None`: the connections are not encrypted.
-    pub tls: Option<BackEndTls>,
-    /// Secondary servers are asked first.
-    pub prefers_secondary: bool,
-    pub answer_limit: Duration,
-    pub auth: MongoQuery,
-    /// The field with the hash, and the one with its salt.
-    pub password_fields: Vec<String>,
-    /// The form of the stored passwords, with the words of 4.4.
-    pub password_hash: String,
-    pub superuser: MongoQuery,
-    pub superuser_field: String,
-    pub acl: MongoQuery,
+settings! {
+    /// `auth.mongo.*`.
+    #[derive(Debug, Clone)]
+    pub struct MongoBackEnd(reader) {
+        /// Arrangement of the servers: `single`, `rs` for a replica set, `sharded` for routers of a sharded cluster. `unknown` finds out.
+        topology: String = string, ["auth.mongo.type": OneOf["single", "unknown", "sharded", "rs"] = "single"];
+        servers: MongoServers = |it| servers(it, &topology), {
+            /// `true`: `auth.mongo.server` is the name of a cluster. Its SRV records name the servers, and its TXT record may set options.
+            "auth.mongo.srv_record": Boolean = "false";
+            /// Address of the server, or several, separated by commas.
+            "auth.mongo.server": Text = "127.0.0.1:27017";
+        };
+        /// Name of the replica set.
+        replica_set: Option<String> = |it| replica_set(it, &topology, &servers), ["auth.mongo.rs_set_name": Text];
+        /// Most connections to each server.
+        pool: u32 = number, ["auth.mongo.pool": Integer = "8"];
+        account: Option<(String, Secret)> = |[older, name, password]| Some((name.or(older).text()?.to_owned(), secret(password))), {
+            /// Older name of `auth.mongo.username`.
+            "auth.mongo.login": Text;
+            /// Name of the node's user.
+            "auth.mongo.username": Text;
+            /// Password of the node's user.
+            "auth.mongo.password": Text;
+        };
+        /// Database with the collections.
+        database: String = string, ["auth.mongo.database": Text = "mqtt"];
+        /// Database with the node's user. Without a line: `admin`.
+        auth_source: Option<String> = optional(string), ["auth.mongo.auth_source": Text];
+        /// `None`: the connections are not encrypted.
+        tls: Option<BackEndTls> = tls, {
+            /// `on` or `true`: the connections use TLS.
+            "auth.mongo.ssl": OneOf["on", "off", "true", "false"] = "off";
+            /// Private key of the node's certificate, unless it is in the file of the certificate.
+            "auth.mongo.ssl.keyfile": Text;
+            /// Certificate of the node, if the servers want one.
+            "auth.mongo.ssl.certfile": Text;
+            /// Certificates of the authorities that may vouch for the servers, besides those of the system.
+            "auth.mongo.ssl.cacertfile": Text;
+            /// `true`: the certificates of the servers are checked. Otherwise anybody between the node and the server can read the hashes.
+            "auth.mongo.ssl.verify": Boolean = "false";
+            /// `disable`: the certificates may have any name. Otherwise it must be that of the server's address.
+            "auth.mongo.ssl.server_name_indication": Text;
+            /// Older name of `auth.mongo.ssl.keyfile`.
+            "auth.mongo.ssl_opts.keyfile": Text;
+            /// Older name of `auth.mongo.ssl.certfile`.
+            "auth.mongo.ssl_opts.certfile": Text;
+            /// Older name of `auth.mongo.ssl.cacertfile`.
+            "auth.mongo.ssl_opts.cacertfile": Text;
+        };
+        /// `slave_ok`: secondary servers of a replica set are asked first.
+        prefers_secondary: bool = |it| it.is("slave_ok"), ["auth.mongo.r_mode": OneOf["master", "slave_ok", "undef"] = "undef"];
+        /// Time for an answer. Without a line: 5 seconds.
+        answer_limit: Duration = time_limit, ["auth.mongo.query_timeout": Text];
+        auth: MongoQuery = query, {
+            /// Collection with the clients' passwords.
+            "auth.mongo.auth_query.collection": Text = "mqtt_user";
+            /// Fields that a client's document must have, as in `username=%u, clientid=%c`. A value is a text or a placeholder: `%u`
+            /// user name, `%c` client id, `%C` common name or `%d` subject of the client's certificate. Without a line, no client is
+            /// asked about.
+            "auth.mongo.auth_query.selector": Text;
+        };
+        /// Field with the password hash, or `password,salt` for two fields.
+        password_fields: Vec<String> = list, ["auth.mongo.auth_query.password_field": Text = "password"];
+        /// Form of the stored passwords, as in `auth.redis.password_hash`.
+        password_hash: String = |it| hash_form(it, "sha256"), ["auth.mongo.auth_query.password_hash": Text];
+        superuser: MongoQuery = query, {
+            /// Collection with the superusers.
+            "auth.mongo.super_query.collection": Text = "mqtt_user";
+            /// Fields that the document must have, as for passwords. Without a line nobody is a superuser.
+            "auth.mongo.super_query.selector": Text;
+        };
+        /// Field that is `true` for a superuser.
+        superuser_field: String = string, ["auth.mongo.super_query.super_field": Text = "is_superuser"];
+        acl: MongoQuery = acl_query, {
+            /// Collection with the ACL: lists of topic filters in the fields `publish`, `subscribe` and `pubsub`.
+            "auth.mongo.acl_query.collection": Text = "mqtt_user";
+            /// Fields that a document with ACL rules must have, as for passwords. Without a line the database is not used for
+            /// authorization.
+            "auth.mongo.acl_query.selector": Text;
+            /// More selectors: the ACL rules of all documents count that fit one of them.
+            "auth.mongo.acl_query.selector.$id": Text;
+        };
+    }
 }
 
-/// Place where the servers are named.
+pub(crate) fn rows() -> Vec<Row> {
+    [MongoBackEnd::rows(), IGNORED.to_vec()].concat()
+}
+
+/// The servers, or the DNS name that lists them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MongoServers {
     /// One server, also if it belongs to a replica set.
@@ -54,3 +117,54 @@ pub struct MongoQuery {
 
 /// Fields and their values, which may be the placeholders `%u`, `%c`, `%C` and `%d`.
 pub type MongoSelector = Vec<(String, String)>;
+
+fn servers([srv_record, server]: &[Setting; 2], topology: &str) -> MongoServers {
+    if flag(srv_record) {
+        let why = "must be one name without a port, as auth.mongo.srv_record is true";
+        server.require(!string(server).contains([':', ',']), why);
+        return MongoServers::SrvRecord(string(server));
+    }
+    match addresses(server, 27017).as_slice() {
+        [only] if topology == "single" => MongoServers::Single(only.clone()),
+        all => MongoServers::Several(all.to_vec()),
+    }
+}
+
+fn replica_set(setting: &Setting, topology: &str, servers: &MongoServers) -> Option<String> {
+    // A TXT record may name the replica set.
+    let is_named = setting.written.is_some() || matches!(servers, MongoServers::SrvRecord(_));
+    setting.require(is_named || topology != "rs", "must be the name of the replica set");
+    optional(string)(setting).filter(|_| topology != "single")
+}
+
+fn tls([on, key, cert, ca, verify, name, old_key, old_cert, old_ca]: &[Setting; 9]) -> Option<BackEndTls> {
+    flag(on).then_some(BackEndTls::read([ca.or(old_ca), cert.or(old_cert), key.or(old_key), verify, name]))
+}
+
+fn query([collection, only]: &[Setting; 2]) -> MongoQuery {
+    MongoQuery { collection: string(collection), selectors: selector(only).into_iter().collect() }
+}
+
+fn acl_query([collection, first, more]: &[Setting; 3]) -> MongoQuery {
+    let more = more.each().into_iter().filter_map(|(_, it)| selector(&it));
+    MongoQuery {
+        collection: string(collection),
+        selectors: selector(first).into_iter().chain(more).collect(),
+    }
+}
+
+/// Reads `field=%u, field2=%c`. Like in 4.4, a part without `=` is the user name.
+fn selector(setting: &Setting) -> Option<MongoSelector> {
+    let parts = setting.text()?.split(',').filter(|part| !part.trim().is_empty());
+    let pairs = parts.map(|part| part.split_once('=').unwrap_or(("username", "%u")));
+    let selector: Vec<_> = pairs.map(|(field, value)| (field.trim().into(), value.trim().into())).collect();
+    (!selector.is_empty()).then_some(selector)
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "auth.mongo.w_mode": OneOf["safe", "unsafe", "undef"] = "undef" => NoEffect("the node writes nothing into MongoDB");
+    "auth.mongo.topology.$name": Integer => NoEffect("the connections are made and watched in another way");
+    "auth.mongo.super_query": Flag = "off" => NoEffect("a line for the selector switches this query on");
+    "auth.mongo.acl_query": Flag = "off" => NoEffect("a line for the selector switches this query on");
+};

@@ -93,7 +93,7 @@ impl Report {
             let why = "no effect, as the plugin emqx_auth_mnesia is off";
             let users = std::mem::take(&mut data.users).into_keys();
             leave_out("users", why, users.map(|(_, name)| name).collect());
-            let rights = std::mem::take(&mut data.rights).into_keys();
+            let rights = std::mem::take(&mut data.acl).into_keys();
             leave_out(
                 "rights",
                 why,
@@ -139,7 +139,7 @@ impl Report {
         let accounts = |kind| data.accounts.keys().filter(|(of, _)| *of == kind).count();
         self.found = Stored {
             users: data.users.len(),
-            rights: data.rights.len(),
+            rights: data.acl.len(),
             bans: data.bans.len(),
             retained_messages: data.retained.len(),
             delayed_messages: data.delayed.len(),

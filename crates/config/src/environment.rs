@@ -1,0 +1,66 @@
+//! The environment variables of a node. `overrides.rs` turns them into settings.
+
+use std::collections::BTreeMap;
+
+/// Environment variables.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Environment {
+    variables: BTreeMap<String, String>,
+}
+
+impl Environment {
+    /// Returns the variables of this process, except those that are not UTF-8: they cannot be settings.
+    pub fn of_process() -> Self {
+        Self::of(
+            std::env::vars_os()
+                .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?))),
+        )
+    }
+
+    /// Returns an environment with these variables.
+    pub fn of<K: Into<String>, V: Into<String>>(variables: impl IntoIterator<Item = (K, V)>) -> Self {
+        Self { variables: variables.into_iter().map(|(name, value)| (name.into(), value.into())).collect() }
+    }
+
+    /// Returns the value of a variable. It may be empty.
+    pub fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.get(name).map(String::as_str)
+    }
+
+    /// Returns the names in a variable that holds a list with any separators.
+    pub fn names(&self, name: &str) -> impl Iterator<Item = String> {
+        let is_separator = |c: char| !c.is_ascii_alphanumeric() && c != '_';
+        let names = self.variable(name).unwrap_or_default().split(is_separator);
+        names.filter(|name| !name.is_empty()).map(str::to_owned)
+    }
+
+    /// Returns the value of a variable that holds a number of seconds.
+    pub fn seconds(&self, name: &str) -> Option<u64> {
+        self.variable(name)?.parse().ok()
+    }
+
+    /// Sets a variable.
+    pub fn set(&mut self, name: &str, value: &str) {
+        self.variables.insert(name.to_owned(), value.to_owned());
+    }
+
+    /// Sets a variable, unless it is set already.
+    pub fn or_insert(&mut self, name: &str, value: &str) {
+        self.variables.entry(name.to_owned()).or_insert_with(|| value.to_owned());
+    }
+
+    /// Returns the port of epmd if `WITH_EPMD` is not empty: peers are then found with epmd.
+    pub fn epmd(&self) -> Option<u16> {
+        let with = self.variable("WITH_EPMD").is_some_and(|value| !value.is_empty());
+        let port = self.variable("ERL_EPMD_PORT").and_then(|text| text.parse().ok());
+        with.then(|| port.unwrap_or(EPMD_PORT))
+    }
+
+    /// Returns all variables with their values.
+    pub(crate) fn variables(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.variables.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+}
+
+/// Default port of epmd; `ERL_EPMD_PORT` overrides it.
+pub const EPMD_PORT: u16 = 4369;

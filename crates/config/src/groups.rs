@@ -1,0 +1,144 @@
+//! All rows by their file and their section of the reference page, and the search for the row of a key.
+
+use std::collections::BTreeMap;
+use std::sync::LazyLock;
+
+use crate::settings::back_ends::{BackEnds, http, jwt, ldap, mongo, redis, sql};
+use crate::settings::{
+    access, alarms, bridges, broker, cluster, gateways, listener, log, management, modules, monitoring, node,
+    retainer, zone,
+};
+use crate::table::{Effect, Row, split_words};
+
+/// A group of rows in one file: `etc/emqx.conf`, or the file of a plugin under `etc/plugins/`.
+pub(crate) struct Group {
+    /// Name of the plugin, or `core`.
+    pub name: &'static str,
+    /// Heading on the reference page.
+    #[cfg_attr(not(test), expect(dead_code, reason = "a test writes the page"))]
+    pub title: &'static str,
+    /// Each row has one key, without braces.
+    pub rows: Vec<Row>,
+}
+
+/// Groups in the order of the reference page. The groups with the name `core` are together the keys of `etc/emqx.conf`.
+pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
+    let [zones, listeners, sql, management] =
+        [zone::rows(), listener::rows(), sql::rows(), management::rows()]
+            .map(|rows| rows.into_iter().flat_map(expand).collect::<Vec<_>>());
+    let (users, access) = access::rows().into_iter().partition(|row| row.key.starts_with("auth."));
+    let access = [BackEnds::rows(), access, under(&zones, &["allow_", "acl_"])].concat();
+    let broker =
+        [modules::rows(), broker::rows(), alarms::rows(), monitoring::CORE_TELEMETRY.to_vec()].concat();
+    let sockets = under(&listeners, &["listener.tcp.", "listener.ssl.", "crl_", "listener.quic."]);
+    let groups = [
+        ("core", "Cluster", cluster::rows()),
+        ("core", "Node", [node::rows(), under(&listeners, &["node."])].concat()),
+        ("core", "Log", log::rows()),
+        ("core", "Authentication and ACL", access),
+        ("core", "MQTT", under(&zones, &["mqtt."])),
+        ("core", "Zones", under(&zones, &["zone."])),
+        ("core", "Listeners for TCP, TLS and QUIC", sockets),
+        ("core", "Listeners for WebSocket", under(&listeners, &["listener.ws.", "listener.wss."])),
+        ("core", "Broker", broker),
+        ("core", "OpenTelemetry", monitoring::OpenTelemetry::rows()),
+        ("emqx_auth_http", "Authentication by HTTP", http::rows()),
+        ("emqx_auth_jwt", "Authentication by JWT", jwt::rows()),
+        ("emqx_auth_ldap", "Authentication by LDAP", ldap::LdapBackEnd::rows()),
+        ("emqx_auth_mnesia", "Built-in users", users),
+        ("emqx_auth_mongo", "Authentication by MongoDB", mongo::rows()),
+        ("emqx_auth_mysql", "Authentication by MySQL", under(&sql, &["auth.mysql."])),
+        ("emqx_auth_pgsql", "Authentication by PostgreSQL", under(&sql, &["auth.pgsql."])),
+        ("emqx_auth_redis", "Authentication by Redis", redis::rows()),
+        ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
+        ("emqx_exhook", "Hook servers", later(bridges::EXHOOK, "hook servers are not there yet")),
+        ("emqx_rule_engine", "Rules", later(bridges::RULE_ENGINE, "rules are not there yet")),
+        ("emqx_web_hook", "Web hooks", later(bridges::WEB_HOOK, "web hooks are not there yet")),
+        ("emqx_prometheus", "Prometheus", monitoring::prometheus_rows()),
+        ("emqx_telemetry", "Usage data", monitoring::TELEMETRY.to_vec()),
+        ("emqx_coap", "CoAP", later(gateways::COAP, "CoAP is not there yet")),
+        ("emqx_exproto", "ExProto", later(gateways::EXPROTO, "protocols of one's own are not there yet")),
+        ("emqx_lwm2m", "LwM2M", later(gateways::LWM2M, "LwM2M is not there yet")),
+        ("emqx_sn", "MQTT-SN", later(gateways::SN, "MQTT-SN is not there yet")),
+        ("emqx_stomp", "STOMP", later(gateways::STOMP, "STOMP is not there yet")),
+        ("emqx_psk_file", "Pre-shared keys", under(&listeners, &["psk."])),
+        ("emqx_retainer", "Retained messages", retainer::rows()),
+        ("emqx_management", "HTTP API", under(&management, &["management."])),
+        ("emqx_dashboard", "Dashboard", under(&management, &["dashboard."])),
+    ];
+    groups.into_iter().map(|(name, title, rows)| Group { name, title, rows }).collect()
+});
+
+/// Returns a row for each key that a row declares. The new texts live as long as [`GROUPS`].
+fn expand(row: Row) -> Vec<Row> {
+    if let Some(key) = row.general_key {
+        let doc = format!("`{key}` for this zone.").leak();
+        return vec![Row { key, default: row.general_default, ..row }, Row { doc, check: None, ..row }];
+    }
+    let [head, words, tail] = row.key.splitn(3, ['{', '}']).collect::<Vec<_>>()[..] else { return vec![row] };
+    words.split(',').flat_map(|word| expand(Row { key: [head, word, tail].concat().leak(), ..row })).collect()
+}
+
+/// Selects the rows whose keys have these prefixes, in the order of the prefixes.
+fn under(rows: &[Row], prefixes: &[&str]) -> Vec<Row> {
+    prefixes
+        .iter()
+        .flat_map(|prefix| rows.iter().filter(move |row| row.key.starts_with(prefix)))
+        .copied()
+        .collect()
+}
+
+/// Marks the rows of a plugin that this version does not have.
+fn later(rows: &[Row], why: &'static str) -> Vec<Row> {
+    rows.iter().map(|row| Row { effect: Effect::Later(why), ..*row }).collect()
+}
+
+pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
+    GROUPS.iter().flat_map(|group| &group.rows)
+}
+
+/// Returns the rows of a plugin, or those of `core`.
+pub(crate) fn rows_of(name: &str) -> impl Iterator<Item = &'static Row> {
+    GROUPS.iter().filter(move |group| group.name == name).flat_map(|group| &group.rows)
+}
+
+/// Returns the path of the file for the keys of a group: `core`, or the name of a plugin.
+pub(crate) fn file_of(group: &str) -> String {
+    match group {
+        "core" => "etc/emqx.conf".to_owned(),
+        plugin => format!("etc/plugins/{plugin}.conf"),
+    }
+}
+
+/// Returns the row that declares a key, and the name of its group.
+pub(crate) fn declared(key: &str) -> Option<(&'static str, &'static Row)> {
+    static INDEX: LazyLock<Index> = LazyLock::new(Index::new);
+    if let Some(found) = INDEX.exact.get(key) {
+        return Some(*found);
+    }
+    INDEX.free.get(&split_words(key).count())?.iter().find(|(_, row)| row.matches(key)).copied()
+}
+
+/// Rows with the names of their groups.
+struct Index {
+    /// Rows without free words, by key.
+    exact: BTreeMap<&'static str, (&'static str, &'static Row)>,
+    /// Rows with free words, by their number of words.
+    free: BTreeMap<usize, Vec<(&'static str, &'static Row)>>,
+}
+
+impl Index {
+    fn new() -> Self {
+        let mut index = Self { exact: BTreeMap::new(), free: BTreeMap::new() };
+        for group in GROUPS.iter() {
+            for row in &group.rows {
+                if row.key.contains('$') {
+                    index.free.entry(row.key.split('.').count()).or_default().push((group.name, row));
+                } else {
+                    index.exact.entry(row.key).or_insert((group.name, row));
+                }
+            }
+        }
+        index
+    }
+}

@@ -1,0 +1,281 @@
+//! Reads the setting of a row, and converts its text to the usual types.
+//!
+//! A conversion cannot fail. It reports an invalid text and goes on with the default, so that one run finds all problems.
+
+use std::cell::RefCell;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::problem::{Phase, Problem, Problems};
+use crate::table::{Kind, Row, split_words, word_matches};
+use crate::value::{self, Rate, Secret};
+use crate::values::Values;
+
+/// Finds the settings of rows in a configuration.
+pub(crate) struct Reader<'a> {
+    /// Directory of the installation.
+    pub root: &'a Path,
+    pub values: &'a Values,
+    /// First words of the keys of one zone, listener or back end, such as `listener.tcp.external`.
+    scope: Vec<String>,
+    pub findings: Rc<RefCell<Findings>>,
+}
+
+/// The results of a reader beside the values.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub problems: Vec<Problem>,
+    /// Files that the settings name: paths, and files of secrets.
+    pub files: Vec<PathBuf>,
+    /// Keys that were read.
+    #[cfg(test)]
+    pub keys: Vec<String>,
+}
+
+impl<'a> Reader<'a> {
+    /// Returns a reader that adds to the problems of the earlier steps.
+    pub fn new(root: &'a Path, values: &'a Values, problems: Vec<Problem>) -> Self {
+        let findings = Rc::new(RefCell::new(Findings { problems, ..Findings::default() }));
+        Self { root, values, scope: Vec::new(), findings }
+    }
+
+    /// Returns a reader of values that name no files.
+    pub fn of(values: &'a Values) -> Self {
+        Self::new(Path::new(""), values, Vec::new())
+    }
+
+    /// Returns a reader that puts these words at the start of each key with the same first word.
+    pub fn under(&self, scope: &[&str]) -> Self {
+        let scope = scope.iter().map(|word| (*word).to_owned()).collect();
+        Self { scope, findings: Rc::clone(&self.findings), ..*self }
+    }
+
+    /// Converts one setting. Of several variants of its row, the one for this scope counts.
+    pub fn one<T>(&self, variants: &'static [Row], convert: impl FnOnce(&Setting) -> T) -> T {
+        let is_own =
+            |row: &&Row| row.key.split('.').zip(&self.scope).all(|(its, word)| word_matches(its, word));
+        let own = variants.iter().find(is_own);
+        convert(&self.setting(own.unwrap_or(&variants[0])))
+    }
+
+    /// Combines several settings.
+    pub fn several<T, const N: usize>(
+        &self,
+        rows: &'static [Row; N],
+        combine: impl FnOnce(&[Setting; N]) -> T,
+    ) -> T {
+        combine(&rows.each_ref().map(|row| self.setting(row)))
+    }
+
+    fn key(&self, row: &Row) -> String {
+        let mut words: Vec<&str> = row.key.split('.').collect();
+        if self.scope.first().is_some_and(|first| word_matches(words[0], first)) {
+            words.splice(..self.scope.len(), self.scope.iter().map(String::as_str));
+        }
+        words.join(".")
+    }
+
+    fn setting(&self, row: &'static Row) -> Setting<'_> {
+        let own = self.setting_at(row, self.key(row));
+        match row.general_key {
+            Some(key) if own.written.is_none() => self.setting_at(row, key.to_owned()),
+            _ => own,
+        }
+    }
+
+    fn setting_at(&self, row: &'static Row, key: String) -> Setting<'_> {
+        let mut findings = self.findings.borrow_mut();
+        findings.files.extend(self.values.secret_files.get(&key).cloned());
+        #[cfg(test)]
+        findings.keys.push(key.clone());
+        Setting { written: self.values.text(&key), key, row, reader: self }
+    }
+
+    /// Returns all problems, if there are any.
+    pub fn finish(self) -> Result<(), Problems> {
+        let problems = self.findings.take().problems;
+        if problems.is_empty() { Ok(()) } else { Err(Problems(problems)) }
+    }
+
+    pub fn invalid(&self, key: &str, why: &str) {
+        self.report(key, Phase::Validation, format!("{key} invalid, {why}"));
+    }
+
+    pub fn report(&self, key: &str, phase: Phase, text: String) {
+        let origin = self.values.entry(key).map(|(_, origin)| origin.clone());
+        self.findings.borrow_mut().problems.push(Problem { origin, key: Some(key.to_owned()), text, phase });
+    }
+}
+
+/// A key with its text and its row.
+#[derive(Clone)]
+pub(crate) struct Setting<'a> {
+    pub key: String,
+    /// The text of its line or variable.
+    pub written: Option<&'a str>,
+    pub reader: &'a Reader<'a>,
+    row: &'static Row,
+}
+
+impl<'a> Setting<'a> {
+    /// Returns the written text, or the default.
+    pub fn text(&self) -> Option<&'a str> {
+        self.written.or(self.row.general_default).or(self.row.default)
+    }
+
+    pub fn is(&self, word: &str) -> bool {
+        self.text() == Some(word)
+    }
+
+    /// Returns this setting as it is without a line.
+    pub fn unset(&self) -> Self {
+        Self { written: None, ..self.clone() }
+    }
+
+    /// Returns this setting if it has a line, otherwise the one with its older name.
+    pub fn or<'s>(&'s self, older: &'s Self) -> &'s Self {
+        if self.written.is_some() { self } else { older }
+    }
+
+    /// Parses the text. After an invalid one it returns the default, if the row has one.
+    pub fn parse<T>(&self, parse: impl Fn(&str) -> Result<T, String>) -> Option<T> {
+        let text = self.text()?;
+        let why = match parse(text) {
+            Ok(value) => return Some(value),
+            Err(why) => why,
+        };
+        // The check of types has reported a text of the wrong kind, and another zone may have read the same line.
+        let is_known =
+            self.reader.findings.borrow().problems.iter().any(|it| it.key.as_ref() == Some(&self.key));
+        let is_reported =
+            value::check(self.row.kind, text).is_err() || (is_known && self.row.key.starts_with("zone."));
+        self.require(is_reported, &why);
+        parse(self.unset().text()?).ok()
+    }
+
+    pub fn invalid(&self, why: &str) {
+        self.reader.invalid(&self.key, why);
+    }
+
+    /// Reports the setting as invalid unless a condition holds.
+    pub fn require(&self, condition: bool, why: &str) {
+        if !condition {
+            self.invalid(why);
+        }
+    }
+
+    /// Returns each word that some key has for the last free word of the row, such as `$id`, with the setting for that word.
+    pub fn each(&self) -> Vec<(&'a str, Self)> {
+        let prefix: Vec<&str> = split_words(&self.key).take(self.free_word()).collect();
+        let words = self.reader.values.words_under(&prefix.join("."));
+        words.into_iter().map(|word| (word, self.with(word))).collect()
+    }
+
+    /// Returns the setting with this word for the last free word of the row.
+    pub fn with(&self, word: &str) -> Self {
+        let words = split_words(&self.key).enumerate();
+        let words: Vec<&str> =
+            words.map(|(at, own)| if at == self.free_word() { word } else { own }).collect();
+        self.reader.setting_at(self.row, words.join("."))
+    }
+
+    fn free_word(&self) -> usize {
+        let (before, _) = self.row.key.rsplit_once('$').expect("the row has a free word");
+        before.matches('.').count()
+    }
+}
+
+/// Returns true for `on` and `true`. The kind of the row allows one of them, or both.
+pub(crate) fn flag(setting: &Setting) -> bool {
+    setting.is("on") || setting.is("true")
+}
+
+/// Maps the words of a `OneOf` row to these values, in their order.
+pub(crate) fn choice<T: Copy, const N: usize>(values: [T; N]) -> impl Fn(&Setting) -> T {
+    move |setting| {
+        let Kind::OneOf(words) = setting.row.kind else {
+            unreachable!("{} has a list of words", setting.key)
+        };
+        let position = |setting: &Setting| words.iter().position(|word| setting.is(word));
+        values[position(setting).or_else(|| position(&setting.unset())).unwrap_or_default()]
+    }
+}
+
+/// Converts a setting only if it has a line or a default.
+pub(crate) fn optional<T>(convert: impl Fn(&Setting) -> T) -> impl Fn(&Setting) -> Option<T> {
+    move |setting| setting.text().map(|_| convert(setting))
+}
+
+/// Converts a limit, for which 0 is no limit.
+pub(crate) fn nonzero<T: Default + PartialEq>(
+    convert: impl Fn(&Setting) -> T,
+) -> impl Fn(&Setting) -> Option<T> {
+    move |setting| Some(convert(setting)).filter(|limit| *limit != T::default())
+}
+
+pub(crate) fn string(setting: &Setting) -> String {
+    setting.text().unwrap_or_default().to_owned()
+}
+
+pub(crate) fn list(setting: &Setting) -> Vec<String> {
+    value::list(&string(setting))
+}
+
+pub(crate) fn secret(setting: &Setting) -> Secret {
+    Secret::new(string(setting))
+}
+
+/// Returns `None` also for a secret from an empty file.
+pub(crate) fn nonempty_secret(setting: &Setting) -> Option<Secret> {
+    Some(secret(setting)).filter(|secret| !secret.reveal().is_empty())
+}
+
+/// Resolves a path. It is empty if the setting has neither a line nor a default.
+pub(crate) fn path(setting: &Setting) -> PathBuf {
+    let path = setting.text().map(|text| setting.reader.root.join(text));
+    setting.reader.findings.borrow_mut().files.extend(path.clone());
+    path.unwrap_or_default()
+}
+
+pub(crate) fn http_url(setting: &Setting) -> String {
+    let is_valid = setting.text().is_none_or(|url| url.starts_with("http://") || url.starts_with("https://"));
+    setting.require(is_valid, "must begin with http:// or https://");
+    string(setting)
+}
+
+pub(crate) fn number<T: TryFrom<i64> + Default>(setting: &Setting) -> T {
+    setting.parse(value::number).unwrap_or_default()
+}
+
+pub(crate) fn positive(setting: &Setting) -> usize {
+    let number = number(setting);
+    setting.require(number > 0, "must be at least 1");
+    number
+}
+
+pub(crate) fn bytes(setting: &Setting) -> u64 {
+    setting.parse(value::byte_size).unwrap_or_default()
+}
+
+/// Converts the size of something in memory.
+pub(crate) fn size(setting: &Setting) -> usize {
+    usize::try_from(bytes(setting)).unwrap_or(usize::MAX)
+}
+
+pub(crate) fn duration(setting: &Setting) -> Duration {
+    setting.parse(value::duration).unwrap_or_default()
+}
+
+/// Converts a duration, or a number of milliseconds.
+pub(crate) fn milliseconds(setting: &Setting) -> Duration {
+    let parsed = setting.parse(|text| match value::integer(text) {
+        Ok(number) => Ok(Duration::from_millis(u64::try_from(number).unwrap_or(0))),
+        Err(_) => value::duration(text),
+    });
+    parsed.unwrap_or_default()
+}
+
+pub(crate) fn rate(setting: &Setting) -> Option<Rate> {
+    if setting.is("undefined") { None } else { setting.parse(value::rate) }
+}

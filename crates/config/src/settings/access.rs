@@ -1,0 +1,116 @@
+//! The ACL file and its cache, flapping clients, and the built-in users of `etc/plugins/emqx_auth_mnesia.conf`.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::reader::{Reader, Setting, duration, flag, list, nonempty_secret, number, optional, path, string};
+use crate::table::{NO_ERLANG, Row, rows, settings};
+use crate::value::{self, Secret};
+use crate::values::Values;
+
+settings! {
+    /// Settings of authentication and ACL that count for the whole node.
+    #[derive(Debug, Clone)]
+    pub struct Access(reader) {
+        /// File of access rules.
+        acl_file: Option<PathBuf> = optional(path), ["acl_file": Text];
+        /// Cache of decisions; `None`: off.
+        acl_cache: Option<AclCacheRules> = acl_cache, {
+            /// Caches the decisions of the access rules for each client.
+            "enable_acl_cache": Flag = "on";
+            /// Time after which a cached decision expires.
+            "acl_cache_ttl": Duration = "1m";
+            /// Maximum number of cached decisions for each client.
+            "acl_cache_max_size": Integer = "32";
+        };
+        /// `COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if
+        /// `enable_flapping_detect` is on in its zone.
+        flapping: (u32, Duration, Duration) = flapping, ["flapping_detect_policy": Text = "30,1m,5m"];
+        /// Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there and restart the node
+        /// before the import.
+        password_hash: String = string, ["auth.mnesia.password_hash": OneOf["plain", "md5", "sha", "sha256", "sha512"] = "sha256"];
+        /// Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id`
+        /// in a second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen
+        /// hash.
+        new_passwords: String = string, ["auth.mnesia.new_passwords": OneOf["argon2id", "sha256"] = "argon2id"];
+        /// Users that the node creates.
+        users: Vec<BuiltInUser> = users, {
+            /// Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has
+            /// a password already.
+            "auth.client.$id.clientid": Text;
+            /// Password for this client id.
+            "auth.client.$id.password": Text;
+            /// Name of a built-in user. The node creates the user when it starts or has left a cluster, unless a user has this name
+            /// already.
+            "auth.user.$id.username": Text;
+            /// Password of this user.
+            "auth.user.$id.password": Text;
+        };
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Access::rows(), IGNORED.to_vec()].concat()
+}
+
+impl Default for Access {
+    /// Returns the shipped settings.
+    fn default() -> Self {
+        Self::read(&Reader::of(Values::shipped()))
+    }
+}
+
+/// Limits of the cached access decisions of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AclCacheRules {
+    /// Maximum number of decisions.
+    pub entries_max: usize,
+    /// Lifetime of a decision.
+    pub ttl: Duration,
+}
+
+/// A user from the configuration.
+#[derive(Debug, Clone)]
+pub struct BuiltInUser {
+    /// True if `name` is a client id, false if it is a user name.
+    pub is_client: bool,
+    pub name: String,
+    pub password: Secret,
+}
+
+fn acl_cache([on, ttl, entries]: &[Setting; 3]) -> Option<AclCacheRules> {
+    flag(on).then_some(AclCacheRules { entries_max: number(entries), ttl: duration(ttl) })
+}
+
+fn flapping(setting: &Setting) -> (u32, Duration, Duration) {
+    let parse = |words: &[String]| {
+        let [count, window, ban] = words else { return None };
+        Some((count.parse().ok()?, value::duration(window).ok()?, value::duration(ban).ok()?))
+    };
+    let policy = parse(&list(setting));
+    setting.require(policy.is_some(), "must be COUNT, TIME, BAN TIME such as 30, 1m, 5m");
+    policy.unwrap_or_default()
+}
+
+fn users([client_ids, of_clients, usernames, of_users]: &[Setting; 4]) -> Vec<BuiltInUser> {
+    let mut users = Vec::new();
+    for (names, passwords, is_client) in [(usernames, of_users, false), (client_ids, of_clients, true)] {
+        for (id, name) in names.each() {
+            let password = passwords.with(id);
+            match (optional(string)(&name), nonempty_secret(&password)) {
+                (Some(name), Some(password)) if !name.is_empty() => {
+                    users.push(BuiltInUser { is_client, name, password })
+                }
+                (None, _) => password.invalid(&format!("must come with {}", name.key)),
+                (Some(_), _) => name.invalid(&format!("must come with a {} that is not empty", password.key)),
+            }
+        }
+    }
+    users
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "alias_enrichment_module": Atom => NoEffect(NO_ERLANG);
+    "special_auth_module": Atom => NoEffect(NO_ERLANG);
+};

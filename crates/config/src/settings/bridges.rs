@@ -1,0 +1,86 @@
+//! Bridges, hooks and rules. This version accepts their settings and ignores them.
+
+use crate::table::{Row, rows};
+
+/// `etc/plugins/emqx_bridge_mqtt.conf`.
+pub(crate) const MQTT: &[Row] = rows! {
+    "bridge.mqtt.$name.address": Text;
+    "bridge.mqtt.$name.proto_ver": OneOf["mqttv3", "mqttv4", "mqttv5"];
+    "bridge.mqtt.$name.bridge_mode": Boolean = "false";
+    "bridge.mqtt.$name.start_type": OneOf["manual", "auto"] = "auto";
+    "bridge.mqtt.$name.clientid": Text;
+    "bridge.mqtt.$name.clean_start": Boolean = "true";
+    "bridge.mqtt.$name.username": Text;
+    "bridge.mqtt.$name.password": Text;
+    "bridge.mqtt.$name.forwards": Text;
+    "bridge.mqtt.$name.forward_mountpoint": Text;
+    "bridge.mqtt.$name.subscription.$id.topic": Text;
+    "bridge.mqtt.$name.subscription.$id.qos": Integer;
+    "bridge.mqtt.$name.receive_mountpoint": Text;
+    "bridge.mqtt.$name.ssl": Flag = "off";
+    "bridge.mqtt.$name.cacertfile": Text;
+    "bridge.mqtt.$name.certfile": Text;
+    "bridge.mqtt.$name.keyfile": Text;
+    "bridge.mqtt.$name.verify": Boolean;
+    "bridge.mqtt.$name.server_name_indication": Text;
+    "bridge.mqtt.$name.ciphers": Text;
+    "bridge.mqtt.$name.psk_ciphers": Text;
+    "bridge.mqtt.$name.keepalive": Seconds = "10s";
+    "bridge.mqtt.$name.tls_versions": Text = "tlsv1.3,tlsv1.2,tlsv1.1,tlsv1";
+    "bridge.mqtt.$name.reconnect_interval": Duration = "30s";
+    "bridge.mqtt.$name.retry_interval": Seconds = "20s";
+    "bridge.mqtt.$name.max_inflight_size": Integer = "0";
+    "bridge.mqtt.$name.batch_size": Integer = "0";
+    "bridge.mqtt.$name.queue.replayq_dir": Text;
+    "bridge.mqtt.$name.queue.replayq_seg_bytes": ByteSize;
+    "bridge.mqtt.$name.queue.max_total_size": ByteSize;
+};
+
+/// `etc/plugins/emqx_exhook.conf`.
+pub(crate) const EXHOOK: &[Row] = rows! {
+    "exhook.request_failed_action": OneOf["ignore", "deny"] = "deny";
+    "exhook.request_timeout": Duration = "5s";
+    "exhook.auto_reconnect": Text = "60s";
+    "exhook.hook_priority": Integer = "0";
+    "exhook.pool_size": Integer;
+    "exhook.server.$name.url": Text;
+    "exhook.server.$name.ssl.cacertfile": Text;
+    "exhook.server.$name.ssl.certfile": Text;
+    "exhook.server.$name.ssl.keyfile": Text;
+    "exhook.server.$name.socket_options.keepalive": Boolean = "true";
+    "exhook.server.$name.socket_options.nodelay": Boolean = "true";
+    "exhook.server.$name.socket_options.recbuf": ByteSize;
+    "exhook.server.$name.socket_options.sndbuf": ByteSize;
+};
+
+/// `etc/plugins/emqx_rule_engine.conf`.
+pub(crate) const RULE_ENGINE: &[Row] = rows! {
+    "rule_engine.ignore_sys_message": Flag = "on";
+    "rule_engine.events.$name": Text = "off, qos1";
+};
+
+/// `etc/plugins/emqx_web_hook.conf`.
+pub(crate) const WEB_HOOK: &[Row] = rows! {
+    "web.hook.url": Text;
+    "web.hook.headers.$name": Text;
+    "web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain";
+    "web.hook.ssl.cacertfile": Text;
+    "web.hook.ssl.certfile": Text;
+    "web.hook.ssl.keyfile": Text;
+    "web.hook.ssl.verify": Boolean = "false";
+    "web.hook.ssl.server_name_indication": Text;
+    "web.hook.pool_size": Integer = "32";
+    "web.hook.enable_pipelining": Boolean = "true";
+    "web.hook.rule.client.connect.$name": Text;
+    "web.hook.rule.client.connack.$name": Text;
+    "web.hook.rule.client.connected.$name": Text;
+    "web.hook.rule.client.disconnected.$name": Text;
+    "web.hook.rule.client.subscribe.$name": Text;
+    "web.hook.rule.client.unsubscribe.$name": Text;
+    "web.hook.rule.session.subscribed.$name": Text;
+    "web.hook.rule.session.unsubscribed.$name": Text;
+    "web.hook.rule.session.terminated.$name": Text;
+    "web.hook.rule.message.publish.$name": Text;
+    "web.hook.rule.message.acked.$name": Text;
+    "web.hook.rule.message.delivered.$name": Text;
+};

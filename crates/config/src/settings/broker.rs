@@ -1,0 +1,93 @@
+//! The broker as a whole: `$SYS`, replicated sessions and shared subscriptions.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::zone::Zone;
+use crate::reader::{Reader, Setting, bytes, choice, duration, flag, nonzero, number};
+use crate::table::{Row, rows, settings};
+use crate::values::Values;
+
+settings! {
+    /// `broker.*`, and the keys of `mqtt.*` that no zone can override.
+    #[derive(Debug, Clone)]
+    pub struct Broker(reader) {
+        /// Interval at which the topics under `$SYS` are published.
+        sys_interval: Duration = duration, ["broker.sys_interval": Duration = "1m"];
+        /// Interval at which uptime and time of day are published under `$SYS`.
+        sys_heartbeat: Duration = duration, ["broker.sys_heartbeat": Duration = "30s"];
+        /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
+        /// node only.
+        enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on"];
+        /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
+        /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
+        session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3"];
+        /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
+        /// for the other node.
+        session_alone_after: Option<Duration> = |it| (!it.is("off")).then(|| duration(it)),
+            ["mqtt.session_alone_after": DurationOr["off"] = "off"];
+        /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
+        session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB"];
+        /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
+        session_quorum_wait: Duration = Zone::named(reader, "").session_quorum_wait;
+        /// Choice of the member of a shared group that gets a message.
+        shared_strategy: SharedStrategy = strategy,
+            ["broker.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"] = "round_robin"];
+        /// `broker.shared_subscription_strategy` for one group.
+        shared_strategy_of: BTreeMap<String, SharedStrategy> = group_strategies,
+            ["broker.$name.shared_subscription_strategy": OneOf["random", "round_robin", "sticky", "hash", "hash_clientid", "hash_topic", "local"]];
+        /// Sends a QoS 1 or 2 message for a shared group to a member that is connected and has space in its queue, if there is
+        /// one.
+        shared_dispatch_ack: bool = flag, ["broker.shared_dispatch_ack_enabled": Boolean = "false"];
+        /// Publishes a client as disconnected under `$SYS` when another connection discards its session.
+        client_disconnect_discarded: bool = flag, ["broker.client_disconnect_discarded": Flag = "off"];
+        /// Publishes a client as disconnected under `$SYS` when another connection takes over its session.
+        client_disconnect_takeovered: bool = flag, ["broker.client_disconnect_takeovered": Flag = "off"];
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Broker::rows(), IGNORED.to_vec()].concat()
+}
+
+impl Default for Broker {
+    /// Returns the shipped settings.
+    fn default() -> Self {
+        Self::read(&Reader::of(Values::shipped()))
+    }
+}
+
+/// Choice of the member of a shared group that gets a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SharedStrategy {
+    /// A random member.
+    Random,
+    /// The members in turn.
+    RoundRobin,
+    /// The same member for a publisher, as long as it is in the group.
+    Sticky,
+    /// By a hash of the publisher's client id.
+    HashClientId,
+    /// By a hash of the topic.
+    HashTopic,
+    /// A random member on the publisher's node; a random one of all if there is none.
+    Local,
+}
+
+fn strategy(setting: &Setting) -> SharedStrategy {
+    use SharedStrategy::{HashClientId, HashTopic, Local, Random, RoundRobin, Sticky};
+    choice([Random, RoundRobin, Sticky, HashClientId, HashClientId, HashTopic, Local])(setting)
+}
+
+fn group_strategies(setting: &Setting) -> BTreeMap<String, SharedStrategy> {
+    let groups = setting.each().into_iter().filter(|(_, it)| it.written.is_some());
+    groups.map(|(group, it)| (group.replace("\\.", "."), strategy(&it))).collect()
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "broker.session_locking_strategy": OneOf["local", "leader", "quorum", "all"] = "quorum" => NoEffect("a client id has one home; nothing is locked");
+    "broker.route_batch_clean": Flag = "on" => NoEffect("the routes of a dead node always go together");
+    "broker.perf.route_lock_type": OneOf["key", "tab", "global"] = "key" => NoEffect("the route index needs no lock and is always compact");
+    "broker.perf.trie_compaction": Boolean = "true" => NoEffect("the route index needs no lock and is always compact");
+};

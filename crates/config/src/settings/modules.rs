@@ -1,0 +1,154 @@
+//! The lists of modules and plugins, and the settings of modules.
+
+use std::time::Duration;
+
+use super::back_ends::is_back_end;
+use super::monitoring::PushGateway;
+use crate::environment::Environment;
+use crate::reader::{Reader, Setting, duration, nonzero, number};
+use crate::switches::{Switch, SwitchFile, Switches};
+use crate::table::{Row, rows, settings};
+use crate::value::{between, not_negative};
+
+settings! {
+    /// Modules and plugins, and `module.*`. The lists of a running node replace those of the files.
+    #[derive(Debug, Clone)]
+    pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) {
+        /// File that lists the modules and whether they are on.
+        module_file: SwitchFile = |it| switch_file(it, "data/loaded_modules", MODULES, environment.names("EMQX_LOADED_MODULES")),
+            ["modules.loaded_file": Text];
+        /// The list of modules.
+        loaded: Switches = running.map_or_else(|| switches(reader, &module_file), |it| it.loaded.clone());
+        /// The file of the list of plugins. The loader reads the directory, before there are any settings.
+        plugin_file: SwitchFile = |[_directory, it]| switch_file(it, "data/loaded_plugins", PLUGINS, environment.names("EMQX_LOADED_PLUGINS")), {
+            /// Directory of the configuration files of the plugins.
+            "plugins.etc_dir": Text;
+            /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
+            "plugins.loaded_file": Text;
+        };
+        /// The list of plugins.
+        plugins: Switches = running.map_or_else(|| switches(reader, &plugin_file), |it| it.plugins.clone());
+        /// Modules and plugins that a user has switched on and FlockMQ does not have.
+        absent: Vec<String> = [unsupported(&loaded, MODULES), unsupported(&plugins, PLUGINS)].concat();
+        /// True if the rules of `acl_file` are checked.
+        acl_internal: bool = loaded.is_on("emqx_mod_acl_internal");
+        /// QoS of the `$SYS` messages about clients that connect and disconnect.
+        presence_qos: Option<u8> = |it| loaded.is_on("emqx_mod_presence").then_some(number(it)),
+            ["module.presence.qos": Integer = "1" where between::<0, 2>];
+        /// True if `$delayed/SECONDS/TOPIC` delays a message.
+        delayed: bool = loaded.is_on("emqx_mod_delayed");
+        /// Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on
+        /// in `modules.loaded_file`.
+        max_delayed_messages: Option<u64> = nonzero(number), ["module.delayed.max_delayed_messages": Integer = "0" where not_negative];
+        /// Receiver of the metrics; `None`: nothing is pushed.
+        push_gateway: Option<PushGateway> =
+            Some(PushGateway::read(reader)).filter(|it| !it.server.is_empty() && plugins.is_on("emqx_prometheus"));
+        slow_subscriptions: SlowSubscriptions = SlowSubscriptions::read(reader);
+    }
+
+    /// `module.slow_subs.*`: the search for subscriptions that get their messages late.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct SlowSubscriptions(reader) {
+        /// Time of a message above which its subscription is listed as slow. `emqx_mod_slow_subs` must be on.
+        threshold: Duration = duration, ["module.slow_subs.threshold": Duration = "500ms"];
+        /// Time after which a subscription that is no longer slow leaves the list.
+        expire_interval: Duration = duration, ["module.slow_subs.expire_interval": Duration = "300s"];
+        /// Maximum number of slow subscriptions that a node lists, up to 1,000.
+        top_k_num: usize = |it| number::<usize>(it).clamp(1, 1_000), ["module.slow_subs.top_k_num": Integer = "10"];
+        /// Time that is measured, from the arrival of a message at the broker. internal: until it is sent to the client. whole, response:
+        /// with QoS 1 and 2 until the client acknowledges it.
+        until_acknowledged: bool = |it| !it.is("internal"),
+            ["module.slow_subs.stats_type": OneOf["whole", "internal", "response"] = "whole"];
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Modules::rows(), SlowSubscriptions::rows(), IGNORED.to_vec()].concat()
+}
+
+/// Modules in the shipped list.
+const MODULES: &[(&str, bool)] = &[
+    ("emqx_mod_acl_internal", true),
+    ("emqx_mod_presence", true),
+    ("emqx_mod_trace", false),
+    ("emqx_mod_delayed", false),
+    ("emqx_mod_rewrite", false),
+    ("emqx_mod_subscription", false),
+    ("emqx_mod_topic_metrics", false),
+    ("emqx_mod_slow_subs", false),
+];
+
+/// Plugins in the shipped list.
+pub(super) const PLUGINS: &[(&str, bool)] = &[
+    ("emqx_management", true),
+    ("emqx_dashboard", true),
+    ("emqx_modules", false),
+    ("emqx_recon", true),
+    ("emqx_retainer", true),
+    ("emqx_rule_engine", true),
+    ("emqx_telemetry", true),
+    ("emqx_bridge_mqtt", false),
+];
+
+/// Modules and plugins whose function FlockMQ has.
+const SUPPORTED: &[&str] = &[
+    "emqx_mod_acl_internal",
+    "emqx_mod_presence",
+    "emqx_mod_delayed",
+    "emqx_mod_trace",
+    "emqx_mod_topic_metrics",
+    "emqx_mod_slow_subs",
+    "emqx_auth_mnesia",
+    "emqx_auth_username",
+    "emqx_auth_clientid",
+    "emqx_dashboard",
+    "emqx_management",
+    "emqx_modules",
+    "emqx_prometheus",
+    "emqx_psk_file",
+    "emqx_retainer",
+];
+
+/// As in the container image of 4.4, a variable adds the names in `forced` to the list.
+fn switch_file(
+    setting: &Setting,
+    usual: &str,
+    shipped: &'static [(&'static str, bool)],
+    forced: impl Iterator<Item = String>,
+) -> SwitchFile {
+    let shown = setting.text().unwrap_or(usual).to_owned();
+    let path = setting.reader.root.join(&shown);
+    SwitchFile { key: setting.key.clone(), path, shown, shipped, forced: forced.collect() }
+}
+
+/// Reads a list, and adds the names of its variable.
+fn switches(reader: &Reader, file: &SwitchFile) -> Switches {
+    let mut all = file.read().unwrap_or_else(|why| {
+        reader.invalid(&file.key, &why);
+        Switches::of(file.shipped)
+    });
+    file.forced.iter().for_each(|name| all.set(name, Switch::On));
+    all
+}
+
+/// Returns the unsupported names that a user has added. The shipped lists contain unsupported names too.
+fn unsupported(all: &Switches, shipped: &[(&str, bool)]) -> Vec<String> {
+    let added = all.listed_on().filter(|name| !shipped.contains(&(name, true)));
+    added.filter(|name| !SUPPORTED.contains(name) && !is_back_end(name)).map(str::to_owned).collect()
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "module.subscription.$id.topic": Text => Later("subscriptions made by the server are not there yet");
+    "module.subscription.$id.qos": Integer = "1" => Later("subscriptions made by the server are not there yet");
+    "module.subscription.$id.nl": Integer = "0" => Later("subscriptions made by the server are not there yet");
+    "module.subscription.$id.rap": Integer = "0" => Later("subscriptions made by the server are not there yet");
+    "module.subscription.$id.rh": Integer = "0" => Later("subscriptions made by the server are not there yet");
+    "module.rewrite.rule.$id": Text => Later("topics are not rewritten yet");
+    "module.rewrite.pub.rule.$id": Text => Later("topics are not rewritten yet");
+    "module.rewrite.sub.rule.$id": Text => Later("topics are not rewritten yet");
+    "module.slow_subs.notice_interval": Duration = "0s" => Later("slow subscriptions are listed, not published");
+    "module.slow_subs.notice_qos": Integer = "0" => Later("slow subscriptions are listed, not published");
+    "module.slow_subs.notice_batch_size": Integer = "500" => Later("slow subscriptions are listed, not published");
+    "plugins.expand_plugins_dir": Text => NoEffect("what plugins of EMQ X do is part of the program");
+};

@@ -1,0 +1,266 @@
+//! The node, its port for other nodes, and its backups.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::problem::Phase;
+use crate::reader::{Setting, bytes, duration, flag, list, number, optional, path, positive, secret, string};
+use crate::ssl_dist;
+use crate::table::{NO_ERLANG, Row, rows, settings};
+use crate::value::{self, Secret, between};
+
+settings! {
+    /// `node.*`. The transport between nodes is the text of `cluster.proto_dist`.
+    #[derive(Debug, Clone)]
+    pub struct Node(reader, transport: Option<&str>, epmd: Option<u16>) {
+        /// Name of this node, `Name@Host`. Host is an address or a host name that the other nodes can reach. The name cannot
+        /// change while the node is a member of a cluster.
+        name: String = name, ["node.name": Text = "emqx@127.0.0.1"];
+        /// File of Erlang terms that names the certificates for TLS between nodes.
+        ssl_dist_optfile: Option<PathBuf> = |it| tls_file(it, transport), ["node.ssl_dist_optfile": Text];
+        /// Secret that the nodes of a cluster share. Nodes never send it; they prove that they know it.
+        cookie: Secret = secret, ["node.cookie": Text = "emqxsecretcookie"];
+        /// Additional cookies that peers may have, separated by commas. They allow a change of the cookie node by node.
+        cookie_accept: Vec<Secret> = |it| list(it).into_iter().map(Secret::new).collect(), ["node.cookie_accept": Text];
+        /// Directory of all data that must survive a restart.
+        data_dir: PathBuf = path, ["node.data_dir": Text = "data"];
+        /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
+        /// control group.
+        max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"]];
+        /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.2 ms between its turns. That saves processor
+        /// time, and delays messages by as much. Choose `off` if such a delay matters.
+        coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on"];
+        /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
+        /// system calls ends processes that try.
+        io_uring: bool = flag, ["node.io_uring": Flag = "on"];
+        /// Number of threads that serve clients; 0 is one for each core.
+        shards: usize = number, ["node.shards": Integer = "0" where between::<0, 256>];
+        /// Address on which this node listens for its peers.
+        dist_use_interface: IpAddr = |it| interface(it, transport), ["node.dist_use_interface": Text where ip_address];
+        /// First and last port for peers in epmd mode.
+        dist_listen: (u16, u16) = port_range, {
+            /// First port that this node tries for its peers, if `WITH_EPMD` is set.
+            "node.dist_listen_min": Integer where between::<1, 65_535>;
+            /// Last port that this node tries for its peers, if `WITH_EPMD` is set.
+            "node.dist_listen_max": Integer where between::<1, 65_535>;
+        };
+        /// Port of epmd; `None`: the node does not use epmd.
+        epmd: Option<u16> = epmd;
+    }
+
+    /// `backup.*`.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Backups(reader) {
+        /// Interval of the backups in `data/backup`, such as `1d`.
+        interval: Duration = backup_interval, ["backup.interval": DurationOr["off"] = "off"];
+        /// Number of these backups that are kept.
+        keep: usize = positive, ["backup.keep": Integer = "7"];
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Node::rows(), Backups::rows(), IGNORED.to_vec()].concat()
+}
+
+impl Node {
+    /// Returns the part of the name before the `@`.
+    pub fn short_name(&self) -> &str {
+        self.name.split('@').next().unwrap_or(&self.name)
+    }
+
+    /// Returns the part of the name behind the `@`.
+    pub fn host(&self) -> &str {
+        self.name.split_once('@').map_or("", |(_, host)| host)
+    }
+}
+
+/// Returns the offset from 4370 of the port of a node in ekka mode: the number at the end of its short name, modulo 60000.
+pub fn port_offset(name: &str) -> u16 {
+    let short = name.split('@').next().unwrap_or(name);
+    let digits = short.len() - short.trim_end_matches(|c: char| c.is_ascii_digit()).len();
+    let tail = &short.as_bytes()[short.len() - digits..];
+    tail.iter().fold(0_u32, |sum, digit| (sum * 10 + u32::from(digit - b'0')) % 60_000) as u16
+}
+
+/// `node.max_memory`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum MemoryLimit {
+    /// 80 % of the memory of the host or its control group.
+    Share,
+    /// Number of bytes.
+    Bytes(u64),
+    /// No limit.
+    Off,
+}
+
+fn name(setting: &Setting) -> String {
+    let name = string(setting);
+    if let Err(why) = node_name(&name) {
+        setting.reader.report(&setting.key, Phase::Validation, why);
+    }
+    name
+}
+
+/// Checks the name of a node.
+///
+/// # Errors
+/// The reason why it is not a valid name.
+pub fn node_name(name: &str) -> Result<(), String> {
+    is_node_name(name).map_err(|why| match value::remedy(name) {
+        "" => why.to_owned(),
+        remedy => why.trim_end_matches('.').to_owned() + remedy,
+    })
+}
+
+fn is_node_name(name: &str) -> Result<(), &'static str> {
+    let (short, host) = match name.split_once('@') {
+        Some((short, host)) => (short, Some(host)),
+        None => (name, None),
+    };
+    let legal = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
+    if short.is_empty() || !short.chars().all(legal) {
+        return Err("Invalid node name, should be of format '^[0-9A-Za-z_-]+$'.");
+    }
+    let host_is_legal = |host: &str| {
+        !host.is_empty()
+            && host.len() <= 253
+            && host.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c))
+    };
+    if !host.is_some_and(host_is_legal) || name.len() > 255 {
+        return Err("Can't set long node name!\nPlease check your configuration");
+    }
+    Ok(())
+}
+
+/// With `inet_tls` there is always a file, and [`ssl_dist::read`] has accepted it.
+fn tls_file(setting: &Setting, transport: Option<&str>) -> Option<PathBuf> {
+    setting.require(!string(setting).contains(' '), "the path must not contain a blank");
+    let mut file = optional(path)(setting);
+    if transport == Some("inet_tls") {
+        let root = setting.reader.root;
+        if let Err(why) = ssl_dist::read(file.get_or_insert_with(|| root.join("etc/ssl_dist.conf")), root) {
+            setting.invalid(&why);
+        }
+    }
+    file
+}
+
+fn memory_limit(setting: &Setting) -> MemoryLimit {
+    match setting.text() {
+        None => MemoryLimit::Share,
+        Some("off") => MemoryLimit::Off,
+        Some(_) => MemoryLimit::Bytes(bytes(setting)),
+    }
+}
+
+fn interface(setting: &Setting, transport: Option<&str>) -> IpAddr {
+    let address = string(setting).parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
+    // The shipped file has 0.0.0.0. A node that uses IPv6 between nodes listens on all IPv6 addresses instead.
+    if address.is_unspecified() && transport == Some("inet6_tcp") {
+        Ipv6Addr::UNSPECIFIED.into()
+    } else {
+        address
+    }
+}
+
+/// As in Erlang: the system chooses a port if there is no first one, and the first port is the only one if there is no last one.
+fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
+    let first = number(min);
+    let last = max.parse(value::number).filter(|_| first != 0).unwrap_or(first);
+    max.require(last >= first, "must not be less than node.dist_listen_min");
+    (first, last)
+}
+
+/// Returns zero for `off`.
+fn backup_interval(setting: &Setting) -> Duration {
+    if setting.is("off") {
+        return Duration::ZERO;
+    }
+    let interval = duration(setting);
+    setting.require(interval >= Duration::from_secs(60), "must be at least 1m");
+    interval
+}
+
+fn ip_address(text: &str) -> Option<String> {
+    text.parse::<IpAddr>().is_err().then(|| "bad_node_dist_use_interface: it is not an IP address".into())
+}
+
+fn not_off(text: &str) -> Option<String> {
+    (text == "off").then(|| "should be 'on' or comment the line!".into())
+}
+
+fn dist_buffer(text: &str) -> Option<String> {
+    let is_valid = (1024..=2_097_151 * 1024).contains(&value::byte_size(text).ok()?);
+    (!is_valid).then(|| "must be between 1KB and 2097151KB".into())
+}
+
+fn rpc_clients(text: &str) -> Option<String> {
+    between::<0, 255>(text).map(|_| "must greater than 0 and less than 256".into())
+}
+
+const BATCHED: &str = "messages between nodes are batched by themselves, over lanes that resume";
+const ONE_PORT: &str = "nodes speak over one port; there is no second one";
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "node.heartbeat": Flag where not_off => NoEffect(NO_ERLANG);
+    "node.async_threads": Integer where between::<0, 1024> => NoEffect(NO_ERLANG);
+    "node.process_limit": Integer where between::<1024, 134_217_727> => NoEffect(NO_ERLANG);
+    "node.max_ports": Integer where between::<1024, 134_217_727> => NoEffect("the limit of the process on open files (ulimit -n) decides");
+    "node.dist_buffer_size": ByteSize where dist_buffer => Later("the lanes between nodes have a fixed limit yet");
+    "node.global_gc_interval": Seconds => NoEffect(NO_ERLANG);
+    "node.fullsweep_after": Integer = "1000" => NoEffect(NO_ERLANG);
+    "node.max_ets_tables": Integer = "256000" => NoEffect(NO_ERLANG);
+    "node.crash_dump": File = "log/crash.dump" => NoEffect(NO_ERLANG);
+    "node.dist_net_ticktime": Integer => NoEffect("a silent peer is noticed within about two seconds");
+    "node.backtrace_depth": Integer = "16" => NoEffect(NO_ERLANG);
+    "rpc.mode": OneOf["sync", "async"] = "async" => NoEffect(BATCHED);
+    "rpc.async_batch_size": Integer = "256" => NoEffect(BATCHED);
+    "rpc.port_discovery": OneOf["manual", "stateless"] = "stateless" => NoEffect(ONE_PORT);
+    "rpc.driver": OneOf["tcp", "ssl"] = "tcp" => NoEffect(ONE_PORT);
+    "rpc.default_client_driver": OneOf["tcp", "ssl"] = "tcp" => NoEffect(ONE_PORT);
+    "rpc.tcp_server_port": Integer = "5369" => NoEffect(ONE_PORT);
+    "rpc.enable_ssl": Integer = "5369" => NoEffect(ONE_PORT);
+    "rpc.certfile": Text => NoEffect(ONE_PORT);
+    "rpc.keyfile": Text => NoEffect(ONE_PORT);
+    "rpc.cacertfile": Text => NoEffect(ONE_PORT);
+    "rpc.tcp_server_ip": Text = "0.0.0.0" => NoEffect(ONE_PORT);
+    "rpc.tcp_client_num": Integer = "0" where rpc_clients => NoEffect(BATCHED);
+    "rpc.connect_timeout": Duration = "5s" => NoEffect(ONE_PORT);
+    "rpc.send_timeout": Duration = "5s" => NoEffect(BATCHED);
+    "rpc.authentication_timeout": Duration = "5s" => NoEffect(ONE_PORT);
+    "rpc.call_receive_timeout": Duration = "15s" => NoEffect(BATCHED);
+    "rpc.socket_keepalive_idle": Seconds = "7200s" => NoEffect(ONE_PORT);
+    "rpc.socket_keepalive_interval": Seconds = "75s" => NoEffect(ONE_PORT);
+    "rpc.socket_keepalive_count": Integer = "9" => NoEffect(ONE_PORT);
+    "rpc.socket_sndbuf": ByteSize = "1MB" => NoEffect("the kernel sizes these buffers better than a fixed number");
+    "rpc.socket_recbuf": ByteSize = "1MB" => NoEffect("the kernel sizes these buffers better than a fixed number");
+    "rpc.socket_buffer": ByteSize = "1MB" => NoEffect("the kernel sizes these buffers better than a fixed number");
+    "rpc.insecure_fallback": Boolean = "true" => NoEffect("the cookie never travels; there is no old handshake");
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn node_names_are_name_at_host() {
+        for good in ["emqx@127.0.0.1", "emqx-1@h.x", "E_1@localhost", "3@h", "emqx@fd77::11"] {
+            assert_eq!(node_name(good), Ok(()), "{good}");
+        }
+        for bad in ["em!qx@127.0.0.1", "@h", "", "é@h", "a b@h"] {
+            assert_eq!(
+                node_name(bad),
+                Err("Invalid node name, should be of format '^[0-9A-Za-z_-]+$'.".to_owned()),
+                "{bad}"
+            );
+        }
+        assert!(node_name("\"emqx@h\"").unwrap_err().ends_with(". Remove the quotes"));
+        assert!(node_name("emqx@h # mine").unwrap_err().ends_with(". A comment needs a line of its own"));
+        for bad in ["emqx", "emqx@", "emqx@a@b", "emqx@a b", "emqx@a/b"] {
+            let text = node_name(bad).unwrap_err();
+            assert!(text.starts_with("Can't set long node name!"), "{bad}");
+        }
+    }
+}

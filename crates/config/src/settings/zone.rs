@@ -1,0 +1,351 @@
+//! Zones: limits and rules for the clients of their listeners.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use super::sources::{SOURCES, source_name, source_words};
+use crate::reader::{
+    Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string,
+};
+use crate::table::{Row, rows, settings};
+use crate::value::{self, Rate, between, not_negative};
+use crate::values::Values;
+
+settings! {
+    /// `zone.NAME.*`. A limit of `None` is no limit.
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Zone(reader, name: &str) {
+        /// Name of the zone; empty for listeners without a zone.
+        name: String = name.to_owned();
+        /// Checks the access rules for the clients of this zone.
+        enable_acl: bool = flag, ["zone.$name.enable_acl": Flag = "off"];
+        /// Refuses banned clients.
+        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag = "off"];
+        /// Bans clients that connect too often (`flapping_detect_policy`).
+        enable_flapping_detect: bool = flag, ["zone.$name.enable_flapping_detect": Flag = "off"];
+        /// Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.
+        bypass_auth_plugins: bool = flag, ["zone.$name.bypass_auth_plugins": Boolean = "false"];
+        /// The only systems that are asked whether a client of this zone may connect, in this order, with the names of
+        /// `auth_order`. Without a name all are asked.
+        auth_sources: Vec<String> = parsed(sources), ["zone.$name.auth_sources": Text = "none"];
+        /// The same for authorization (ACL), with the names of `acl_order`.
+        acl_sources: Vec<String> = parsed(sources), ["zone.$name.acl_sources": Text = "none"];
+        /// Uses the user name as client id.
+        use_username_as_clientid: bool = flag, ["zone.$name.use_username_as_clientid": Boolean = "false"];
+        /// Maximum time until a new connection has sent its CONNECT.
+        idle_timeout: Duration = duration, ["zone.$name.idle_timeout": Duration = "15s"];
+        /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
+        server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer];
+        /// A connection is closed after 2 × this factor × its keep-alive without a packet.
+        keepalive_backoff: f64 = parsed(keepalive_backoff), ["zone.$name.keepalive_backoff": Float = "0.75"];
+        /// Maximum number of subscriptions of a client; 0 is no limit.
+        max_subscriptions: Option<usize> = nonzero(number), ["zone.$name.max_subscriptions": Integer = "0"];
+        /// Delivers a message with the higher QoS of message and subscription.
+        upgrade_qos: bool = flag, ["zone.$name.upgrade_qos": Flag = "off"];
+        /// Maximum number of unacknowledged QoS 1 and 2 messages to a client; 0 is no limit. A higher number is faster over
+        /// networks with a long delay; with a lower one less is repeated after a reconnect.
+        max_inflight: Option<u16> = nonzero(packet_ids), ["zone.$name.max_inflight": Integer = "0"];
+        /// Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.
+        max_awaiting_rel: Option<u16> = nonzero(packet_ids), ["zone.$name.max_awaiting_rel": Integer = "0"];
+        /// Time after which a QoS 2 message no longer waits for its PUBREL.
+        await_rel_timeout: Option<Duration> = nonzero(seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
+        /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection.
+        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
+        /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
+        max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000"];
+        /// Maximum size of the messages in that queue; 0 is no limit.
+        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "0"];
+        /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
+        mqueue_overflow: Overflow = choice([Overflow::DropOldest, Overflow::Refuse]),
+            ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest"];
+        /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
+        /// first.
+        mqueue_priorities: Vec<(String, u8)> = parsed(priorities), ["zone.$name.mqueue_priorities": Text = "none"];
+        /// Position of topics without a priority: before or after all others.
+        mqueue_default_priority: DefaultPriority = choice([DefaultPriority::Highest, DefaultPriority::Lowest]),
+            ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest"];
+        /// Queues QoS 0 messages too.
+        mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true"];
+        /// `MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for
+        /// it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.
+        force_shutdown_policy: QueueLimit = parsed(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
+        /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.
+        mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text];
+        /// Maximum number of messages that a client may publish in a time, such as `10,1m`.
+        publish_limit: Option<Rate> = rate, ["zone.$name.publish_limit": Text];
+        /// Maximum number of messages that a connection may send in a time, such as `100,10s`.
+        conn_messages_in: Option<Rate> = rate, ["zone.$name.rate_limit.conn_messages_in": Text];
+        /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
+        conn_bytes_in: Option<Rate> = rate, ["zone.$name.rate_limit.conn_bytes_in": Text];
+        /// Maximum number of messages of a connection that are routed in a time, such as `100,10s`.
+        conn_messages_routing: Option<Rate> = rate, ["zone.$name.quota.conn_messages_routing": Text];
+        /// Maximum number of messages of all connections together that are routed in a time, such as `100,10s`.
+        overall_messages_routing: Option<Rate> = rate, ["zone.$name.quota.overall_messages_routing": Text];
+        /// Activates the alarm `conn_congestion/CLIENTID/USERNAME` when a client reads more slowly than it gets messages.
+        conn_congestion_alarm: bool = flag, ["zone.$name.conn_congestion.alarm": Flag = "off"];
+        /// Time without congestion after which that alarm ends.
+        conn_congestion_min_alarm_sustain_duration: Duration = duration,
+            ["zone.$name.conn_congestion.min_alarm_sustain_duration": Duration = "1m"];
+        /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
+        /// its client id has a password.
+        allow_anonymous: Anonymous = choice([Anonymous::Allow, Anonymous::Deny, Anonymous::QuickDeny]),
+            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false"];
+        /// Answer to a publish or subscribe that no access rule matches.
+        acl_nomatch: Verdict = choice([Verdict::Allow, Verdict::Deny]),
+            ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
+        /// Reaction to a packet that an access rule denies: ignore the packet, or disconnect the client.
+        acl_deny_action: DenyAction = choice([DenyAction::Ignore, DenyAction::Disconnect]),
+            ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
+        /// Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always
+        /// refused.
+        max_packet_size: Option<u32> = packet_size, ["zone.$name.max_packet_size": ByteSize else "mqtt.max_packet_size" = "1MB"];
+        /// Maximum length of a client id, in characters.
+        max_clientid_len: usize = number,
+            ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" where between::<1, 65_535>];
+        /// Maximum number of levels in a topic or filter; 0 is no limit.
+        max_topic_levels: Option<u16> = topic_levels,
+            ["zone.$name.max_topic_levels": Integer else "mqtt.max_topic_levels" = "128" where not_negative];
+        /// Highest QoS with which a client may publish.
+        max_qos_allowed: u8 = parsed(qos),
+            ["zone.$name.max_qos_allowed": Integer else "mqtt.max_qos_allowed" = "2" where between::<0, 2>];
+        /// Largest topic alias that a client may use; 0 forbids topic aliases.
+        max_topic_alias: u16 = number,
+            ["zone.$name.max_topic_alias": Integer else "mqtt.max_topic_alias" = "65535" where between::<0, 65_535>];
+        /// Allows clients to publish retained messages.
+        retain_available: bool = flag, ["zone.$name.retain_available": Boolean else "mqtt.retain_available" = "true"];
+        /// Allows subscriptions with wildcards.
+        wildcard_subscription: bool = flag, ["zone.$name.wildcard_subscription": Boolean else "mqtt.wildcard_subscription" = "true"];
+        /// Allows shared subscriptions (`$share/…`, `$queue/…`).
+        shared_subscription: bool = flag, ["zone.$name.shared_subscription": Boolean else "mqtt.shared_subscription" = "true"];
+        /// Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them
+        /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
+        /// acknowledged when it is there.
+        session_durability: SessionDurability = choice([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
+            ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory"];
+        /// Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its
+        /// connection ends without the answer, so that it tries again.
+        session_quorum_wait: Duration = duration, ["zone.$name.session_quorum_wait": Duration else "mqtt.session_quorum_wait" = "5s"];
+        /// Allows exclusive subscriptions (`$exclusive/…`): only one client of the cluster can have such a filter at a time.
+        exclusive_subscription: bool = flag,
+            ["zone.$name.exclusive_subscription": Boolean else "mqtt.exclusive_subscription" = "false"];
+        /// Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.
+        ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "true"];
+        /// Refuses names, topics and filters with characters that MQTT advises against, such as control characters.
+        strict_mode: bool = flag, ["zone.$name.strict_mode": Boolean = "false" else "mqtt.strict_mode" = "false"];
+        /// Response information for MQTT 5.0 clients that request it.
+        response_information: Option<String> = optional(string),
+            ["zone.$name.response_information": Text else "mqtt.response_information"];
+    }
+}
+
+pub(crate) fn rows() -> Vec<Row> {
+    [Zone::rows(), IGNORED.to_vec()].concat()
+}
+
+pub(super) type Zones = BTreeMap<String, Arc<Zone>>;
+
+/// Reads the zones that a `zone.` key or a listener names, and the zone `""` of listeners without a zone.
+pub(super) fn zones<'a>(reader: &Reader, of_listeners: impl Iterator<Item = &'a str>) -> Zones {
+    let mut names: BTreeSet<String> = of_listeners.chain([""]).map(str::to_owned).collect();
+    names.extend(reader.values.words_under("zone").iter().map(|word| word.replace("\\.", ".")));
+    names.into_iter().map(|name| (name.clone(), Arc::new(Zone::named(reader, &name)))).collect()
+}
+
+impl Zone {
+    pub(super) fn named(reader: &Reader, name: &str) -> Zone {
+        // The zone without a name has no lines of its own, and no key has a bare dot as a word.
+        let word = if name.is_empty() { ".".to_owned() } else { name.replace('.', "\\.") };
+        Zone::read(&reader.under(&["zone", &word]), name)
+    }
+
+    /// Returns true if the number of routed messages is limited.
+    pub fn has_routing_quota(&self) -> bool {
+        self.conn_messages_routing.is_some() || self.overall_messages_routing.is_some()
+    }
+}
+
+/// Settings that have their default in the files of EMQ X 4.4.19, and another value in those of FlockMQ.
+const CHANGED_SINCE_4_4: [&str; 3] =
+    ["mqtt.session_durability", "zone.external.max_mqueue_len", "zone.external.max_mqueue_bytes"];
+
+impl Default for Zone {
+    /// Returns the zone `external` of the files that EMQ X 4.4.19 ships.
+    fn default() -> Self {
+        static EXTERNAL: LazyLock<Zone> = LazyLock::new(|| {
+            let mut values = Values::shipped().clone();
+            values.entries.retain(|key, _| !CHANGED_SINCE_4_4.contains(&key.as_str()));
+            Zone::named(&Reader::of(&values), "external")
+        });
+        EXTERNAL.clone()
+    }
+}
+
+/// Treatment of clients that no authentication method knows.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Anonymous {
+    /// They are accepted.
+    Allow,
+    /// They are refused.
+    Deny,
+    /// They are refused, and so are all clients without a user name, before an authentication method is asked.
+    QuickDeny,
+}
+
+/// Answer of the access rules.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    Allow,
+    Deny,
+}
+
+/// Where persistent sessions are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SessionDurability {
+    /// In memory only.
+    Memory,
+    /// On the disk of their node too.
+    Local,
+    /// On a quorum of the disks of the cluster.
+    Quorum,
+}
+
+/// Reaction of a full queue to a further message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overflow {
+    /// The oldest message is dropped.
+    DropOldest,
+    /// The publisher is refused.
+    Refuse,
+}
+
+/// Reaction to a packet that an access rule denies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DenyAction {
+    /// The packet is ignored. The client gets an error code if the protocol has one.
+    Ignore,
+    /// The client is disconnected.
+    Disconnect,
+}
+
+/// Position of topics without a priority in the queue.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DefaultPriority {
+    /// Before all others.
+    Highest,
+    /// After all others.
+    Lowest,
+}
+
+/// Limits of the messages that wait for a client. Beyond one of them the client loses its connection and session.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct QueueLimit {
+    /// Maximum number of messages.
+    pub messages: Option<usize>,
+    /// Maximum size of all messages together, in bytes.
+    pub bytes: Option<usize>,
+}
+
+fn seconds(setting: &Setting) -> Duration {
+    Duration::from_secs(duration(setting).as_millis().div_ceil(1000) as u64)
+}
+
+/// A number of packet identifiers, of which MQTT has 65,535.
+fn packet_ids(setting: &Setting) -> u16 {
+    number::<u32>(setting).try_into().unwrap_or(u16::MAX)
+}
+
+/// No topic has more levels than fit into 16 bits, so a higher limit is none.
+fn topic_levels(setting: &Setting) -> Option<u16> {
+    nonzero(number::<usize>)(setting)?.try_into().ok()
+}
+
+/// The length field of MQTT ends at 256 MB, so a higher limit is none.
+fn packet_size(setting: &Setting) -> Option<u32> {
+    u32::try_from(bytes(setting)).ok().filter(|bytes| (1..256 << 20).contains(bytes))
+}
+
+/// Converts a setting with a parser of its text.
+fn parsed<T: Default>(parse: fn(&str) -> Result<T, String>) -> impl Fn(&Setting) -> T {
+    move |setting| setting.parse(parse).unwrap_or_default()
+}
+
+fn qos(text: &str) -> Result<u8, String> {
+    let qos = value::number(text)?;
+    if qos <= 2 { Ok(qos) } else { Err("must be 0 to 2".to_owned()) }
+}
+
+fn keepalive_backoff(text: &str) -> Result<f64, String> {
+    let factor = value::float(text)?;
+    if factor > 0.5 { Ok(factor) } else { Err("must be greater than 0.5".to_owned()) }
+}
+
+fn sources(text: &str) -> Result<Vec<String>, String> {
+    let name = |word: &str| {
+        source_name(word)
+            .map(str::to_owned)
+            .ok_or_else(|| format!("it names {word:?}: known are {}", SOURCES.join(", ")))
+    };
+    source_words(text).map(name).collect()
+}
+
+/// Parses `topic/1=10,topic/2=8`, or `none`.
+fn priorities(text: &str) -> Result<Vec<(String, u8)>, String> {
+    if text == "none" {
+        return Ok(Vec::new());
+    }
+    // Blanks are allowed around `=` and between pairs.
+    let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
+    let (mut priorities, mut invalid) = (Vec::new(), Vec::new());
+    for pair in value::list(&text) {
+        match pair.rsplit_once('=').map(|(topic, priority)| (topic, priority.parse())) {
+            Some((topic, Ok(priority))) => priorities.push((topic.to_owned(), priority)),
+            _ => invalid.push(format!("\"{pair}\"")),
+        }
+    }
+    if invalid.is_empty() {
+        return Ok(priorities);
+    }
+    Err(format!("{} is not topic=priority with a priority of 0 to 255", invalid.join(", ")))
+}
+
+/// Parses `10000|64MB`, where 0 and negative numbers are no limit, or `default`.
+fn queue_limit(text: &str) -> Result<QueueLimit, String> {
+    if text == "default" {
+        return Ok(QueueLimit::default());
+    }
+    let limit = |number: Option<usize>| number.filter(|number| *number > 0);
+    let parsed = text.split_once('|').and_then(|(messages, bytes)| {
+        let messages = limit(value::integer(messages.trim()).ok()?.try_into().ok());
+        let bytes = limit(value::byte_size(bytes.trim()).ok()?.try_into().ok());
+        Some(QueueLimit { messages, bytes })
+    });
+    parsed.ok_or_else(|| format!("\"{text}\" is not MESSAGES|SIZE such as 10000|64MB"))
+}
+
+/// Settings of EMQ X 4.4 without an effect.
+const IGNORED: &[Row] = rows! {
+    "zone.$name.enable_stats": Flag = "off" => NoEffect("statistics are always kept; they cost nothing");
+    "zone.$name.retry_interval": Seconds = "30s" => NoEffect("while a connection lasts TCP repeats what is lost; a client that returns gets what it has not answered");
+    "zone.$name.latency_samples": Integer = "10" => Later("latencies are not measured yet");
+    "zone.$name.force_gc_policy": Text => NoEffect("there is no garbage to collect");
+    "zone.$name.tcp_keepalive": Text = "none" => Later("the keep-alive of MQTT decides yet");
+};
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_is_the_zone_external_of_4_4() {
+        let zone = Zone::default();
+        assert_eq!(
+            (&*zone.name, zone.max_inflight, zone.max_awaiting_rel),
+            ("external", Some(32), Some(100))
+        );
+        assert_eq!((zone.max_packet_size, zone.max_topic_levels), (Some(1 << 20), Some(128)));
+        assert_eq!((zone.allow_anonymous, zone.acl_nomatch), (Anonymous::Allow, Verdict::Allow));
+        assert!(zone.enable_acl && zone.enable_ban && !zone.ignore_loop_deliver);
+        assert_eq!(zone.max_subscriptions, None);
+    }
+}
