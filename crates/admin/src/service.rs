@@ -65,6 +65,8 @@ impl Service {
             transfer: Transfer::new(node.clone()),
             load: LoadHistory::new(node.name.clone()).into(),
             traces: Default::default(),
+            slow_ranking: node.observe(Default::default()),
+            topic_counter: node.observe(Default::default()),
             topic_rates: Default::default(),
             is_other_better: Default::default(),
         });

@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use discovery::DiscoveryHandle;
-use node::Node;
 use node::control::Dialer;
+use node::{Node, Observation};
 use observe::metrics::Metrics;
+use observe::slow_subscriptions::SlowRanking;
+use observe::topic_metrics::TopicCounter;
 use parking_lot::Mutex;
 
 use crate::access::accounts::Accounts;
@@ -32,8 +34,10 @@ pub struct Admin {
     pub plugins: PluginsHandle,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,
-    /// Locked until all shards know a change, so that they get the changes in order.
+    /// Locked during a change, so that the shards get the changes in order.
     pub traces: tokio::sync::Mutex<OpenTraces>,
+    pub slow_ranking: Observation<SlowRanking>,
+    pub topic_counter: Observation<TopicCounter>,
     pub topic_rates: Mutex<crate::traces::TopicRates>,
     /// Time and result of the last check whether another member would serve clients better. Locked while the members are queried.
     pub is_other_better: tokio::sync::Mutex<Option<(Instant, bool)>>,

@@ -5,62 +5,46 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use auth::ClusterTrace;
-use node::Node;
-use node::follow::{Followed, Following};
-use node::measure::Measuring;
-use node::shard::message::ShardCommand;
-use node::trace::Trace;
+use config::SlowSubscriptions;
+use node::Observation;
+use observe::message_trace::{MessageTrace, MessageTracer};
+use observe::packet_trace::Trace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
-use tokio::sync::MutexGuard;
 
 /// The traces that this node writes.
 #[derive(Default)]
 pub struct OpenTraces {
     /// Started on this node alone.
-    pub own: Vec<Arc<Trace>>,
+    pub own: Vec<(Trace, Observation<Trace>)>,
     /// Started on all nodes.
     pub cluster: AppliedTraces,
-    /// The messages that an operator follows, or has followed last.
-    pub followed: Option<LastFollowed>,
+    /// The running message trace, or the last one.
+    pub messages: Option<LastMessageTrace>,
     /// The topics and subscriptions that are measured.
-    pub measuring: Arc<Measuring>,
-}
-
-/// Sends the list of traces to all shards, and keeps it locked until they have it.
-pub async fn send_traces(node: &Node, traces: MutexGuard<'_, OpenTraces>) {
-    let of_cluster = traces.cluster.running.values().filter_map(|(_, open)| open.clone());
-    let all: Vec<_> = traces.own.iter().cloned().chain(of_cluster).collect();
-    let following = traces.followed.as_ref().and_then(|last| last.following.clone());
-    let command = |reply| ShardCommand::Trace {
-        traces: all.clone(),
-        following: following.clone(),
-        measuring: traces.measuring.clone(),
-        reply,
-    };
-    node.ask_all(command).await;
+    pub measuring: (BTreeSet<String>, Option<SlowSubscriptions>),
 }
 
 /// The traces on all nodes, as this node has applied them.
 #[derive(Default)]
 pub struct AppliedTraces {
     /// The running ones, by name. Without a [`Trace`] if its file cannot be opened.
-    pub running: BTreeMap<String, (ClusterTrace, Option<Arc<Trace>>)>,
+    pub running: BTreeMap<String, (ClusterTrace, Option<Observation<Trace>>)>,
     /// The names of the files that belong to a trace. Other files are deleted.
     pub files: Option<BTreeSet<String>>,
 }
 
-/// The messages that an operator follows, or has followed last.
-pub struct LastFollowed {
+/// The running message trace, or the last one.
+pub struct LastMessageTrace {
     pub wanted: Wanted,
     pub until: u64,
     /// Present until the end.
-    pub following: Option<Arc<Following>>,
-    pub followed: Arc<Followed>,
+    pub tracer: Option<Observation<MessageTracer>>,
+    pub trace: Arc<MessageTrace>,
 }
 
-/// The messages that an operator wants to follow: those of a topic filter, or those from and to a client.
+/// The messages that an operator wants to trace: those of a topic filter, or those from and to a client.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 pub struct Wanted {
     pub topic: Option<String>,
@@ -76,8 +60,8 @@ fn seconds_default() -> u64 {
 /// Time and topic metrics of the last step.
 pub type TopicRates = (Option<Instant>, BTreeMap<String, TopicMetrics>);
 
-/// The figures of a topic, in the order of [`TopicMetrics`].
-const FIGURES: [&str; 9] = [
+/// The metrics of a topic, in the order of [`TopicMetrics`].
+const METRICS: [&str; 9] = [
     "messages.qos0.in",
     "messages.qos1.in",
     "messages.qos2.in",
@@ -104,11 +88,11 @@ impl TopicMetrics {
     }
 
     pub fn json(&self) -> Map<String, Value> {
-        let figures = FIGURES.iter().zip(self.counts.iter().zip(self.rates));
+        let metrics = METRICS.iter().zip(self.counts.iter().zip(self.rates));
         let both = |(name, (count, rate)): (&&str, (&u64, f64))| {
             let rate = (rate * 100.0).round() / 100.0;
             [(format!("{name}.count"), json!(count)), (format!("{name}.rate"), json!(rate))]
         };
-        figures.flat_map(both).collect()
+        metrics.flat_map(both).collect()
     }
 }

@@ -14,7 +14,6 @@ use crate::counts::Counts;
 use crate::mailbox::{Mailbox, QueuedMessage};
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::routes::{Destination, Set};
-use crate::session_log::Header;
 use crate::subscription::{Options, Subscription};
 use crate::targets::RouteCache;
 use crate::timers;
@@ -301,7 +300,7 @@ impl Client {
         Client::bare(id, stamp, zone, state, pending.info(epoch))
     }
 
-    fn bare(id: Arc<str>, stamp: Stamp, zone: Arc<Zone>, state: State, info: Info) -> Client {
+    pub(crate) fn bare(id: Arc<str>, stamp: Stamp, zone: Arc<Zone>, state: State, info: Info) -> Client {
         Client {
             id,
             stamp,
@@ -323,31 +322,6 @@ impl Client {
             has_changed: false,
             armed: timers::NEVER,
         }
-    }
-
-    /// The client of a session that was stored, without its subscriptions and messages.
-    pub(crate) fn stored(id: String, header: &Header, zone: Arc<Zone>) -> Client {
-        let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
-        let names = (username.is_some() || mount.is_some()).then(|| {
-            Box::new(Names { username: username.map(Into::into), mount: mount.map(Into::into), grant: None })
-        });
-        let info = Info {
-            version: header.version,
-            is_bridge: header.is_bridge,
-            peer: header.peer.into(),
-            listener: Arc::new(header.listener.clone()),
-            clean_start: header.clean_start,
-            discards_older: header.discards_older,
-            keepalive: 0,
-            created_at: header.created_at,
-            connected_at: header.connected_at,
-            disconnected_at: header.disconnected_at,
-            counts: Counts::default(),
-            answers: 0,
-        };
-        let state = State::Disconnected(Box::default());
-        let bare = Client::bare(id.into(), header.stamp, zone, state, info);
-        Client { expiry: header.expiry_secs, names, ..bare }
     }
 
     /// Counts a packet sent that belongs to no message.

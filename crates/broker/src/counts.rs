@@ -1,7 +1,8 @@
 //! Packets and messages of a client's latest connection, for operators.
 
 use mqtt::QoS;
-use mqtt::session::DeliveryOutcome;
+
+use crate::drops::DropReason;
 
 /// The counts that every client has. QoS 0 has no count of its own: it is the rest.
 #[derive(Clone, Debug, Default)]
@@ -66,43 +67,38 @@ impl Counts {
         }
     }
 
-    /// Counts a message from the client that was received, but not accepted.
-    pub(crate) fn refused(&mut self) {
-        self.rare().in_dropped += 1;
-    }
-
     /// Counts messages of QoS 0 that were sent to the client.
     #[inline]
     pub(crate) fn sent_qos0(&mut self, count: u64) {
         self.messages_out += count;
     }
 
-    /// Counts what became of a message for the client.
+    /// Counts a message that was sent to the client.
     #[inline(always)]
-    pub(crate) fn delivered(&mut self, outcome: DeliveryOutcome, qos: u8) {
-        match outcome {
-            DeliveryOutcome::Sent => {
-                self.messages_out += 1;
-                match qos {
-                    0 => {}
-                    1 => self.rare().out_qos1 += 1,
-                    _ => self.rare().out_qos2 += 1,
-                }
-            }
-            DeliveryOutcome::Expired => self.dropped(|dropped| &mut dropped.expired),
-            DeliveryOutcome::TooLarge => self.dropped(|dropped| &mut dropped.too_large),
-            DeliveryOutcome::NoRoom => {}
+    pub(crate) fn sent(&mut self, qos: u8) {
+        self.messages_out += 1;
+        match qos {
+            0 => {}
+            1 => self.rare().out_qos1 += 1,
+            _ => self.rare().out_qos2 += 1,
         }
     }
 
-    /// Counts a message that was dropped as too many wait for the client.
-    pub(crate) fn displaced(&mut self) {
-        self.dropped(|dropped| &mut dropped.queue_full);
-    }
-
-    /// Counts a QoS 0 message that is not kept for a slow or absent client.
-    pub(crate) fn missed_qos0(&mut self) {
-        self.rare().out_dropped.total += 1;
+    /// Counts dropped messages from or for the client, if lists of clients show the reason.
+    #[inline(always)]
+    pub(crate) fn dropped(&mut self, reason: DropReason, count: u64) {
+        use DropReason::*;
+        match reason {
+            NotAuthorized | MemoryShort | Quota | InvalidTopic | Delayed => {
+                return self.rare().in_dropped += count;
+            }
+            Expired => self.rare().out_dropped.expired += count,
+            TooLarge => self.rare().out_dropped.too_large += count,
+            QueueFull => self.rare().out_dropped.queue_full += count,
+            SlowReader | Offline => {}
+            _ => return,
+        }
+        self.rare().out_dropped.total += count;
     }
 
     /// Counts a PUBREL or PUBCOMP packet that was sent.
@@ -128,12 +124,6 @@ impl Counts {
     pub(crate) fn packets_out(&self) -> u64 {
         let rare = self.rare_or_none();
         self.messages_out + rare.in_qos1 + rare.in_qos2 + rare.releases_out
-    }
-
-    fn dropped(&mut self, why: impl FnOnce(&mut DroppedOut) -> &mut u64) {
-        let dropped = &mut self.rare().out_dropped;
-        dropped.total += 1;
-        *why(dropped) += 1;
     }
 
     fn rare(&mut self) -> &mut RareCounts {

@@ -1,16 +1,18 @@
 //! Dropped and refused messages by reason, with the clients that have most of them. The driver takes them regularly, and turns them into
-//! alarms and log lines. Messages that nobody wants are not counted here: no subscribers, no local, denied by the ACL, or expired.
+//! alarms and log lines. Drops that belong to normal operation have no alarm, and are not tallied.
 
 use std::collections::BTreeMap;
+
+use crate::stats::Stats;
 
 /// Clients that are remembered for each reason.
 const CLIENTS_MAX: usize = 8;
 /// Bytes of a client id that are remembered.
 const ID_BYTES_MAX: usize = 128;
 
-/// Declares the reasons. Each row has the name of the alarm, and the words that follow "12 messages".
+/// Declares the reasons. Each row has the counters of [`Stats`], the name of the alarm, and the words that follow "12 messages".
 macro_rules! reasons {
-    ($($reason:ident = $alarm:literal, $text:literal;)*) => {
+    ($($reason:ident [$($counter:ident),*] = $alarm:literal, $text:literal;)*) => {
         /// The reason why a message was dropped or refused.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum DropReason {
@@ -18,15 +20,23 @@ macro_rules! reasons {
         }
 
         impl DropReason {
-            /// All reasons.
-            pub const ALL: &[DropReason] = &[$(Self::$reason,)*];
+            /// The reasons that have an alarm.
+            pub fn with_alarm() -> impl Iterator<Item = DropReason> {
+                [$(Self::$reason,)*].into_iter().filter(|reason| !reason.alarm().is_empty())
+            }
+
+            #[inline(always)]
+            pub(crate) fn count(self, stats: &mut Stats, count: u64) {
+                match self { $(Self::$reason => { $(stats.$counter += count;)* })* }
+            }
 
             /// The last part of the name of its alarm.
             pub fn word(self) -> &'static str {
                 self.alarm().rsplit('/').next().unwrap_or_default()
             }
 
-            /// The name of its alarm.
+            /// The name of its alarm; empty if it has none.
+            #[inline]
             pub fn alarm(self) -> &'static str {
                 match self { $(Self::$reason => $alarm,)* }
             }
@@ -41,30 +51,45 @@ macro_rules! reasons {
 
 reasons! {
     // The client is the subscriber.
-    QueueFull = "messages_dropped/queue_full", "dropped, as the queue of a subscriber is full (max_mqueue_len, max_mqueue_bytes)";
-    SlowReader = "messages_dropped/slow_reader", "of QoS 0 dropped, as a subscriber reads too slowly";
-    TooLarge = "messages_dropped/too_large", "dropped, as a subscriber does not accept packets of that size";
-    ForceShutdown = "messages_dropped/force_shutdown", "dropped with a session that force_shutdown_policy has ended";
-    Evicted = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
-    NodeLost = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
-    InDoubt = "messages_dropped/in_doubt", "of QoS 2 dropped with a member of a shared group that may have got them";
-    Damaged = "messages_dropped/damaged", "dropped, as no disk has an intact copy";
-    NodeStopped = "messages_dropped/node_stopped", "dropped from memory, as this node has stopped or changed its cluster";
-    // A node stands in place of the client, see `DropReason::names_nodes`.
-    NodeQueueFull = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
-    NodeGone = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";
+    QueueFull [delivery_dropped, delivery_dropped_queue_full] = "messages_dropped/queue_full",
+        "dropped, as the queue of a subscriber is full (max_mqueue_len, max_mqueue_bytes)";
+    SlowReader [delivery_dropped, delivery_dropped_qos0] = "messages_dropped/slow_reader",
+        "of QoS 0 dropped, as a subscriber reads too slowly";
+    TooLarge [delivery_dropped, delivery_dropped_too_large] = "messages_dropped/too_large",
+        "dropped, as a subscriber does not accept packets of that size";
+    ForceShutdown [] = "messages_dropped/force_shutdown", "dropped with a session that force_shutdown_policy has ended";
+    Evicted [] = "messages_dropped/evicted", "dropped with a session that was evicted, as the node is short of memory";
+    NodeLost [delivery_dropped] = "messages_dropped/node_lost", "dropped, as the node that was to get them has ended";
+    InDoubt [] = "messages_dropped/in_doubt", "of QoS 2 dropped with a member of a shared group that may have got them";
+    Damaged [delivery_dropped] = "messages_dropped/damaged", "dropped, as no disk has an intact copy";
+    NodeStopped [] = "messages_dropped/node_stopped", "dropped from memory, as this node has stopped or changed its cluster";
+    NoLocal [delivery_dropped, delivery_dropped_no_local] = "", "dropped, as a subscription leaves out own messages";
+    Offline [delivery_dropped, delivery_dropped_qos0] = "", "of QoS 0 dropped, as a subscriber is not connected (mqueue_store_qos0)";
+    Expired [delivery_dropped, delivery_dropped_expired] = "", "dropped, as they have expired";
+    // A node stands for the client, see `DropReason::names_nodes`.
+    NodeQueueFull [] = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
+    NodeGone [] = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";
     // The client is the publisher.
-    LaneFull = "messages_dropped/lane_full", "of a publisher dropped, as too many wait for another node or thread";
-    MemoryShort = "messages_refused/memory", "of a publisher refused, as the node is short of memory (node.max_memory)";
-    Quota = "messages_refused/quota", "refused, as a publisher has used up its quota";
-    NoQuorum = "messages_refused/no_quorum", "of a publisher refused, as no quorum of disks has confirmed them in time";
-    NoRoom = "messages_refused/no_room", "of a publisher refused, as the disk or the memory for replicated sessions is full";
-    QueueRefuses = "messages_refused/subscriber_full", "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)";
-    Busy = "messages_refused/busy", "of the HTTP API refused, as the node is busy";
-    PacketTooLarge = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
-    InvalidTopic = "messages_refused/invalid_topic", "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
-    Delayed = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
-    Retained = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
+    LaneFull [] = "messages_dropped/lane_full", "of a publisher dropped, as too many wait for another node or thread";
+    MemoryShort [messages_dropped] = "messages_refused/memory",
+        "of a publisher refused, as the node is short of memory (node.max_memory)";
+    Quota [messages_dropped] = "messages_refused/quota", "refused, as a publisher has used up its quota";
+    NoQuorum [durable_refused] = "messages_refused/no_quorum",
+        "of a publisher refused, as no quorum of disks has confirmed them in time";
+    NoRoom [durable_refused] = "messages_refused/no_room",
+        "of a publisher refused, as the disk or the memory for replicated sessions is full";
+    QueueRefuses [durable_refused] = "messages_refused/subscriber_full",
+        "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)";
+    Busy [] = "messages_refused/busy", "of the HTTP API refused, as the node is busy";
+    PacketTooLarge [] = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
+    InvalidTopic [messages_dropped] = "messages_refused/invalid_topic",
+        "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
+    Delayed [messages_dropped] = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
+    Retained [] = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
+    NoSubscribers [messages_dropped, messages_dropped_no_subscribers] = "", "dropped, as their topic has no subscribers";
+    NotAuthorized [packets_publish_auth_error] = "", "refused, as the ACL denies them";
+    WillNotAuthorized [messages_dropped] = "", "dropped, as the ACL denies a will";
+    NotReleased [messages_dropped_await_pubrel_timeout] = "", "of QoS 2 given up, as their PUBREL has not come in time";
 }
 
 impl DropReason {
@@ -88,15 +113,6 @@ impl Drops {
             tally.total += count;
             tally.note(&client[..client.floor_char_boundary(ID_BYTES_MAX)], count);
         }
-    }
-
-    /// Counts so many messages of the publisher of a frame. The payload of the frame may be missing.
-    #[cold]
-    #[inline(never)]
-    pub fn add_frame(&mut self, frame: &[u8], reason: DropReason, count: u64) {
-        let message = crate::frame::parse(frame).and_then(|frame| mqtt::message::decode(frame.message).ok());
-        let publisher = message.and_then(|message| str::from_utf8(message.publisher).ok());
-        self.add(publisher.unwrap_or_default(), reason, count);
     }
 
     /// Adds the counts of another part of the node.

@@ -1,19 +1,16 @@
 //! The interface between a shard and its driver. The driver implements [`Effects`]. A shard calls it in the order in which
 //! things have to happen, once for each.
 
-use std::fmt;
 use std::sync::Arc;
 
 use cluster::Stamp;
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, Message, MessageRef, Now, Reason};
+use mqtt::{Epoch, Message, MessageRef, Now};
 
-use crate::access::{Operation, Subject};
-use crate::client::{Client, ConnId};
-use crate::client_info::{ClientIdentity, ClientInfo};
+use crate::client::ConnId;
 use crate::drops::DropReason;
+use crate::event::{Cause, Event};
 use crate::holders::HolderChange;
-use crate::pending_conn::ConnInfo;
 use crate::retained::Search;
 use crate::routes::{Destination, GroupCount, Interest};
 
@@ -71,98 +68,6 @@ pub enum InterestChange<'a> {
     Persistent(&'a str, bool),
 }
 
-/// The reason for the end of a connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Cause {
-    /// The client sent DISCONNECT.
-    Normal,
-    /// The stream ended without one.
-    Lost,
-    /// The client was silent longer than its keep-alive allows.
-    KeepAlive,
-    /// The client broke a rule, or was refused.
-    Refused(Reason),
-    /// A newer connection has the session.
-    TakenOver,
-    /// A newer connection has begun a new session.
-    Discarded,
-    /// An operator ended it.
-    Kicked,
-    /// More messages waited for the client than its zone allows.
-    Overfull,
-    /// The node is short of memory, and keeps most bytes for this client.
-    Overload,
-    /// The node stops, or joins or leaves a cluster.
-    Stopping,
-    /// Its replicated session could not be kept up to date from this node.
-    NoQuorum,
-    /// Its session moves from memory to a quorum of disks.
-    Adopted,
-}
-
-impl Cause {
-    /// The word for it in counters of listeners and in events of clients.
-    pub fn word(self) -> &'static str {
-        match self {
-            Cause::Normal => "normal",
-            Cause::Lost => "tcp_closed",
-            Cause::KeepAlive => "keepalive_timeout",
-            Cause::Refused(reason) => reason.name(),
-            Cause::TakenOver => "takeovered",
-            Cause::Discarded => "discarded",
-            Cause::Kicked => "kicked",
-            Cause::Overfull => "message_queue_too_long",
-            Cause::Overload => "overload",
-            Cause::Stopping => "server_shutting_down",
-            Cause::NoQuorum => "no_quorum",
-            Cause::Adopted => "session_replicated",
-        }
-    }
-}
-
-/// The client of an event. The facts for lists are only put together on request.
-#[derive(Clone, Copy)]
-pub struct Profile<'a>(pub(crate) &'a Client);
-
-impl Profile<'_> {
-    /// The client id.
-    pub fn id(&self) -> &str {
-        &self.0.id
-    }
-
-    /// Names and address of the client.
-    pub fn identity(&self) -> ClientIdentity<'_> {
-        self.0.identity()
-    }
-
-    /// The client as lists show it.
-    pub fn info(self) -> ClientInfo {
-        self.0.listed()
-    }
-}
-
-impl fmt::Debug for Profile<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.id.fmt(f)
-    }
-}
-
-/// An event of a client, for the log and for `$SYS`.
-#[derive(Clone, Copy, Debug)]
-pub enum Event<'a> {
-    /// The client was accepted.
-    Connected { client: Profile<'a> },
-    /// The connection ended.
-    Disconnected { client: Profile<'a>, cause: Cause },
-    /// The broker refused the connection.
-    Refused { client: &'a ConnInfo, reason: Reason },
-    /// The exclusive subscription has ended: after a network split another client turned out to have it since earlier. To be
-    /// logged as a warning.
-    ExclusiveLost { client: &'a str, filter: &'a str },
-    /// The rules do not allow the client to publish to this topic, or to subscribe this filter.
-    Denied { client: Profile<'a>, conn: ConnId, operation: Operation, topic: &'a str },
-}
-
 /// Packets that a client may send while an earlier answer is outstanding, as the shard keeps their answers in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Passing {
@@ -170,48 +75,6 @@ pub enum Passing {
     Subscriptions,
     /// PUBLISH, and acknowledgements of the broker's messages.
     Messages,
-}
-
-/// A step on the way of a message, for an operator who follows it.
-#[derive(Clone, Copy, Debug)]
-pub enum Step<'a> {
-    /// A client has published the message. Without a publisher it was this node itself.
-    Published,
-    /// The client may publish it; `None`: its zone has no access control.
-    Allowed(Option<Subject<'a>>),
-    /// The client may not publish it.
-    Denied(Subject<'a>),
-    /// It waits for the time of its publication.
-    Delayed,
-    /// Another node has sent it.
-    Arrived(Destination),
-    Retained,
-    /// A filter of this shard matches, with this number of clients and shared groups.
-    Matched {
-        filter: &'a str,
-        targets: usize,
-    },
-    /// No client in the cluster has a matching filter.
-    Unwanted,
-    /// It goes to another node, or waits for one that is out of reach.
-    Forwarded {
-        to: Destination,
-        is_absent: bool,
-    },
-    /// It waits for a client.
-    Queued(&'a str),
-    /// It is sent to a client with this QoS.
-    Delivered {
-        client: &'a str,
-        qos: u8,
-    },
-    /// It has expired before the client could get it.
-    Expired(&'a str),
-    /// A client does not get it, or nobody does.
-    Dropped {
-        client: Option<&'a str>,
-        why: &'static str,
-    },
 }
 
 /// The driver of a shard.
@@ -323,19 +186,7 @@ pub trait Effects {
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool;
 
-    /// Reports an event of a client.
+    /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, from
+    /// [`Event::Subscribed`] on.
     fn event(&mut self, event: Event<'_>);
-
-    /// Whether an operator follows messages. Asked once for each message, frame or row of waiting messages.
-    fn follows(&self) -> bool {
-        false
-    }
-
-    /// Names the message of the next steps. Returns whether the operator follows it, whoever gets it.
-    fn follow(&mut self, _message: &MessageRef<'_>) -> bool {
-        false
-    }
-
-    /// Reports a step of the message that was named last. Without an operator who follows messages it has no effect.
-    fn step(&mut self, _step: Step<'_>) {}
 }

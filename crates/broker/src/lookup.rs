@@ -88,6 +88,7 @@ impl Subscriptions {
     /// Looks up the targets of `topic`.
     pub(crate) fn look_up(&self, targets: &mut Targets, topic: &str, interest: &Interest) {
         targets.reset(topic, versions(self, interest));
+        targets.is_observed = self.selection().may_watch(topic);
         let Targets { own, destinations, absent, groups, has_log, .. } = targets;
         self.index.matches(topic, |_, targets| {
             for target in targets {

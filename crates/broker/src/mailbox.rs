@@ -86,9 +86,9 @@ struct Ranked {
 pub(crate) enum Pushed {
     Kept,
     /// The message is kept; the oldest one was dropped for it.
-    Displaced,
+    Displaced(Message),
     /// The zone keeps no QoS 0 messages for clients that are not connected.
-    Refused,
+    Refused(Message),
 }
 
 impl Mailbox {
@@ -97,7 +97,7 @@ impl Mailbox {
         let contents = self.0.get_or_insert_default();
         if queued.options().qos == 0 && !zone.mqueue_store_qos0 && !is_connected {
             contents.dropped += 1;
-            return Pushed::Refused;
+            return Pushed::Refused(queued.message);
         }
         if contents.bytes == 0 {
             contents.allowance = 0;
@@ -119,11 +119,10 @@ impl Mailbox {
         {
             return Pushed::Kept;
         }
-        if let Some(oldest) = queue.pop_front() {
-            contents.count_out(&oldest);
-        }
+        let Some(oldest) = queue.pop_front() else { return Pushed::Kept };
+        contents.count_out(&oldest);
         contents.dropped += 1;
-        Pushed::Displaced
+        Pushed::Displaced(oldest.message)
     }
 
     /// Makes room for a message that another member of a shared group has left. Whole queues come at once then, so the limit would
@@ -242,19 +241,17 @@ impl Mailbox {
     }
 
     /// Drops the oldest message of the lowest priority if there are more bytes than `max`, unless it is the only one.
-    pub(crate) fn drop_above(&mut self, max: u64) -> bool {
+    pub(crate) fn drop_above(&mut self, max: u64) -> Option<Message> {
         let is_above = self.bytes() as u64 > max && self.len() > 1;
-        let Some(contents) = self.0.as_mut().filter(|_| is_above) else { return false };
+        let contents = self.0.as_mut().filter(|_| is_above)?;
         let ranked = contents
             .ranked
             .iter_mut()
             .flat_map(|ranked| ranked.queues.iter_mut().rev().map(|(_, queue)| queue));
-        let oldest = ranked.chain([&mut contents.plain]).find_map(Queue::pop_front);
-        if let Some(oldest) = oldest {
-            contents.count_out(&oldest);
-        }
+        let oldest = ranked.chain([&mut contents.plain]).find_map(Queue::pop_front)?;
+        contents.count_out(&oldest);
         contents.dropped += 1;
-        true
+        Some(oldest.message)
     }
 
     /// True if neither messages nor replays wait.
@@ -423,7 +420,10 @@ mod tests {
         assert_eq!(mailbox.push(queued("t", "1", 0), &zone, false), Pushed::Kept);
         assert_eq!(mailbox.push(queued("t", "2", 1), &zone, false), Pushed::Kept);
         assert!(mailbox.has_qos0());
-        assert_eq!(mailbox.push(queued("t", "3", 1), &zone, false), Pushed::Displaced);
+        assert_eq!(
+            mailbox.push(queued("t", "3", 1), &zone, false),
+            Pushed::Displaced(queued("t", "1", 0).message)
+        );
         assert!(!mailbox.has_qos0());
         assert_eq!(mailbox.next().map(|l| l.message.payload().to_vec()), Some(b"2".to_vec()));
         assert_eq!((mailbox.len(), all(&mut mailbox)), (2, vec!["2".into(), "3".into()]));
@@ -434,7 +434,10 @@ mod tests {
     fn qos_0_messages_wait_only_where_the_zone_says_so_and_a_limit_of_zero_is_none() {
         let zone = Zone { max_mqueue_len: None, mqueue_store_qos0: false, ..Zone::default() };
         let mut mailbox = Mailbox::default();
-        assert_eq!(mailbox.push(queued("t", "0", 0), &zone, false), Pushed::Refused);
+        assert_eq!(
+            mailbox.push(queued("t", "0", 0), &zone, false),
+            Pushed::Refused(queued("t", "0", 0).message)
+        );
         for n in 0..5000 {
             assert_eq!(mailbox.push(queued("t", &n.to_string(), 1), &zone, false), Pushed::Kept);
         }

@@ -23,7 +23,6 @@ use crate::subscription::Subscription;
 use crate::subscriptions::Subscriptions;
 use record::Writer;
 
-pub(crate) use stored::Header;
 pub use stored::{StoredSession, StoredSessions};
 
 /// Bytes that the log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that

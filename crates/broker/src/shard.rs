@@ -30,9 +30,9 @@ mod copies;
 mod deliver;
 mod dispatch;
 mod ending;
+mod events;
 mod exclusive;
 mod fetch;
-mod follow;
 mod forward;
 mod handoff;
 mod merge;
@@ -60,7 +60,8 @@ use crate::access::Access;
 use crate::client::{ConnId, State, earlier};
 use crate::directory::Directory;
 use crate::drops::{DropReason, Drops};
-use crate::effects::{Cause, Effects, Extent, Ticket, Wait};
+use crate::effects::{Effects, Extent, Ticket, Wait};
+use crate::event::{Cause, EventKind};
 use crate::group_backlog::GroupBacklog;
 use crate::groups::Rng;
 use crate::lookup::SharedTargets;
@@ -198,11 +199,17 @@ impl Shard {
         &mut self,
         conn: ConnId,
         packet: Packet<'_>,
-        input: Input<'_>,
+        mut input: Input<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
         let Some(slot) = self.clients.at(conn) else { return 0 };
+        if self.wants(EventKind::Acknowledged)
+            && let Packet::Ack(ack) = packet
+        {
+            let unwatched = self.report_ack(slot, ack, &input.bytes[input.packet..], fx);
+            input.bytes = &input.bytes[..input.packet + unwatched];
+        }
         self.stats.packets_received += 1;
         let client = &mut self.clients[slot];
         client.info.counts.packets_in += 1;
@@ -309,7 +316,12 @@ impl Shard {
         if let State::Connected { session, .. } = &mut self.clients[slot].state {
             session.close(reason, fx.out(conn));
         }
-        self.dropped(slot, DropReason::PacketTooLarge, u64::from(reason == Reason::PacketTooLarge));
+        self.dropped_many(
+            Some(slot),
+            (reason == Reason::PacketTooLarge).into(),
+            DropReason::PacketTooLarge,
+            fx,
+        );
         self.end_connection(slot, Cause::Refused(reason), now, fx);
     }
 
@@ -396,19 +408,6 @@ impl Shard {
     /// Counters.
     pub fn stats(&self) -> &Stats {
         &self.stats
-    }
-
-    /// Takes the messages that were dropped or refused since the last call.
-    pub fn take_drops(&mut self) -> Drops {
-        self.drops.merge(&std::mem::take(&mut self.outbox.drops));
-        std::mem::take(&mut self.drops)
-    }
-
-    /// Reports messages of a client, or for it, that are dropped or refused. The caller counts them in [`Stats`].
-    #[cold]
-    #[inline(never)]
-    fn dropped(&mut self, slot: u32, reason: DropReason, count: u64) {
-        self.drops.add(self.clients.get(slot).map_or("", |client| &client.id), reason, count);
     }
 
     /// Counts the times that a client has made room in its window, and not for all messages that wait.

@@ -11,6 +11,7 @@ use crate::effects::{Effects, InterestChange, Ticket};
 use crate::groups::{Group, GroupRules, Groups, shared_key};
 use crate::holders::{Holder, HolderChange, Lifetime};
 use crate::routes::{Destination, FilterId, GroupCount, Member, Set, Table};
+use crate::selection::Selection;
 use crate::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
@@ -22,7 +23,9 @@ pub(crate) struct Subscriptions {
     pub(crate) index: Table<Target>,
     pub(crate) groups: Groups,
     rules: GroupRules,
-    /// Counts changes of group members and of the rules.
+    /// The filters of observers are looked up with those of sessions, so publishers cache the result.
+    selection: Selection,
+    /// Counts changes of group members, of the rules and of the selection.
     groups_version: u64,
     /// Counts subscriptions with QoS 1 or 2 of persistent sessions, by [`Subscription::key`]. Other nodes keep messages for
     /// them while this node is out of reach.
@@ -60,6 +63,7 @@ impl Subscriptions {
             index: Table::new(index_seed),
             groups: Groups::new(group_seed),
             rules,
+            selection: Selection::default(),
             groups_version: 0,
             persistent: HashMap::with_hasher(FixedState::with_seed(0)),
             exclusive: BTreeMap::new(),
@@ -75,6 +79,16 @@ impl Subscriptions {
     pub(crate) fn set_rules(&mut self, rules: GroupRules) {
         self.rules = rules;
         // Targets that were looked up before hold the old strategies.
+        self.groups_version += 1;
+    }
+
+    #[inline(always)]
+    pub(crate) fn selection(&self) -> &Selection {
+        &self.selection
+    }
+
+    pub(crate) fn select(&mut self, selection: Selection) {
+        self.selection = selection;
         self.groups_version += 1;
     }
 

@@ -24,6 +24,8 @@ pub(crate) struct Targets {
     pub(crate) groups: Vec<GroupTargets>,
     /// Some target is the log.
     pub(crate) has_log: bool,
+    /// Observers may want events of this topic.
+    pub(crate) is_observed: bool,
     /// The cached answer of [`Targets::is_any_twice`].
     is_any_twice: Option<bool>,
 }

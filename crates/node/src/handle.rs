@@ -1,5 +1,6 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
+pub(crate) mod observe;
 mod publish;
 
 use std::net::SocketAddr;

@@ -10,10 +10,10 @@ use std::time::Duration;
 use config::ClientTls;
 use net::http;
 use node::Node;
-use node::follow::{CAME_FROM, now_us};
 use platform::product::VERSION;
 use serde_json::{Value, json};
 
+use crate::message_trace::{CAME_FROM, now_us};
 use crate::metrics::{Kind, Metric, Metrics, Values};
 use crate::traced_message::{FollowedMessage, FollowedStep};
 use receiver::{Outcome, Receiver};

@@ -1,24 +1,22 @@
 //! Messages of the node about itself under `$SYS/brokers/`.
 
 mod lost_clients;
+mod presence;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::Cause;
-use config::Broker;
 use mqtt::{MessageRef, Properties, QoS};
 use node::control::Control;
-use node::shard::message::ClientEvent;
 use node::{Node, Publisher};
 use platform::Clock;
 use platform::format;
 use platform::product::{PRODUCT, VERSION};
-use serde_json::json;
 use tokio::sync::Notify;
 
 use crate::metrics::Metrics;
 pub use lost_clients::publish_lost_clients;
+pub use presence::publish_presence;
 
 /// Shortest interval of publications, also if the settings have a shorter one.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
@@ -90,57 +88,6 @@ impl NodeTopics {
             self.send(&format!("metrics/{}", name.replace('.', "/")), &value.to_string());
         }
     }
-}
-
-/// Publishes each client that connects or disconnects while the module `emqx_mod_presence` is on.
-pub fn publish_presence(node: &Arc<Node>, control: &mut Control, settings: &Broker) {
-    let node = node.clone();
-    let (takeovered, discarded) =
-        (settings.client_disconnect_takeovered, settings.client_disconnect_discarded);
-    control.on_client(Box::new(move |event| {
-        let is_wanted = match event.cause {
-            Some(Cause::TakenOver) => takeovered,
-            Some(Cause::Discarded) => discarded,
-            _ => true,
-        };
-        if is_wanted && let Some(qos) = node.settings().modules.presence_qos.and_then(QoS::from_bits) {
-            publish_presence_event(&node, event, qos);
-        }
-    }));
-}
-
-fn publish_presence_event(node: &Node, event: &ClientEvent, qos: QoS) {
-    let about = &event.client;
-    // The client id is a level of the topic, which must not contain a wildcard [MQTT-3.3.2-2].
-    if mqtt::topic::has_wildcard(&about.client_id) {
-        return;
-    }
-    let mut payload = json!({
-        "clientid": about.client_id,
-        "username": about.username.as_deref().unwrap_or("undefined"),
-        "ipaddress": about.peer.ip().to_string(),
-        "sockport": node.listeners.port(&about.listener),
-        "proto_name": about.proto_name,
-        "proto_ver": about.proto_ver,
-        "connected_at": about.connected_at,
-        "ts": Clock::epoch().0,
-    });
-    let word = match event.cause {
-        None => {
-            payload["keepalive"] = json!(about.keepalive);
-            payload["connack"] = json!(0);
-            payload["clean_start"] = json!(about.clean_start);
-            payload["expiry_interval"] = json!(about.expiry_interval);
-            "connected"
-        }
-        Some(cause) => {
-            payload["reason"] = json!(cause.word());
-            payload["disconnected_at"] = json!(about.disconnected_at);
-            "disconnected"
-        }
-    };
-    let topic = format!("$SYS/brokers/{}/clients/{}/{word}", node.name, about.client_id);
-    node.publisher_about(&about.client_id).send(own_message(&topic, &payload.to_string(), qos, false));
 }
 
 fn own_message(topic: &str, payload: &str, qos: QoS, retain: bool) -> mqtt::Message {

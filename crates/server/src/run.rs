@@ -126,7 +126,7 @@ impl RunningNode {
         let metrics = Arc::new(Metrics::new(node.clone()));
         let admin = admin::Service::start(&node, metrics.clone(), discovery.clone(), &mut control)?;
         sys::publish_alarms(&node, &mut control);
-        sys::publish_presence(&node, &mut control, &settings.broker);
+        sys::publish_presence(&node);
         if replica::is_wanted(settings) {
             sys::publish_lost_clients(&node, &mut control);
         }

@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use auth::ClusterTrace;
-use node::trace::{Subject, Trace};
+use node::Observation;
+use observe::packet_trace::{Subject, Trace};
 use platform::Clock;
 use platform::format::{parse_rfc3339, rfc3339};
 use platform::log::Level;
@@ -28,7 +29,6 @@ use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
-use crate::traces::send_traces;
 
 /// Most traces at a time, the stopped ones included.
 const TRACES_MAX: usize = 30;
@@ -377,12 +377,9 @@ pub(crate) async fn apply(admin: &Admin) {
         delete_other_files(&trace_dir(admin), &files);
         applied.files = Some(files);
     }
-    if !is_applied {
-        send_traces(&admin.node, traces).await;
-    }
 }
 
-fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<Arc<Trace>> {
+fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option<Observation<Trace>> {
     let subject = match &*trace.kind {
         "ip_address" => Ok(Subject::AddressStart(trace.subject.clone())),
         kind => Subject::parse(kind, &trace.subject),
@@ -391,7 +388,7 @@ fn open_cluster_trace(admin: &Admin, name: &str, trace: &ClusterTrace) -> Option
     let opened =
         subject.and_then(|subject| Trace::open(subject, Level::All, &path).map_err(|e| e.to_string()));
     match opened {
-        Ok(trace) => Some(Arc::new(trace)),
+        Ok(trace) => Some(admin.node.observe(trace)),
         Err(why) => {
             tracing::warn!(trace = name, why, "a trace on all nodes has no file here");
             None

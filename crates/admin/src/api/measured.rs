@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 
 use auth::watched_topic_key;
 use config::SlowSubscriptions;
-use node::measure::{Measuring, Slow, TopicCounts};
-use node::shard::message::ShardCommand;
+use observe::slow_subscriptions::{Slow, SlowRanking};
+use observe::topic_metrics::{TopicCounter, TopicCounts};
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -18,7 +19,7 @@ use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table,
 };
 use crate::state::Admin;
-use crate::traces::{TopicMetrics, send_traces};
+use crate::traces::TopicMetrics;
 
 /// Most topics that are measured.
 const TOPICS_MAX: usize = 512;
@@ -45,7 +46,7 @@ query_table! {
     "TopicMetrics" ListTopics -> BTreeMap<String, TopicMetrics> = |admin| local_topic_metrics(admin).await;
     "SlowSubscriptions" ListSlow -> Option<Vec<SlowSubscription>> = |admin| local_slow_subscriptions(admin).await;
     /// The reply is false if the node does not look for slow subscriptions.
-    "ForgetSlowSubscriptions" ForgetSlow -> bool = |admin| { admin.node.ask_all(ShardCommand::ForgetSlow).await; slow_rules(admin).is_some() };
+    "ForgetSlowSubscriptions" ForgetSlow -> bool = |admin| { admin.slow_ranking.update(SlowRanking::clear); slow_rules(admin).is_some() };
 }
 
 /// `GET /slow_subscriptions`.
@@ -166,10 +167,12 @@ pub(crate) async fn apply(admin: &Admin) {
     let mut traces = admin.traces.lock().await;
     let topics =
         measures_topics(admin).then(|| admin.node.shared.access_control.lists().watched_topics().clone());
-    let wanted = Measuring { topics: topics.unwrap_or_default(), slow: slow_rules(admin) };
-    if *traces.measuring != wanted {
-        traces.measuring = Arc::new(wanted);
-        send_traces(&admin.node, traces).await;
+    let wanted = (topics.unwrap_or_default(), slow_rules(admin));
+    if traces.measuring != wanted {
+        traces.measuring = wanted.clone();
+        let (topics, rules) = wanted;
+        admin.topic_counter.update(|counter| counter.set_topics(topics));
+        admin.slow_ranking.update(|ranking| ranking.set_rules(rules));
     }
 }
 
@@ -197,11 +200,11 @@ async fn end_measured_step(admin: &Admin) {
     let seconds = last.0.replace(now).map_or(STEP, |before| now - before).as_secs_f64().max(0.001);
     let before = std::mem::take(&mut last.1);
     let none = TopicMetrics::default();
-    let figures = |(topic, counts): (String, [u64; 9])| {
+    let metrics = |(topic, counts): (String, [u64; 9])| {
         let rates = averaged(before.get(&topic).unwrap_or(&none), &counts, seconds);
         (topic, TopicMetrics { counts, rates })
     };
-    last.1 = counts.into_iter().map(figures).collect();
+    last.1 = counts.into_iter().map(metrics).collect();
 }
 
 /// The present counts, with the rates of the last step.
@@ -220,7 +223,7 @@ async fn local_topic_metrics(admin: &Admin) -> BTreeMap<String, TopicMetrics> {
 
 async fn topic_counts(admin: &Admin) -> BTreeMap<String, [u64; 9]> {
     let mut all: BTreeMap<String, TopicCounts> = BTreeMap::new();
-    for (topic, counts) in admin.node.ask_all(ShardCommand::TopicCounts).await.into_iter().flatten() {
+    for (topic, counts) in admin.topic_counter.ask(TopicCounter::counts).await.into_iter().flatten() {
         let sums = all.entry(topic).or_default();
         sums.iter_mut().zip(counts).for_each(|(sum, count)| *sum += count);
     }
@@ -230,7 +233,7 @@ async fn topic_counts(admin: &Admin) -> BTreeMap<String, [u64; 9]> {
 /// The slow subscriptions of this node; `None` if it does not look for them.
 async fn local_slow_subscriptions(admin: &Admin) -> Option<Vec<SlowSubscription>> {
     let rules = slow_rules(admin)?;
-    let mut all: Vec<Slow> = admin.node.ask_all(ShardCommand::Slow).await.into_iter().flatten().collect();
+    let mut all: Vec<Slow> = admin.slow_ranking.ask(|ranking| ranking.slow(Clock::epoch())).await.concat();
     all.sort_by_key(|slow| std::cmp::Reverse(slow.rank()));
     let json = |slow: Slow| SlowSubscription {
         clientid: slow.client.into(),

@@ -1,11 +1,13 @@
-//! Following messages: an operator sees what becomes of the messages of a topic or a client, on all nodes.
+//! Message traces: an operator sees what becomes of the messages of a topic or a client, on all nodes.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use node::control::node_key;
-use node::follow::{self, MESSAGES_MAX, now_us};
-use node::trace::Subject;
+use observe::message_trace::{
+    DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us,
+};
 use observe::traced_message::{FollowedMessage, FollowedStep};
 use platform::Clock;
 use schemars::JsonSchema;
@@ -16,9 +18,9 @@ use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query_table,
 };
 use crate::state::Admin;
-use crate::traces::{LastFollowed, Wanted, send_traces};
+use crate::traces::{LastMessageTrace, Wanted};
 
-/// Longest time for which messages are followed.
+/// Longest time for which messages are traced.
 const SECONDS_MAX: u64 = 600;
 /// Bytes of a step in JSON without its text.
 const STEP_BYTES: usize = 200;
@@ -63,7 +65,7 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
             clock_skew_ms.insert(node.clone(), skew);
         }
     }
-    // The node that answers comes first: where the others have begun to follow later, its choice counts.
+    // The node that answers comes first: where the others have begun to trace later, its choice counts.
     answers.sort_by_key(|(node, _)| *node != admin.node.name);
     let mut all = FollowedMessages { clock_skew_ms, ..FollowedMessages::default() };
     let mut messages: BTreeMap<String, FollowedMessage> = BTreeMap::new();
@@ -116,59 +118,62 @@ async fn end(admin: &Admin, _: Request) -> Result<Answer> {
     Answer::ok()
 }
 
-/// Begins to follow messages on this node, or ends it. The messages that were seen can still be read.
+/// Begins to trace messages on this node, or ends it. The messages that were seen can still be read.
 async fn switch_local(admin: &Admin, wanted: Option<Wanted>) -> Result<()> {
     let mut traces = admin.traces.lock().await;
     match wanted {
         None => {
-            let Some(last) = &mut traces.followed else { return Ok(()) };
+            let Some(last) = &mut traces.messages else { return Ok(()) };
             last.until = last.until.min(Clock::epoch().0);
-            last.following = None;
+            last.tracer = None;
         }
         Some(wanted) => {
             let until = Clock::epoch().0 + Duration::from_secs(wanted.seconds).as_millis() as u64;
-            let subject = match (&wanted.topic, &wanted.clientid) {
-                (Some(topic), _) => Subject::Topic(topic.clone()),
-                (None, client) => Subject::Client(client.clone().unwrap_or_default()),
+            let scope = match (&wanted.topic, &wanted.clientid) {
+                (Some(topic), _) => broker::Scope::Topics(vec![topic.clone()]),
+                (None, client) => broker::Scope::Client(client.clone().unwrap_or_default()),
             };
-            let (following, followed) = follow::follow(subject, until)
+            let access = admin.node.shared.access_control.clone();
+            let rule: DecidingRule =
+                Arc::new(move |who, operation, topic| access.deciding_rule(who, operation, topic));
+            let (tracer, trace) = MessageTracer::start(scope, until, rule)
                 .map_err(|error| Refusal::new(Code::Unknown, "failed", error.to_string()))?;
-            traces.followed = Some(LastFollowed { wanted, until, following: Some(following), followed });
+            traces.messages =
+                Some(LastMessageTrace { wanted, until, tracer: Some(admin.node.observe(tracer)), trace });
         }
     }
-    send_traces(&admin.node, traces).await;
     Ok(())
 }
 
-/// Ends following on time.
+/// Ends the trace on time.
 pub(super) async fn end_on_time(admin: &Admin) {
-    let is_over = |last: &LastFollowed| last.following.is_some() && last.until <= Clock::epoch().0;
-    if admin.traces.lock().await.followed.as_ref().is_some_and(is_over) {
+    let is_over = |last: &LastMessageTrace| last.tracer.is_some() && last.until <= Clock::epoch().0;
+    if admin.traces.lock().await.messages.as_ref().is_some_and(is_over) {
         let _ = switch_local(admin, None).await;
     }
 }
 
 /// The messages that this node has seen: as many of the latest as fit into an answer.
 pub(crate) async fn local_messages(admin: &Admin) -> FollowedMessages {
-    let (mut answer, followed) = {
+    let (mut answer, trace) = {
         let traces = admin.traces.lock().await;
-        let Some(last) = &traces.followed else { return FollowedMessages::default() };
+        let Some(last) = &traces.messages else { return FollowedMessages::default() };
         let answer = FollowedMessages {
-            running: last.following.is_some() && last.until > Clock::epoch().0,
+            running: last.tracer.is_some() && last.until > Clock::epoch().0,
             until: last.until,
             topic: last.wanted.topic.clone(),
             clientid: last.wanted.clientid.clone(),
-            lost_steps: last.followed.lost(),
+            lost_steps: last.trace.lost(),
             ..FollowedMessages::default()
         };
-        (answer, last.followed.clone())
+        (answer, last.trace.clone())
     };
     let status = admin.node.status().await;
     let names = status.running_nodes.iter().chain(&status.stopped_nodes);
     let names: BTreeMap<u64, &String> = names.map(|name| (node_key(name), name)).collect();
     let mut bytes = 0;
-    for follow::FollowedMessage { id, facts, steps } in followed.messages() {
-        let step = |step: follow::ReportedStep| {
+    for ReportedMessage { id, facts, steps } in trace.messages() {
+        let step = |step: ReportedStep| {
             let peer = step.peer.map(|key| names.get(&key).map_or("another node", |name| name.as_str()));
             FollowedStep {
                 at: step.at as f64 / 1_000.0,
@@ -204,7 +209,7 @@ async fn clock_skew(admin: &Admin, node: &str) -> Option<f64> {
     }
     let asked = clock_ms();
     let clock = query::one(admin, Scope::Node(node.to_owned()), ReadClock).await.ok()?;
-    // The answer was made about half way between question and answer.
+    // The answer was made about half way between query and answer.
     Some(((clock - (asked + clock_ms()) / 2.0) * 1_000.0).round() / 1_000.0)
 }
 
@@ -212,7 +217,7 @@ fn clock_ms() -> f64 {
     now_us() as f64 / 1_000.0
 }
 
-/// Corrects the differences between the clocks, which are measured to a fraction of the time that a question takes: no message
+/// Corrects the differences between the clocks, which are measured to a fraction of the time that a query takes: no message
 /// reaches a node before another node has sent it there. The clock of the node `own` is the measure.
 fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[FollowedMessage]) {
     for FollowedMessage { steps, .. } in messages {

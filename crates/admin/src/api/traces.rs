@@ -1,15 +1,13 @@
 //! Traces: files with all packets of a client, an address or a topic.
 
 use std::path::Path;
-use std::sync::Arc;
 
-use node::trace::{Subject, TRACES_MAX, Trace};
+use observe::packet_trace::{Subject, TRACES_MAX, Trace};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::rest::{Answer, Code, Done, Endpoint, Refusal, Request, Result, endpoint_table};
 use crate::state::Admin;
-use crate::traces::send_traces;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/log/traces" traces, "Lists the traces of this node." -> Vec<TraceJson>;
@@ -35,7 +33,9 @@ fn all_levels() -> String {
 }
 
 async fn traces(admin: &Admin, _: Request) -> Result<Answer> {
-    Answer::data(&admin.traces.lock().await.own.iter().map(|trace| trace_json(trace)).collect::<Vec<_>>())
+    Answer::data(
+        &admin.traces.lock().await.own.iter().map(|(trace, _)| trace_json(trace)).collect::<Vec<_>>(),
+    )
 }
 
 async fn start(admin: &Admin, request: Request) -> Result<Answer> {
@@ -47,7 +47,7 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     }
     let refusal = |error: &str, message: String| Refusal::new(Code::Unknown, error, message);
     let mut traces = admin.traces.lock().await;
-    if traces.own.iter().any(|trace| trace.subject == subject) {
+    if traces.own.iter().any(|(trace, _)| trace.subject == subject) {
         return Err(refusal("already", format!("{subject} is traced already")));
     }
     if traces.own.len() == TRACES_MAX {
@@ -56,8 +56,7 @@ async fn start(admin: &Admin, request: Request) -> Result<Answer> {
     let trace = Trace::open(subject, level, Path::new(&wanted.file))
         .map_err(|error| refusal("failed", error.to_string()))?;
     let json = trace_json(&trace);
-    traces.own.push(Arc::new(trace));
-    send_traces(&admin.node, traces).await;
+    traces.own.push((trace.clone(), admin.node.observe(trace)));
     Answer::data(&json)
 }
 
@@ -66,11 +65,8 @@ async fn stop(admin: &Admin, request: Request) -> Result<Answer> {
     let subject = Subject::parse(&kind, &name).map_err(Refusal::bad_parameter)?;
     let mut traces = admin.traces.lock().await;
     let before = traces.own.len();
-    traces.own.retain(|trace| trace.subject != subject);
+    traces.own.retain(|(trace, _)| trace.subject != subject);
     let is_found = traces.own.len() < before;
-    if is_found {
-        send_traces(&admin.node, traces).await;
-    }
     Answer::ok_if(is_found, Refusal::not_found(format!("there is no trace of {kind} {name}")))
 }
 

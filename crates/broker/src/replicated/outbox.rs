@@ -310,24 +310,17 @@ impl Outbox {
         self.staged_count += 1;
     }
 
-    /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if there is no room.
+    /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if the outbox is full.
     pub fn publish(&mut self, by: Publisher) -> bool {
         let has_room = self.admits_messages();
         if has_room {
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
             self.unstage();
-        } else {
-            self.refuse_staged(DropReason::NoRoom);
         }
         has_room
     }
 
-    pub fn refuse_staged(&mut self, reason: DropReason) {
-        self.drops.add_frame(&self.staged, reason, 1);
-        self.unstage();
-    }
-
-    fn unstage(&mut self) {
+    pub fn unstage(&mut self) {
         self.staged.clear();
         self.staged.shrink_to(64 << 10);
     }
@@ -344,8 +337,6 @@ impl Outbox {
         let has_room = self.admits_messages();
         if has_room {
             run::put_messages(&mut self.batch.requests, by, head, ends);
-        } else {
-            self.drops.add_frame(head, DropReason::NoRoom, ends.count() as u64);
         }
         has_room
     }
@@ -363,13 +354,14 @@ impl Outbox {
         }
         let refusal = self.refusal_of_staged().or(self.is_crowded().then_some(DropReason::NoRoom));
         // The others are wills, and messages that were acknowledged before.
-        if let Some(reason) =
-            refusal.filter(|_| self.staged_message().is_some_and(|m| m.qos == mqtt::QoS::AtMostOnce))
-        {
-            self.refuse_staged(reason);
+        let refusal =
+            refusal.filter(|_| self.staged_message().is_some_and(|m| m.qos == mqtt::QoS::AtMostOnce));
+        if refusal.is_some() || !self.publish(Publisher::Any) {
+            let publisher =
+                crate::frame::message([&self.staged, &[]]).map_or(&[][..], |message| message.publisher);
+            self.drops.add(&String::from_utf8_lossy(publisher), refusal.unwrap_or(DropReason::NoRoom), 1);
             self.dropped += 1;
-        } else if !self.publish(Publisher::Any) {
-            self.dropped += 1;
+            self.unstage();
         }
     }
 

@@ -5,13 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use consensus::codec::{self, Raw};
-use consensus::{Blob, Written};
+use consensus::{Blob, NodeKey, Written};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use super::item::Stored;
-pub(crate) use super::sessions::delayed::DelayedRequest;
-pub(crate) use super::sessions::wills::WillRequest;
+use crate::delayed::Key;
 
 /// The first byte of an [`Extension`]. No frame begins with it.
 const EXTENSION: u8 = 0xe0;
@@ -88,6 +87,32 @@ pub(crate) enum Extension<'a> {
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum DelayedRequest<'a> {
+    Keep(Key, #[serde(borrow)] Checked<'a>),
+    /// The node does not have this message any more.
+    Remove(Key),
+    /// The node takes the message of a lost one, and gives it a new key.
+    Inherit {
+        owner: NodeKey,
+        old: Key,
+        new: Key,
+    },
+    /// This node cannot return, and needs no tombstones.
+    Forget(NodeKey),
+}
+
+/// A `stamp` is the time of the claim of a client id, and tells its connections apart.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum WillRequest<'a> {
+    /// `renewed_by`: the shard, if it has sent this will before.
+    Keep { id: &'a str, stamp: u64, message: Body, renewed_by: Option<u16> },
+    /// The connection has ended, or its client has a newer one.
+    Remove { id: &'a str, stamp: u64 },
+    /// Another history has published the wills of a node up to this stamp.
+    Published(NodeKey, u64),
 }
 
 /// The fields are those of [`super::item::Item`].

@@ -2,13 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use cluster::Stamp;
+use config::Zone;
 use mqtt::session::{Entry, Inflight};
 use mqtt::{Message, Version};
 
 use super::record::*;
-use crate::client::Client;
+use crate::client::{Client, Info, Names, State};
+use crate::counts::Counts;
 use crate::frame::{Publication, Reader, put_bytes, put_text};
 use crate::mailbox::{QueuedMessage, Replay};
 use crate::migration::MovingSession;
@@ -41,6 +44,33 @@ pub(crate) struct Header {
     pub will: Option<(Message, u32)>,
     pub awaiting_rel: Vec<u16>,
     pub replays: Vec<Replay>,
+}
+
+impl Client {
+    /// The client of a session that was stored, without its subscriptions and messages.
+    pub(crate) fn stored(id: String, header: &Header, zone: Arc<Zone>) -> Client {
+        let (username, mount) = (header.username.as_deref(), Some(&*header.mount).filter(|m| !m.is_empty()));
+        let names = (username.is_some() || mount.is_some()).then(|| {
+            Box::new(Names { username: username.map(Into::into), mount: mount.map(Into::into), grant: None })
+        });
+        let info = Info {
+            version: header.version,
+            is_bridge: header.is_bridge,
+            peer: header.peer.into(),
+            listener: Arc::new(header.listener.clone()),
+            clean_start: header.clean_start,
+            discards_older: header.discards_older,
+            keepalive: 0,
+            created_at: header.created_at,
+            connected_at: header.connected_at,
+            disconnected_at: header.disconnected_at,
+            counts: Counts::default(),
+            answers: 0,
+        };
+        let state = State::Disconnected(Box::default());
+        let bare = Client::bare(id.into(), header.stamp, zone, state, info);
+        Client { expiry: header.expiry_secs, names, ..bare }
+    }
 }
 
 pub(super) fn encode_header(client: &Client, out: &mut Vec<u8>) {

@@ -8,6 +8,7 @@ use super::{Shard, check_filter};
 use crate::access::{Access, Answer, Operation, Rights, Stage, Verdict};
 use crate::client::{ConnId, State};
 use crate::delayed;
+use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::routes::Member;
 use crate::subscription::Subscription;
@@ -98,9 +99,11 @@ impl Shard {
     }
 
     /// Whether the will of a client may be published. If not, it counts as dropped.
-    pub(super) fn may_publish_will(&mut self, slot: u32, now: Now) -> bool {
+    pub(super) fn may_publish_will(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> bool {
         let may = self.is_will_allowed(slot, now);
-        self.stats.messages_dropped += u64::from(!may && self.clients[slot].will.is_some());
+        if !may && let Some(will) = self.clients[slot].will.clone() {
+            self.dropped(Some(slot), &will.message.view(), DropReason::WillNotAuthorized, fx);
+        }
         may
     }
 

@@ -10,7 +10,8 @@ use super::deliver::OUTPUT_HIGH_BYTES;
 use crate::access::CachedAnswer;
 use crate::client::{Client, ConnId, State};
 use crate::client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
-use crate::effects::{Cause, Effects};
+use crate::effects::Effects;
+use crate::event::Cause;
 use crate::pending_conn::{ConnInfo, WaitingConn};
 use crate::routes::{GroupCount, shared};
 
@@ -162,7 +163,7 @@ impl Shard {
     pub fn evict(&mut self, client_id: &str, now: Now, fx: &mut impl Effects) {
         self.stats.overload_clients += 1;
         if let Some(slot) = self.clients.find(client_id).filter(|slot| self.clients[*slot].is_here()) {
-            self.dropped_with_session(slot, crate::DropReason::Evicted);
+            self.dropped_with_session(slot, crate::DropReason::Evicted, fx);
         }
         self.end_client(client_id, Reason::QuotaExceeded, Cause::Overload, now, fx);
     }
@@ -221,7 +222,7 @@ impl Shard {
         self.outbox.hurry();
         for slot in slots {
             if self.clients.get(slot).is_some_and(|client| !client.is_stored) {
-                self.report_abandoned(slot);
+                self.report_abandoned(slot, fx);
             }
             let Some(client) = self.clients.get(slot) else { continue };
             let is_member = !client.groups().is_empty() || !client.group_messages().is_empty();
@@ -242,19 +243,19 @@ impl Shard {
         for slot in self.clients.slots() {
             self.stop_client(slot, now, fx);
             if self.clients.contains(slot) {
-                self.report_abandoned(slot);
+                self.report_abandoned(slot, fx);
                 self.end_session(slot, now, fx);
             }
         }
     }
 
     /// Reports the messages that end with a session. Messages of shared groups go to other members.
-    fn report_abandoned(&mut self, slot: u32) {
+    fn report_abandoned(&mut self, slot: u32, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         if let State::Disconnected(kept) = &client.state {
             let all = client.mailbox.len() + kept.inflight.messages().count();
             let own = all.saturating_sub(client.group_messages().len());
-            self.dropped(slot, crate::DropReason::NodeStopped, own as u64);
+            self.dropped_many(Some(slot), own, crate::DropReason::NodeStopped, fx);
         }
     }
 

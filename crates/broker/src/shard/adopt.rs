@@ -10,7 +10,8 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{Adopting, Client, State};
-use crate::effects::{Cause, Effects};
+use crate::effects::Effects;
+use crate::event::Cause;
 use crate::mailbox::QueuedMessage;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::Mode;

@@ -5,11 +5,12 @@ use mqtt::session::{AckTicket, Burst, EncodeCache, Published, Topic, packet_byte
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
-use super::deliver::{OUTPUT_HIGH_BYTES, granted};
+use super::deliver::{OUTPUT_HIGH_BYTES, Origin, granted};
 use super::dispatch::Recipients;
 use super::{Input, Shard};
 use crate::access::Operation;
 use crate::client::State;
+use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
 use crate::frame::{self, Frame, Head, Publication, Reach};
 use crate::routes::Destination;
@@ -22,13 +23,13 @@ const DELIVERIES_MAX: usize = 50_000;
 const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 
 impl Shard {
-    /// A PUBLISH and the messages behind it, if there are any that can be handled with it. `topic` is that of the message with
+    /// A PUBLISH and the messages behind it, if there are any that can be handled with it. `message` has the topic with
     /// its mountpoint; `targets` become its targets.
     pub(super) fn burst_of<'a>(
         &mut self,
         slot: u32,
         published: &'a Published<'_>,
-        topic: &str,
+        message: &MessageRef<'_>,
         input: Input<'a>,
         targets: &mut Targets,
         fx: &impl Effects,
@@ -51,7 +52,11 @@ impl Shard {
         if is_behind_others && !self.has_log() {
             return None;
         }
+        let topic = message.topic;
         self.look_up(targets, topic, fx);
+        if targets.is_observed && self.is_watched(Some(slot), Some(message)) {
+            return None;
+        }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if is_answered && targets.has_log {
             count_max = count_max.min(self.room_in_log(slot, topic, targets));
@@ -107,8 +112,7 @@ impl Shard {
         let mut recipients = Recipients::default();
         let targets = &mut routes.targets;
         if targets.is_empty() {
-            self.stats.messages_dropped += count;
-            self.stats.messages_dropped_no_subscribers += count;
+            self.dropped_many(Some(from), burst.count(), DropReason::NoSubscribers, fx);
             return recipients;
         }
         if !targets.groups.is_empty() {
@@ -116,7 +120,7 @@ impl Shard {
             for payload in burst.payloads() {
                 cache.begin_burst_message(payload);
                 let message = MessageRef { payload, ..*first };
-                recipients = self.dispatch_to::<false>(&message, cache, Some(from), None, routes, fx);
+                recipients = self.dispatch_to(&message, cache, Some(from), None, routes, fx);
             }
             return recipients;
         }
@@ -148,6 +152,11 @@ impl Shard {
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         let mut cache = self.take_cache();
         self.look_up(&mut routes.targets, message.topic, fx);
+        if routes.targets.is_observed && self.is_watched(None, Some(message)) {
+            burst
+                .payloads()
+                .for_each(|payload| self.report_arrived(from, &MessageRef { payload, ..*message }, fx));
+        }
         self.deliver_burst(&burst, (first, message), None, &mut cache, &mut routes.targets, fx);
         if from.is_peer() {
             let siblings: SmallVec<[Destination; 8]> = routes
@@ -183,7 +192,8 @@ impl Shard {
             let is_unwanted = target.options().no_local && self.is_own(target.session(), first.1, from);
             // A session from another node may have had some of the messages there.
             let may_be_whole = may_be_whole && !is_unwanted && !self.dedup.knows(target.session());
-            if !may_be_whole || !self.deliver_whole(*target, burst, first.1, cache, fx) {
+            let is_watched = targets.is_observed && self.is_watched(Some(target.session()), Some(first.1));
+            if !may_be_whole || is_watched || !self.deliver_whole(*target, burst, first.1, cache, fx) {
                 single.push(*target);
             }
         }
@@ -191,8 +201,9 @@ impl Shard {
         for (n, payload) in burst.payloads().take(count).enumerate() {
             let message = MessageRef { payload, ..*first.1 };
             cache.begin_burst_message(payload);
+            let origin = Origin { publication: nth(first.0, n), from, is_observed: targets.is_observed };
             for target in &single {
-                self.deliver::<false>(*target, &message, cache, nth(first.0, n), from, fx);
+                self.deliver(*target, &message, cache, origin, fx);
             }
         }
         self.buffers.single = single;

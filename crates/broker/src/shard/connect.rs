@@ -9,7 +9,9 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{Client, ConnId, Info, State};
-use crate::effects::{Cause, Effects, Event, Pressure, Profile};
+use crate::client_info::ClientIdentity;
+use crate::effects::{Effects, Pressure};
+use crate::event::{Cause, Event, Profile};
 use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, acceptable};
 use crate::timers;
 
@@ -250,7 +252,8 @@ impl Shard {
         refuse(capabilities, reason, fx.out(conn));
         self.count_refused();
         fx.close(conn, Cause::Refused(reason));
-        fx.event(Event::Refused { client: info, reason });
+        let client = ClientIdentity { client_id: &info.client_id, username: None, peer: info.peer };
+        fx.event(Event::Refused { client, reason });
     }
 
     fn count_connect(&mut self) {

@@ -5,7 +5,8 @@ use mqtt::{MessageRef, Now, QoS, Reason};
 
 use super::Shard;
 use crate::delayed::Key;
-use crate::effects::{Cause, Effects};
+use crate::effects::Effects;
+use crate::event::Cause;
 use crate::replicated::request::{Checked, DelayedRequest, Extension, WillRequest};
 
 /// Wills that one sweep sends.

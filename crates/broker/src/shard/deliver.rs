@@ -8,7 +8,8 @@ use mqtt::{MessageRef, QoS};
 use super::Shard;
 use crate::client::State;
 use crate::drops::DropReason;
-use crate::effects::{Effects, Step};
+use crate::effects::Effects;
+use crate::event::EventKind;
 use crate::frame::Publication;
 use crate::frame::Reach;
 use crate::groups::Pick;
@@ -24,6 +25,16 @@ const MOVING_MAX: usize = 10_000;
 /// Bytes in the mailbox of a clean session, where `max_mqueue_bytes` is meant for queues on disk.
 const CLEAN_BYTES_MAX: u64 = 64 << 20;
 
+/// The facts about a message that are the same for all its plain subscribers.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    pub(super) publication: Publication,
+    /// The slot of the client that has published it, if that is known.
+    pub(super) from: Option<u32>,
+    /// Observers may want its events.
+    pub(super) is_observed: bool,
+}
+
 /// The subscription through which a session gets a message.
 #[derive(Clone, Copy, Debug, Default)]
 struct Via {
@@ -31,34 +42,27 @@ struct Via {
     publication: Publication,
     /// The tag of the shared group, of which no other member gets the message; 0: a plain subscription.
     group: u32,
+    is_observed: bool,
 }
 
 impl Shard {
-    /// Delivers a message to a session with a plain subscription. `from`: the slot of the client that has published it, if it is
-    /// known. `FOLLOWED`: see [`Shard::dispatch`].
+    /// Delivers a message to a session with a plain subscription.
     #[inline(always)]
-    pub(super) fn deliver<const FOLLOWED: bool>(
+    pub(super) fn deliver(
         &mut self,
         target: Target,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
-        publication: Publication,
-        from: Option<u32>,
+        Origin { publication, from, is_observed }: Origin,
         fx: &mut impl Effects,
     ) {
         let slot = target.session();
         let mut options = target.options();
         if options.no_local && self.is_own(slot, message, from) {
-            self.stats.delivery_dropped += 1;
-            self.stats.delivery_dropped_no_local += 1;
-            if FOLLOWED {
-                let client = self.clients.get(slot).map(|client| &*client.id);
-                fx.step(Step::Dropped { client, why: "its subscription leaves out own messages" });
-            }
-            return;
+            return self.dropped(Some(slot), message, DropReason::NoLocal, fx);
         }
         options.retain_as_published &= message.retain;
-        self.hand_over::<FOLLOWED>(slot, options, Via { publication, group: 0 }, message, cache, fx);
+        self.hand_over(slot, options, Via { publication, group: 0, is_observed }, message, cache, fx);
     }
 
     /// True if the client has published the message itself.
@@ -69,7 +73,7 @@ impl Shard {
 
     /// Delivers a message to the picked member of a shared group here. With `shared_dispatch_ack_enabled`, a member whose mailbox
     /// is full is passed over if another one has room. With [`Reach::Picks`] the message comes from a member that has gone.
-    pub(super) fn deliver_to_member<const FOLLOWED: bool>(
+    pub(super) fn deliver_to_member(
         &mut self,
         group: u32,
         pick: Pick,
@@ -97,8 +101,9 @@ impl Shard {
         }
         let mut options = member.options();
         options.retain_as_published &= message.retain;
-        let via = Via { group: tag, ..Via::default() };
-        self.hand_over::<FOLLOWED>(member.session(), options, via, message, cache, fx);
+        let is_observed = self.wants(EventKind::Delivered) || self.wants(EventKind::Queued);
+        let via = Via { group: tag, is_observed, ..Via::default() };
+        self.hand_over(member.session(), options, via, message, cache, fx);
     }
 
     pub(super) fn allow_inherited(&mut self, slot: u32) {
@@ -115,7 +120,7 @@ impl Shard {
     /// Puts a message into the output of a session, or where the session gets it from later. `options.retain_as_published` is the
     /// retain flag of this delivery.
     #[inline(always)]
-    fn hand_over<const FOLLOWED: bool>(
+    fn hand_over(
         &mut self,
         slot: u32,
         mut options: Options,
@@ -131,7 +136,7 @@ impl Shard {
             return;
         }
         self.stats.messages_delivered += 1;
-        let Via { publication, group } = via;
+        let Via { publication, group, is_observed } = via;
         if group == 0 && !self.dedup.is_new(slot, publication, options.qos) {
             return;
         }
@@ -144,23 +149,16 @@ impl Shard {
                 if options.qos == 0 { !client.mailbox.has_qos0() } else { client.mailbox.is_empty() };
             let is_slow = out.len() > OUTPUT_HIGH_BYTES;
             if is_slow && options.qos == 0 {
-                self.stats.delivery_dropped += 1;
-                self.stats.delivery_dropped_qos0 += 1;
                 client.mailbox.count_dropped();
-                client.info.counts.missed_qos0();
-                if FOLLOWED {
-                    let why = "it reads too slowly for messages of QoS 0";
-                    fx.step(Step::Dropped { client: Some(&client.id), why });
-                }
-                return self.dropped(slot, DropReason::SlowReader, 1);
+                return self.dropped(Some(slot), message, DropReason::SlowReader, fx);
             }
             if is_next && !is_slow && (options.qos == 0 || session.has_room()) {
                 let is_plain = options.qos == 0 && options.identifier == 0;
-                if !FOLLOWED
-                    && is_plain
+                if is_plain
+                    && !is_observed
                     && session.deliver_again(message, cache, options.retain_as_published, out)
                 {
-                    count_delivered(&mut self.stats, DeliveryOutcome::Sent, 0);
+                    count_sent(&mut self.stats, 0);
                     client.info.counts.sent_qos0(1);
                     return;
                 }
@@ -168,16 +166,18 @@ impl Shard {
                 let delivery = delivery(options, &ids, group);
                 match session.deliver(message, cache, &delivery, epoch, out) {
                     DeliveryOutcome::NoRoom => {}
-                    delivered => {
-                        if delivered == DeliveryOutcome::TooLarge {
-                            self.drops.add(&client.id, DropReason::TooLarge, 1);
+                    outcome => {
+                        let is_stored = client.is_stored;
+                        if outcome == DeliveryOutcome::Sent {
+                            count_sent(&mut self.stats, options.qos);
+                            client.info.counts.sent(options.qos);
+                            if is_observed {
+                                self.report_delivered(slot, message, options.qos, fx);
+                            }
+                        } else {
+                            self.not_sent(slot, message, outcome, fx);
                         }
-                        count_delivered(&mut self.stats, delivered, options.qos);
-                        client.info.counts.delivered(delivered, options.qos);
-                        if FOLLOWED {
-                            fx.step(step_of(delivered, &client.id, options.qos));
-                        }
-                        if client.is_stored && options.qos > 0 {
+                        if is_stored && options.qos > 0 {
                             self.clients.note_stored_change(slot, true);
                             if options.qos == 2 {
                                 self.store_before_output(slot, fx);
@@ -188,17 +188,17 @@ impl Shard {
                 }
             }
         }
+        if is_observed {
+            self.report_queued(slot, message, options.qos, fx);
+        }
         let message = cache.shared_message(message).clone();
         let queued = QueuedMessage { publication, ..QueuedMessage::new(message, options, group) };
-        if FOLLOWED {
-            self.report_queued(slot, &queued, fx);
-        }
-        self.hold(slot, queued);
+        self.hold(slot, queued, fx);
     }
 
     /// Keeps a message for a session that cannot take it now, or that is on its way to or from another node.
     #[inline(never)]
-    fn hold(&mut self, slot: u32, queued: QueuedMessage) {
+    fn hold(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         if queued.options().qos > 0 {
             self.clients.note_awaited_change(slot);
         }
@@ -206,22 +206,19 @@ impl Shard {
         let queue = match (&mut client.state, &mut client.arriving) {
             (State::Leaving(leaving), _) => &mut leaving.late,
             (_, Some(arriving)) => &mut arriving.held,
-            _ if client.is_replicated => return self.hold_live(slot, queued),
-            _ => return self.enqueue(slot, queued),
+            _ if client.is_replicated => return self.hold_live(slot, queued, fx),
+            _ => return self.enqueue(slot, queued, fx),
         };
         queue.push_back(queued);
         if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {
-            queue.pop_front();
+            let Some(oldest) = queue.pop_front() else { return };
             client.mailbox.count_dropped();
-            client.info.counts.displaced();
-            self.stats.delivery_dropped += 1;
-            self.stats.delivery_dropped_queue_full += 1;
-            self.dropped(slot, DropReason::QueueFull, 1);
+            self.dropped(Some(slot), &oldest.message.view(), DropReason::QueueFull, fx);
         }
     }
 
     /// Puts a message into a mailbox.
-    pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage) {
+    pub(super) fn enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         self.clients.note_change(slot);
         let client = &mut self.clients[slot];
         if client.is_replicated && client.zone.mqueue_overflow == Overflow::Refuse {
@@ -240,30 +237,20 @@ impl Shard {
         if let Some(max) = client.zone.max_mqueue_bytes.filter(|_| !client.is_replicated) {
             let is_for_disk =
                 client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
-            while client.mailbox.drop_above(if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max }) {
-                self.stats.delivery_dropped += 1;
-                self.stats.delivery_dropped_queue_full += 1;
-                client.info.counts.displaced();
-                self.drops.add(&client.id, DropReason::QueueFull, 1);
+            let max = if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max };
+            while let Some(oldest) = self.clients[slot].mailbox.drop_above(max) {
+                self.dropped(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
             }
         }
-        if client.is_overfull() {
+        if self.clients[slot].is_overfull() {
             // The client is ended when the other subscribers have this message.
             self.clients.arm(slot);
         }
         match pushed {
-            Pushed::Kept => return,
-            Pushed::Displaced => {
-                self.stats.delivery_dropped_queue_full += 1;
-                self.clients[slot].info.counts.displaced();
-                self.dropped(slot, DropReason::QueueFull, 1);
-            }
-            Pushed::Refused => {
-                self.stats.delivery_dropped_qos0 += 1;
-                self.clients[slot].info.counts.missed_qos0();
-            }
+            Pushed::Kept => {}
+            Pushed::Displaced(oldest) => self.dropped(Some(slot), &oldest.view(), DropReason::QueueFull, fx),
+            Pushed::Refused(message) => self.dropped(Some(slot), &message.view(), DropReason::Offline, fx),
         }
-        self.stats.delivery_dropped += 1;
     }
 
     /// Puts many messages into a mailbox. A connected client is sent what would have no room there.
@@ -278,7 +265,7 @@ impl Shard {
             if !client.mailbox.has_room(queued.message.view().topic, &client.zone) {
                 self.pump(slot, fx);
             }
-            self.enqueue(slot, queued);
+            self.enqueue(slot, queued, fx);
         }
     }
 
@@ -292,10 +279,6 @@ impl Shard {
     }
 
     pub(super) fn pump_mailbox(&mut self, slot: u32, fx: &mut impl Effects) {
-        if fx.follows() { self.pump_as::<true>(slot, fx) } else { self.pump_as::<false>(slot, fx) }
-    }
-
-    fn pump_as<const FOLLOWED: bool>(&mut self, slot: u32, fx: &mut impl Effects) {
         self.clients.note_change(slot);
         loop {
             let client = &mut self.clients[slot];
@@ -322,7 +305,7 @@ impl Shard {
                 return;
             }
             let Some(queued) = client.mailbox.pop() else { return };
-            self.send::<FOLLOWED>(slot, &queued, fx);
+            self.send(slot, &queued, fx);
         }
     }
 
@@ -330,20 +313,16 @@ impl Shard {
     pub(super) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { conn, session } = &client.state else { return };
-        if client.mailbox.is_empty()
-            && session.has_room()
-            && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES
-            && !fx.follows()
-        {
-            return self.send::<false>(slot, &queued, fx);
+        if client.mailbox.is_empty() && session.has_room() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
+            return self.send(slot, &queued, fx);
         }
-        self.enqueue(slot, queued);
+        self.enqueue(slot, queued, fx);
         self.pump_mailbox(slot, fx);
     }
 
     /// Sends a message to a connected client whose window has room.
     #[inline(always)]
-    fn send<const FOLLOWED: bool>(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
+    fn send(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
         let (client, options) = (&mut self.clients[slot], queued.options());
         let State::Connected { conn, session } = &mut client.state else { return };
         if client.is_replicated
@@ -356,33 +335,35 @@ impl Shard {
         let ids = [options.identifier];
         let delivery = delivery(options, &ids, queued.group);
         let mut cache = EncodeCache::with_message(queued.message.clone());
-        if FOLLOWED {
-            fx.follow(&queued.message.view());
+        let message = queued.message.view();
+        let outcome = session.deliver(&message, &mut cache, &delivery, fx.epoch(), fx.out(*conn));
+        debug_assert!(outcome != DeliveryOutcome::NoRoom, "the window has room");
+        if outcome != DeliveryOutcome::Sent {
+            self.not_sent(slot, &message, outcome, fx);
+            return self.log_dropped(slot, queued);
         }
-        let delivered =
-            session.deliver(&queued.message.view(), &mut cache, &delivery, fx.epoch(), fx.out(*conn));
-        debug_assert!(delivered != DeliveryOutcome::NoRoom, "the window has room");
-        client.info.counts.delivered(delivered, options.qos);
-        count_delivered(&mut self.stats, delivered, options.qos);
-        if FOLLOWED {
-            fx.step(step_of(delivered, &client.id, options.qos));
-        }
-        if delivered != DeliveryOutcome::Sent {
-            self.dropped(slot, DropReason::TooLarge, u64::from(delivered == DeliveryOutcome::TooLarge));
-            self.log_dropped(slot, queued);
-        } else if client.is_stored && options.qos == 2 {
+        client.info.counts.sent(options.qos);
+        count_sent(&mut self.stats, options.qos);
+        if client.is_stored && options.qos == 2 {
             self.store_before_output(slot, fx);
         }
-    }
-}
-
-fn step_of(delivered: DeliveryOutcome, client: &str, qos: u8) -> Step<'_> {
-    match delivered {
-        DeliveryOutcome::Sent => Step::Delivered { client, qos },
-        DeliveryOutcome::Expired => Step::Expired(client),
-        DeliveryOutcome::TooLarge | DeliveryOutcome::NoRoom => {
-            Step::Dropped { client: Some(client), why: "it is larger than the client accepts" }
+        if self.wants(EventKind::Delivered) {
+            self.report_delivered(slot, &message, options.qos, fx);
         }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn not_sent(
+        &mut self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        outcome: DeliveryOutcome,
+        fx: &mut impl Effects,
+    ) {
+        let reason =
+            if outcome == DeliveryOutcome::Expired { DropReason::Expired } else { DropReason::TooLarge };
+        self.dropped(Some(slot), message, reason, fx);
     }
 }
 
@@ -397,26 +378,14 @@ pub(super) fn delivery<'a>(options: Options, ids: &'a [u32; 1], group: u32) -> D
     DeliveryOptions { qos, retain: options.retain_as_published, subscription_ids: ids, tag: group }
 }
 
-fn count_delivered(stats: &mut Stats, delivered: DeliveryOutcome, qos: u8) {
-    match delivered {
-        DeliveryOutcome::Sent => {
-            stats.messages_sent += 1;
-            stats.packets_sent += 1;
-            stats.packets_publish_sent += 1;
-            *match qos {
-                0 => &mut stats.messages_qos0_sent,
-                1 => &mut stats.messages_qos1_sent,
-                _ => &mut stats.messages_qos2_sent,
-            } += 1;
-        }
-        DeliveryOutcome::Expired => {
-            stats.delivery_dropped += 1;
-            stats.delivery_dropped_expired += 1;
-        }
-        DeliveryOutcome::TooLarge => {
-            stats.delivery_dropped += 1;
-            stats.delivery_dropped_too_large += 1;
-        }
-        DeliveryOutcome::NoRoom => {}
-    }
+#[inline(always)]
+fn count_sent(stats: &mut Stats, qos: u8) {
+    stats.messages_sent += 1;
+    stats.packets_sent += 1;
+    stats.packets_publish_sent += 1;
+    *match qos {
+        0 => &mut stats.messages_qos0_sent,
+        1 => &mut stats.messages_qos1_sent,
+        _ => &mut stats.messages_qos2_sent,
+    } += 1;
 }

@@ -8,8 +8,12 @@ use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::Shard;
+use super::deliver::Origin;
+use super::events::report_forwarded;
 use crate::client::{ConnId, State};
-use crate::effects::{Effects, Step};
+use crate::drops::DropReason;
+use crate::effects::Effects;
+use crate::event::NextHop;
 use crate::frame::{self, Head, Reach};
 use crate::groups::{GroupTargets, Pick, Publisher, choose};
 use crate::routes::Destination;
@@ -29,9 +33,8 @@ pub(super) struct Recipients {
 
 impl Shard {
     /// Gives a message to all subscribers of its topic but the client `from`, which gets it after the answer. `retained`: the
-    /// stamp of the message if it is retained. `FOLLOWED`: each step is reported. Two instances of the code, so that it costs
-    /// nothing where no step is reported.
-    pub(super) fn dispatch<const FOLLOWED: bool>(
+    /// stamp of the message if it is retained.
+    pub(super) fn dispatch(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -41,26 +44,23 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Recipients {
         let targets = &mut routes.targets;
+        self.look_up(targets, message.topic, fx);
+        if targets.is_observed {
+            self.report_published(from, message, retained.is_some(), fx);
+        }
         if self.settings.clears_unseen && message.retain && message.payload.is_empty() {
             *targets = Targets::default();
             return Recipients::default();
         }
-        self.look_up(targets, message.topic, fx);
         if targets.is_empty() || (message.qos == QoS::AtMostOnce && targets.are_only_absent()) {
-            if !message.topic.starts_with("$SYS/") {
-                self.stats.messages_dropped += 1;
-                self.stats.messages_dropped_no_subscribers += 1;
-            }
-            if FOLLOWED {
-                fx.step(Step::Unwanted);
-            }
+            self.dropped(from, message, DropReason::NoSubscribers, fx);
             return Recipients::default();
         }
-        self.dispatch_to::<FOLLOWED>(message, cache, from, retained, routes, fx)
+        self.dispatch_to(message, cache, from, retained, routes, fx)
     }
 
     /// Gives a message to targets that were looked up already. There is at least one.
-    pub(super) fn dispatch_to<const FOLLOWED: bool>(
+    pub(super) fn dispatch_to(
         &mut self,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
@@ -76,22 +76,23 @@ impl Shard {
         let absent = if message.qos > QoS::AtMostOnce { targets.absent.len() } else { 0 };
         let count = targets.own.len() + targets.destinations.len() + absent;
         let mut recipients = Recipients { count, include_publisher: false };
+        let origin = Origin { publication, from, is_observed: targets.is_observed };
         for target in &targets.own {
             if from.is_some_and(|slot| target.is_session(slot)) {
                 recipients.include_publisher = true;
             } else {
-                self.deliver::<FOLLOWED>(*target, message, cache, publication, from, fx);
+                self.deliver(*target, message, cache, origin, fx);
             }
         }
         if !targets.destinations.is_empty() || !targets.groups.is_empty() || absent > 0 {
             let head = Head { publication, reach: Reach::Everyone, retained, is_burst: false };
-            recipients.count += self.dispatch_further::<FOLLOWED>(message, head, cache, routes, fx);
+            recipients.count += self.dispatch_further(message, head, cache, routes, fx);
         }
         recipients
     }
 
     /// Gives a message to one member of each shared group, and to other destinations. Returns how many members get it.
-    fn dispatch_further<const FOLLOWED: bool>(
+    fn dispatch_further(
         &mut self,
         message: &MessageRef<'_>,
         head: Head,
@@ -99,8 +100,11 @@ impl Shard {
         routes: &mut RouteCache,
         fx: &mut impl Effects,
     ) -> usize {
-        let RouteCache { targets: Targets { destinations, absent, groups, .. }, picks: last_picks, token } =
-            routes;
+        let RouteCache {
+            targets: Targets { destinations, absent, groups, is_observed, .. },
+            picks: last_picks,
+            token,
+        } = routes;
         let (mut picks, mut members) = (RemotePicks::new(), 0);
         for (n, group) in groups.iter().enumerate() {
             let publisher =
@@ -115,29 +119,23 @@ impl Shard {
             if (candidate.is_absent || !self.group_backlog.is_empty())
                 && self.waits_for_group(group, &candidate, message, fx)
             {
-                if FOLLOWED {
-                    fx.step(Step::Forwarded { to: candidate.destination, is_absent: candidate.is_absent });
+                if *is_observed {
+                    let hop = if candidate.is_absent { NextHop::AbsentPeer } else { NextHop::Peer };
+                    report_forwarded(message, &[candidate.destination], hop, fx);
                 }
                 continue;
             }
             match candidate.own {
-                Some(own) => {
-                    self.deliver_to_member::<FOLLOWED>(own, pick, Reach::Everyone, message, cache, fx)
-                }
+                Some(own) => self.deliver_to_member(own, pick, Reach::Everyone, message, cache, fx),
                 None => picks.push((candidate.destination, n, pick)),
             }
         }
-        if FOLLOWED {
-            let absent = if message.qos == QoS::AtMostOnce { &[] } else { &**absent };
-            let all = destinations
-                .iter()
-                .map(|destination| (*destination, false))
-                .chain(absent.iter().map(|destination| (*destination, true)));
-            for (to, is_absent) in all.chain(picks.iter().map(|(destination, ..)| (*destination, false))) {
-                if to.is_peer() {
-                    fx.step(Step::Forwarded { to, is_absent });
-                }
+        if *is_observed {
+            report_forwarded(message, destinations, NextHop::Peer, fx);
+            if message.qos > QoS::AtMostOnce {
+                report_forwarded(message, absent, NextHop::AbsentPeer, fx);
             }
+            picks.iter().for_each(|(to, ..)| report_forwarded(message, &[*to], NextHop::Peer, fx));
         }
         if absent.is_empty() || message.qos == QoS::AtMostOnce {
             self.send_frames(message, head, destinations, groups, &picks, fx);

@@ -6,7 +6,8 @@ use super::Shard;
 use super::replicate::forget_unlogged;
 use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
 use crate::drops::DropReason;
-use crate::effects::{Cause, Effects, Event, Profile};
+use crate::effects::Effects;
+use crate::event::{Cause, Event, Profile};
 use crate::replicated::request::Change;
 
 impl Shard {
@@ -134,7 +135,7 @@ impl Shard {
         let Some(client) = self.clients.get_mut(slot) else { return };
         if client.is_here() && client.is_overfull() {
             self.stats.session_discarded += 1;
-            self.dropped_with_session(slot, DropReason::ForceShutdown);
+            self.dropped_with_session(slot, DropReason::ForceShutdown, fx);
             self.dismiss(slot, Reason::QuotaExceeded, Cause::Overfull, now, fx);
             if self.clients.contains(slot) {
                 self.end_session(slot, now, fx);
@@ -154,8 +155,8 @@ impl Shard {
                 for id in logged.into_iter().filter(|id| !session.awaits_rel(*id)) {
                     self.outbox.change(slot, Change::Released(id));
                 }
-                self.stats.messages_dropped_await_pubrel_timeout +=
-                    (unreleased - session.awaiting_rel()) as u64;
+                let given_up = unreleased - session.awaiting_rel();
+                self.dropped_many(Some(slot), given_up, DropReason::NotReleased, fx);
                 if fx.out(conn).closing().is_some() {
                     self.end_connection(slot, Cause::KeepAlive, now, fx);
                 }
@@ -175,14 +176,14 @@ impl Shard {
     }
 
     /// Reports the messages of a session that the node is about to end. One that only has output counts as one message.
-    pub(super) fn dropped_with_session(&mut self, slot: u32, reason: DropReason) {
+    pub(super) fn dropped_with_session(&mut self, slot: u32, reason: DropReason, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let inflight = match &client.state {
             State::Connected { session, .. } => session.inflight(),
             State::Disconnected(kept) => kept.inflight.len(),
             _ => 0,
         };
-        self.dropped(slot, reason, (client.mailbox.len() + inflight).max(1) as u64);
+        self.dropped_many(Some(slot), (client.mailbox.len() + inflight).max(1), reason, fx);
     }
 
     /// Publishes the will of a session without connection, and ends the session, if that is due.
@@ -190,7 +191,7 @@ impl Shard {
         let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
         if kept.will_at.is_some_and(|at| at <= now) {
             kept.will_at = None;
-            let may_publish = self.may_publish_will(slot, now);
+            let may_publish = self.may_publish_will(slot, now, fx);
             let will = self.clients[slot].will.take();
             if let Some(will) = will.filter(|_| may_publish) {
                 self.publish_will(&will, fx);
@@ -223,7 +224,7 @@ impl Shard {
         // The messages of a session that is leaving are on its new node.
         let client = &self.clients[slot];
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
-        let may_publish_will = self.may_publish_will(slot, now);
+        let may_publish_will = self.may_publish_will(slot, now, fx);
         let client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
         if self.registry.end_older_later(&client.id, client.stamp) {

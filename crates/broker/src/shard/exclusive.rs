@@ -7,7 +7,8 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use super::subscribe::is_owed_retained;
-use crate::effects::{Effects, Event, Ticket};
+use crate::effects::{Effects, Ticket};
+use crate::event::{Event, Profile};
 use crate::pending::{ExclusiveSubscribe, Pending};
 
 impl Shard {
@@ -67,9 +68,8 @@ impl Shard {
             }
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
-            self.report_subscribed(slot, None, &wanted.filter, fx);
             self.subscriptions.hold_exclusive(slot, &wanted.filter, ticket);
-            self.log_subscription(slot, None, &wanted.filter);
+            self.subscribed(slot, None, &wanted.filter, wanted.options, fx);
             self.clients.note_change(slot);
             answer.is_announced |= added.is_announced;
             if is_owed_retained(wanted.retain_handling, added) {
@@ -92,7 +92,7 @@ impl Shard {
     pub fn exclusive_ended(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
         let Some((slot, key)) = self.subscriptions.lose_exclusive(filter, ticket) else { return };
         self.end_subscription(slot, key, fx);
-        fx.event(Event::ExclusiveLost { client: &self.clients[slot].id, filter });
+        fx.event(Event::ExclusiveLost { client: Profile(&self.clients[slot]), filter });
         self.clients.note_change(slot);
     }
 

@@ -2,7 +2,7 @@
 //! messages read from the disk as its mailbox empties.
 
 use consensus::Contents;
-use mqtt::session::{DeliveryOutcome, Entry};
+use mqtt::session::Entry;
 
 use super::Shard;
 use super::deliver::{OUTPUT_HIGH_BYTES, delivery};
@@ -132,9 +132,7 @@ impl Shard {
         // A delivery that may have begun is completed [MQTT-3.3.2-5].
         let has_begun = item.position < feed.tried_until || (is_repeated && item.qos() == 2);
         if item.expires_at() <= fx.epoch().0 && !has_begun {
-            self.stats.delivery_dropped += 1;
-            self.stats.delivery_dropped_expired += 1;
-            self.clients[slot].info.counts.delivered(DeliveryOutcome::Expired, item.qos());
+            self.dropped_many(Some(slot), 1, DropReason::Expired, fx);
             self.skip_logged(slot, &item);
             return feed.unread.pop_front().is_some();
         }
@@ -211,20 +209,16 @@ impl Shard {
     }
 
     /// Keeps a message of QoS 0 that has passed by the log.
-    pub(super) fn hold_live(&mut self, slot: u32, queued: QueuedMessage) {
+    pub(super) fn hold_live(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let (queued, bytes) =
             (QueuedMessage { publication: LIVE, ..queued }, self.clients[slot].mailbox.bytes());
         match self.outbox.feed(slot).filter(|feed| feed.late_until > 0) {
-            None if bytes < RANKED_BYTES + LATE_BYTES_MAX => self.enqueue(slot, queued),
+            None if bytes < RANKED_BYTES + LATE_BYTES_MAX => self.enqueue(slot, queued, fx),
             Some(feed) if feed.late_bytes < LATE_BYTES_MAX => {
                 feed.late_bytes += size_of::<QueuedMessage>() + queued.message.as_bytes().len();
                 feed.late.push(queued);
             }
-            _ => {
-                self.stats.delivery_dropped += 1;
-                self.stats.delivery_dropped_qos0 += 1;
-                self.dropped(slot, DropReason::SlowReader, 1);
-            }
+            _ => self.dropped(Some(slot), &queued.message.view(), DropReason::SlowReader, fx),
         }
     }
 
@@ -293,8 +287,7 @@ impl Shard {
                         stays
                     });
                     lost.iter().for_each(|item| self.skip_logged(slot, item));
-                    self.stats.delivery_dropped += lost.len() as u64;
-                    self.dropped(slot, DropReason::Damaged, lost.len() as u64);
+                    self.dropped_many(Some(slot), lost.len(), DropReason::Damaged, fx);
                     self.feed(slot, fx);
                 }
             }

@@ -7,8 +7,10 @@ use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::Shard;
+use super::deliver::Origin;
 use super::dispatch::RemotePicks;
-use crate::effects::{Effects, Step};
+use crate::effects::Effects;
+use crate::event::EventKind;
 use crate::frame::{self, Frame, HOPS_MAX, Reach};
 use crate::groups::{Candidate, GroupTargets, Pick, nth_member, shared_key};
 use crate::routes::Destination;
@@ -16,14 +18,6 @@ use crate::routes::Destination;
 impl Shard {
     /// Takes a frame that the destination `from` has sent.
     pub fn forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
-        if fx.follows() {
-            self.forwarded_as::<true>(from, bytes, fx);
-        } else {
-            self.forwarded_as::<false>(from, bytes, fx);
-        }
-    }
-
-    fn forwarded_as<const FOLLOWED: bool>(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
         let parsed = frame::parse(bytes)
             .and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
         let Some((frame, canonical)) = parsed else {
@@ -35,11 +29,8 @@ impl Shard {
             self.burst_forwarded(from, &frame, &message, fx);
             return;
         }
-        if FOLLOWED && fx.follow(&message) {
-            if from.is_peer() {
-                fx.step(Step::Arrived(from));
-            }
-            self.report_filters(&message, fx);
+        if self.wants(EventKind::Arrived) || self.wants(EventKind::Matched) {
+            self.report_arrived(from, &message, fx);
         }
         let mut cache = self.take_cache();
         let publication = frame.head.publication;
@@ -63,19 +54,20 @@ impl Shard {
                     fx.retained_by_peer(cache.shared_message_from(&canonical), stamp);
                 }
             }
+            let origin = Origin { publication, from: None, is_observed: routes.targets.is_observed };
             for target in own {
-                self.deliver::<FOLLOWED>(*target, &message, &mut cache, publication, None, fx);
+                self.deliver(*target, &message, &mut cache, origin, fx);
             }
             self.targets.relayed = Some(routes);
         }
         if frame.has_picks() || !siblings.is_empty() {
-            self.hand_on::<FOLLOWED>(from, &frame, &message, &mut cache, &siblings, fx);
+            self.hand_on(from, &frame, &message, &mut cache, &siblings, fx);
         }
         self.buffers.encode_cache = Some(cache);
     }
 
     /// Gives the message of a frame to the members of groups that were picked on this node, and to sibling shards.
-    fn hand_on<const FOLLOWED: bool>(
+    fn hand_on(
         &mut self,
         from: Destination,
         frame: &Frame<'_>,
@@ -101,9 +93,7 @@ impl Shard {
                 continue;
             };
             match candidate.own {
-                Some(group) => {
-                    self.deliver_to_member::<FOLLOWED>(group, pick, frame.head.reach, message, cache, fx)
-                }
+                Some(group) => self.deliver_to_member(group, pick, frame.head.reach, message, cache, fx),
                 None => {
                     picks.push((candidate.destination, groups.len(), pick));
                     groups.push(here);

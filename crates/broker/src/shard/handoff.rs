@@ -30,7 +30,8 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{Arriving, ArrivingStep, Client, Fetching, Leaving, LeavingStep, SessionRequest, State};
-use crate::effects::{Cause, Effects, Extent};
+use crate::effects::{Effects, Extent};
+use crate::event::Cause;
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
 use crate::pending::Pending;
@@ -327,10 +328,10 @@ impl Shard {
         let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
         if let Some(absence) = absence {
-            self.keep_given_in_doubt(slot, absence);
+            self.keep_given_in_doubt(slot, absence, fx);
         }
         for queued in late {
-            self.enqueue(slot, queued);
+            self.enqueue(slot, queued, fx);
         }
         self.limit_if_superseded(slot, now);
         self.clients.arm(slot);

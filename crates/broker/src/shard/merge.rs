@@ -182,7 +182,7 @@ impl Shard {
 
     /// The node that was given a session is lost, and may have delivered its messages. A QoS 2 message must not come twice: it
     /// waits until that node is back, and is dropped if the node has ended.
-    pub(super) fn keep_given_in_doubt(&mut self, slot: u32, absence: Absence) {
+    pub(super) fn keep_given_in_doubt(&mut self, slot: u32, absence: Absence, fx: &mut impl Effects) {
         self.clients.note_change(slot);
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state {
@@ -195,8 +195,7 @@ impl Shard {
             self.dedup.remember(slot, publications);
             self.dedup.keep_in_doubt(slot, in_doubt);
         } else {
-            self.stats.delivery_dropped += in_doubt.len() as u64;
-            self.dropped(slot, crate::DropReason::NodeLost, in_doubt.len() as u64);
+            self.dropped_many(Some(slot), in_doubt.len(), crate::DropReason::NodeLost, fx);
         }
     }
 }

@@ -7,7 +7,8 @@ use mqtt::Now;
 
 use super::Shard;
 use crate::client::{ArrivingStep, LeavingStep, State};
-use crate::effects::{Cause, Effects};
+use crate::effects::Effects;
+use crate::event::Cause;
 use crate::migration::HandoffMessage;
 use crate::registry::Absence;
 use crate::routes::Destination;

@@ -6,14 +6,15 @@ use config::DenyAction;
 use mqtt::session::{AckTicket, EncodeCache, Published};
 use mqtt::{MessageRef, Now, QoS, Reason};
 
+use super::deliver::Origin;
 use super::dispatch::Recipients;
-use super::follow::Refused;
 use super::{Input, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
 use crate::delayed;
 use crate::drops::DropReason;
-use crate::effects::{Effects, Event, Pressure, Profile, Step, Ticket, Wait};
+use crate::effects::{Effects, Pressure, Ticket, Wait};
+use crate::event::{Event, Profile};
 use crate::targets::{RouteCache, Targets};
 
 /// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
@@ -61,11 +62,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         self.count_published(slot, published.qos, 1);
-        if let Err(why) = self.admit(slot, conn, published, now, fx) {
-            self.clients[slot].info.counts.refused();
-            if fx.follows() {
-                self.report_refused(slot, published, why, fx);
-            }
+        if let Err(reason) = self.admit(slot, conn, published, now, fx) {
+            self.not_admitted(slot, published, reason, fx);
             return 0;
         }
         let client = &mut self.clients[slot];
@@ -89,13 +87,8 @@ impl Shard {
         let mut used = 0;
         if topic.len() > usize::from(u16::MAX) {
             // The mountpoint makes it longer than any packet can hold.
-            self.stats.messages_dropped += 1;
-            self.clients[slot].info.counts.refused();
-            self.dropped(slot, DropReason::InvalidTopic, 1);
+            self.dropped(Some(slot), &message, DropReason::InvalidTopic, fx);
             self.answer_publish(slot, conn, published.ticket, Reason::TopicNameInvalid, None, fx);
-            if fx.follow(&message) {
-                fx.step(Step::Dropped { client: None, why: "the mountpoint makes its topic too long" });
-            }
         } else if self.is_delayed(topic) {
             self.publish_later(slot, conn, published.ticket, &message, now, fx);
         } else {
@@ -118,25 +111,36 @@ impl Shard {
         published: &Published<'_>,
         now: Now,
         fx: &mut impl Effects,
-    ) -> Result<(), Refused> {
+    ) -> Result<(), DropReason> {
         let operation = Operation::Publish { qos: published.qos, retain: published.retain };
         if self.may_publish(slot, operation, &published.topic, now) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
-            fx.event(Event::Denied { client, conn, operation, topic: &published.topic });
+            fx.event(Event::Denied { client, operation, topic: &published.topic });
             self.deny_publish(slot, conn, published.ticket, fx);
-            return Err(Refused::ByRules);
+            return Err(DropReason::NotAuthorized);
         }
         if self.is_short_of_memory(slot, conn, published, fx) {
-            self.dropped(slot, DropReason::MemoryShort, 1);
-            return Err(Refused::Because("the node is short of memory"));
+            return Err(DropReason::MemoryShort);
         }
         if self.clients[slot].zone.has_routing_quota() && !fx.may_pass_on(conn) {
-            self.stats.messages_dropped += 1;
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
-            self.dropped(slot, DropReason::Quota, 1);
-            return Err(Refused::Because("the client has used up its quota"));
+            return Err(DropReason::Quota);
         }
         Ok(())
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn not_admitted(
+        &mut self,
+        slot: u32,
+        published: &Published<'_>,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        let client = &self.clients[slot];
+        let (id, topic) = (client.id.clone(), [client.mount(), &published.topic].concat());
+        self.dropped(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
     }
 
     /// Retains a message, gives it to its subscribers, and answers the client. Returns how many bytes behind the packet were
@@ -157,15 +161,11 @@ impl Shard {
         let mut cache = self.take_cache();
         let (ticket, retained) =
             if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
-        let burst = self.burst_of(slot, published, message.topic, input, &mut routes.targets, fx);
+        let burst = self.burst_of(slot, published, message, input, &mut routes.targets, fx);
         let staged = self.outbox.staged_count;
         let recipients = match &burst {
             Some(burst) => self.publish_burst(slot, burst, message, &mut cache, routes, fx),
-            None if fx.follows() => {
-                self.report_accepted(Some(slot), message, retained.is_some(), fx);
-                self.dispatch::<true>(message, &mut cache, Some(slot), retained, routes, fx)
-            }
-            None => self.dispatch::<false>(message, &mut cache, Some(slot), retained, routes, fx),
+            None => self.dispatch(message, &mut cache, Some(slot), retained, routes, fx),
         };
         if let Some(burst) = &burst
             && message.qos > QoS::AtMostOnce
@@ -206,12 +206,13 @@ impl Shard {
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) {
+        let origin = Origin {
+            publication: self.publications.last(),
+            from: Some(slot),
+            is_observed: targets.is_observed,
+        };
         for target in targets.own.iter().filter(|t| t.is_session(slot)) {
-            if fx.follows() {
-                self.deliver::<true>(*target, message, cache, self.publications.last(), Some(slot), fx);
-            } else {
-                self.deliver::<false>(*target, message, cache, self.publications.last(), Some(slot), fx);
-            }
+            self.deliver(*target, message, cache, origin, fx);
         }
     }
 
@@ -228,12 +229,7 @@ impl Shard {
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next();
-        if fx.follows() {
-            self.report_accepted(None, message, retained.is_some(), fx);
-            self.dispatch::<true>(message, &mut cache, None, retained, &mut routes, fx);
-        } else {
-            self.dispatch::<false>(message, &mut cache, None, retained, &mut routes, fx);
-        }
+        self.dispatch(message, &mut cache, None, retained, &mut routes, fx);
         self.targets.relayed = Some(routes);
         self.buffers.encode_cache = Some(cache);
     }
@@ -276,15 +272,11 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.refuses_delayed(Some(slot), message.qos) {
-            self.stats.durable_refused += 1;
-            self.dropped(slot, DropReason::NoRoom, 1);
+            self.dropped(Some(slot), message, DropReason::NoRoom, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let staged = self.outbox.staged_count;
         let (reason, ticket) = self.delay(Some(slot), message, fx);
-        if reason.is_error() {
-            self.clients[slot].info.counts.refused();
-        }
         if reason.is_error() || !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
             self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }
@@ -298,24 +290,19 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> (Reason, Option<Ticket>) {
         let Some((topic, due)) = delayed::parse(message.topic, message.created) else {
-            self.stats.messages_dropped += 1;
-            self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::InvalidTopic, 1);
+            self.dropped(publisher, message, DropReason::InvalidTopic, fx);
             return (Reason::TopicNameInvalid, None);
         };
         let ticket = self.tickets.hold(None);
         let (later, stamp) = (MessageRef { topic, ..*message }, fx.stamp());
         if !fx.delay(&later, due, stamp, ticket) {
             self.tickets.cancel(ticket);
-            self.stats.messages_dropped += 1;
-            self.drops.add(&String::from_utf8_lossy(message.publisher), DropReason::Delayed, 1);
+            self.dropped(publisher, message, DropReason::Delayed, fx);
             return (Reason::QuotaExceeded, None);
         }
         self.stats.messages_delayed += 1;
         self.copy_delayed(publisher, delayed::key(due, stamp), &later);
-        if fx.follow(message) {
-            fx.step(Step::Published);
-            fx.step(Step::Delayed);
-        }
+        fx.event(Event::Delayed { message });
         // Its subscribers are only looked up when it is published.
         (Reason::Success, Some(ticket))
     }
@@ -356,14 +343,12 @@ impl Shard {
         }
         if published.qos == QoS::AtMostOnce {
             self.stats.overload_qos0 += 1;
-            self.stats.messages_dropped += 1;
             return true;
         }
         // Before 5.0 a PUBLISH cannot be refused: the driver does not read from such connections.
         let is_v5 = self.clients[slot].info.version.is_v5();
         if is_v5 && pressure >= Pressure::Refuse {
             self.stats.overload_refused += 1;
-            self.stats.messages_dropped += 1;
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
             return true;
         }
@@ -371,7 +356,6 @@ impl Shard {
     }
 
     fn deny_publish(&mut self, slot: u32, conn: ConnId, ack: AckTicket, fx: &mut impl Effects) {
-        self.stats.packets_publish_auth_error += 1;
         let client = &mut self.clients[slot];
         let disconnect = client.zone.acl_deny_action == DenyAction::Disconnect;
         let State::Connected { session, .. } = &mut client.state else { return };

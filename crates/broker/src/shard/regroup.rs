@@ -42,9 +42,8 @@ impl Shard {
         let publication = self.publications.next();
         match candidate.own {
             Some(own) => {
-                fx.follow(&view);
                 let mut cache = EncodeCache::with_message(message.clone());
-                self.deliver_to_member::<true>(own, pick, Reach::Picks(hops_left), &view, &mut cache, fx);
+                self.deliver_to_member(own, pick, Reach::Picks(hops_left), &view, &mut cache, fx);
             }
             None => {
                 let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
@@ -202,10 +201,10 @@ impl Shard {
     }
 
     /// Reports the messages that still wait for groups when the node has stopped.
-    pub fn abandon_group_backlog(&mut self) {
+    pub fn abandon_group_backlog(&mut self, fx: &mut impl Effects) {
         for key in self.group_backlog.keys().cloned().collect::<Vec<_>>() {
             let count = self.group_backlog.take(&key, true).map_or(0, |(_, messages)| messages.len());
-            self.drops.add(&key, DropReason::NodeStopped, count as u64);
+            self.dropped_for_group(&key, count, DropReason::NodeStopped, fx);
         }
     }
 

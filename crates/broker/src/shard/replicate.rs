@@ -6,11 +6,13 @@ use mqtt::packet::{Ack, AckKind};
 use mqtt::session::{AckTicket, Burst, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
+use super::deliver::Origin;
 use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
 use crate::client::{Client, State};
 use crate::drops::DropReason;
-use crate::effects::{Cause, Effects, Extent, Ticket};
+use crate::effects::{Effects, Extent, Ticket};
+use crate::event::Cause;
 use crate::frame::{self, HOPS_MAX, Head, Publication, Reach};
 use crate::groups::shared_key;
 use crate::pending::Pending;
@@ -76,10 +78,7 @@ impl Shard {
                 Notice::Refusing(filter, refuses) => {
                     self.outbox.set_refusing(filter, refuses, self.rng.next())
                 }
-                Notice::Expired(count) => {
-                    self.stats.delivery_dropped += count;
-                    self.stats.delivery_dropped_expired += count;
-                }
+                Notice::Expired(count) => self.dropped_many(None, count as usize, DropReason::Expired, fx),
                 Notice::Count(Counted::TakenOver) => self.stats.session_takeovered += 1,
                 Notice::Count(Counted::Discarded) => self.stats.session_discarded += 1,
                 Notice::Count(Counted::Terminated) => self.stats.session_terminated += 1,
@@ -211,9 +210,9 @@ impl Shard {
         }
         let refusal =
             self.outbox.refusal_of_staged().filter(|_| !spares(session, self.outbox.attachment(slot)));
-        if refusal.inspect(|reason| self.outbox.refuse_staged(*reason)).is_some() || !self.outbox.publish(by)
-        {
-            self.stats.durable_refused += 1;
+        if refusal.is_some() || !self.outbox.publish(by) {
+            self.outbox.unstage();
+            self.dropped_many(Some(slot), 1, refusal.unwrap_or(DropReason::NoRoom), fx);
             self.refuse_publish(slot, conn, ack, fx);
             return true;
         }
@@ -243,7 +242,7 @@ impl Shard {
         frame::begin(head, Head { publication, reach: Reach::Everyone, retained: None, is_burst: false });
         first.encode_head(head);
         if !self.outbox.publish_all(by, head, burst.payloads()) {
-            self.stats.durable_refused += ack.messages() as u64;
+            self.dropped_many(Some(slot), ack.messages(), DropReason::NoRoom, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let ticket = self.tickets.hold(None);
@@ -399,14 +398,10 @@ impl Shard {
         if let Then::Publish { ack, ticket } = then {
             self.tickets.cancel(ticket);
             let client = self.clients.get(slot).filter(|client| client.serial == serial);
-            self.drops.add(
-                client.map_or("", |client| &client.id),
-                DropReason::NoQuorum,
-                ack.messages() as u64,
-            );
+            self.dropped_many(client.map(|_| slot), ack.messages(), DropReason::NoQuorum, fx);
+        } else {
+            self.stats.durable_refused += 1;
         }
-        self.stats.durable_refused +=
-            if let Then::Publish { ack, .. } = then { ack.messages() as u64 } else { 1 };
         let Some(conn) = self.clients.still_connected(slot, serial) else { return };
         let client = &self.clients[slot];
         match then {
@@ -487,13 +482,16 @@ impl Shard {
             return;
         }
         let (mut cache, mut targets) = (self.take_cache(), Targets::default());
-        if is_in_charge && message.retain {
-            self.retain(&message, &mut cache, fx);
-        }
+        let is_retained = is_in_charge && message.retain && self.retain(&message, &mut cache, fx).1.is_some();
         self.stats.messages_publish += u64::from(is_in_charge);
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
+        if is_in_charge && targets.is_observed {
+            self.report_published(None, &message, is_retained, fx);
+        }
+        let origin =
+            Origin { publication: Publication::default(), from: None, is_observed: targets.is_observed };
         for target in targets.own {
-            self.deliver::<false>(target, &message, &mut cache, Publication::default(), None, fx);
+            self.deliver(target, &message, &mut cache, origin, fx);
         }
         self.buffers.encode_cache = Some(cache);
         for group in targets.groups.iter().filter(|_| is_in_charge) {

@@ -86,7 +86,7 @@ impl Shard {
         let older = self.dedup.take_in_doubt(slot);
         let older = self.still_owed(slot, older, fx);
         for queued in older.into_iter().chain(session.messages) {
-            self.enqueue(slot, queued);
+            self.enqueue(slot, queued, fx);
         }
         if !session.replays.is_empty() {
             self.clients[slot].mailbox.replays_mut().extend(session.replays);

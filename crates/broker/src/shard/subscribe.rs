@@ -11,7 +11,9 @@ use mqtt::{Now, QoS, Reason, Version};
 use super::Shard;
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, State};
-use crate::effects::{Effects, Event, Extent, Passing, Pressure, Profile};
+use crate::effects::{Effects, Extent, Passing, Pressure};
+use crate::event::{Event, EventKind, Profile};
+use crate::groups::shared_key;
 use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, Pending};
 use crate::replicated::outbox::Then;
 use crate::replicated::request::Change;
@@ -33,7 +35,7 @@ impl Shard {
         let (codes, is_announced, wanted) = (Vec::new(), false, Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id, codes, is_announced, wanted };
         for wanted in packet.filters() {
-            let code = self.subscribe_filter(conn, packet, &wanted, &mut answer, now, fx);
+            let code = self.subscribe_filter(packet, &wanted, &mut answer, now, fx);
             answer.codes.push(code.unwrap_or_else(|reason| {
                 self.stats.packets_subscribe_error += 1;
                 reason.code()
@@ -63,7 +65,6 @@ impl Shard {
     /// code.
     fn subscribe_filter(
         &mut self,
-        conn: ConnId,
         packet: &Subscribe<'_>,
         wanted: &SubscribeFilter<'_>,
         answer: &mut ExclusiveSubscribe,
@@ -75,7 +76,7 @@ impl Shard {
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
             let operation = Operation::Subscribe { qos: wanted.options.qos };
-            fx.event(Event::Denied { client, conn, operation, topic: wanted.filter });
+            fx.event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
         if fx.pressure() >= Pressure::Refuse && !self.has_subscribed(slot, subscribed) {
@@ -102,12 +103,29 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
-        self.log_subscription(slot, group.as_deref(), &filter);
-        self.report_subscribed(slot, group.as_deref(), &filter, fx);
+        self.subscribed(slot, group.as_deref(), &filter, options, fx);
         if group.is_none() && is_owed_retained(retain_handling, added) {
             self.owe_retained(slot, &filter, options);
         }
         Ok(options.qos)
+    }
+
+    /// Tells the Raft log, the holders and the observers of a new or changed subscription.
+    pub(super) fn subscribed(
+        &mut self,
+        slot: u32,
+        group: Option<&str>,
+        filter: &str,
+        options: Options,
+        fx: &mut impl Effects,
+    ) {
+        self.log_subscription(slot, group, filter);
+        self.report_subscribed(slot, group, filter, fx);
+        if self.wants(EventKind::Subscribed) {
+            let key = group.map(|group| shared_key(group, filter));
+            let filter = key.as_deref().unwrap_or(filter);
+            fx.event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options });
+        }
     }
 
     pub(super) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
@@ -202,6 +220,14 @@ impl Shard {
         {
             self.outbox.change(slot, Change::Unsubscribe(&self.subscriptions.text(ended)));
         }
+        if self.subscriptions.selection().has(EventKind::Unsubscribed)
+            && let Some(ended) = client.subscription(key)
+        {
+            fx.event(Event::Unsubscribed {
+                client: Profile(client),
+                filter: &self.subscriptions.text(ended),
+            });
+        }
         let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
         let is_ended = self.subscriptions.end(slot, client, key, fx);
         if is_shared {
@@ -288,8 +314,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         self.clients.note_change(slot);
-        self.log_subscription(slot, group.as_deref(), &filter);
-        self.report_subscribed(slot, group.as_deref(), &filter, fx);
+        self.subscribed(slot, group.as_deref(), &filter, options, fx);
         if group.is_none() && added.is_new {
             self.owe_retained(slot, &filter, options);
             self.replay(slot, fx);

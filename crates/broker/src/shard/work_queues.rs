@@ -27,7 +27,9 @@ impl Shard {
     }
 
     pub(super) fn run_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
-        let Some(queued) = next.into_queued() else { return self.drops.add("", DropReason::Damaged, 1) };
+        let Some(queued) = next.into_queued() else {
+            return self.dropped_for_group("", 1, DropReason::Damaged, fx);
+        };
         match errand {
             Errand::Orphan { key, hops } => self.give_to_another(&key, &queued.message, hops, fx),
             Errand::Yielded(key) => match self.idlest_member(&key) {

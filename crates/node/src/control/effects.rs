@@ -33,15 +33,12 @@ use super::wire_ids::{
 };
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
-use crate::shard::message::{ClientEvent, PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
+use crate::shard::message::{PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
 use auth::AccessStore;
 use net::wire::Wire;
 use platform::Clock;
 use platform::double_buffer::DoubleBuffer;
 use platform::inbox::Sender;
-
-/// Called when a client connects or disconnects.
-pub type OnClient = Box<dyn Fn(&ClientEvent)>;
 
 /// Called with the name and the client ids of a node that has failed.
 pub type OnLostClients = Box<dyn Fn(String, Vec<Arc<str>>)>;
@@ -75,7 +72,6 @@ pub struct NodeFx {
     /// True while no client may connect, because this node has to join its cluster, or does not know its users and bans yet.
     pub(super) is_closed: Arc<AtomicBool>,
     pub(super) serve_api: Option<ServeApi>,
-    pub(super) on_client: Option<OnClient>,
     pub(super) on_lost_clients: Option<OnLostClients>,
 }
 
@@ -120,7 +116,6 @@ impl NodeFx {
             deferred: Deferred::default(),
             is_closed: shared.is_closed.clone(),
             serve_api: None,
-            on_client: None,
             on_lost_clients: None,
         }
     }

@@ -315,11 +315,6 @@ impl Control {
         self.alarms.on_change(publish);
     }
 
-    /// Sets the function that is called when a client connects or disconnects.
-    pub fn on_client(&mut self, publish: effects::OnClient) {
-        self.fx.on_client = Some(publish);
-    }
-
     /// Sets the function that gets the clients of a failed node.
     pub fn on_lost_clients(&mut self, publish: effects::OnLostClients) {
         self.fx.on_lost_clients = Some(publish);

@@ -70,11 +70,6 @@ impl Control {
                 }
             }
             Note::LaneLost { peer } => self.lane_lost(shard, peer),
-            Note::Client(event) => {
-                if let Some(on_client) = &self.fx.on_client {
-                    on_client(&event);
-                }
-            }
         }
     }
 }

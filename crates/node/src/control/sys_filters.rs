@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Counts these filters. While there are none, the shards do not report clients that connect and disconnect.
+/// Counts these filters. While there are none, features need not build messages for these topics.
 pub(super) struct SysFilters {
     count: i64,
     /// True while the count is above 0; shared with the shards.

@@ -4,13 +4,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use broker::access::Subject;
 use broker::holders::HolderChange;
 use broker::retained::Search;
 use broker::routes::{Destination, Interest};
 use broker::{
-    Cause, ClientIdentity, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing,
-    Pressure, Stamp, Step, Ticket, Wait,
+    Cause, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing, Pressure, Stamp,
+    Ticket, Wait,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
@@ -21,9 +20,9 @@ use super::disconnects::{self, BadPacket};
 use super::history::{History, PastEvent, What};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{ClientEvent, Note, ShardHandle, ShardMessage};
+use super::message::{Note, ShardHandle, ShardMessage};
+use super::observers::Observers;
 use super::output::{InputPause, Output, StoredAfter};
-use super::tracer::Tracer;
 use crate::shard::traffic::Traffic;
 use platform::Clock;
 use platform::disk::Callback;
@@ -47,7 +46,7 @@ const HOLD: u64 = 1 << 63;
 /// The number of a hold wraps at this value.
 const HOLDS_MAX: u32 = (1 << 31) - 1;
 
-/// Claims of client ids and events of clients are sent in batches: after so many milliseconds, or when there are so many.
+/// Claims of client ids are sent in batches: after so many milliseconds, or when there are so many.
 const NOTES_WAIT_MS: u64 = 2;
 const NOTES_MAX: usize = 1024;
 
@@ -76,8 +75,7 @@ pub struct ShardEffects {
     pub(super) siblings_are_behind: bool,
     pub(super) notes: Vec<Note>,
     notes_sent_at: Now,
-    /// Present while operators trace clients.
-    pub(super) tracer: Option<Box<Tracer>>,
+    pub(super) observers: Observers,
     holds: u32,
     /// The malformed packet for which the next connection ends, for the log.
     pub(super) bad_packet: Option<BadPacket>,
@@ -115,7 +113,7 @@ impl ShardEffects {
             siblings_are_behind: false,
             notes: Vec::new(),
             notes_sent_at: Now(0),
-            tracer: None,
+            observers: Observers::default(),
             holds: 0,
             bad_packet: None,
             traffic: Traffic::default(),
@@ -212,13 +210,19 @@ impl ShardEffects {
         self.mark(ConnId(at));
     }
 
-    /// Tells an operator who follows messages that a destination does not get one.
+    /// Drops a frame for a destination that is too far behind.
     #[cold]
-    fn report_lost(&mut self, destination: Destination) {
-        let key = destination.is_peer().then(|| self.interest().node_key(destination));
-        if let Some(follower) = self.tracer.as_mut().and_then(|tracer| tracer.follower.as_mut()) {
-            follower.lost(key);
-        }
+    fn drop_frame(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        self.traffic.dropped += 1;
+        let peer = destination.is_peer().then(|| self.interest().node_key(destination));
+        self.dropped(broker::frame_message(frame).as_ref(), peer, DropReason::LaneFull);
+    }
+
+    /// Counts and reports a message that the driver drops while the machine runs.
+    fn dropped(&mut self, message: Option<&MessageRef<'_>>, peer: Option<u64>, reason: DropReason) {
+        let publisher = message.and_then(|message| str::from_utf8(message.publisher).ok());
+        self.drops.add(publisher.unwrap_or_default(), reason, 1);
+        self.event(Event::Dropped { client: None, message, peer, reason, count: 1 });
     }
 
     /// Sends the output of a connection at the end of this turn.
@@ -293,9 +297,10 @@ impl ShardEffects {
         // The first note is sent at once. A storm of connects must not wake the control thread once for each.
         let can_wait = self.notes.len() < NOTES_MAX
             && now.since(self.notes_sent_at) < NOTES_WAIT_MS
-            && self.notes.iter().all(|note| {
-                matches!(note, Note::Claim { .. } | Note::Client(_) | Note::Holders(HolderChange::Entry(..)))
-            });
+            && self
+                .notes
+                .iter()
+                .all(|note| matches!(note, Note::Claim { .. } | Note::Holders(HolderChange::Entry(..))));
         if !can_wait {
             self.notes_sent_at = now;
             let room = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
@@ -380,18 +385,14 @@ impl Effects for ShardEffects {
         if destination.is_peer() {
             self.traffic.forwarded += 1;
             if !self.lanes.push(destination, frame) {
-                self.traffic.dropped += 1;
-                self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
-                self.report_lost(destination);
+                self.drop_frame(destination, frame);
             }
             return;
         }
         let shard = usize::from(destination.number());
         let waiting = self.siblings[shard].sender.bytes_waiting();
         if waiting > SIBLING_BYTES_MAX {
-            self.traffic.dropped += 1;
-            self.drops.add_frame(frame[0], DropReason::LaneFull, 1);
-            self.report_lost(destination);
+            self.drop_frame(destination, frame);
             return;
         }
         let frames = &mut self.batches[shard];
@@ -462,7 +463,8 @@ impl Effects for ShardEffects {
         let then = (message.view().qos > QoS::AtMostOnce).then(|| self.when_stored(ticket));
         let wait = if then.is_some() { Wait::Later } else { Wait::Over };
         let topic = message.view().topic;
-        match self.shared.retained.write().write(message, then) {
+        let written = self.shared.retained.write().write(message, then);
+        match written {
             Ok(stamp) => {
                 self.notes.push(Note::Retained { topic: topic.into(), stamp });
                 (wait, Some(stamp))
@@ -471,11 +473,7 @@ impl Effects for ShardEffects {
                 tracing::warn!(topic, reason = %refused, "a message was not retained");
                 // The node publishes its own figures again and again, so they would keep the alarm active.
                 if !topic.starts_with("$SYS/") {
-                    self.drops.add(
-                        &String::from_utf8_lossy(message.view().publisher),
-                        DropReason::Retained,
-                        1,
-                    );
+                    self.dropped(Some(&message.view()), None, DropReason::Retained);
                 }
                 (Wait::Over, None)
             }
@@ -500,22 +498,22 @@ impl Effects for ShardEffects {
     }
 
     fn event(&mut self, event: Event<'_>) {
-        let (client, cause) = match event {
+        self.observers.notify(&event, self.epoch);
+        match event {
             Event::Connected { client } => {
                 self.denials.forget(client.id());
-                (client, None)
+                self.remember(client.id(), What::Connected, client.identity().peer);
             }
             Event::Disconnected { client, cause } => {
                 disconnects::client_ended(&client.identity(), cause, self.bad_packet.take());
-                (client, Some(cause))
+                self.remember(client.id(), What::Disconnected(cause), client.identity().peer);
             }
             Event::Refused { client, reason } => {
                 self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
-                self.remember(&client.client_id, What::Refused(reason), client.peer);
-                let who = ClientIdentity { client_id: &client.client_id, username: None, peer: client.peer };
-                return disconnects::client_refused(&who, reason);
+                self.remember(client.client_id, What::Refused(reason), client.peer);
+                disconnects::client_refused(&client, reason);
             }
-            Event::Denied { client, conn, operation, topic } => {
+            Event::Denied { client, operation, topic } => {
                 self.denials.note(client.id(), operation, topic, self.epoch.0);
                 let operation = if operation.is_publish() { "publish" } else { "subscribe" };
                 tracing::warn!(
@@ -523,47 +521,16 @@ impl Effects for ShardEffects {
                     topic,
                     "the rules do not allow a client to {operation}"
                 );
-                if let Some(tracer) = &self.tracer {
-                    tracer.event(conn.0, &format!("[ACL] may not {operation} to {topic}"));
-                }
-                return;
             }
             Event::ExclusiveLost { client, filter } => {
                 tracing::warn!(
-                    client,
+                    client = client.id(),
                     filter,
                     "two clients had a filter for themselves, on two sides of a cut: this one's subscription ends, as it was the later"
                 );
-                return;
             }
-        };
-        let what = cause.map_or(What::Connected, What::Disconnected);
-        self.remember(client.id(), what, client.identity().peer);
-        if self.shared.is_sys_wanted.load(Ordering::Relaxed) {
-            self.notes.push(Note::Client(Box::new(ClientEvent { client: client.info(), cause })));
+            _ => {}
         }
-    }
-
-    #[inline]
-    fn follows(&self) -> bool {
-        self.tracer.as_ref().is_some_and(|tracer| tracer.follows())
-    }
-
-    fn follow(&mut self, message: &MessageRef<'_>) -> bool {
-        self.tracer.as_mut().is_some_and(|tracer| tracer.follow(message))
-    }
-
-    fn step(&mut self, step: Step<'_>) {
-        let Some(tracer) = &mut self.tracer else { return };
-        if let Some(measures) = &mut tracer.measures {
-            measures.step(&step, self.epoch);
-        }
-        let Some(follower) = &mut tracer.follower else { return };
-        let (access_control, interest) = (&self.shared.access_control, &self.interest);
-        let rule =
-            |who: &Subject<'_>, operation, topic: &str| access_control.deciding_rule(who, operation, topic);
-        let key = |destination| interest.as_ref().map_or(0, |interest| interest.node_key(destination));
-        follower.step(step, rule, key);
     }
 }
 

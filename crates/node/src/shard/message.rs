@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
+use super::observers::ObserverTask;
 use crate::status::Denials;
 use crate::status::{ReplicaStatus, StoredSessions};
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
@@ -25,11 +26,8 @@ use super::lanes::{LaneBacklog, LaneFigures};
 use super::pending::Login;
 use super::rate_limit::RateLimits;
 use super::traffic::Traffic;
-use crate::follow::Following;
 use crate::listener::Listener;
-use crate::measure::{Measuring, Slow, TopicCounts};
 use crate::replica::ReplicaMessage;
-use crate::trace::Trace;
 use net::listen::ListenSocket;
 use net::pipe::{ClientEnd, pipe};
 use net::socket::SocketTraffic;
@@ -99,6 +97,8 @@ pub enum ShardMessage {
     RightsAnswered(Box<AnsweredRights>),
     /// A command of another thread of this node.
     Command(ShardCommand),
+    /// Adds, removes, changes or queries an observer.
+    Observers(ObserverTask),
     /// Ends the thread.
     Stop,
 }
@@ -224,19 +224,6 @@ pub enum ShardCommand {
     ReplicatedRoutes(Reply<Option<crate::replica::Routes>>),
     /// Figures for the metrics.
     Figures(Reply<Box<ShardFigures>>),
-    /// Traces to write, messages to follow and figures to measure from now on, instead of the earlier ones.
-    Trace {
-        traces: Vec<Arc<Trace>>,
-        following: Option<Arc<Following>>,
-        measuring: Arc<Measuring>,
-        reply: Reply<()>,
-    },
-    /// The messages of each measured topic.
-    TopicCounts(Reply<Vec<(String, TopicCounts)>>),
-    /// Subscriptions that get their messages late.
-    Slow(Reply<Vec<Slow>>),
-    /// Forgets those subscriptions.
-    ForgetSlow(Reply<()>),
     /// Closes the sockets of a listener. Its clients stay.
     Unlisten { listener: Arc<String>, reply: Reply<()> },
     /// Replaces the sockets of a listener.
@@ -345,15 +332,6 @@ pub enum Note {
     LaneLost { peer: Destination },
     /// The answer to [`ShardMessage::AwaitFlush`].
     LanesFlushed(u64),
-    /// A client has connected or disconnected.
-    Client(Box<ClientEvent>),
-}
-
-/// A client has connected or disconnected.
-pub struct ClientEvent {
-    pub client: ClientInfo,
-    /// Cause of the disconnect; `None` for a connect.
-    pub cause: Option<broker::Cause>,
 }
 
 /// A shard, for all other threads.

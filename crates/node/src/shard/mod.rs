@@ -14,12 +14,12 @@ pub mod history;
 pub mod lanes;
 mod latency;
 pub mod message;
+pub(crate) mod observers;
 mod output;
 mod pending;
 pub mod rate_limit;
 mod ring;
 mod start;
-mod tracer;
 pub mod traffic;
 mod worker;
 
@@ -75,6 +75,6 @@ pub struct Shared {
     pub has_peers: Arc<AtomicBool>,
     /// Whether the node refuses clients because it has joined a cluster and does not have its users and rights yet.
     pub is_closed: Arc<AtomicBool>,
-    /// Whether a client in the cluster subscribes to `$SYS` topics about clients. Otherwise events of clients are not reported.
+    /// Whether a client in the cluster subscribes to `$SYS` topics about clients.
     pub is_sys_wanted: Arc<AtomicBool>,
 }

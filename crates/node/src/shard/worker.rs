@@ -21,12 +21,12 @@ mod commands;
 mod connect;
 mod input;
 mod moving;
+mod observing;
 mod output;
 mod pending_conns;
 mod replicating;
 mod rights;
 mod storing;
-mod trace;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
@@ -363,6 +363,7 @@ impl Worker {
             }
             ShardMessage::RightsAnswered(answered) => self.rights_answered(*answered, now),
             ShardMessage::Command(command) => self.execute(command, now),
+            ShardMessage::Observers(task) => self.run_observer_task(task),
             ShardMessage::Stop => self.stopping = true,
         }
     }
@@ -518,11 +519,8 @@ impl Worker {
             }
             let cause = output.ended.map_or(cause, |ended| ended.word());
             output.out = OutputBuffer::default();
-            if let Some(tracer) = &mut self.effects.tracer {
-                if let Some(pending) = conn.pending() {
-                    tracer.connected_unknown(at, pending.peer);
-                }
-                tracer.disconnected(at, cause);
+            if self.effects.observers.watch_output {
+                self.report_closed(at, conn.pending().map(|pending| pending.peer), cause);
             }
             conn.listener.release(cause);
         }

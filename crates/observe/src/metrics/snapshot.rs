@@ -70,9 +70,9 @@ impl Snapshot {
         let help = "1 while the node has this alarm, which affects clients or data; otherwise 0.";
         all.push(Metric::new("problems", Kind::Gauge, help, Values::Labelled("alarm", active.collect())));
         let count =
-            |reason: &DropReason| (reason.word(), self.drops.get(reason).copied().unwrap_or(0) as f64);
+            |reason: DropReason| (reason.word(), self.drops.get(&reason).copied().unwrap_or(0) as f64);
         let help = "Messages that were dropped or refused although a subscriber may want them.";
-        let values = Values::Labelled("reason", DropReason::ALL.iter().map(count).collect());
+        let values = Values::Labelled("reason", DropReason::with_alarm().map(count).collect());
         all.push(Metric::new("messages.undelivered", Kind::Counter, help, values));
     }
 

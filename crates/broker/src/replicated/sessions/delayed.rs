@@ -8,26 +8,11 @@ use serde::{Deserialize, Serialize};
 use super::Sessions;
 use crate::delayed::{Key, due};
 use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::Checked;
+use crate::replicated::request::{Checked, DelayedRequest};
 
 /// Bytes of a copy without its message, in an image and in memory, roughly.
 const IMAGE_BYTES: u64 = 44;
 const MEMORY_BYTES: u64 = 110;
-
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum DelayedRequest<'a> {
-    Keep(Key, #[serde(borrow)] Checked<'a>),
-    /// The node does not have this message any more.
-    Remove(Key),
-    /// The node takes the message of a lost one, and gives it a new key.
-    Inherit {
-        owner: NodeKey,
-        old: Key,
-        new: Key,
-    },
-    /// This node cannot return, and needs no tombstones.
-    Forget(NodeKey),
-}
 
 /// A part of an image.
 #[derive(Serialize, Deserialize)]

@@ -111,8 +111,8 @@ fn request(rng: &mut Rng, sessions: &Sessions) -> Vec<u8> {
 
 /// A request about the copy of a will or of a delayed message.
 fn copy_request(rng: &mut Rng, nodes: &[NodeKey]) -> Vec<u8> {
-    use delayed::DelayedRequest;
-    use wills::WillRequest;
+    use crate::replicated::request::DelayedRequest;
+    use crate::replicated::request::WillRequest;
 
     let (id, stamp, node, message) =
         (one_of(rng, &["u", "v", "w"]), rng.below(4), one_of(rng, nodes), body(rng));

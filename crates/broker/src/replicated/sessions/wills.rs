@@ -11,7 +11,7 @@ use super::{DUE_MAX, Sessions};
 use crate::replicated::id_filter::IdFilterWriter;
 use crate::replicated::notice::Notice;
 use crate::replicated::paged::{Paged, PagedKey};
-use crate::replicated::request::{Body, Extension};
+use crate::replicated::request::{Body, Extension, WillRequest};
 
 /// Milliseconds for which the clients of a lost node can connect again, and the node can return.
 const GRACE_MS: u64 = 7_000;
@@ -19,17 +19,6 @@ const GRACE_MS: u64 = 7_000;
 const GRACE_ALONE_MS: u64 = 2_000;
 /// Bytes of a copy in an image beside its client id and its message, roughly.
 const COPY_BYTES: usize = 24;
-
-/// A `stamp` is the time of the claim of a client id, and tells its connections apart.
-#[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum WillRequest<'a> {
-    /// `renewed_by`: the shard, if it has sent this will before.
-    Keep { id: &'a str, stamp: u64, message: Body, renewed_by: Option<u16> },
-    /// The connection has ended, or its client has a newer one.
-    Remove { id: &'a str, stamp: u64 },
-    /// Another history has published the wills of a node up to this stamp.
-    Published(NodeKey, u64),
-}
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(in crate::replicated) struct WillCopy {

@@ -56,7 +56,7 @@ fn some_packets(rng: &mut Rng, version: Version) -> Vec<u8> {
 }
 
 /// Sends packets, each with those behind it if `together`. Returns the bytes that were handled with an earlier packet.
-fn send(harness: &mut Harness, c: Conn, mut bytes: &[u8], together: bool) -> usize {
+pub fn send(harness: &mut Harness, c: Conn, mut bytes: &[u8], together: bool) -> usize {
     let mut used = 0;
     while let Some(packet) = frame(bytes, 10_000).unwrap() {
         let length = packet.length;

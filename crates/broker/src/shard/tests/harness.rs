@@ -18,7 +18,8 @@ use crate::ConnInfo;
 use crate::access::AllowAll;
 use crate::client::ConnId;
 use crate::drops::DropReason;
-use crate::effects::{Cause, Effects, Event, Extent, InterestChange, Ticket, Wait};
+use crate::effects::{Effects, Extent, InterestChange, Ticket, Wait};
+use crate::event::{Cause, Event};
 use crate::exclusive::{Asker, Effect, Exclusive, RoundId};
 use crate::holders::{Announcement, HolderChange, Holders};
 use crate::registry::Absence;
@@ -52,6 +53,9 @@ pub struct Driver {
     holder_changes: Vec<HolderChange>,
     pub dropped: Vec<(Destination, DropReason, u64)>,
     pub events: Vec<String>,
+    /// The events that `selection` wants: kind or drop reason, client, payload.
+    pub selected: Vec<String>,
+    pub selection: crate::Selection,
     pub epoch: u64,
     pub stamps: u64,
     pub node: u64,
@@ -80,6 +84,8 @@ impl Driver {
             holder_changes: Vec::new(),
             dropped: Vec::new(),
             events: Vec::new(),
+            selected: Vec::new(),
+            selection: Default::default(),
             epoch: 1_000_000,
             stamps: 0,
             node: node as u64,
@@ -192,6 +198,15 @@ impl Effects for Driver {
 
     fn event(&mut self, event: Event<'_>) {
         self.events.push(format!("{event:?}"));
+        let (client, message) = event.about();
+        for _ in self.selection.observers(event.kind(), client, message) {
+            let what = match event {
+                Event::Dropped { reason, .. } => format!("{reason:?}"),
+                _ => format!("{:?}", event.kind()),
+            };
+            let payload = message.map_or("-".into(), |message| String::from_utf8_lossy(message.payload));
+            self.selected.push(format!("{what} {} {payload}", client.map_or("-", |client| client.client_id)));
+        }
     }
 }
 

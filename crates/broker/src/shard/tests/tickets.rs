@@ -4,10 +4,10 @@ use config::SessionDurability;
 use mqtt::{Now, Reason, Version};
 
 use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5};
-use crate::effects::{Cause, Ticket, Wait};
 use crate::replicated::Notices;
 use crate::replicated::notice::{Mode, Notice};
 use crate::routes::{Change, Destination};
+use crate::{Cause, Ticket, Wait};
 
 const OLD: ConnectOptions<'_> = ConnectOptions { version: Version::V311, ..PERSISTENT };
 

@@ -41,7 +41,7 @@ impl Worker {
     /// Writes the small outputs of this turn, the latest first. The connections stay marked as dirty.
     pub(super) fn write_batches(&mut self) {
         let mut left = self.effects.dirty.len();
-        while left >= BATCH_MIN && self.ring.is_open() && self.effects.tracer.is_none() {
+        while left >= BATCH_MIN && self.ring.is_open() && !self.effects.observers.watch_output {
             let ShardEffects { dirty, outs, .. } = &self.effects;
             let (mut batch, mut size) = ([0; BATCH_MAX], 0);
             let writes = dirty[..left].iter().rev().filter_map(|&at| {

@@ -40,10 +40,10 @@ impl Worker {
                 answer(reply, (found, next.or(further)));
             }
             ShardCommand::TakeDrops(reply) => {
-                let mut drops = shard.take_drops();
+                shard.dropped_elsewhere(&fx.lanes.take_drops(), fx);
+                shard.dropped_elsewhere(&replica.map(Replica::take_drops).unwrap_or_default(), fx);
+                let mut drops = shard.take_drops(fx);
                 drops.merge(&std::mem::take(&mut fx.drops));
-                drops.merge(&fx.lanes.take_drops());
-                drops.merge(&replica.map(Replica::take_drops).unwrap_or_default());
                 answer(reply, drops);
             }
             ShardCommand::Gauges(reply) => answer(reply, gauges(shard, replica)),
@@ -172,23 +172,6 @@ impl Worker {
                 };
                 answer(reply, Box::new(figures));
             }
-            ShardCommand::Trace { traces, following, measuring, reply } => {
-                self.trace(&traces, following, measuring);
-                answer(reply, ());
-            }
-            ShardCommand::TopicCounts(reply) => {
-                answer(reply, self.measures().map(|measures| measures.topics()).unwrap_or_default());
-            }
-            ShardCommand::Slow(reply) => {
-                let epoch = self.effects.epoch;
-                answer(reply, self.measures().map(|measures| measures.slow(epoch)).unwrap_or_default());
-            }
-            ShardCommand::ForgetSlow(reply) => {
-                if let Some(measures) = self.measures() {
-                    measures.forget_slow();
-                }
-                answer(reply, ());
-            }
             ShardCommand::Unlisten { listener, reply } => {
                 self.unlisten(&listener);
                 answer(reply, ());
@@ -204,7 +187,7 @@ impl Worker {
                 answer(reply, ());
             }
             ShardCommand::Abandon => {
-                shard.abandon_group_backlog();
+                shard.abandon_group_backlog(fx);
                 fx.lanes.abandon();
             }
             ShardCommand::Unflushed(reply) => answer(reply, self.unflushed()),

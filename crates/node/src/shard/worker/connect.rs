@@ -1,6 +1,6 @@
 //! Connections from their first byte of MQTT until the login of their client.
 
-use broker::ConnInfo;
+use broker::{ClientIdentity, ConnInfo, Event};
 use mqtt::session::ClientCapabilities;
 
 use super::super::authentication;
@@ -43,7 +43,7 @@ impl Worker {
             }
             Err(reason) => {
                 disconnects::refused_before_login(pending.peer, &listener.id, bytes, reason);
-                self.trace_connect(at, bytes, None);
+                self.report_connect(at, bytes, None);
                 self.close_refused(at, reason, now);
                 None
             }
@@ -108,7 +108,7 @@ impl Worker {
         now: Now,
     ) {
         let connect = login.packet();
-        self.trace_login(at, login, &info.client_id);
+        self.report_login(at, login, &info.client_id);
         let conn = &mut self.conns[at as usize];
         if let Some(policy) = conn.listener.flapping
             && self.flapping.is_too_often(&info.client_id, policy, now)
@@ -156,7 +156,7 @@ impl Worker {
     fn deny(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
         let (client_id, username) = (&login.client_id, login.packet().username.unwrap_or("undefined"));
-        self.trace_login(at, login, client_id);
+        self.report_login(at, login, client_id);
         self.refuse(at, login, reason, now);
         self.shard.was_denied(reason);
         self.effects.remember(client_id, What::Refused(reason), peer);
@@ -204,15 +204,20 @@ impl Worker {
         }
     }
 
-    fn trace_login(&mut self, at: u32, login: &Login, client_id: &str) {
-        if self.effects.tracer.is_some() {
+    fn report_login(&mut self, at: u32, login: &Login, client_id: &str) {
+        if self.effects.observers.watch_input || self.effects.observers.watch_output {
             let mut bytes = Vec::new();
             login.connect.view().encode(&mut bytes);
-            self.trace_connect(at, &bytes, Some(client_id));
+            self.report_connect(at, &bytes, Some(client_id));
         }
     }
 
     fn refuse(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
+        if let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) {
+            let client =
+                ClientIdentity { client_id: &login.client_id, username: login.packet().username, peer };
+            self.effects.observers.notify(&Event::Refused { client, reason }, self.effects.epoch);
+        }
         refuse(&login.packet(), reason, self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }

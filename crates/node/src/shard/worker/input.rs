@@ -345,7 +345,7 @@ impl Worker {
         let conn = &mut self.conns[at as usize];
         let limiter = conn.rate_limiter.as_mut();
         let paused_until = limiter.and_then(|limiter| limiter.count(is_message, frame.length, now));
-        let is_single = conn.rate_limiter.is_some() || self.effects.tracer.is_some();
+        let is_single = conn.rate_limiter.is_some();
         Next::Handle(Accepted { frame, version, paused_until, is_single })
     }
 
@@ -367,8 +367,8 @@ impl Worker {
     fn handle(&mut self, at: u32, packet: &Accepted<'_>, bytes: &[u8], now: Now) -> usize {
         let Accepted { frame, version, paused_until, is_single } = packet;
         let mut used = frame.length;
-        if self.effects.tracer.is_some() {
-            self.trace_received(at, *version, frame, &bytes[..used]);
+        if self.effects.observers.watch_input {
+            self.report_received(at, *version, &bytes[..used]);
         }
         let input =
             Input { bytes: if *is_single { &bytes[..frame.length] } else { bytes }, packet: frame.length };
@@ -382,6 +382,9 @@ impl Worker {
                 let limit = packet_bytes_max(&self.conns[at as usize].listener.zone);
                 self.malformed(ConnId(at), reason, bytes, limit, now);
             }
+        }
+        if self.effects.observers.watch_input {
+            self.report_received(at, *version, &bytes[frame.length..used]);
         }
         if self.storing.is_on {
             // Sessions of other shards may be stored too.

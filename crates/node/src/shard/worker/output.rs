@@ -41,8 +41,8 @@ impl Worker {
     }
 
     pub(super) fn flush_conn(&mut self, at: u32, now: Now) {
-        if self.effects.tracer.is_some() {
-            self.trace_sent(at);
+        if self.effects.observers.watch_output {
+            self.report_sent(at);
         }
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let output = self.effects.output(ConnId(at));
@@ -61,8 +61,8 @@ impl Worker {
         let ended = output.ended.is_some();
         self.effects.recycle_buffer(spare);
         self.effects.traffic.bytes_sent += (before - left) as u64;
-        if let Some(tracer) = &mut self.effects.tracer {
-            tracer.output_traced(at, left);
+        if self.effects.observers.watch_output {
+            self.effects.observers.output_reported(at, left);
         }
         let conn = &mut self.conns[at as usize];
         let Listener { send_timeout, zone, .. } = &*conn.listener;

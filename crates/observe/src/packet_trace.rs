@@ -1,19 +1,22 @@
-//! Traces of this node (`emqx_ctl trace`) and of all nodes (`emqx_ctl traces`): the packets of one client, one address or one
-//! topic, each trace in a file of its own. The shards write them (`shard/tracer.rs`). Without traces they cost nothing.
+//! Packet traces of this node (`emqx_ctl trace`) and of all nodes (`emqx_ctl traces`): the packets of one client, one address or one
+//! topic, each trace in a file of its own.
 
 mod file;
-pub mod packet_text;
+mod packet_text;
 
 use std::fmt;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
-use broker::ClientIdentity;
+use broker::{ClientIdentity, Event, EventKind, Scope, Selector};
 use mqtt::packet::Packet;
+use mqtt::{Epoch, Version};
+use node::Observer;
+use platform::log::{Level, now, one_line};
 
 use file::Lines;
-use platform::log::{Level, now, one_line};
 
 /// Most traces of this node alone at a time.
 pub const TRACES_MAX: usize = 30;
@@ -60,26 +63,16 @@ impl Subject {
         }
     }
 
-    /// True if the trace contains all packets of this client.
-    pub fn matches_client(&self, who: &ClientIdentity<'_>) -> bool {
-        match self {
-            Subject::Client(id) => id == who.client_id,
-            Subject::Address(address) => address.to_canonical() == who.peer.ip().to_canonical(),
-            Subject::AddressStart(start) => who.peer.ip().to_canonical().to_string().starts_with(start),
-            Subject::Topic(_) => false,
-        }
-    }
-
-    /// True if the trace contains this packet, whichever client it belongs to.
-    pub fn matches_packet(&self, packet: &Packet<'_>) -> bool {
-        let Subject::Topic(traced) = self else { return false };
+    /// True if the trace contains this packet of a selected client. `None` is an invalid packet.
+    fn matches_packet(&self, packet: Option<&Packet<'_>>) -> bool {
+        let Subject::Topic(traced) = self else { return true };
         let matches = |topic: &str| topic == traced || mqtt::topic::matches(traced, topic);
         match packet {
-            Packet::Publish(publish) => matches(publish.topic),
-            Packet::Subscribe(subscribe) => {
+            Some(Packet::Publish(publish)) => matches(publish.topic),
+            Some(Packet::Subscribe(subscribe)) => {
                 subscribe.filters().any(|subscription| matches(subscription.filter))
             }
-            Packet::Unsubscribe(unsubscribe) => unsubscribe.filters().any(matches),
+            Some(Packet::Unsubscribe(unsubscribe)) => unsubscribe.filters().any(matches),
             _ => false,
         }
     }
@@ -94,8 +87,8 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A trace. Its file is complete and closed after the last reference is dropped.
-#[derive(Debug)]
+/// A trace. Its file is complete and closed after the last copy is dropped.
+#[derive(Debug, Clone)]
 pub struct Trace {
     pub subject: Subject,
     /// The lowest level that is written: packets are *debug*, the end of a connection is *info*.
@@ -111,8 +104,19 @@ impl Trace {
         Ok(Trace { subject, level, path: path.to_owned(), lines: Lines::open(path)? })
     }
 
+    fn write_packets(&self, word: &str, who: &ClientIdentity<'_>, version: Version, mut bytes: &[u8]) {
+        while let Ok(Some(frame)) = mqtt::frame_of(version, bytes, usize::MAX) {
+            let packet = Packet::decode(version, &frame);
+            if self.subject.matches_packet(packet.as_ref().ok()) {
+                let text = packet_text::describe(&frame, &packet, version);
+                self.write(Level::Debug, who, &format!("[MQTT] {word} {text}"));
+            }
+            bytes = &bytes[frame.length..];
+        }
+    }
+
     /// Writes a line such as `2026-11-25T03:31:52.123Z [debug] ID@127.0.0.1:50412 [MQTT] RECV PINGREQ(Q0, R0, D0)`
-    pub fn write(&self, level: Level, who: &ClientIdentity<'_>, text: &str) {
+    fn write(&self, level: Level, who: &ClientIdentity<'_>, text: &str) {
         if level >= self.level {
             let mut line = one_line(&format!("{}@{} {text}", who.client_id, who.peer));
             if line.len() > LINE_BYTES_MAX {
@@ -120,6 +124,40 @@ impl Trace {
                 line.push_str("...");
             }
             self.lines.write(format!("{} [{}] {line}\n", now(), level.word()));
+        }
+    }
+}
+
+impl Observer for Trace {
+    fn selector(&self) -> Selector {
+        use EventKind::*;
+        let scope = match self.subject.clone() {
+            Subject::Topic(_) => return Selector::new(&[PacketsReceived, PacketsSent], Scope::All),
+            Subject::Client(id) => Scope::Client(id),
+            Subject::Address(address) => Scope::Addresses(Arc::new(move |ip| ip == address.to_canonical())),
+            Subject::AddressStart(start) => {
+                Scope::Addresses(Arc::new(move |ip| ip.to_string().starts_with(&start)))
+            }
+        };
+        Selector::new(&[PacketsReceived, PacketsSent, Denied, Closed], scope)
+    }
+
+    fn event(&mut self, event: &Event<'_>, _: Epoch) {
+        match *event {
+            Event::PacketsReceived { client, version, bytes } => {
+                self.write_packets("RECV", &client, version, bytes)
+            }
+            Event::PacketsSent { client, version, bytes } => {
+                self.write_packets("SEND", &client, version, bytes)
+            }
+            Event::Denied { client, operation, topic } => {
+                let operation = if operation.is_publish() { "publish" } else { "subscribe" };
+                self.write(Level::Info, &client.identity(), &format!("[ACL] may not {operation} to {topic}"));
+            }
+            Event::Closed { client, counter } => {
+                self.write(Level::Info, &client, &format!("[CONN] closed: {counter}"))
+            }
+            _ => {}
         }
     }
 }

@@ -17,7 +17,7 @@ const BYTES_MAX: u64 = 512 << 20;
 const MODE: u32 = 0o600;
 
 /// The queue of the lines for a file.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Lines {
     queue: SyncSender<String>,
     dropped: Arc<AtomicU64>,

@@ -1,0 +1,235 @@
+//! Drops, and the events that a shard builds only for observers. The hot path has one test for each, and the rest is out of line.
+
+use mqtt::MessageRef;
+use mqtt::packet::{Ack, AckKind};
+
+use super::Shard;
+use crate::client::State;
+use crate::drops::{DropReason, Drops};
+use crate::effects::Effects;
+use crate::event::{Event, EventKind, NextHop, Profile};
+use crate::routes::Destination;
+use crate::selection::Selection;
+
+/// Filters of one message that are reported, at most.
+const FILTERS_MAX: usize = 20;
+/// Acknowledgements that are examined for observers in advance, at most.
+const ACKS_MAX: usize = 64;
+
+impl Shard {
+    /// Reports the events of this selection from now on.
+    pub fn select(&mut self, selection: Selection) {
+        self.subscriptions.select(selection);
+    }
+
+    #[inline(always)]
+    pub(super) fn wants(&self, kind: EventKind) -> bool {
+        self.subscriptions.selection().has(kind)
+    }
+
+    /// True if an observer watches a client or a message, so that a burst has to be taken apart.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn is_watched(&self, slot: Option<u32>, message: Option<&MessageRef<'_>>) -> bool {
+        self.subscriptions.selection().watches(self.profile(slot).map(Profile::identity), message)
+    }
+
+    fn profile(&self, slot: Option<u32>) -> Option<Profile<'_>> {
+        self.clients.get(slot?).map(Profile)
+    }
+
+    /// Counts and reports a message of a client, or for it, that is dropped or refused.
+    #[inline(always)]
+    pub(super) fn dropped(
+        &mut self,
+        slot: Option<u32>,
+        message: &MessageRef<'_>,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        self.count_drop(slot, Some(message), 1, reason, fx);
+    }
+
+    /// The same for any number of messages that are not at hand.
+    #[inline(never)]
+    pub(super) fn dropped_many(
+        &mut self,
+        slot: Option<u32>,
+        count: usize,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        if count > 0 {
+            self.count_drop(slot, None, count as u64, reason, fx);
+        }
+    }
+
+    /// Inlined, so that only the counters of the caller's reason remain: a message without subscribers is no rare case.
+    #[inline(always)]
+    fn count_drop(
+        &mut self,
+        slot: Option<u32>,
+        message: Option<&MessageRef<'_>>,
+        count: u64,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        // The node publishes its `$SYS` topics whether or not they have subscribers.
+        if reason != DropReason::NoSubscribers || !message.is_some_and(|m| m.topic.starts_with("$SYS/")) {
+            reason.count(&mut self.stats, count);
+        }
+        if let Some(client) = slot.and_then(|slot| self.clients.get_mut(slot)) {
+            client.info.counts.dropped(reason, count);
+        }
+        if !reason.alarm().is_empty() || self.wants(EventKind::Dropped) {
+            self.report_drop(slot, message, count, reason, fx);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn report_drop(
+        &mut self,
+        slot: Option<u32>,
+        message: Option<&MessageRef<'_>>,
+        count: u64,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        let client = slot.and_then(|slot| self.clients.get(slot)).map(Profile);
+        if !reason.alarm().is_empty() {
+            let name = client.map(Profile::id).or_else(|| str::from_utf8(message?.publisher).ok());
+            self.drops.add(name.unwrap_or_default(), reason, count);
+        }
+        if self.wants(EventKind::Dropped) {
+            fx.event(Event::Dropped { client, message, peer: None, reason, count });
+        }
+    }
+
+    /// Reports the drops of a part that has no sessions of this shard and keeps its own tally, such as a lane or the replica.
+    pub fn dropped_elsewhere(&mut self, drops: &Drops, fx: &mut impl Effects) {
+        self.drops.merge(drops);
+        for (reason, tally) in drops.iter() {
+            fx.event(Event::Dropped {
+                client: None,
+                message: None,
+                peer: None,
+                reason,
+                count: tally.total(),
+            });
+        }
+    }
+
+    /// The same for messages of a shared group, whose key may be unknown.
+    pub(super) fn dropped_for_group(
+        &mut self,
+        key: &str,
+        count: usize,
+        reason: DropReason,
+        fx: &mut impl Effects,
+    ) {
+        let mut drops = Drops::default();
+        drops.add(key, reason, count as u64);
+        self.dropped_elsewhere(&drops, fx);
+    }
+
+    /// Takes the messages that were dropped or refused since the last call.
+    pub fn take_drops(&mut self, fx: &mut impl Effects) -> Drops {
+        let unlogged = std::mem::take(&mut self.outbox.drops);
+        self.dropped_elsewhere(&unlogged, fx);
+        std::mem::take(&mut self.drops)
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_published(
+        &self,
+        from: Option<u32>,
+        message: &MessageRef<'_>,
+        is_retained: bool,
+        fx: &mut impl Effects,
+    ) {
+        fx.event(Event::Published { client: self.profile(from), message, is_retained });
+        self.report_matches(message, fx);
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_arrived(&self, from: Destination, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        if from.is_peer() {
+            fx.event(Event::Arrived { message, from: fx.interest().node_key(from) });
+        }
+        self.report_matches(message, fx);
+    }
+
+    fn report_matches(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        if !self.wants(EventKind::Matched) || !self.is_watched(None, Some(message)) {
+            return;
+        }
+        let (index, mut left) = (&self.subscriptions.index, FILTERS_MAX);
+        index.matches(message.topic, |filter, targets| {
+            if left > 0 {
+                left -= 1;
+                fx.event(Event::Matched { message, filter: index.filter(filter), targets: targets.len() });
+            }
+        });
+    }
+
+    /// Reports that a message is about to wait for a client, unless its mailbox will refuse it.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_queued(&self, slot: u32, message: &MessageRef<'_>, qos: u8, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        if qos > 0 || client.is_connected() || client.arriving.is_some() || client.zone.mqueue_store_qos0 {
+            fx.event(Event::Queued { client: client.identity(), message });
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_delivered(
+        &self,
+        slot: u32,
+        message: &MessageRef<'_>,
+        qos: u8,
+        fx: &mut impl Effects,
+    ) {
+        fx.event(Event::Delivered { client: self.clients[slot].identity(), message, qos });
+    }
+
+    /// Reports an acknowledgement before the session takes it. Returns how many bytes of `rest` may be handled with it: the
+    /// acknowledgements that no observer wants.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_ack(&self, slot: u32, ack: Ack<'_>, rest: &[u8], fx: &mut impl Effects) -> usize {
+        let client = &self.clients[slot];
+        let (State::Connected { session, .. }, AckKind::Puback | AckKind::Pubrec) = (&client.state, ack.kind)
+        else {
+            return rest.len();
+        };
+        let watched = |ack: &Ack<'_>| {
+            Some(session.unacknowledged(ack.packet_id)?.view())
+                .filter(|message| self.is_watched(Some(slot), Some(message)))
+        };
+        if let Some(message) = &watched(&ack) {
+            fx.event(Event::Acknowledged { client: client.identity(), message, ack });
+        }
+        let further = rest.chunks(Ack::PLAIN_BYTES).take(ACKS_MAX).map_while(Ack::plain);
+        further.take_while(|next| watched(next).is_none()).count() * Ack::PLAIN_BYTES
+    }
+}
+
+/// Reports the destinations of a message that are outside this node. `hop` tells whether they can be reached.
+#[cold]
+#[inline(never)]
+pub(super) fn report_forwarded(
+    message: &MessageRef<'_>,
+    destinations: &[Destination],
+    hop: fn(u64) -> NextHop,
+    fx: &mut impl Effects,
+) {
+    for to in destinations.iter().filter(|to| to.is_peer()) {
+        let to = if to.is_log() { NextHop::RaftLog } else { hop(fx.interest().node_key(*to)) };
+        fx.event(Event::Forwarded { message, to });
+    }
+}

@@ -1,0 +1,76 @@
+//! Observers of features on the shard threads. A shard applies each change before the input of its next turn.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use tokio::sync::mpsc;
+
+use super::Node;
+use crate::shard::message::{ShardHandle, ShardMessage, to_all};
+use crate::shard::observers::{Observer, Observers};
+
+/// The copies of an observer on all shards. Dropping it removes them.
+#[must_use]
+pub struct Observation<O: Observer> {
+    id: u64,
+    shards: Vec<ShardHandle>,
+    observer: PhantomData<fn(O)>,
+}
+
+impl Node {
+    /// Gives each shard a copy of an observer.
+    pub fn observe<O: Observer + Clone>(&self, observer: O) -> Observation<O> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let observation = Observation { id, shards: self.shards.clone(), observer: PhantomData };
+        observation.change(move |all| all.list.push((id, Box::new(observer))));
+        observation
+    }
+}
+
+impl<O: Observer> Observation<O> {
+    /// Queries each copy. Shards that are stopping do not answer.
+    pub async fn ask<T: Send + 'static>(&self, query: fn(&O) -> T) -> Vec<T> {
+        let (id, (reply, mut replies)) = (self.id, mpsc::channel(self.shards.len()));
+        self.run(move |all| drop(reply.try_send(query(Self::find(all, id)))));
+        let mut answers = Vec::new();
+        while replies.recv_many(&mut answers, self.shards.len()).await > 0 {}
+        answers
+    }
+
+    /// Changes each copy, and reads its selector again.
+    pub fn update(&self, change: impl FnOnce(&mut O) + Clone + Send + 'static) {
+        let id = self.id;
+        self.change(move |all| change(Self::find(all, id)));
+    }
+
+    /// Lets the observer run until the node stops.
+    pub fn detach(mut self) {
+        self.shards.clear();
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
+        self.run(|all| {
+            change(all);
+            all.has_changed = true;
+        });
+    }
+
+    fn run(&self, task: impl FnOnce(&mut Observers) + Clone + Send + 'static) {
+        to_all(&self.shards, || ShardMessage::Observers(Box::new(task.clone())));
+    }
+
+    fn find(all: &mut Observers, id: u64) -> &mut O {
+        let found = all.list.iter_mut().find(|(other, _)| *other == id);
+        let observer = found.and_then(|(_, observer)| (&mut **observer as &mut dyn Any).downcast_mut());
+        observer.expect("the first task of an observation adds its observer, and the last one removes it")
+    }
+}
+
+impl<O: Observer> Drop for Observation<O> {
+    fn drop(&mut self) {
+        let id = self.id;
+        self.change(move |all| all.list.retain(|(other, _)| *other != id));
+    }
+}

@@ -1,0 +1,128 @@
+//! The observers of one shard (ADR 0037).
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use broker::{ClientIdentity, Event, EventKind, Selection, Selector};
+use mqtt::Epoch;
+use mqtt::session::OutputBuffer;
+
+/// Largest difference between the time of a message and the clock, see [`Observer::needs_distinct_times`].
+const AHEAD_MS_MAX: u64 = 1_000;
+
+/// The part of a feature that hears events. Each shard thread runs its own copy, so an observer must not block.
+pub trait Observer: Any + Send {
+    /// The events that it wants.
+    fn selector(&self) -> Selector;
+
+    /// Takes a selected event. `now` is the wall clock of the shard's turn.
+    fn event(&mut self, event: &Event<'_>, now: Epoch);
+
+    /// True if it tells equal messages apart by their times of creation. These are up to a second ahead of the clock then.
+    fn needs_distinct_times(&self) -> bool {
+        false
+    }
+}
+
+/// Work of a feature on the observers of a shard.
+pub type ObserverTask = Box<dyn FnOnce(&mut Observers) + Send>;
+
+/// The observers with their ids, and the index of their selectors.
+#[derive(Default)]
+pub struct Observers {
+    pub(crate) list: Vec<(u64, Box<dyn Observer>)>,
+    /// The list or a selector has changed since [`Observers::renew`].
+    pub(crate) has_changed: bool,
+    pub(super) selection: Selection,
+    /// Some observer needs to see packets before the machine does, or before they are written.
+    pub(super) watch_input: bool,
+    pub(super) watch_output: bool,
+    /// The time of the last message, while times have to be distinct.
+    last_time: Option<u64>,
+    /// Clients whose [`Event::Closed`] is wanted, by connection. The machine knows a client only while it is connected.
+    pub(super) clients: BTreeMap<u32, (String, SocketAddr)>,
+    /// Bytes of waiting output that have been reported, by connection.
+    reported_bytes: BTreeMap<u32, usize>,
+}
+
+impl Observers {
+    /// Reads the selectors again. The caller must [`Observers::remember`] the connected clients anew.
+    pub(super) fn renew(&mut self) {
+        let observers = || self.list.iter().map(|(_, observer)| observer);
+        self.selection = Selection::new(&observers().map(|observer| observer.selector()).collect::<Vec<_>>());
+        let needs_times = observers().any(|observer| observer.needs_distinct_times());
+        self.last_time = needs_times.then(|| self.last_time.unwrap_or(0));
+        self.watch_input = needs_times || self.selection.has(EventKind::PacketsReceived);
+        self.watch_output =
+            self.selection.has(EventKind::PacketsSent) || self.selection.has(EventKind::Closed);
+        self.clients.clear();
+        self.reported_bytes.retain(|_, _| self.watch_output);
+    }
+
+    /// Gives an event to the observers that have selected it.
+    #[inline(never)]
+    pub(super) fn notify(&mut self, event: &Event<'_>, now: Epoch) {
+        if self.selection.has(event.kind()) {
+            let (client, message) = event.about();
+            for at in self.selection.observers(event.kind(), client, message) {
+                self.list[at].1.event(event, now);
+            }
+        }
+    }
+
+    pub(super) fn want(&self, kind: EventKind, client: ClientIdentity<'_>) -> bool {
+        !self.selection.observers(kind, Some(client), None).is_empty()
+    }
+
+    /// Notes the client of a connection, if an observer watches it until its socket is closed.
+    pub(super) fn remember(&mut self, conn: u32, client: ClientIdentity<'_>) {
+        if self.want(EventKind::Closed, client) {
+            self.clients.insert(conn, (client.client_id.to_owned(), client.peer));
+        }
+    }
+
+    /// Returns the time of creation for the next message of a client.
+    pub(super) fn message_time(&mut self, now: Epoch) -> Epoch {
+        let Some(last) = &mut self.last_time else { return now };
+        let next = now.0.max(*last + 1);
+        *last = if next > now.0 + AHEAD_MS_MAX { now.0 } else { next };
+        Epoch(*last)
+    }
+
+    /// Returns the output that was added since the last call.
+    pub(super) fn new_output(&mut self, conn: u32, out: &OutputBuffer) -> Vec<u8> {
+        let mut seen = self.reported_bytes.get(&conn).copied().unwrap_or_default();
+        let mut fresh = Vec::new();
+        for piece in out.unwritten() {
+            let known = seen.min(piece.len());
+            fresh.extend_from_slice(&piece[known..]);
+            seen -= known;
+        }
+        self.output_reported(conn, out.len());
+        fresh
+    }
+
+    /// Notes that all `waiting` bytes of a connection's output have been reported.
+    #[cold]
+    pub(super) fn output_reported(&mut self, conn: u32, waiting: usize) {
+        match waiting {
+            0 => self.reported_bytes.remove(&conn),
+            _ => self.reported_bytes.insert(conn, waiting),
+        };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn equal_messages_of_one_moment_get_different_times() {
+        let mut observers = Observers { last_time: Some(0), ..Observers::default() };
+        let times = [10, 10, 11, 20].map(|now| observers.message_time(Epoch(now)).0);
+        assert_eq!(times, [10, 11, 12, 20]);
+        let last = (0..5_000).map(|_| observers.message_time(Epoch(20)).0).max();
+        assert!(last.is_some_and(|last| last <= 20 + AHEAD_MS_MAX), "{last:?}");
+    }
+}

@@ -1,0 +1,99 @@
+//! Changes of observers, and the events that only the driver knows: packets and closed sockets.
+
+use std::net::SocketAddr;
+
+use broker::{ClientIdentity, ConnId, Event, EventKind};
+use mqtt::Version;
+use mqtt::packet::{Connect, kind};
+
+use super::Worker;
+use crate::shard::observers::ObserverTask;
+
+impl Worker {
+    pub(super) fn run_observer_task(&mut self, task: ObserverTask) {
+        let observers = &mut self.effects.observers;
+        task(observers);
+        if !std::mem::take(&mut observers.has_changed) {
+            return;
+        }
+        let watched_before = observers.watch_output;
+        observers.renew();
+        self.shard.select(observers.selection.clone());
+        if !observers.watch_output {
+            return;
+        }
+        for at in self.conns.iter().map(|(at, _)| at as u32) {
+            if let Some(client) = self.shard.client_at(ConnId(at)) {
+                observers.remember(at, client);
+            }
+            if !watched_before {
+                // The waiting output may begin in the middle of a packet, so it is not reported.
+                observers.output_reported(at, self.effects.outs[at as usize].out.len());
+            }
+        }
+    }
+
+    /// Reports a CONNECT after it was accepted or refused. `client_id` is the id that the client has got, which may differ from
+    /// the one in the packet.
+    pub(super) fn report_connect(&mut self, at: u32, bytes: &[u8], client_id: Option<&str>) {
+        let observers = &mut self.effects.observers;
+        let is_watched = observers.watch_input || observers.watch_output;
+        let Some(conn) = self.conns.get_mut(at as usize).filter(|_| is_watched) else { return };
+        let Some(peer) = conn.pending().map(|pending| pending.peer) else { return };
+        let Ok(Some(frame)) = mqtt::frame_of(Version::V31, bytes, usize::MAX) else {
+            return observers.remember(at, identity("", peer));
+        };
+        let connect = Connect::decode(frame.body).ok();
+        // The answer has this version, also if the CONNECT is refused.
+        conn.version = connect.as_ref().map_or(conn.version, |connect| connect.version);
+        let said = connect.as_ref().map(|connect| connect.client_id);
+        let client = identity(client_id.or(said).unwrap_or_default(), peer);
+        observers.remember(at, client);
+        let event = Event::PacketsReceived { client, version: conn.version, bytes: &bytes[..frame.length] };
+        observers.notify(&event, self.effects.epoch);
+    }
+
+    /// Reports whole packets of a client.
+    #[cold]
+    pub(super) fn report_received(&mut self, at: u32, version: Version, bytes: &[u8]) {
+        let (fx, Some(first)) = (&mut self.effects, bytes.first()) else { return };
+        if first >> 4 == kind::PUBLISH {
+            fx.epoch = fx.observers.message_time(fx.epoch);
+        }
+        let remembered = fx.observers.clients.get(&at).cloned();
+        let remembered = remembered.as_ref().map(|(id, peer)| identity(id, *peer));
+        if let Some(client) = self.shard.client_at(ConnId(at)).or(remembered) {
+            fx.observers.notify(&Event::PacketsReceived { client, version, bytes }, fx.epoch);
+        }
+    }
+
+    /// Reports the output that is about to be written.
+    #[cold]
+    pub(super) fn report_sent(&mut self, at: u32) {
+        let (fx, Some(conn)) = (&mut self.effects, self.conns.get(at as usize)) else { return };
+        let remembered = fx.observers.clients.get(&at).cloned();
+        let remembered = remembered.as_ref().map(|(id, peer)| identity(id, *peer));
+        if let Some(client) = self.shard.client_at(ConnId(at)).or(remembered)
+            && fx.observers.want(EventKind::PacketsSent, client)
+        {
+            let bytes = &fx.observers.new_output(at, &fx.outs[at as usize].out);
+            fx.observers.notify(&Event::PacketsSent { client, version: conn.version, bytes }, fx.epoch);
+        }
+    }
+
+    /// Reports a closed socket. `pending` is its address if no CONNECT was accepted or refused.
+    #[cold]
+    pub(super) fn report_closed(&mut self, at: u32, pending: Option<SocketAddr>, counter: &'static str) {
+        let fx = &mut self.effects;
+        fx.observers.output_reported(at, 0);
+        if let Some((id, peer)) =
+            fx.observers.clients.remove(&at).or(pending.map(|peer| (String::new(), peer)))
+        {
+            fx.observers.notify(&Event::Closed { client: identity(&id, peer), counter }, fx.epoch);
+        }
+    }
+}
+
+fn identity(client_id: &str, peer: SocketAddr) -> ClientIdentity<'_> {
+    ClientIdentity { client_id, username: None, peer }
+}

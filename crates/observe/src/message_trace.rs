@@ -1,0 +1,389 @@
+//! Message traces (ADR 0016). Each shard has a [`MessageTracer`] that turns the events of messages into steps. A thread collects
+//! the steps, so that no shard waits.
+
+use std::collections::{BTreeMap, HashMap};
+use std::hash::Hasher;
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use broker::access::{Operation, Subject};
+use broker::{DropReason, Event, EventKind, NextHop, Profile, Scope, Selector};
+use mqtt::packet::AckKind;
+use mqtt::{Epoch, MessageRef};
+use node::Observer;
+use parking_lot::Mutex;
+use siphasher::sip128::{Hasher128, SipHasher13};
+
+/// Most messages that are kept. The oldest go first.
+pub const MESSAGES_MAX: usize = 1_000;
+/// Most steps of all messages.
+const STEPS_MAX: usize = 20_000;
+/// Most steps of one message that a shard reports.
+const STEPS_OF_MESSAGE_MAX: u32 = 100;
+/// Steps that wait for the collecting thread. Further ones are lost, and counted.
+const WAITING_MAX: usize = 10_000;
+/// Bytes of a payload that count for the identity of a message.
+const PAYLOAD_BYTES_MAX: usize = 1_024;
+/// Longest topic or client id that is kept.
+const TEXT_BYTES_MAX: usize = 512;
+/// Text of the step in which another node has sent the message. The name of that node follows.
+pub(crate) const CAME_FROM: &str = "it came from ";
+
+/// The messages that a node has seen.
+#[derive(Debug, Default)]
+pub struct MessageTrace {
+    collected: Mutex<Collected>,
+    lost: Arc<AtomicU64>,
+}
+
+#[derive(Debug, Default)]
+struct Collected {
+    /// By the order of their first steps.
+    messages: BTreeMap<u64, ReportedMessage>,
+    order: HashMap<u128, u64>,
+    next: u64,
+    steps: usize,
+}
+
+#[derive(Debug, Clone)]
+pub struct ReportedMessage {
+    pub id: u128,
+    pub facts: Facts,
+    pub steps: Vec<ReportedStep>,
+}
+
+#[derive(Debug, Clone)]
+pub struct Facts {
+    pub topic: String,
+    pub publisher: String,
+    pub qos: u8,
+    /// Bytes of the payload.
+    pub size: usize,
+    pub created: u64,
+}
+
+#[derive(Debug, Clone)]
+pub struct ReportedStep {
+    /// Microseconds since 1970.
+    pub at: u64,
+    pub word: &'static str,
+    pub client: Option<String>,
+    /// A sentence. `{}` stands for the name of `peer`.
+    pub text: String,
+    /// The key of another node, see [`node::control::node_key`].
+    pub peer: Option<u64>,
+}
+
+#[derive(Debug)]
+struct Report {
+    id: u128,
+    /// With the first step that a shard reports of a message.
+    facts: Option<Facts>,
+    step: ReportedStep,
+}
+
+impl MessageTrace {
+    fn collect(&self, reports: &Receiver<Report>) {
+        while let Ok(first) = reports.recv() {
+            let mut collected = self.collected.lock();
+            collected.add(first);
+            reports.try_iter().take(WAITING_MAX).for_each(|report| collected.add(report));
+        }
+    }
+
+    /// Returns the messages, the latest first.
+    pub fn messages(&self) -> Vec<ReportedMessage> {
+        self.collected.lock().messages.values().rev().cloned().collect()
+    }
+
+    /// Returns the number of steps that came faster than they could be collected.
+    pub fn lost(&self) -> u64 {
+        self.lost.load(Ordering::Relaxed)
+    }
+}
+
+impl Collected {
+    fn add(&mut self, Report { id, facts, step }: Report) {
+        let order = match (self.order.get(&id), facts) {
+            (Some(order), _) => *order,
+            (None, Some(facts)) => {
+                self.next += 1;
+                self.order.insert(id, self.next);
+                self.messages.insert(self.next, ReportedMessage { id, facts, steps: Vec::new() });
+                self.next
+            }
+            // The message is so old that it has been removed.
+            (None, None) => return,
+        };
+        if let Some(message) = self.messages.get_mut(&order) {
+            message.steps.push(step);
+            self.steps += 1;
+        }
+        while self.messages.len() > MESSAGES_MAX || self.steps > STEPS_MAX {
+            let Some((_, oldest)) = self.messages.pop_first() else { return };
+            self.order.remove(&oldest.id);
+            self.steps -= oldest.steps.len();
+        }
+    }
+}
+
+/// Names the ACL rule that decides about an operation of a client on a topic.
+pub type DecidingRule = Arc<dyn Fn(&Subject<'_>, Operation, &str) -> String + Send + Sync>;
+
+/// Reports the steps in one shard.
+#[derive(Clone)]
+pub struct MessageTracer {
+    scope: Scope,
+    /// The end, in milliseconds since 1970.
+    until: u64,
+    rule: DecidingRule,
+    reports: SyncSender<Report>,
+    lost: Arc<AtomicU64>,
+    /// The message of the last steps, and their number.
+    current: (u128, u32),
+}
+
+impl Observer for MessageTracer {
+    fn selector(&self) -> Selector {
+        use EventKind::*;
+        let kinds =
+            [Published, Delayed, Arrived, Matched, Forwarded, Queued, Delivered, Acknowledged, Dropped];
+        Selector::new(&kinds, self.scope.clone())
+    }
+
+    fn needs_distinct_times(&self) -> bool {
+        true
+    }
+
+    fn event(&mut self, event: &Event<'_>, _: Epoch) {
+        let Some(message) = event.about().1.filter(|_| now_us() / 1_000 < self.until) else { return };
+        let id = identity(message);
+        let mut count = if self.current.0 == id { self.current.1 } else { 0 };
+        if count > STEPS_OF_MESSAGE_MAX {
+            return;
+        }
+        for mut step in
+            self.steps(event, message).into_iter().take((STEPS_OF_MESSAGE_MAX + 1 - count) as usize)
+        {
+            if count == STEPS_OF_MESSAGE_MAX {
+                step.text = "further steps in this part of the node are left out".to_owned();
+            }
+            let facts = (count == 0).then(|| Facts {
+                topic: cut(message.topic).to_owned(),
+                publisher: publisher(message).unwrap_or_default().to_owned(),
+                qos: message.qos as u8,
+                size: message.payload.len(),
+                created: message.created.0,
+            });
+            count += 1;
+            if self.reports.try_send(Report { id, facts, step }).is_err() {
+                self.lost.fetch_add(1, Ordering::Relaxed);
+            }
+        }
+        self.current = (id, count);
+    }
+}
+
+impl MessageTracer {
+    /// Begins to collect steps. The thread ends when the last copy of the tracer is dropped.
+    pub fn start(
+        scope: Scope,
+        until: u64,
+        rule: DecidingRule,
+    ) -> io::Result<(MessageTracer, Arc<MessageTrace>)> {
+        let (reports, waiting) = sync_channel(WAITING_MAX);
+        let trace = Arc::new(MessageTrace::default());
+        let collecting = trace.clone();
+        std::thread::Builder::new()
+            .name("message-trace".to_owned())
+            .spawn(move || collecting.collect(&waiting))?;
+        Ok((MessageTracer { scope, until, rule, reports, lost: trace.lost.clone(), current: (0, 0) }, trace))
+    }
+
+    /// The steps of an event. The first event of a message also tells who has published it, and by which rule.
+    fn steps(&self, event: &Event<'_>, message: &MessageRef<'_>) -> Vec<ReportedStep> {
+        let publisher = publisher(message);
+        let received =
+            || step("received", publisher, format!("{} has published it", publisher.unwrap_or("this node")));
+        let verdict = |word, client: Profile<'_>| {
+            let operation = Operation::Publish { qos: message.qos, retain: message.retain };
+            let rule = |who| format!("{word}: {}", (self.rule)(&who, operation, message.topic));
+            step(word, publisher, client.subject().map_or("its zone has no access control".to_owned(), rule))
+        };
+        let mut steps = match *event {
+            Event::Published { client: Some(client), .. } => vec![received(), verdict("allowed", client)],
+            Event::Dropped { client: Some(client), reason: DropReason::NotAuthorized, .. } => {
+                return vec![received(), verdict("denied", client)];
+            }
+            Event::Published { .. }
+            | Event::Delayed { .. }
+            | Event::Dropped { reason: DropReason::MemoryShort | DropReason::Quota, .. } => vec![received()],
+            _ => Vec::new(),
+        };
+        steps.extend(describe(event));
+        steps
+    }
+}
+
+fn describe(event: &Event<'_>) -> Option<ReportedStep> {
+    let client = event.about().0.map(|client| cut(client.client_id));
+    let name = client.unwrap_or_default();
+    let of_peer = |word, key, text: &str| ReportedStep { peer: Some(key), ..step(word, None, text) };
+    Some(match *event {
+        Event::Published { is_retained: true, .. } => {
+            step("retained", None, "it is retained for later subscribers")
+        }
+        Event::Delayed { .. } => step("queued", None, "it waits for the time of its publication"),
+        Event::Arrived { from, .. } => of_peer("received", from, &format!("{CAME_FROM}{{}}")),
+        Event::Matched { filter, targets, .. } => {
+            step("matched", None, format!("{} matches, with {targets} subscribers here", cut(filter)))
+        }
+        Event::Forwarded { to, .. } => match to {
+            NextHop::RaftLog => step("forwarded", None, "it is handed to the replicated sessions"),
+            NextHop::Peer(key) => of_peer("forwarded", key, "it goes to {}"),
+            NextHop::AbsentPeer(key) => of_peer("queued", key, "it waits for {}, which is out of reach"),
+        },
+        Event::Queued { .. } => step("queued", client, format!("it waits until {name} can take it")),
+        Event::Delivered { qos, .. } => {
+            step("delivered", client, format!("it was sent to {name} with QoS {qos}"))
+        }
+        Event::Acknowledged { ack, .. } if ack.reason.is_error() => {
+            step("acknowledged", client, format!("{name} has refused it: {}", ack.reason.name()))
+        }
+        Event::Acknowledged { ack, .. } => {
+            let packet = if ack.kind == AckKind::Puback { "PUBACK" } else { "PUBREC" };
+            step("acknowledged", client, format!("{name} has received it ({packet})"))
+        }
+        Event::Dropped { reason, peer, message, .. } => {
+            ReportedStep { peer, ..describe_drop(reason, name, peer, message?)? }
+        }
+        _ => return None,
+    })
+}
+
+fn describe_drop(
+    reason: DropReason,
+    client: &str,
+    peer: Option<u64>,
+    message: &MessageRef<'_>,
+) -> Option<ReportedStep> {
+    let missed = |why| step("dropped", Some(client), format!("{client} does not get it: {why}"));
+    let refused = |why| step("dropped", None, format!("nobody gets it: {why}"));
+    Some(match reason {
+        DropReason::NoSubscribers => step("no_subscribers", None, "no client subscribes to its topic"),
+        DropReason::Expired => {
+            step("expired", Some(client), format!("it expired before {client} could take it"))
+        }
+        DropReason::NoLocal => missed("its subscription leaves out own messages"),
+        DropReason::SlowReader => missed("it reads too slowly for messages of QoS 0"),
+        DropReason::Offline => missed("it is not connected, and its queue takes no messages of QoS 0"),
+        DropReason::QueueFull => missed("its queue was full, and a newer message came"),
+        DropReason::TooLarge => missed("it is larger than the client accepts"),
+        DropReason::MemoryShort => refused("the node is short of memory"),
+        DropReason::Quota => refused("the client has used up its quota"),
+        DropReason::InvalidTopic if message.topic.len() > u16::MAX.into() => {
+            refused("the mountpoint makes its topic too long")
+        }
+        DropReason::LaneFull => {
+            let to = if peer.is_some() { "{}" } else { "another thread of this node" };
+            step("dropped", None, format!("{to} does not get it: too many messages wait for it"))
+        }
+        _ => return None,
+    })
+}
+
+fn step(word: &'static str, client: Option<&str>, text: impl Into<String>) -> ReportedStep {
+    ReportedStep { at: now_us(), word, client: client.map(str::to_owned), text: text.into(), peer: None }
+}
+
+/// `None`: the node itself.
+fn publisher<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
+    str::from_utf8(message.publisher).ok().filter(|id| !id.is_empty()).map(cut)
+}
+
+/// Returns the number of a message, the same on every node: its encoding does not change on the way (ADR 0003).
+fn identity(message: &MessageRef<'_>) -> u128 {
+    let mut hasher = SipHasher13::new();
+    hasher.write(&message.created.0.to_be_bytes());
+    for part in [message.topic.as_bytes(), message.publisher] {
+        hasher.write(&(part.len() as u64).to_be_bytes());
+        hasher.write(part);
+    }
+    hasher.write(&(message.payload.len() as u64).to_be_bytes());
+    hasher.write(&message.payload[..message.payload.len().min(PAYLOAD_BYTES_MAX)]);
+    hasher.finish128().as_u128()
+}
+
+fn cut(text: &str) -> &str {
+    &text[..text.floor_char_boundary(TEXT_BYTES_MAX)]
+}
+
+/// Returns the microseconds since 1970.
+pub fn now_us() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{self, client, published, report, unwanted};
+
+    fn message(topic: &'static str, publisher: &'static str, created: u64) -> MessageRef<'static> {
+        MessageRef {
+            publisher: publisher.as_bytes(),
+            ..tests::message(topic, mqtt::QoS::AtLeastOnce, created)
+        }
+    }
+
+    fn start(scope: Scope, until: u64) -> (MessageTracer, Arc<MessageTrace>) {
+        MessageTracer::start(scope, until, Arc::new(|_, _, _| "a rule".into())).unwrap()
+    }
+
+    /// Waits until so many steps are collected. Returns their words by message, the latest message first.
+    fn collected(trace: &MessageTrace, steps: usize) -> Vec<Vec<&'static str>> {
+        let start = std::time::Instant::now();
+        loop {
+            let all = trace.messages();
+            if all.iter().map(|message| message.steps.len()).sum::<usize>() == steps {
+                return all.iter().map(|m| m.steps.iter().map(|step| step.word).collect()).collect();
+            }
+            assert!(start.elapsed().as_secs() < 10, "{all:?}");
+            std::thread::yield_now();
+        }
+    }
+
+    #[test]
+    fn a_filter_selects_messages_and_a_client_also_selects_those_that_it_gets() {
+        let (mut tracer, by_topic) = start(Scope::Topics(vec!["a/#".into()]), u64::MAX);
+        report(&mut tracer, published(&message("b", "p", 1)));
+        report(&mut tracer, published(&message("a/b", "p", 1)));
+        report(&mut tracer, published(&message("a/b", "p", 2)));
+        report(&mut tracer, Event::Queued { client: client("c"), message: &message("a/b", "p", 1) });
+        assert_eq!(collected(&by_topic, 3), [vec!["received"], vec!["received", "queued"]]);
+
+        let (mut tracer, by_client) = start(Scope::Client("c".into()), u64::MAX);
+        report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "p", 1) });
+        report(&mut tracer, Event::Delivered { client: client("c"), message: &message("b", "p", 1), qos: 1 });
+        report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "c", 1) });
+        assert_eq!(collected(&by_client, 2), [["queued"], ["delivered"]]);
+    }
+
+    #[test]
+    fn messages_and_steps_are_limited_and_an_ended_one_reports_nothing() {
+        let (mut tracer, trace) = start(Scope::Topics(vec!["#".into()]), u64::MAX);
+        let wide = message("wide", "p", 1);
+        (0..500).for_each(|_| _ = report(&mut tracer, unwanted(&wide)));
+        assert_eq!(collected(&trace, 101)[0].len(), 101);
+        for created in 0..2_000 {
+            report(&mut tracer, published(&message("a", "p", created)));
+        }
+        assert_eq!(collected(&trace, MESSAGES_MAX).len(), MESSAGES_MAX);
+        assert_eq!(trace.lost(), 0);
+        let (reports, waiting) = sync_channel(1);
+        report(&mut MessageTracer { until: 1, reports, ..tracer }, published(&wide));
+        assert!(waiting.try_recv().is_err());
+    }
+}
