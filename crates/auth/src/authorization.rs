@@ -274,12 +274,12 @@ mod tests {
                 conditions: Conditions::default(),
                 topics: vec![Topics::parse(filter)],
             };
-            Some(broker::access::TokenRights { rules: Rules(Arc::new([rule])), expires_at: None })
+            Some(broker::access::TokenAcl { rules: Rules(Arc::new([rule])), expires_at: None })
         };
         for (grant, topic, expected) in [
             (Grant { is_superuser: true, ..Grant::default() }, "no", Verdict::Allow),
-            (Grant { rights: acl("a/%c"), ..Grant::default() }, "a/c", Verdict::Allow),
-            (Grant { rights: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
+            (Grant { acl: acl("a/%c"), ..Grant::default() }, "a/c", Verdict::Allow),
+            (Grant { acl: acl("a/%c"), ..Grant::default() }, "yes", Verdict::Deny),
         ] {
             let grant = Some(&grant);
             let who = Subject {

@@ -160,7 +160,7 @@ impl Access for Authorizer {
             AclSource::BuiltIn => self.0.lists.read().has_acl_for(who),
             AclSource::File => false,
         };
-        if who.grant.is_some_and(|grant| grant.rights.is_some()) || self.0.sources_for(who).any(depends) {
+        if who.grant.is_some_and(|grant| grant.acl.is_some()) || self.0.sources_for(who).any(depends) {
             return None;
         }
         if !self.0.sources_for(who).any(|source| source == AclSource::File) {
@@ -193,5 +193,5 @@ pub(crate) fn granted(who: &Subject<'_>, operation: Operation, topic: &str) -> O
         return Some(Verdict::Allow);
     }
     let now_secs = Clock::epoch().0 as f64 / 1_000.0;
-    grant.rights.as_ref().map(|rights| rights.verdict(who, operation, topic, now_secs))
+    grant.acl.as_ref().map(|rights| rights.verdict(who, operation, topic, now_secs))
 }

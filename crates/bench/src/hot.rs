@@ -214,7 +214,7 @@ impl Node {
             zone: Arc::new(zone),
             grant: None,
             proof: None,
-            will_right: None,
+            will_verdict: None,
         };
         self.shard.connect(conn, &connect, info, Now(0), &mut self.effects);
     }

@@ -9,7 +9,7 @@ use config::{QueueLimit, Zone};
 use mqtt::session::{Inflight, Session};
 use mqtt::{Message, Now, Version};
 
-use crate::access::{AclCache, Grant, Rights, Subject, Verdict};
+use crate::access::{AclCache, Grant, Subject, Verdict, Verdicts};
 use crate::counts::Counts;
 use crate::mailbox::{Mailbox, QueuedMessage};
 use crate::pending_conn::{PendingConn, WaitingConn};
@@ -38,17 +38,17 @@ pub(crate) struct Client {
     pub(crate) subscriptions: Option<Set<Subscription>>,
     pub(crate) mailbox: Mailbox,
     pub(crate) publisher: Option<Box<PublisherCache>>,
-    pub(crate) rights: Rights,
+    pub(crate) verdicts: Verdicts,
     pub(crate) acl_cache: Option<Box<AclCache>>,
     /// Present while another node may still have messages for the session.
     pub(crate) arriving: Option<Box<Arriving>>,
     /// Serial number of its last connection that was accepted; 0: none on this shard yet.
     pub(crate) serial: u64,
-    /// The session is in the log, or belongs there.
+    /// The session is in the session log, or belongs there.
     pub(crate) is_stored: bool,
     /// The session is on a quorum of disks, and attached to this connection: see [`crate::replicated`].
     pub(crate) is_replicated: bool,
-    /// The log may have to be told of it.
+    /// The session log may have to be told of it.
     pub(crate) has_changed: bool,
     /// The earliest time for which a timer is set; [`timers::NEVER`]: none.
     pub(crate) armed: Now,
@@ -113,13 +113,13 @@ pub(crate) struct Will {
     /// Seconds.
     pub(crate) delay: u32,
     /// The answer of back ends that are asked about its topic. Until it is there, the will may not be published.
-    pub(crate) right: Option<Arc<OnceLock<Verdict>>>,
+    pub(crate) verdict: Option<Arc<OnceLock<Verdict>>>,
 }
 
 impl Will {
     /// Whether back ends allow it; `None`: they are not asked.
     pub(crate) fn is_allowed(&self) -> Option<bool> {
-        self.right.as_ref().map(|right| right.get() == Some(&Verdict::Allow))
+        self.verdict.as_ref().map(|verdict| verdict.get() == Some(&Verdict::Allow))
     }
 }
 
@@ -143,17 +143,17 @@ pub(crate) enum State {
     Disconnected(Box<Disconnected>),
     /// A peer has the session now. Messages that still come here will follow it.
     Leaving(Box<Leaving>),
-    /// Connected; the replicated log is asked for the session.
+    /// Connected; the Raft log is asked for the session.
     Attaching(Box<Attaching>),
-    /// The session moves into the replicated log.
+    /// The session moves into the Raft log.
     Adopting(Box<Adopting>),
 }
 
-/// A connection that waits for the replicated log.
+/// A connection that waits for the Raft log.
 pub(crate) struct Attaching {
     /// `None` if the client has closed it.
     pub(crate) waiting: Option<WaitingConn>,
-    /// Identifies the last question to the log.
+    /// Identifies the last request to the Raft log.
     pub(crate) serial: u64,
     pub(crate) since: Now,
     /// The most messages that the connection will have in flight.
@@ -161,7 +161,7 @@ pub(crate) struct Attaching {
     pub(crate) probe: crate::replicated::request::Probe,
 }
 
-/// A session on its way into the replicated log.
+/// A session in transit into the Raft log.
 #[derive(Default)]
 pub(crate) struct Adopting {
     /// Identifies this attempt.
@@ -247,7 +247,7 @@ pub(crate) struct Leaving {
 pub(crate) enum LeavingStep {
     /// The peer has the session and is making its routes known.
     Given { give_up_at: Now },
-    /// All nodes know the new routes; messages that were under way here are still accepted.
+    /// All nodes know the new routes; messages that were in flight here are still accepted.
     Settled { done_at: Now },
 }
 
@@ -313,7 +313,7 @@ impl Client {
             subscriptions: None,
             mailbox: Mailbox::default(),
             publisher: None,
-            rights: Rights::default(),
+            verdicts: Verdicts::default(),
             acl_cache: None,
             arriving: None,
             serial: 0,
@@ -338,7 +338,7 @@ impl Client {
         self.expiry > 0 && !self.is_replicated
     }
 
-    /// False while the session is on its way from or to another node: lists leave it out.
+    /// False while the session is in transit from or to another node: lists leave it out.
     pub(crate) fn is_here(&self) -> bool {
         matches!(self.state, State::Connected { .. } | State::Disconnected(_))
     }
@@ -415,7 +415,7 @@ impl Client {
         self.mailbox.bytes() + replays + window
     }
 
-    /// More messages wait for it than its zone allows. The mailbox of a replicated session is only a view of its queue in the log,
+    /// More messages wait for it than its zone allows. The mailbox of a replicated session is only a view of its queue in the Raft log,
     /// which it gets at once when it returns.
     pub(crate) fn is_overfull(&self) -> bool {
         let QueueLimit { messages, bytes } = self.zone.force_shutdown_policy;
@@ -426,7 +426,7 @@ impl Client {
 
     /// When something of it becomes due.
     pub(crate) fn wake_at(&self) -> Option<Now> {
-        // A session on its way to or from another node may be overfull until it has arrived.
+        // A session in transit to or from another node may be overfull until it has arrived.
         if self.is_here() && self.is_overfull() {
             return Some(Now(0));
         }

@@ -76,7 +76,7 @@ reasons! {
     Quota [messages_dropped] = "messages_refused/quota", "refused, as a publisher has used up its quota";
     NoQuorum [durable_refused] = "messages_refused/no_quorum",
         "of a publisher refused, as no quorum of disks has confirmed them in time";
-    NoRoom [durable_refused] = "messages_refused/no_room",
+    NoCapacity [durable_refused] = "messages_refused/no_room",
         "of a publisher refused, as the disk or the memory for replicated sessions is full";
     QueueRefuses [durable_refused] = "messages_refused/subscriber_full",
         "of a publisher refused, as the queue of a subscriber is full (mqueue_overflow)";

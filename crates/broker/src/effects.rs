@@ -153,7 +153,7 @@ pub trait Effects {
     /// with the ticket.
     fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket);
 
-    /// Releases a filter that was granted to the question with that ticket.
+    /// Releases a filter that was granted to the request with that ticket.
     fn give_back(&mut self, filter: &str, ticket: Ticket);
 
     /// Returns a new stamp, later than all before.
@@ -177,7 +177,7 @@ pub trait Effects {
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp);
 
     /// Keeps a message and gives it to [`crate::Shard::publish_local`] at `due`, also after a restart of the node. When it is on
-    /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no room for it. Called where
+    /// disk, [`crate::Shard::release`] is called with the ticket. Returns false if there is no capacity for it. Called where
     /// [`crate::Settings::delayed`] is set.
     fn delay(&mut self, _message: &MessageRef<'_>, _due: Epoch, _stamp: Stamp, _ticket: Ticket) -> bool {
         false

@@ -18,14 +18,14 @@ use cluster::Stamp;
 use crate::effects::Ticket;
 use crate::routes::Destination;
 
-/// The origin of a claim: a shard of this node, and the ticket of its question.
+/// The origin of a claim: a shard of this node, and the ticket of its request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Asker {
     pub shard: u16,
     pub ticket: Ticket,
 }
 
-/// Identifies a question to all peers.
+/// Identifies a request to all peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RoundId(pub u64);
 
@@ -65,9 +65,9 @@ struct Entry {
 
 struct Claim {
     entry: Entry,
-    /// The questions about this claim. The client may connect again and ask before the first answer.
+    /// The requests about this claim. The client may connect again and ask before the first answer.
     askers: Vec<Asker>,
-    /// A round is under way that decides whether the claim has to end.
+    /// A round is in progress that decides whether the claim has to end.
     in_doubt: bool,
 }
 
@@ -242,7 +242,7 @@ impl Exclusive {
         });
     }
 
-    /// The node ends all its claims. Open questions are refused.
+    /// The node ends all its claims. Open requests are refused.
     pub fn clear(&mut self, out: &mut Vec<Effect>) {
         for filter in self.own.keys().map(Arc::clone).collect::<Vec<_>>() {
             self.end(&filter, out);
@@ -267,7 +267,7 @@ impl Exclusive {
         held.map(|(filter, claim)| (&**filter, &*claim.entry.client))
     }
 
-    /// Rounds that are under way.
+    /// Rounds that are in progress.
     pub fn rounds(&self) -> usize {
         self.rounds.len()
     }
@@ -324,13 +324,13 @@ impl Exclusive {
 mod tests {
     use super::*;
 
-    /// An entry on its way to another node.
+    /// An entry in transit to another node.
     type SentEntry = (Arc<str>, Option<Vec<u8>>);
 
     /// Nodes whose entries and rounds move when the test says so.
     struct Harness {
         nodes: Vec<Exclusive>,
-        /// Entries on their way, by sender and receiver.
+        /// Entries in transit, by sender and receiver.
         sent: BTreeMap<(usize, usize), Vec<SentEntry>>,
         rounds: Vec<(usize, RoundId)>,
         answers: Vec<(usize, u64, Vec<bool>)>,
@@ -463,7 +463,7 @@ mod tests {
             for delivered in 0..8 {
                 let mut harness = Harness::new(3);
                 for node in 0..3 {
-                    // The stamps have another order than the questions.
+                    // The stamps have another order than the requests.
                     let time = [20, 10, 30][(node + first) % 3];
                     harness.ask(node, node as u64, ["a", "b", "c"][node], "t", time);
                     if delivered >> node & 1 == 1 {

@@ -64,7 +64,7 @@ pub(crate) struct Group {
     members: Vec<Target>,
     online: usize,
     sticky: VecDeque<(u64, u32)>,
-    /// Members with replicated sessions. The log picks among them, so they do not count here.
+    /// Members with replicated sessions. The Raft log picks among them, so they do not count here.
     replicated: Vec<u32>,
 }
 
@@ -220,7 +220,7 @@ impl Group {
         }
     }
 
-    /// The members after this one, for a message that has no room in its mailbox.
+    /// The members after this one, for a message that has no capacity in its mailbox.
     pub(crate) fn after(&self, session: u32, connected_first: bool) -> impl Iterator<Item = Target> {
         let among = if connected_first && self.online > 0 { self.online } else { self.members.len() };
         let start = self.position(session).map_or(0, |at| at + 1);
@@ -410,7 +410,7 @@ pub(crate) fn choose(
     }
 }
 
-/// The log gives a message with an index to any member that has room, so it gets a token.
+/// The Raft log gives a message with an index to any member that has capacity, so it gets a token.
 fn by_hash(group: &GroupTargets, key: &[u8]) -> Option<(Candidate, Pick)> {
     let hash = stable_hash(key);
     let (candidate, index) = nth_member(group.eligible(), |count| hash % count)?;

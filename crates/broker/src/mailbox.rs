@@ -1,4 +1,4 @@
-//! The mailbox of a session holds the messages for which its window or its connection has no room. It is bounded; a full
+//! The mailbox of a session holds the messages for which its window or its connection has no capacity. It is bounded; a full
 //! mailbox drops its oldest message, as in EMQ X 4.4. With priorities each priority has a queue with the whole limit. The
 //! highest priority sends first; after ten times its priority messages the next queue has its turn.
 
@@ -65,7 +65,7 @@ struct Contents {
     dropped: u64,
     /// Messages by which a queue may exceed its limit, until the mailbox has been empty.
     allowance: u16,
-    /// Messages of a replicated session that are only in the log, and whether new ones of QoS 0 have to wait for them.
+    /// Messages of a replicated session that are only in the Raft log, and whether new ones of QoS 0 have to wait for them.
     elsewhere: u32,
     holds_qos0: bool,
     /// Retained messages that new subscriptions are still owed.
@@ -125,7 +125,7 @@ impl Mailbox {
         Pushed::Displaced(oldest.message)
     }
 
-    /// Makes room for a message that another member of a shared group has left. Whole queues come at once then, so the limit would
+    /// Raises the limit for a message that another member of a shared group has left. Whole queues come at once then, which would
     /// drop messages however fast the client is.
     pub(crate) fn allow_inherited(&mut self) {
         if let Some(contents) = &mut self.0 {
@@ -133,7 +133,7 @@ impl Mailbox {
         }
     }
 
-    /// Adds a message that displaces none and is not refused. The caller has to look for room.
+    /// Adds a message that displaces none and is not refused. The caller has to check the capacity.
     pub(crate) fn push_unchecked(&mut self, queued: QueuedMessage) {
         let contents = self.0.get_or_insert_default();
         contents.count_in(&queued);
@@ -141,7 +141,7 @@ impl Mailbox {
     }
 
     /// True if a message of that topic would displace none.
-    pub(crate) fn has_room(&self, topic: &str, zone: &Zone) -> bool {
+    pub(crate) fn has_capacity(&self, topic: &str, zone: &Zone) -> bool {
         let (Some(contents), Some(max)) = (&self.0, zone.max_mqueue_len) else { return true };
         let max = max.saturating_add(contents.allowance.into());
         if zone.mqueue_priorities.is_empty() {
@@ -154,7 +154,7 @@ impl Mailbox {
 
     /// The message that one of that topic would displace.
     pub(crate) fn displaced_by(&self, topic: &str, zone: &Zone) -> Option<&QueuedMessage> {
-        let contents = self.0.as_ref().filter(|_| !self.has_room(topic, zone))?;
+        let contents = self.0.as_ref().filter(|_| !self.has_capacity(topic, zone))?;
         if zone.mqueue_priorities.is_empty() {
             return contents.plain.front();
         }
@@ -187,7 +187,7 @@ impl Mailbox {
         self.0.as_ref().map_or(0, |contents| contents.bytes)
     }
 
-    /// Messages that were dropped as there was no room, or that were not kept.
+    /// Messages that were dropped as there was no capacity, or that were not kept.
     pub(crate) fn dropped(&self) -> u64 {
         self.0.as_ref().map_or(0, |contents| contents.dropped)
     }
@@ -218,12 +218,12 @@ impl Mailbox {
         self.0.as_ref().is_some_and(|contents| contents.qos0 > 0 || contents.holds_qos0)
     }
 
-    /// The same without those in the log.
+    /// The same without those in the Raft log.
     pub(crate) fn has_own_qos0(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.qos0 > 0)
     }
 
-    /// True if older messages of QoS 0 may still come from the log.
+    /// True if older messages of QoS 0 may still come from the Raft log.
     pub(crate) fn holds_qos0(&self) -> bool {
         self.0.as_ref().is_some_and(|contents| contents.holds_qos0)
     }
@@ -235,7 +235,7 @@ impl Mailbox {
         }
     }
 
-    /// The messages that wait here and in the log.
+    /// The messages that wait here and in the Raft log.
     pub(crate) fn waiting(&self) -> usize {
         self.len() + self.0.as_ref().map_or(0, |contents| contents.elsewhere as usize)
     }
@@ -486,10 +486,13 @@ mod tests {
         let priorities = vec![("high".to_owned(), 2)];
         let zone = Zone { max_mqueue_len: Some(1), mqueue_priorities: priorities, ..Zone::default() };
         let mut mailbox = Mailbox::default();
-        assert!(mailbox.has_room("high", &zone));
+        assert!(mailbox.has_capacity("high", &zone));
         mailbox.push(queued("high", "h", 1), &zone, false);
-        assert_eq!((mailbox.has_room("high", &zone), mailbox.has_room("other", &zone)), (false, true));
-        assert!(mailbox.has_room("high", &Zone { max_mqueue_len: None, ..zone }));
+        assert_eq!(
+            (mailbox.has_capacity("high", &zone), mailbox.has_capacity("other", &zone)),
+            (false, true)
+        );
+        assert!(mailbox.has_capacity("high", &Zone { max_mqueue_len: None, ..zone }));
     }
 
     #[test]

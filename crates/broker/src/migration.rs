@@ -1,4 +1,4 @@
-//! A session on its way to another node: its bytes, and the messages that the two nodes exchange while it moves. The
+//! A session in transit to another node: its bytes, and the messages that the two nodes exchange while it moves. The
 //! steps are in `shard/handoff.rs`. Every message begins with a version and names the client and the request. Numbers are
 //! big endian.
 

@@ -13,7 +13,7 @@ use crate::subscription::Options;
 /// The next step after an answer of the driver. `serial` is the connection's, see [`crate::client::Client::serial`]: the
 /// client may have a newer one by then.
 pub(crate) enum Pending {
-    /// Go on with the move of a session into the replicated log.
+    /// Go on with the move of a session into the Raft log.
     Adopt { slot: u32, serial: u64 },
     /// Answer a SUBSCRIBE when the routes are known.
     Subscribe { slot: u32, serial: u64, packet_id: u16, codes: Vec<u8> },

@@ -34,7 +34,7 @@ pub struct ConnInfo {
     /// The last message to a client that has authenticated by AUTH packets, for its CONNACK.
     pub proof: Option<Box<[u8]>>,
     /// Whether the will may be published, if back ends are asked about that. They answer later.
-    pub will_right: Option<Arc<OnceLock<Verdict>>>,
+    pub will_verdict: Option<Arc<OnceLock<Verdict>>>,
 }
 
 /// A connection with a valid CONNECT, and everything that its shard needs of the packet.
@@ -199,6 +199,6 @@ impl PendingConn {
             expiry,
             publisher: self.info.client_id.as_bytes(),
         };
-        Some(Will { message: message.to_message(), delay, right: self.info.will_right.clone() })
+        Some(Will { message: message.to_message(), delay, verdict: self.info.will_verdict.clone() })
     }
 }

@@ -4,7 +4,7 @@
 use config::AclCacheRules;
 use mqtt::Now;
 
-use crate::access::{Access, AclCache, CachedAnswer, Operation, Rights, Verdict};
+use crate::access::{Access, AclCache, CachedAnswer, Operation, Verdict, Verdicts};
 use crate::client::Client;
 use crate::stats::Stats;
 
@@ -34,11 +34,11 @@ impl Permissions {
         if !client.zone.enable_acl {
             return Verdict::Allow;
         }
-        if !client.rights.is_of(self.rules.version()) {
+        if !client.verdicts.is_of(self.rules.version()) {
             self.refresh_within_packet(client);
         }
         let verdict = client
-            .rights
+            .verdicts
             .to(operation)
             .unwrap_or_else(|| self.check_topic(client, operation, topic, now, stats));
         match verdict {
@@ -53,13 +53,13 @@ impl Permissions {
     #[cold]
     fn refresh_within_packet(&self, client: &mut Client) {
         if !client.acl_cache.as_ref().is_some_and(|cache| cache.serves_packet()) {
-            self.renew_rights(client);
+            self.renew_verdicts(client);
         }
     }
 
     #[cold]
-    fn renew_rights(&self, client: &mut Client) {
-        client.rights = Rights::of(&*self.rules, &client.subject());
+    fn renew_verdicts(&self, client: &mut Client) {
+        client.verdicts = Verdicts::of(&*self.rules, &client.subject());
         client.acl_cache = None;
     }
 
@@ -94,8 +94,8 @@ impl Permissions {
     /// Forgets what earlier rules have said about a client.
     #[inline]
     pub(crate) fn refresh(&self, client: &mut Client) {
-        if !client.rights.is_of(self.rules.version()) {
-            self.renew_rights(client);
+        if !client.verdicts.is_of(self.rules.version()) {
+            self.renew_verdicts(client);
         }
     }
 
@@ -111,14 +111,14 @@ impl Permissions {
             cache.awaited(operation, topic).is_some() || cache.find(operation, topic, now).is_some()
         };
         client.zone.enable_acl
-            && client.rights.to(operation).is_none()
+            && client.verdicts.to(operation).is_none()
             && !client.acl_cache.as_deref().is_some_and(is_known)
             && self.rules.needs_back_end(&client.subject(), operation, topic)
     }
 
     /// The cached answers for a client.
     pub(crate) fn cached(&self, client: &Client, now: Now) -> Vec<CachedAnswer> {
-        let is_current = client.rights.is_of(self.rules.version());
+        let is_current = client.verdicts.is_of(self.rules.version());
         match (&client.acl_cache, self.cache) {
             (Some(cache), Some(rules)) if is_current => cache.answers(rules.ttl, now),
             _ => Vec::new(),
@@ -128,7 +128,7 @@ impl Permissions {
     /// Counts operations that were allowed together with one that was checked.
     pub(crate) fn count_allowed(&self, client: &Client, operation: Operation, times: u64, stats: &mut Stats) {
         if client.zone.enable_acl {
-            let is_cached = client.rights.to(operation).is_none() && self.cache.is_some();
+            let is_cached = client.verdicts.to(operation).is_none() && self.cache.is_some();
             stats.client_acl_cache_hit += if is_cached { times } else { 0 };
             stats.client_acl_allow += times;
         }

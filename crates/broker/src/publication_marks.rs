@@ -12,7 +12,7 @@ use crate::mailbox::QueuedMessage;
 
 /// Publications of one shard are numbered from a random start. Numbers further apart than this are of two shards.
 const APART: u64 = 1 << 40;
-/// Seconds after which nothing of a silent shard is under way any more.
+/// Seconds after which nothing of a silent shard is in flight any more.
 const SILENT_SECS: u64 = 60;
 /// Milliseconds for which a slower link may still bring a message that a session has received on its old node.
 const PAST_MS: u64 = 10_000;
@@ -74,14 +74,14 @@ impl PublicationMarks {
         self.marks[self.latest] = Mark { last: publication.0, at };
     }
 
-    /// The last publications of all shards from which something may still be under way, and of this one.
+    /// The last publications of all shards from which something may still be in flight, and of this one.
     pub(crate) fn all(&self, now: u64) -> Vec<Publication> {
         let recent = self.marks.iter().filter(|mark| now.saturating_sub(mark.at) < SILENT_SECS);
         recent.map(|mark| Publication(mark.last)).chain([self.last()]).collect()
     }
 }
 
-/// Publications that sessions have received on another node. The same ones may be on their way to this node, by the link
+/// Publications that sessions have received on another node. The same ones may be in transit to this node, by the link
 /// of another subscriber or by a slower one.
 #[derive(Default)]
 pub(crate) struct MigrationDedup {
@@ -157,8 +157,8 @@ impl MigrationDedup {
     pub(crate) fn has_received(&self, slot: u32, publication: Publication) -> Option<bool> {
         let receipts = self.sessions.get(&slot)?.receipts.as_ref()?;
         let is_there = receipts.all.contains(&publication);
-        let has_room = receipts.all.len() < RECEIPTS_MAX && self.receipts < RECEIPTS_OF_ALL_MAX;
-        let is_complete = receipts.is_whole && has_room;
+        let has_capacity = receipts.all.len() < RECEIPTS_MAX && self.receipts < RECEIPTS_OF_ALL_MAX;
+        let is_complete = receipts.is_whole && has_capacity;
         (is_there || (is_complete && publication != Publication::default())).then_some(is_there)
     }
 
@@ -266,7 +266,7 @@ impl MigrationDedup {
 }
 
 impl Receipts {
-    /// Adds a publication where there is room. `of_all`: the receipts of all sessions.
+    /// Adds a publication where there is capacity. `of_all`: the receipts of all sessions.
     fn add(&mut self, publication: Publication, of_all: usize) -> bool {
         self.all.len() < RECEIPTS_MAX
             && of_all < RECEIPTS_OF_ALL_MAX

@@ -133,7 +133,7 @@ impl Registry {
     }
 
     /// The last session of a client has ended here: an older session on a node out of reach shall end when that node is back.
-    /// Returns false if there is none, or no room to remember it.
+    /// Returns false if there is none, or no capacity to remember it.
     pub(crate) fn end_older_later(&mut self, client: &Arc<str>, stamp: Stamp) -> bool {
         let is_noted = self.is_left_behind(client) && self.ended.len() < ENDED_MAX;
         if is_noted {

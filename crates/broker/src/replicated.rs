@@ -1,5 +1,5 @@
 //! Sessions on a quorum of disks (ADR 0021). Shards send [`Batch`]es of requests to the [`Replica`] of their node, which proposes them
-//! to the log. Every node applies the log to its [`Sessions`], and tells its shards by [`Notices`] what concerns their clients.
+//! to the Raft log. Every node applies the Raft log to its [`Sessions`], and tells its shards by [`Notices`] what concerns their clients.
 //!
 //! | file | task |
 //! |---|---|
@@ -9,7 +9,7 @@
 //! | `sessions`, `sessions/` | the replicated machine: what each request does, also for shared groups |
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
-//! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the log has copies |
+//! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
 //! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
 
 mod backlog;
@@ -40,7 +40,7 @@ mod walk;
 pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
 pub use import::{Import, Known};
 pub use notice::Notices;
-pub use patrol::{QueueFigures, Survey};
-pub use replica::{Figures, Output, Replica};
+pub use patrol::{QueueMetrics, Survey};
+pub use replica::{Output, Replica, ReplicaMetrics};
 pub use request::Batch;
 pub use sessions::Sessions;

@@ -17,7 +17,7 @@ use mqtt::{Message, MessageRef};
 /// The reason why a message is not retained. Subscribers get it nevertheless.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// There is no room for another topic.
+    /// There is no capacity for another topic.
     Full,
     /// The payload is too large.
     TooLarge,

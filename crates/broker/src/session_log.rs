@@ -1,7 +1,7 @@
-//! The log of stored sessions. Each entry has the difference between what sessions are and what the log says about them. So a
+//! The log of stored sessions. Each entry has the difference between what sessions are and what the session log says about them. So a
 //! change of a session needs no record of its own: it only has to be noted that the session has changed.
 //!
-//! An old entry can be removed when all its sessions are written whole in later ones. The log sees to that by itself.
+//! An old entry can be removed when all its sessions are written whole in later ones. The session log sees to that by itself.
 
 mod record;
 mod stored;
@@ -25,12 +25,12 @@ use record::Writer;
 
 pub use stored::{StoredSession, StoredSessions};
 
-/// Bytes that the log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that
+/// Bytes that the session log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that
 /// took more than half of the time of a busy node.
 const SPARE_BYTES: usize = 1 << 20;
 /// Sessions that are written whole in one turn, so that old entries can be removed.
 const RENEWED_A_TURN: usize = 64;
-/// Bytes of a message in the log beyond the message itself, roughly.
+/// Bytes of a message in the session log beyond the message itself, roughly.
 const MESSAGE_BYTES: usize = 32;
 
 /// The next entry of a shard's log.
@@ -43,10 +43,10 @@ pub struct LogEntry {
     pub first_needed: u64,
 }
 
-/// The log of a shard's sessions.
+/// The session log of a shard's sessions.
 #[derive(Default)]
 pub(crate) struct SessionLog {
-    /// The sessions as the log describes them, by slot.
+    /// The sessions as the session log describes them, by slot.
     known: HashMap<u32, Known, FixedState>,
     /// The entries in which sessions are whole, with their slots. Some are outdated.
     whole: VecDeque<(u64, u32)>,
@@ -63,7 +63,7 @@ pub(crate) struct SessionLog {
     described: StoredSessions,
 }
 
-/// A session as the log describes it.
+/// A session as the session log describes it.
 struct Known {
     id: Arc<str>,
     /// The entry in which the session is whole, and its bytes there without those of messages.
@@ -112,7 +112,7 @@ impl<'a> Present<'a> {
         if let Present::Sent(entry) = self { entry.packet_id() } else { 0 }
     }
 
-    /// Whether the log knows this message by that entry.
+    /// Whether the session log knows this message by that entry.
     fn is(self, known: &KnownMessage) -> bool {
         match (&known.message, self.message()) {
             // An unacknowledged message never waits again.
@@ -145,7 +145,7 @@ impl SessionLog {
         let mut writer = Writer::default();
         for &slot in &changed {
             match client(slot).filter(|client| client.belongs_on_disk()) {
-                // A session on its way from or to another node is written when it has arrived, or stays.
+                // A session in transit from or to another node is written when it has arrived, or stays.
                 Some(client) if !client.is_here() => {}
                 Some(client) => self.write(slot, client, subscriptions, &mut writer),
                 None => {
@@ -170,7 +170,7 @@ impl SessionLog {
         Some(LogEntry { number, bytes, first_needed })
     }
 
-    /// The sessions in the log.
+    /// The sessions in the session log.
     pub(crate) fn len(&self) -> usize {
         self.known.len()
     }
@@ -180,7 +180,7 @@ impl SessionLog {
         self.bytes
     }
 
-    /// Checks that the log describes a session as it is.
+    /// Checks that the session log describes a session as it is.
     #[cfg(debug_assertions)]
     pub(crate) fn check(&self, slot: u32, client: &Client, subscriptions: &Subscriptions) {
         if client.belongs_on_disk() && client.is_here() {
@@ -192,7 +192,7 @@ impl SessionLog {
         }
     }
 
-    /// Forgets the sessions that were written whole longest ago if the log is long, so that they are written whole again.
+    /// Forgets the sessions that were written whole longest ago if the session log is long, so that they are written whole again.
     fn renew_oldest<'a>(&mut self, changed: &mut Vec<u32>, client: impl Fn(u32) -> Option<&'a Client>) {
         if self.bytes <= 2 * self.live + SPARE_BYTES {
             return;
@@ -215,7 +215,7 @@ impl SessionLog {
         }
     }
 
-    /// Returns false if the log does not know the session.
+    /// Returns false if the session log does not know the session.
     fn forget(&mut self, slot: u32) -> bool {
         let Some(known) = self.known.remove(&slot) else { return false };
         self.live -= known.bytes + known.messages.iter().map(KnownMessage::bytes).sum::<usize>();
@@ -329,7 +329,7 @@ fn write_subscriptions(
     }
 }
 
-/// Brings what the log knows of a session's messages up to date: first the unacknowledged ones, then those that wait.
+/// Brings what the session log knows of a session's messages up to date: first the unacknowledged ones, then those that wait.
 struct Messages<'a> {
     slot: u32,
     known: &'a mut VecDeque<KnownMessage>,
@@ -344,7 +344,7 @@ impl Messages<'_> {
         for (at, entry) in sent.iter().enumerate() {
             self.write_one(at, Present::Sent(entry));
         }
-        // Mostly messages have only been added to the queue. Then the log knows its beginning.
+        // Mostly messages have only been added to the queue. Then the session log knows its beginning.
         let rest = self.known.len() - sent.len();
         let is_same = |n: usize| {
             let queued = queue.iter().nth(n).map(Present::Waiting);
@@ -358,7 +358,7 @@ impl Messages<'_> {
         self.remove(end, self.known.len() - end);
     }
 
-    /// Writes the message at a position. The log knows those before it.
+    /// Writes the message at a position. The session log knows those before it.
     fn write_one(&mut self, at: usize, present: Present<'_>) {
         let gone = self.known.iter().skip(at).take_while(|known| !present.is(known)).count();
         self.remove(at, gone);

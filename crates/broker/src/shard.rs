@@ -14,7 +14,7 @@
 //! | [`Tickets`] | the holds that acknowledgements wait for | `publish`, `replicate`, `acknowledge` |
 //! | [`Registry`] | client ids that other nodes claim | `peers` |
 //! | [`PublicationMarks`] | how far the publications of each shard have come | `dispatch`, `forward`, `burst` |
-//! | [`SessionLog`] | what the log on disk says about sessions | `storing` |
+//! | [`SessionLog`] | what the session log on disk says about sessions | `storing` |
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
 
@@ -334,7 +334,7 @@ impl Shard {
         }
     }
 
-    /// The output of a connection has room again for messages that wait.
+    /// The output of a connection has capacity again for messages that wait.
     pub fn writable(&mut self, conn: ConnId, fx: &mut impl Effects) {
         if let Some(slot) = self.clients.at(conn) {
             self.pump(slot, fx);
@@ -410,7 +410,7 @@ impl Shard {
         &self.stats
     }
 
-    /// Counts the times that a client has made room in its window, and not for all messages that wait.
+    /// Counts the times that a client has freed capacity in its window, and not for all messages that wait.
     pub fn window_stalls(&self) -> u64 {
         self.window_stalls
     }

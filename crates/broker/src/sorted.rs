@@ -84,10 +84,10 @@ impl<T: Keyed> Sorted<T> {
     pub fn from<'a>(&'a self, low: Bound<&[u8]>) -> impl Iterator<Item = &'a T> + use<'a, T> {
         let (run, at) = match low {
             Bound::Unbounded => (0, 0),
-            Bound::Included(key) => self.find(key).unwrap_or_else(|place| place),
+            Bound::Included(key) => self.find(key).unwrap_or_else(|position| position),
             Bound::Excluded(key) => match self.find(key) {
                 Ok((run, at)) => (run, at + 1),
-                Err(place) => place,
+                Err(position) => position,
             },
         };
         let runs = self.runs.get(run..).unwrap_or_default();
@@ -113,8 +113,8 @@ impl<T: Keyed> Sorted<T> {
         // The last run that begins at or before the key, or the first run.
         let run = behind.saturating_sub(1);
         let Some(items) = self.runs.get(run) else { return Err((0, 0)) };
-        let place = items.binary_search_by(|item| item.key().cmp(key));
-        place.map(|at| (run, at)).map_err(|at| (run, at))
+        let position = items.binary_search_by(|item| item.key().cmp(key));
+        position.map(|at| (run, at)).map_err(|at| (run, at))
     }
 
     fn insert(&mut self, run: usize, at: usize, item: T) {

@@ -115,7 +115,7 @@ counters! {
         packets_connack_sent = "packets.connack.sent",
         /// CONNACK packets that refuse a client.
         packets_connack_error = "packets.connack.error",
-        /// CONNACK packets that refuse a client because of its login or its rights.
+        /// CONNACK packets that refuse a client because of authentication or authorization.
         packets_connack_auth_error = "packets.connack.auth_error",
         /// PUBLISH packets from clients.
         packets_publish_received = "packets.publish.received",
@@ -125,7 +125,7 @@ counters! {
         packets_publish_inuse = "packets.publish.inuse",
         /// PUBACK and PUBREC packets that refuse a message.
         packets_publish_error = "packets.publish.error",
-        /// PUBACK and PUBREC packets that refuse a message because of missing rights.
+        /// PUBACK and PUBREC packets that refuse a message because of the ACL.
         packets_publish_auth_error = "packets.publish.auth_error",
         /// PUBLISH packets dropped because they exceed a limit of the client.
         packets_publish_dropped = "packets.publish.dropped",
@@ -163,7 +163,7 @@ counters! {
         packets_subscribe_received = "packets.subscribe.received",
         /// Subscriptions that were refused.
         packets_subscribe_error = "packets.subscribe.error",
-        /// Subscriptions that were refused because of missing rights.
+        /// Subscriptions that were refused because of the ACL.
         packets_subscribe_auth_error = "packets.subscribe.auth_error",
         /// SUBACK packets to clients.
         packets_suback_sent = "packets.suback.sent",

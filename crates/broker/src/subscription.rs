@@ -117,7 +117,7 @@ impl Options {
             | self.identifier << 4
     }
 
-    /// The operation that a client needs the right for.
+    /// The operation that a client needs permission for.
     pub(crate) fn operation(self) -> Operation {
         Operation::Subscribe { qos: QoS::from_bits(self.qos).unwrap_or_default() }
     }

@@ -30,8 +30,8 @@ pub(crate) struct Subscriptions {
     /// Counts subscriptions with QoS 1 or 2 of persistent sessions, by [`Subscription::key`]. Other nodes keep messages for
     /// them while this node is out of reach.
     persistent: HashMap<u64, u32, FixedState>,
-    /// Filters that the session in a slot has exclusively, each with the ticket of its question. Two sessions may have the same
-    /// one until the answer to the later question.
+    /// Filters that the session in a slot has exclusively, each with the ticket of its request. Two sessions may have the same
+    /// one until the answer to the later request.
     exclusive: BTreeMap<(FilterId, u32), Ticket>,
     /// All subscriptions.
     pub(crate) count: u64,
@@ -362,7 +362,7 @@ impl Subscriptions {
         self.exclusive.contains_key(&(filter, slot))
     }
 
-    /// Notes that a subscribed filter is the session's exclusively; `ticket` is that of the question.
+    /// Notes that a subscribed filter is the session's exclusively; `ticket` is that of the request.
     pub(crate) fn hold_exclusive(&mut self, slot: u32, filter: &str, ticket: Ticket) {
         if let Some(id) = self.index.find(filter) {
             self.exclusive.insert((id, slot), ticket);

@@ -19,10 +19,10 @@ pub(crate) struct Targets {
     pub(crate) own: Vec<Target>,
     /// Destinations with plain subscribers.
     pub(crate) destinations: Vec<Destination>,
-    /// Destinations out of reach with persistent sessions, for which acknowledged messages wait. Also the log, if it wants only those.
+    /// Destinations out of reach with persistent sessions, for which acknowledged messages wait. Also the Raft log, if it wants only those.
     pub(crate) absent: Vec<Destination>,
     pub(crate) groups: Vec<GroupTargets>,
-    /// Some target is the log.
+    /// Some target is the Raft log.
     pub(crate) has_log: bool,
     /// Observers may want events of this topic.
     pub(crate) is_observed: bool,

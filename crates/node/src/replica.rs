@@ -194,7 +194,7 @@ impl Host {
 
     /// See [`ReplicaMessage::Found`].
     pub fn found(&mut self, now: Now) -> bool {
-        let figures = self.replica_mut().and_then(|replica| replica.figures(now));
+        let figures = self.replica_mut().and_then(|replica| replica.metrics(now));
         self.discovery.take_if(|_| figures.is_some_and(|figures| figures.group.is_held_back)).is_some()
     }
 

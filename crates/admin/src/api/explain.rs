@@ -206,7 +206,7 @@ fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step
         zone: zone.clone(),
         grant: None,
         proof: None,
-        will_right: None,
+        will_verdict: None,
     };
     steps.push(limits(broker::acceptable(&connect, &info), zone));
     steps

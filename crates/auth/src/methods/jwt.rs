@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use base64::Engine;
 use base64::prelude::{BASE64_STANDARD_NO_PAD, BASE64_URL_SAFE_NO_PAD};
-use broker::access::{Grant, TokenRights};
+use broker::access::{Grant, TokenAcl};
 use config::JwtBackEnd;
 use connectors::Fault;
 use serde_json::Value;
@@ -90,11 +90,11 @@ impl Tokens {
         let claims = claims.filter(|claims| is_valid_now(claims) && self.has_claims(client, claims));
         match claims {
             Some(claims) => {
-                let rights = claims.get(&self.settings.acl_claim_name).map(|claim| TokenRights {
+                let acl = claims.get(&self.settings.acl_claim_name).map(|claim| TokenAcl {
                     rules: acl::rules(claim),
                     expires_at: claims.get("exp").and_then(seconds),
                 });
-                LoginAnswer::Allow(Grant { rights, ..Grant::default() })
+                LoginAnswer::Allow(Grant { acl, ..Grant::default() })
             }
             None => LoginAnswer::Deny(Denial::NotAuthorized),
         }

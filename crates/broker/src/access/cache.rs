@@ -18,14 +18,14 @@ pub(crate) struct AclCache {
     packet: Stage,
 }
 
-/// The state of the current packet of a client whose rights back ends know.
+/// The state of the current packet of a client that back ends authorize.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Stage {
     #[default]
     Waiting,
-    /// The right for its only topic is known.
+    /// The verdict for its only topic is known.
     OneKnown,
-    /// The rights for its topics are known. No entry may be evicted meanwhile: its topic would be checked without the back ends.
+    /// The verdicts for its topics are known. No entry may be evicted meanwhile: its topic would be checked without the back ends.
     SeveralKnown,
 }
 

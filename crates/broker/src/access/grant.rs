@@ -10,19 +10,19 @@ pub struct Grant {
     pub is_superuser: bool,
     /// Replaces the mountpoint of the zone, without placeholders.
     pub mountpoint: Option<String>,
-    /// The rights in the client's token. Without any, the sources of rights are asked.
-    pub rights: Option<TokenRights>,
+    /// The ACL in the client's token. Without one, the ACL sources are asked.
+    pub acl: Option<TokenAcl>,
 }
 
-/// Rights in a token. It allows nothing else.
+/// The ACL in a token. It allows nothing else.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct TokenRights {
+pub struct TokenAcl {
     pub rules: Rules,
-    /// Seconds since 1970 after which the token gives no rights.
+    /// Seconds since 1970 after which the token allows nothing.
     pub expires_at: Option<f64>,
 }
 
-impl TokenRights {
+impl TokenAcl {
     /// Whether the token allows an operation. `now_secs`: seconds since 1970.
     pub fn verdict(&self, who: &Subject<'_>, operation: Operation, topic: &str, now_secs: f64) -> Verdict {
         let is_valid = self.expires_at.is_none_or(|end| now_secs < end);

@@ -8,10 +8,10 @@ pub mod rules;
 pub(crate) use cache::{AclCache, Stage};
 pub use cache::{Answer, CachedAnswer};
 pub use config::Verdict;
-pub use grant::{Grant, TokenRights};
+pub use grant::{Grant, TokenAcl};
 pub use mqtt::QoS;
 
-/// An operation that needs a right.
+/// An operation that needs permission.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Operation {
     Publish { qos: QoS, retain: bool },
@@ -42,7 +42,7 @@ pub struct Subject<'a> {
     pub peer: std::net::SocketAddr,
     /// The answer if no rule fits (`acl_nomatch` of the zone).
     pub no_match: Verdict,
-    /// Names of the sources of rights that are asked (`acl_sources` of the zone). Empty: all.
+    /// Names of the ACL sources that are asked (`acl_sources` of the zone). Empty: all.
     pub sources: &'a [String],
     /// Facts from its login; mostly none.
     pub grant: Option<&'a Grant>,
@@ -60,7 +60,7 @@ pub trait Access: Send {
     /// Changes with the rules: earlier answers may be wrong then.
     fn version(&self) -> u32;
 
-    /// Whether a system that takes time has to be asked before [`Access::ask`] is. [`crate::Shard::note_rights`] takes its answer.
+    /// Whether a system that takes time has to be asked before [`Access::ask`] is. [`crate::Shard::note_verdicts`] takes its answer.
     fn needs_back_end(&self, _subject: &Subject<'_>, _operation: Operation, _topic: &str) -> bool {
         false
     }
@@ -86,7 +86,7 @@ impl Access for AllowAll {
 
 /// The answers for a client that hold for all topics, computed once for each version of the rules.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Rights {
+pub(crate) struct Verdicts {
     version: u32,
     /// False: they were not computed yet.
     is_known: bool,
@@ -94,9 +94,9 @@ pub(crate) struct Rights {
     subscribe: Option<Verdict>,
 }
 
-impl Rights {
-    pub(crate) fn of(access: &dyn Access, subject: &Subject<'_>) -> Rights {
-        Rights {
+impl Verdicts {
+    pub(crate) fn of(access: &dyn Access, subject: &Subject<'_>) -> Verdicts {
+        Verdicts {
             version: access.version(),
             is_known: true,
             publish: access.always(subject, Operation::PUBLISH),

@@ -189,7 +189,7 @@ impl Topics {
 
 /// Whether the filter of a rule covers a topic or a subscribed filter. To allow a subscription it must cover everything that
 /// the subscribed filter matches: `a/+` does not allow `a/#`. A client's name is never a wildcard and does not lead to the
-/// topics of the broker: clients named `+` and `$SYS` get no rights by `%c`.
+/// topics of the broker: clients named `+` and `$SYS` get no permissions by `%c`.
 pub fn covers(filter: &str, topic: &str, client: &Subject<'_>, verdict: Verdict) -> bool {
     if topic.starts_with('$') && filter.starts_with(['+', '#']) {
         return false;
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn wildcards_in_names_and_filters_never_widen_a_right() {
+    fn wildcards_in_names_and_filters_never_widen_a_rule() {
         assert!(!is_covered("c/%c", Verdict::Allow, "+", None, "c/+"));
         assert!(!is_covered("c/%u", Verdict::Allow, "x", Some("#"), "c/#"));
         assert!(!is_covered("%c/#", Verdict::Allow, "$SYS", None, "$SYS/#"));

@@ -43,8 +43,8 @@ impl<T> Queue<T> {
             Some(piece) if piece.len() < PIECE => piece.push_back(item),
             last => {
                 // A queue that has filled one piece is likely to fill the next one.
-                let room = if last.is_some() { PIECE } else { 1 };
-                let mut piece = VecDeque::with_capacity(room);
+                let capacity = if last.is_some() { PIECE } else { 1 };
+                let mut piece = VecDeque::with_capacity(capacity);
                 piece.push_back(item);
                 self.pieces.push_back(piece);
             }

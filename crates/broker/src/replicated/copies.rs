@@ -31,7 +31,7 @@ pub enum CopyQuery {
     Chores,
     /// Some keys of copies, from this one on.
     From(Key),
-    /// Selects the keys that the log does not know. Needs room for them.
+    /// Selects the keys that the Raft log does not know. Needs capacity for them.
     Unknown(Vec<Key>),
     /// Selects the keys whose messages another node has inherited.
     Inherited(Vec<Key>),
@@ -57,7 +57,7 @@ pub enum CopyAnswer {
 
 /// The work that keeps the store of a node and the copies alike.
 pub struct Chores {
-    /// The log may lack copies. It says so once.
+    /// The Raft log may lack copies. It says so once.
     pub wants_all: bool,
     /// Own keys that should have been removed by now.
     pub overdue: Vec<Key>,
@@ -210,7 +210,7 @@ impl Replica {
         Some(Chores { wants_all, overdue, orphans })
     }
 
-    /// A client connects here without the log. The process that has its last connection may be dead.
+    /// A client connects here without the Raft log. The process that has its last connection may be dead.
     pub(super) fn cancel_will(&mut self, id: &Arc<str>) {
         if let Some(copy) = self.group.machine().wills.copies.get(id)
             && (copy.node != self.node || copy.due_at.is_some() || !self.group.has_begun())
@@ -219,7 +219,7 @@ impl Replica {
         }
     }
 
-    /// Asks the shards for their wills if the log needs them, and proposes what no client waits for.
+    /// Asks the shards for their wills if the Raft log needs them, and proposes what no client waits for.
     pub(super) fn keep_up_copies(&mut self, now: Now) {
         if now.at < self.copying.cancel_at || !self.keeps_copies() {
             return;

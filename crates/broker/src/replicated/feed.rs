@@ -21,14 +21,14 @@ const SHARED_BYTES_MIN: usize = 1 << 10;
 #[derive(Default)]
 pub(crate) struct Feed {
     pub unread: VecDeque<Delivery>,
-    /// It is in [`Fetches::waiting`], or its read is under way.
+    /// It is in [`Fetches::waiting`], or its read is in progress.
     pub is_fetching: bool,
     /// An earlier connection may have sent the messages before this position. It has surely tried those before the second one.
     pub repeats_until: u64,
     pub tried_until: u64,
     /// Some of them have only their PUBREL left.
     pub has_pubrels: bool,
-    /// New messages of QoS 0 pass by the log. They wait here for the older ones before this position.
+    /// New messages of QoS 0 pass by the Raft log. They wait here for the older ones before this position.
     pub late_until: u64,
     pub late: Vec<QueuedMessage>,
     pub late_bytes: usize,

@@ -1,6 +1,6 @@
-//! The index of the subscriptions of replicated sessions, and the routes to the log that follow from it.
+//! The index of the subscriptions of replicated sessions, and the routes to the Raft log that follow from it.
 //!
-//! A delivery with QoS 1 or 2 goes through the log. One with QoS 0 does so only if the client is away or the subscription is shared:
+//! A delivery with QoS 1 or 2 goes through the Raft log. One with QoS 0 does so only if the client is away or the subscription is shared:
 //! otherwise the shard of the connection makes it.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -12,7 +12,7 @@ use crate::Options;
 use crate::routes::{Destination, GroupCount, Table, shared};
 use crate::subscription::Target;
 
-/// A change of the routes to the log.
+/// A change of the routes to the Raft log.
 #[derive(Debug)]
 pub(super) enum Route {
     Plain { filter: Arc<str>, was: Option<Destination>, is: Option<Destination> },
@@ -50,7 +50,7 @@ impl Members {
     }
 }
 
-/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the log, and that need all; and those with a
+/// The numbers of a filter's subscriptions that need messages of QoS 1 and 2 in the Raft log, and that need all; and those with a
 /// connection.
 #[derive(Clone, Copy, Default)]
 struct Demand {

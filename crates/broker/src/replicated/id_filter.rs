@@ -25,11 +25,11 @@ impl IdFilter {
 
     #[inline]
     pub fn may_contain(&self, hash: u32) -> bool {
-        let (word, bit) = self.place(hash);
+        let (word, bit) = self.position(hash);
         word.load(Ordering::Relaxed) & bit != 0
     }
 
-    fn place(&self, hash: u32) -> (&AtomicU64, u64) {
+    fn position(&self, hash: u32) -> (&AtomicU64, u64) {
         (&self.words[(hash as usize / 64) & (self.words.len() - 1)], 1 << (hash % 64))
     }
 }
@@ -43,19 +43,19 @@ impl PartialEq for IdFilter {
 /// The writing side. Ids cannot be removed, so a full filter is replaced.
 pub(super) struct IdFilterWriter {
     pub filter: IdFilter,
-    room: usize,
+    capacity: usize,
 }
 
 impl IdFilterWriter {
     pub fn new(hasher: FixedState, ids: usize) -> IdFilterWriter {
         let bits = (2 * ids * BITS_PER_ID).next_power_of_two().max(BITS_MIN);
         let words = (0..bits / 64).map(|_| AtomicU64::new(0)).collect();
-        IdFilterWriter { filter: IdFilter { hasher, words }, room: bits / BITS_PER_ID }
+        IdFilterWriter { filter: IdFilter { hasher, words }, capacity: bits / BITS_PER_ID }
     }
 
     /// `all`: the hashes of all ids, with the new one.
     pub fn insert(&mut self, hash: u32, all: impl ExactSizeIterator<Item = u32>) {
-        if self.room > 0 {
+        if self.capacity > 0 {
             return self.set(hash);
         }
         *self = IdFilterWriter::new(self.filter.hasher.clone(), all.len());
@@ -63,9 +63,9 @@ impl IdFilterWriter {
     }
 
     fn set(&mut self, hash: u32) {
-        let (word, bit) = self.filter.place(hash);
+        let (word, bit) = self.filter.position(hash);
         word.fetch_or(bit, Ordering::Relaxed);
-        self.room -= 1;
+        self.capacity -= 1;
     }
 }
 

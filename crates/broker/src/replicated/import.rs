@@ -1,4 +1,4 @@
-//! Brings the sessions of one history of the log into another one: after a join, a split of two nodes, or a fork (ADR 0034). The
+//! Brings the sessions of one history of the Raft log into another one: after a join, a split of two nodes, or a fork (ADR 0034). The
 //! sessions go first. The messages follow in the order of the journal, each once for all its queues.
 
 use std::cmp::Reverse;

@@ -56,7 +56,7 @@ impl Stored {
     }
 }
 
-/// A message on its way into queues. While its entry is applied, connections get it without a read of the disk.
+/// A message in transit into queues. While its entry is applied, connections get it without a read of the disk.
 pub(super) struct Arrival<'a> {
     pub stored: Stored,
     /// Its bytes, and a message that differs from it at most in the payload.

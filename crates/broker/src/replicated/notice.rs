@@ -10,7 +10,7 @@ use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
 use crate::Cause;
 
-/// The notices of one turn for one shard, in the order of the log.
+/// The notices of one turn for one shard, in the order of the Raft log.
 #[derive(Debug)]
 pub struct Notices(pub(crate) Vec<Notice>);
 
@@ -55,9 +55,9 @@ pub(crate) enum Notice {
         key: Arc<str>,
         is_in_charge: bool,
     },
-    /// The log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
+    /// The Raft log needs the wills of all clean sessions: it may lack them, or counts this node as lost.
     RenewWills,
-    /// The log has published the will of the connection with this client id and stamp.
+    /// The Raft log has published the will of the connection with this client id and stamp.
     WillPublished(Arc<str>, u64),
 }
 
@@ -77,7 +77,7 @@ pub(crate) enum Errand {
     Orphan { key: Arc<str>, hops: u8 },
     /// The shard has asked for it, for its own members of this group.
     Yielded(Arc<str>),
-    /// Its session has ended, and the log knows the group only by its tag.
+    /// Its session has ended, and the Raft log knows the group only by its tag.
     Stray,
     /// The same of this absent client, which has left the group. It keeps such messages unless the group has a member.
     Left(Arc<str>),

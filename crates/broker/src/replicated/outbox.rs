@@ -39,24 +39,24 @@ pub(crate) struct Attachment {
     pub handle: Handle,
     /// Of its [`Address`].
     pub serial: u64,
-    /// The positions behind the last message that has come from the log, and behind the last one that may have been sent.
+    /// The positions behind the last message that has come from the Raft log, and behind the last one that may have been sent.
     pub received: u64,
     pub sent: u64,
-    /// Retained messages are on their way through the log.
+    /// Retained messages are in transit through the Raft log.
     pub awaits_retained: bool,
-    /// The access rules have ended a subscription, for which the log may have messages.
-    pub has_lost_right: bool,
+    /// The access rules have ended a subscription, for which the Raft log may have messages.
+    pub has_lost_permission: bool,
     /// Messages that the connection has published in spite of a shortage.
     pub spared: u8,
     pub feed: Option<Box<Feed>>,
     pub backlog: Backlog,
     /// It has got messages of a shared group, which gives it more as it acknowledges them.
     pub is_member: bool,
-    /// The log has to learn when its messages of QoS 0 have left.
+    /// The Raft log has to learn when its messages of QoS 0 have left.
     pub has_qos0: bool,
 }
 
-/// A session that the log has attached, and that the shard has not opened yet.
+/// A session that the Raft log has attached, and that the shard has not opened yet.
 pub(crate) struct Unopened {
     pub slot: u32,
     pub attached: Box<Attached>,
@@ -100,14 +100,14 @@ pub(crate) enum Then {
     Attach,
     /// Release the client id of a session that was given back.
     Release(Arc<str>),
-    /// Go on with the move of a session into the log.
+    /// Go on with the move of a session into the Raft log.
     Adopt,
 }
 
 /// The wills of the clean sessions, by the slots of their clients.
 #[derive(Default)]
 pub(crate) struct WillCopies {
-    /// The log has asked for them.
+    /// The Raft log has asked for them.
     pub are_wanted: bool,
     pub unsent: BTreeSet<u32>,
     /// The stamps with which they were sent.
@@ -155,22 +155,22 @@ pub(crate) struct Outbox {
     pub releasing: BTreeMap<Arc<str>, (u64, Vec<SessionRequest>)>,
     /// Connections whose will a back end has not judged yet.
     pub open_wills: Vec<(u32, u64)>,
-    /// The next slot to look at for sessions in memory that belong in the log, and whether another pass has to follow.
+    /// The next slot to look at for sessions in memory that belong in the Raft log, and whether another pass has to follow.
     pub adopting_from: Option<u32>,
     pub has_unadopted: bool,
-    /// The persistent sessions of all zones belong in the log.
+    /// The persistent sessions of all zones belong in the Raft log.
     pub adopts_all: bool,
     /// The batch with the last session that has moved.
     pub last_adoption: u64,
     sweep_at: Now,
-    /// Messages that nobody waits for and that had no room.
+    /// Messages that nobody waits for and that had no capacity.
     pub dropped: u64,
-    /// All messages that had no room.
+    /// All messages that had no capacity.
     pub drops: Drops,
 }
 
 impl Outbox {
-    /// True if the session of a client belongs in the log.
+    /// True if the session of a client belongs in the Raft log.
     pub fn wants(&self, client: &Client) -> bool {
         client.expiry > 0 && (self.adopts_all || client.zone.session_durability == SessionDurability::Quorum)
     }
@@ -230,9 +230,9 @@ impl Outbox {
         self.refusing.take_if(|table| table.is_empty());
     }
 
-    /// The reason why the log takes no message to this topic now.
+    /// The reason why the Raft log takes no message to this topic now.
     pub fn refusal(&self, topic: &str) -> Option<DropReason> {
-        let mut reason = self.is_short.then_some(DropReason::NoRoom);
+        let mut reason = self.is_short.then_some(DropReason::NoCapacity);
         self.refusing
             .iter()
             .for_each(|table| table.matches(topic, |_, _| reason = Some(DropReason::QueueRefuses)));
@@ -287,7 +287,7 @@ impl Outbox {
         }
     }
 
-    /// Has a retained message queued for the connection with this serial number, as only the log gives packet identifiers.
+    /// Has a retained message queued for the connection with this serial number, as only the Raft log gives packet identifiers.
     pub fn queue_retained(&mut self, slot: u32, serial: u64, message: &Message, options: u32) {
         let Some(attachment) = self.attachment(slot) else { return };
         let since = attachment.received.max(attachment.backlog.end);
@@ -312,12 +312,12 @@ impl Outbox {
 
     /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if the outbox is full.
     pub fn publish(&mut self, by: Publisher) -> bool {
-        let has_room = self.admits_messages();
-        if has_room {
+        let has_capacity = self.admits_messages();
+        if has_capacity {
             codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
             self.unstage();
         }
-        has_room
+        has_capacity
     }
 
     pub fn unstage(&mut self) {
@@ -325,7 +325,7 @@ impl Outbox {
         self.staged.shrink_to(64 << 10);
     }
 
-    /// Requests messages whose frames differ in their ends. Returns false if there is no room; none is requested then.
+    /// Requests messages whose frames differ in their ends. Returns false if there is no capacity; none is requested then.
     pub fn publish_all<'a>(
         &mut self,
         by: Publisher,
@@ -334,32 +334,32 @@ impl Outbox {
     ) -> bool {
         self.flush_staged();
         self.staged_count += 1;
-        let has_room = self.admits_messages();
-        if has_room {
+        let has_capacity = self.admits_messages();
+        if has_capacity {
             run::put_messages(&mut self.batch.requests, by, head, ends);
         }
-        has_room
+        has_capacity
     }
 
     /// True if messages may be requested now. The batch does not wait for others then.
     fn admits_messages(&mut self) -> bool {
-        let has_room = !self.is_full();
-        self.is_urgent |= has_room;
-        has_room
+        let has_capacity = !self.is_full();
+        self.is_urgent |= has_capacity;
+        has_capacity
     }
 
     pub fn flush_staged(&mut self) {
         if self.staged.is_empty() {
             return;
         }
-        let refusal = self.refusal_of_staged().or(self.is_crowded().then_some(DropReason::NoRoom));
+        let refusal = self.refusal_of_staged().or(self.is_crowded().then_some(DropReason::NoCapacity));
         // The others are wills, and messages that were acknowledged before.
         let refusal =
             refusal.filter(|_| self.staged_message().is_some_and(|m| m.qos == mqtt::QoS::AtMostOnce));
         if refusal.is_some() || !self.publish(Publisher::Any) {
             let publisher =
                 crate::frame::message([&self.staged, &[]]).map_or(&[][..], |message| message.publisher);
-            self.drops.add(&String::from_utf8_lossy(publisher), refusal.unwrap_or(DropReason::NoRoom), 1);
+            self.drops.add(&String::from_utf8_lossy(publisher), refusal.unwrap_or(DropReason::NoCapacity), 1);
             self.dropped += 1;
             self.unstage();
         }

@@ -1,4 +1,4 @@
-//! The speed of a connection, by the clock of the log. A connection gets about as many messages ahead as it has just taken. So a fast
+//! The speed of a connection, by the clock of the Raft log. A connection gets about as many messages ahead as it has just taken. So a fast
 //! one does not wait for commits, a slow one hoards nothing, and all together hold no more than the nodes deliver in a moment.
 
 use serde::{Deserialize, Serialize};

@@ -1,4 +1,4 @@
-//! Slow rounds through all queues. One finds the figures for operators and the messages that have expired. The other one reads all
+//! Slow rounds through all queues. One finds the metrics for operators and the messages that have expired. The other one reads all
 //! messages, so that damage is repaired while another node still has them.
 
 use consensus::{Blob, Now};
@@ -23,7 +23,7 @@ const LISTED_MAX: usize = 10;
 
 /// One queue, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct QueueFigures {
+pub struct QueueMetrics {
     /// A client id, or the key of a shared group.
     pub name: String,
     pub messages: u64,
@@ -35,11 +35,11 @@ pub struct QueueFigures {
     pub oldest: u64,
 }
 
-impl QueueFigures {
-    pub(super) fn new((name, queue): (&str, &Queue)) -> QueueFigures {
+impl QueueMetrics {
+    pub(super) fn new((name, queue): (&str, &Queue)) -> QueueMetrics {
         let (messages, bytes, oldest, limits) =
             (queue.len(), queue.bytes(), oldest(queue).unwrap_or(0), queue.limits);
-        QueueFigures {
+        QueueMetrics {
             name: name.into(),
             messages,
             bytes,
@@ -58,20 +58,20 @@ fn oldest(queue: &Queue) -> Option<u64> {
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// The queues with most bytes, the largest first.
-    pub largest: Vec<QueueFigures>,
+    pub largest: Vec<QueueMetrics>,
     /// The queue with the oldest message.
-    pub oldest: Option<QueueFigures>,
+    pub oldest: Option<QueueMetrics>,
 }
 
 impl Survey {
     fn add(&mut self, name: &str, queue: &Queue) {
         let Some(created) = oldest(queue) else { return };
         if self.oldest.as_ref().is_none_or(|other| created < other.oldest) {
-            self.oldest = Some(QueueFigures::new((name, queue)));
+            self.oldest = Some(QueueMetrics::new((name, queue)));
         }
         let rank = self.largest.partition_point(|other| other.bytes >= queue.bytes());
         if rank < LISTED_MAX {
-            self.largest.insert(rank, QueueFigures::new((name, queue)));
+            self.largest.insert(rank, QueueMetrics::new((name, queue)));
             self.largest.truncate(LISTED_MAX);
         }
     }

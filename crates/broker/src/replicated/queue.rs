@@ -11,7 +11,7 @@ pub(super) const PACKET_IDS: u64 = 65_535;
 /// A connection gets messages up to so many positions behind the oldest one, so that no two share a packet identifier.
 const HORIZON: u64 = PACKET_IDS;
 /// The window has what the client may have in flight, up to these bytes. Beyond that it has up to so many messages and bytes, which last
-/// until the acknowledgements have passed the log.
+/// until the acknowledgements have passed the Raft log.
 const IN_FLIGHT_BYTES: u64 = 32 << 20;
 pub(super) const AHEAD: usize = 1_024;
 const AHEAD_BYTES: u64 = 1 << 20;
@@ -124,7 +124,7 @@ impl Queue {
         if item.position < self.handed { self.insert(item) } else { self.backlog.push(&item) }
     }
 
-    /// Adds a message that was sent with this packet identifier before the session came into the log.
+    /// Adds a message that was sent with this packet identifier before the session came into the Raft log.
     pub fn push_sent(&mut self, id: u16, item: Item) {
         while let Some(earlier) = self.backlog.pop() {
             self.insert(earlier);
@@ -209,13 +209,13 @@ impl Contents {
     fn admits(&self, position: u64, flow: Flow) -> bool {
         let Some(first) = self.window.front() else { return flow != Flow::Stopped };
         let in_flight = usize::from(self.limits.in_flight.wrapping_sub(1)) + 1;
-        let has_room = match flow {
+        let has_capacity = match flow {
             Flow::Stopped => false,
             Flow::Unlimited => true,
             Flow::Windowed(_) if self.window.len() < in_flight => self.window_bytes < IN_FLIGHT_BYTES,
             Flow::Windowed(ahead) => self.window.len() < in_flight + ahead && self.window_bytes < AHEAD_BYTES,
         };
-        has_room && position < first.position + HORIZON
+        has_capacity && position < first.position + HORIZON
     }
 
     fn insert(&mut self, item: Item) {
@@ -224,9 +224,9 @@ impl Contents {
         self.window.insert(self.window.partition_point(|other| other.position <= item.position), item);
     }
 
-    /// Drops the oldest messages of a backlog that is above its limits, to make room for so many new ones and their bytes. Messages
+    /// Drops the oldest messages of a backlog that is above its limits, to free capacity for so many new ones and their bytes. Messages
     /// that were inherited or imported may exceed the limits. Returns the number of dropped ones.
-    pub fn make_room(&mut self, count: u64, bytes: u64) -> u64 {
+    pub fn free_capacity(&mut self, count: u64, bytes: u64) -> u64 {
         let Contents { backlog, limits, .. } = self;
         let most = |limit: u64, now: u64, new| {
             if limit == 0 { u64::MAX } else { limit.max(now.saturating_sub(new)) }
@@ -345,7 +345,7 @@ mod tests {
             push(&mut queue, 1, 0, 10);
             assert_eq!(handed(&mut queue, Flow::Unlimited), [1, 2, 3]);
             push(&mut queue, 5, 1, 10);
-            assert_eq!([queue.make_room(1, 10), queue.make_room(4, 40)], [1, 2]);
+            assert_eq!([queue.free_capacity(1, 10), queue.free_capacity(4, 40)], [1, 2]);
             assert!(queue.iter(0).map(|item| item.position).eq([0, 1, 6, 7]));
         }
     }

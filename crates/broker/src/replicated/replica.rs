@@ -10,7 +10,7 @@ use consensus::{
 use super::copies::Copying;
 use super::id_filter::IdFilter;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
-use super::patrol::{self, Patrol, QueueFigures, Survey};
+use super::patrol::{self, Patrol, QueueMetrics, Survey};
 use super::request::{Batch, Extension, Handle, Probe, Request, withdraw};
 use super::route_feed::{self, RouteFeed, Source};
 use super::session::Presence;
@@ -21,7 +21,7 @@ use crate::routes::Change;
 const START_MS: u64 = 3_000;
 /// Milliseconds that a SUBACK waits for a running node that does not confirm the route.
 const ROUTES_MS: u64 = 3_000;
-/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the log.
+/// Milliseconds for which a node may lack a subscription that another one has, before it sends all messages to the Raft log.
 const BEHIND_MS: u64 = 500;
 /// Milliseconds after which a node that cannot follow the leader sends its clients to the other nodes.
 const LEFT_OUT_MS: u64 = 3_000;
@@ -53,9 +53,9 @@ pub struct Output {
 
 /// The state of a replica, for operators.
 #[derive(Clone, Debug, Default)]
-pub struct Figures {
+pub struct ReplicaMetrics {
     pub group: Report,
-    /// Persistent sessions wait for the log. Otherwise they use it, or are in memory.
+    /// Persistent sessions wait for the Raft log. Otherwise they use it, or are in memory.
     pub is_waiting: bool,
     pub sessions: u64,
     /// Messages in all queues.
@@ -64,7 +64,7 @@ pub struct Figures {
     pub queued_bytes: u64,
     pub survey: Survey,
     /// The number of queues that are near their limit in bytes or refuse their publishers, and some of them.
-    pub crowded: (usize, Vec<QueueFigures>),
+    pub crowded: (usize, Vec<QueueMetrics>),
     /// A member runs a release with format 1, whose rules hold for all.
     pub has_old_rules: bool,
     /// Messages that full queues have dropped while this node was the leader.
@@ -90,7 +90,7 @@ pub struct Replica {
     unrouted: VecDeque<Unrouted>,
     /// A node that starts waits for a leader until then.
     starts_until: u64,
-    /// A member runs a version without the log.
+    /// A member runs a version without the Raft log.
     has_old_member: bool,
     is_short: Option<bool>,
     /// As the shards have it.
@@ -137,7 +137,7 @@ impl Replica {
     }
 
     /// Ends the replica of a node that changes its cluster. Returns the empty journal for the next one. Until that knows better, all
-    /// acknowledged messages go to the log; nobody waits for these routes.
+    /// acknowledged messages go to the Raft log; nobody waits for these routes.
     /// `import`: the part of its sessions that the node takes along.
     pub fn wipe(self, import: Option<Fork>) -> (Recovery<Sessions>, Output) {
         let routes = if self.mode == Mode::Off { Vec::new() } else { vec![route_feed::take_all()] };
@@ -163,13 +163,13 @@ impl Replica {
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
-    /// Sets whether a member runs a version without the log. None can be founded then, so clients need not wait for it.
+    /// Sets whether a member runs a version without the Raft log. None can be founded then, so clients need not wait for it.
     pub fn set_old_member(&mut self, has_old_member: bool) {
         self.has_old_member = has_old_member;
     }
 
-    pub fn set_capacity(&mut self, room: Capacity) {
-        self.group.set_capacity(room);
+    pub fn set_capacity(&mut self, capacity: Capacity) {
+        self.group.set_capacity(capacity);
     }
 
     /// See [`Group::set_may_found`].
@@ -243,7 +243,7 @@ impl Replica {
         self.group.checkpoint_written(ticket, is_done, now);
     }
 
-    /// True if the log takes the proposals of an [`super::Import`] now.
+    /// True if the Raft log takes the proposals of an [`super::Import`] now.
     pub fn may_import(&self) -> bool {
         self.sessions().has_current_rules()
             && self.mode == Mode::Ready
@@ -336,21 +336,21 @@ impl Replica {
     }
 
     /// `None` while no node asks for replicated sessions or has any.
-    pub fn figures(&self, now: Now) -> Option<Figures> {
+    pub fn metrics(&self, now: Now) -> Option<ReplicaMetrics> {
         let sessions @ &Sessions { queued, queued_bytes, dropped, .. } = self.sessions();
         let crowded = sessions.crowded.keys().filter_map(|owner| sessions.queue_of(owner)).take(CROWDED_MAX);
-        let figures = || Figures {
+        let metrics = || ReplicaMetrics {
             group: self.group.report(now),
             is_waiting: self.mode == Mode::Waiting,
             sessions: self.sessions().len() as u64,
             queued,
             queued_bytes,
             survey: self.patrol.survey.clone(),
-            crowded: (sessions.crowded.len(), crowded.map(QueueFigures::new).collect()),
+            crowded: (sessions.crowded.len(), crowded.map(QueueMetrics::new).collect()),
             has_old_rules: sessions.rules() < Sessions::RULES,
             dropped,
         };
-        self.group.is_active(now).then(figures)
+        self.group.is_active(now).then(metrics)
     }
 
     /// Takes the messages that full queues have dropped since the last call.

@@ -1,4 +1,4 @@
-//! Requests of shards to the replicated sessions. They are the contents of the log, so their encoding is a format on disk and on the
+//! Requests of shards to the replicated sessions. They are the contents of the Raft log, so their encoding is a format on disk and on the
 //! wire: see [`consensus::codec`].
 
 use std::net::SocketAddr;
@@ -24,7 +24,7 @@ pub struct Batch {
     pub(crate) requests: Vec<u8>,
     /// The shard wants to know when all nodes route by these requests.
     pub(crate) has_routes: bool,
-    /// Client ids that may have a session. The replica answers without the log.
+    /// Client ids that may have a session. The replica answers without the Raft log.
     pub(crate) probes: Vec<(Address, Arc<str>, Probe)>,
     /// Connections that were refused, in ascending order: see [`withdraw`].
     pub(crate) refused: Vec<u64>,
@@ -53,7 +53,7 @@ pub(crate) enum Request<'a> {
     Attach(Attach<'a>),
     /// A change by an operator, of a session without a connection.
     Absent(&'a str, Change<'a>),
-    /// A session in memory is about to move into the log, which keeps messages for it from now on.
+    /// A session in memory is about to move into the Raft log, which keeps messages for it from now on.
     Prepare(Terms<'a>, Vec<Subscription>),
     /// It has moved.
     Adopt(Box<Adopted<'a>>),
@@ -209,7 +209,7 @@ pub(crate) struct Terms<'a> {
     pub facts: Raw<'a>,
 }
 
-/// The settings that decide about a session. They are in the log, as nodes may have different ones.
+/// The settings that decide about a session. They are in the Raft log, as nodes may have different ones.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Rules {
     /// Seconds.
@@ -329,7 +329,7 @@ mod text {
 }
 
 /// Removes the messages and CONNECTs of refused connections, so that they do not take effect long after the refusal. All that one
-/// connection has under way go at once: a later message must not get through without an earlier one. Returns the others.
+/// connection has in flight go at once: a later message must not get through without an earlier one. Returns the others.
 pub(crate) fn withdraw(mut rest: &[u8], refused: &[u64]) -> Vec<u8> {
     let mut kept = Vec::new();
     while let Some(request) = codec::take::<Request<'_>>(&mut rest) {

@@ -1,5 +1,5 @@
-//! Brings the routes to the log into the node's `Interest`, some at a time. While they are incomplete, all acknowledged messages go
-//! to the log: the node must not acknowledge one because it does not know its subscriber.
+//! Brings the routes to the Raft log into the node's `Interest`, some at a time. While they are incomplete, all acknowledged messages go
+//! to the Raft log: the node must not acknowledge one because it does not know its subscriber.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ const STEP: usize = 8_192;
 
 #[derive(Default)]
 pub(super) struct RouteFeed {
-    /// Changes are under way. When the shards see them, this entry is in force.
+    /// Changes are in flight. When the shards see them, this entry is in force.
     under_way: Option<u64>,
     /// All shards route by the subscriptions up to this entry.
     pub in_force: u64,
@@ -32,7 +32,7 @@ pub(super) enum Source {
     Current,
 }
 
-/// The change by which all acknowledged messages go to the log.
+/// The change by which all acknowledged messages go to the Raft log.
 pub(super) fn take_all() -> Change {
     Change::Add { destination: Destination::LOG_UNKNOWN, filter: "#".into() }
 }

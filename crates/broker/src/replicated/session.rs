@@ -30,7 +30,7 @@ pub(super) struct Session {
     pub will: Option<Box<Will>>,
     /// Packet identifiers of QoS 2 messages from the client, until their PUBREL.
     pub awaiting_rel: Lazy<Vec<u16>>,
-    /// Messages that the queue had no room for.
+    /// Messages that the queue had no capacity for.
     pub dropped: u32,
     /// An image has it in records of its own.
     #[serde(skip)]
@@ -129,8 +129,8 @@ impl Session {
         }
     }
 
-    /// No QoS 2 message from this position on has been sent. A connection gets more than it may have in flight, but it sends in order, and the log
-    /// has the PUBREC of a message before the window has room for another one.
+    /// No QoS 2 message from this position on has been sent. A connection gets more than it may have in flight, but it sends in
+    /// order, and the Raft log has the PUBREC of a message before the window has capacity for another one.
     pub fn sent_qos2(&self, unix: u64) -> u64 {
         let window = self.limits().in_flight;
         let beyond = self.handed_qos2(unix).nth(window.into()).filter(|_| window > 0);
@@ -150,7 +150,7 @@ impl Session {
         })
     }
 
-    /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a place in the window.
+    /// QoS 2 messages that a connection has got, without a PUBREC. An expired one may have been dropped without a slot in the window.
     fn handed_qos2(&self, unix: u64) -> impl Iterator<Item = &Item> {
         self.queue
             .window

@@ -1,4 +1,4 @@
-//! The replicated machine. Its state depends on the log alone: not on settings, clocks or the order of a hash table. A change of what
+//! The replicated machine. Its state depends on the Raft log alone: not on settings, clocks or the order of a hash table. A change of what
 //! a request does needs a new version of the rules: [`Sessions::RULES`].
 
 mod adoption;

@@ -27,7 +27,7 @@ impl Pages {
         (self.0.len() * PAGE_SLOTS) as u32
     }
 
-    fn place(&mut self, slot: u32) -> &mut Option<Session> {
+    fn entry(&mut self, slot: u32) -> &mut Option<Session> {
         while self.end() <= slot {
             self.0.push(Arc::default());
         }
@@ -55,7 +55,7 @@ impl Index<u32> for SessionTable {
 
 impl IndexMut<u32> for SessionTable {
     fn index_mut(&mut self, slot: u32) -> &mut Session {
-        self.pages.place(slot).as_mut().expect("the slot has a session")
+        self.pages.entry(slot).as_mut().expect("the slot has a session")
     }
 }
 
@@ -89,11 +89,11 @@ impl SessionTable {
         let hash = self.hash(&session.id);
         self.ids.insert_unique(widen(hash), (slot, hash), |(_, hash)| widen(*hash));
         self.known.insert(hash, self.ids.iter().map(|(_, hash)| *hash));
-        *self.pages.place(slot) = Some(session);
+        *self.pages.entry(slot) = Some(session);
     }
 
     pub fn remove(&mut self, slot: u32) -> Session {
-        let session = self.pages.place(slot).take().expect("the slot has a session");
+        let session = self.pages.entry(slot).take().expect("the slot has a session");
         if let Ok(found) = self.ids.find_entry(widen(self.hash(&session.id)), |(other, _)| *other == slot) {
             found.remove();
         }

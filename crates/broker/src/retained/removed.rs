@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_oldest_removals_make_room_for_new_ones() {
+    fn the_oldest_removals_free_capacity_for_new_ones() {
         let topic = |n: u64| format!("{n}/{}", "x".repeat(60_000));
         let most = BYTES_MAX as u64 / 60_000;
         let mut removed = Removed::default();

@@ -460,7 +460,7 @@ mod tests {
     }
 
     #[test]
-    fn masking_a_place_hides_its_entries_and_unmasking_restores_them() {
+    fn masking_a_destination_hides_its_entries_and_unmasking_restores_them() {
         let mut interest = Interest::new(1);
         let (a, b) = (Destination(1), Destination::peer(0));
         for change in [add(a, "t/+"), add(b, "t/#"), members(b, "$share/g/t/1", 3)] {
@@ -480,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn filters_of_persistent_sessions_match_while_their_place_is_out_of_reach() {
+    fn filters_of_persistent_sessions_match_while_their_destination_is_out_of_reach() {
         let mut interest = Interest::new(1);
         let destination = Destination::peer(0);
         for change in [

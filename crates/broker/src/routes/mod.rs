@@ -18,14 +18,14 @@ impl Destination {
     /// The number of the first peer. Shards have lower numbers.
     const PEERS: u16 = 256;
 
-    /// The log of the replicated sessions. It counts as a peer: messages that were forwarded do not go there.
+    /// The Raft log of the replicated sessions. It counts as a peer: messages that were forwarded do not go there.
     pub const LOG: Destination = Destination(u16::MAX);
     /// The same for messages of QoS 1 and 2 only.
     pub const LOG_ACKNOWLEDGED: Destination = Destination(u16::MAX - 1);
     /// The same for filters that stand in for unknown ones.
     pub const LOG_UNKNOWN: Destination = Destination(u16::MAX - 2);
 
-    /// True for the three destinations of the log.
+    /// True for the three destinations of the Raft log.
     pub fn is_log(self) -> bool {
         self >= Destination::LOG_UNKNOWN
     }

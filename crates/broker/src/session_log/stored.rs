@@ -179,7 +179,7 @@ enum StoredMessage {
 pub struct StoredSessions(BTreeMap<u32, StoredSession>);
 
 impl StoredSessions {
-    /// Applies the next entry of the log. Returns false if a part of it makes no sense, and is left out.
+    /// Applies the next entry of the session log. Returns false if a part of it makes no sense, and is left out.
     pub fn apply(&mut self, entry: &[u8]) -> bool {
         let mut reader = Reader(entry);
         if reader.byte() != Some(VERSION) {

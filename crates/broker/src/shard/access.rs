@@ -5,7 +5,7 @@ use std::sync::Arc;
 use mqtt::{Now, Packet};
 
 use super::{Shard, check_filter};
-use crate::access::{Access, Answer, Operation, Rights, Stage, Verdict};
+use crate::access::{Access, Answer, Operation, Stage, Verdict, Verdicts};
 use crate::client::{ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
@@ -20,7 +20,7 @@ impl Shard {
         self.permissions.check(&mut self.clients[slot], operation, topic, now, &mut self.stats)
     }
 
-    /// Whether a client may publish to a topic. For a delayed message it also needs the right for the topic behind the delay.
+    /// Whether a client may publish to a topic. For a delayed message it also needs permission for the topic behind the delay.
     #[inline(always)]
     pub(super) fn may_publish(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
         match self.may(slot, operation, topic, now) {
@@ -48,8 +48,8 @@ impl Shard {
             || self.may(slot, operation, filter, now) == Verdict::Allow
     }
 
-    /// Rights that a back end has to be asked for before the shard can take this packet.
-    pub fn missing_rights(
+    /// Permissions that a back end has to be asked for before the shard can take this packet.
+    pub fn missing_verdicts(
         &mut self,
         conn: ConnId,
         packet: &Packet<'_>,
@@ -91,8 +91,8 @@ impl Shard {
         missing
     }
 
-    /// Takes the answers of back ends to [`Shard::missing_rights`]. The packet can be handed in again.
-    pub fn note_rights(&mut self, conn: ConnId, answers: Vec<Answer>) {
+    /// Takes the answers of back ends to [`Shard::missing_verdicts`]. The packet can be handed in again.
+    pub fn note_verdicts(&mut self, conn: ConnId, answers: Vec<Answer>) {
         if let Some(slot) = self.clients.at(conn) {
             self.clients[slot].acl_cache.get_or_insert_default().add_awaited(answers);
         }
@@ -116,7 +116,7 @@ impl Shard {
         let operation = Operation::Publish { qos: message.qos, retain: message.retain };
         is_allowed.unwrap_or_else(|| {
             self.permissions.refresh(&mut self.clients[slot]);
-            // The client of a restored session had the right before, and nobody can be asked now.
+            // The client of a restored session had permission before, and nobody can be asked now.
             let needs_back_end = self.permissions.needs_back_end(&self.clients[slot], operation, &topic, now);
             (is_restored && needs_back_end)
                 || self.may_publish(slot, operation, &topic, now) == Verdict::Allow
@@ -125,7 +125,7 @@ impl Shard {
 
     /// Ends subscriptions that changed rules do not allow any more, and retained messages that are still owed to them.
     pub fn recheck(&mut self, now: Now, fx: &mut impl Effects) {
-        // Many rights that are given one after the other cause one check.
+        // Many permissions that are given one after the other cause one check.
         if !self.permissions.have_changed() {
             return;
         }
@@ -148,7 +148,7 @@ impl Shard {
             if !self.still_may_subscribe(slot, operation, &filter, now) {
                 self.end_subscription(slot, key, fx);
                 if let Some(attachment) = self.outbox.attachment(slot) {
-                    attachment.has_lost_right = true;
+                    attachment.has_lost_permission = true;
                 }
                 self.clients.note_change(slot);
             }
@@ -159,14 +159,14 @@ impl Shard {
     pub fn set_access(&mut self, access: Box<dyn Access>) {
         self.permissions.set_rules(access);
         for client in self.clients.iter_mut() {
-            (client.rights, client.acl_cache) = (Rights::default(), None);
+            (client.verdicts, client.acl_cache) = (Verdicts::default(), None);
         }
     }
 
-    /// The rights that the will of a connected client needs. Empty without a will, or if its zone or its login decides.
-    pub fn rights_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
+    /// The permissions that the will of a connected client needs. Empty without a will, or if its zone or its login decides.
+    pub fn operations_of_will(&self, conn: ConnId) -> Vec<(Operation, String)> {
         let Some(client) = self.clients.at(conn).map(|slot| &self.clients[slot]) else { return Vec::new() };
-        let is_granted = client.subject().grant.is_some_and(|it| it.is_superuser || it.rights.is_some());
+        let is_granted = client.subject().grant.is_some_and(|it| it.is_superuser || it.acl.is_some());
         let Some(will) = client.will.as_ref().filter(|_| client.zone.enable_acl && !is_granted) else {
             return Vec::new();
         };
@@ -178,11 +178,11 @@ impl Shard {
     }
 
     /// Replaces the answer of back ends about the will of a connected client. `None`: the rules decide when the will is due.
-    pub fn set_will_right(&mut self, conn: ConnId, verdict: Option<Verdict>) {
+    pub fn set_will_verdict(&mut self, conn: ConnId, verdict: Option<Verdict>) {
         if let Some(slot) = self.clients.at(conn)
             && let Some(will) = &mut self.clients[slot].will
         {
-            will.right = verdict.map(|verdict| Arc::new(verdict.into()));
+            will.verdict = verdict.map(|verdict| Arc::new(verdict.into()));
             self.note_will(slot);
         }
     }

@@ -218,7 +218,7 @@ impl Shard {
         for slot in &slots {
             self.stop_client(*slot, now, fx);
         }
-        // The log must not keep wills that have been published or dropped.
+        // The Raft log must not keep wills that have been published or dropped.
         self.outbox.hurry();
         for slot in slots {
             if self.clients.get(slot).is_some_and(|client| !client.is_stored) {

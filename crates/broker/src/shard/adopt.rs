@@ -1,7 +1,7 @@
-//! A session moves from memory into the log: after an upgrade or a change of the settings. Its client has to connect again.
+//! A session moves from memory into the Raft log: after an upgrade or a change of the settings. Its client has to connect again.
 //!
-//! 1. The log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
-//! 2. When all nodes send its messages to the log, and the earlier ones are here, the log gets the rest of the session.
+//! 1. The Raft log gets its subscriptions. Meanwhile its mailbox takes messages as before, and a CONNECT waits.
+//! 2. When all nodes send its messages to the Raft log, and the earlier ones are here, the Raft log gets the rest of the session.
 
 use std::collections::BTreeMap;
 
@@ -25,11 +25,11 @@ const SLOTS_A_SWEEP: u32 = 500;
 const PART_BYTES: usize = 4 << 20;
 /// Bytes by which a request may exceed that: the window moves with the first one, and no message is split.
 const EXCESS_BYTES_MAX: usize = 12 << 20;
-/// Milliseconds after which the log has all messages that the mailbox has too.
+/// Milliseconds after which the Raft log has all messages that the mailbox has too.
 const SETTLE_MS: u64 = 100;
 
 impl Shard {
-    /// From now on all persistent sessions move into the log, whatever their zones say. Returns the number that are not there yet.
+    /// From now on all persistent sessions move into the Raft log, whatever their zones say. Returns the number that are not there yet.
     pub fn adopt_all(&mut self) -> usize {
         self.outbox.has_unadopted |= !std::mem::replace(&mut self.outbox.adopts_all, true);
         let in_memory =
@@ -97,7 +97,7 @@ impl Shard {
         }
     }
 
-    /// All messages that did not go to the log have reached this node. Step 2 follows when they have surely reached this shard.
+    /// All messages that did not go to the Raft log have reached this node. Step 2 follows when they have surely reached this shard.
     pub(super) fn adoption_routed(&mut self, slot: u32, serial: u64, now: Now) {
         if let Some(adopting) = self.adopting(slot, serial) {
             adopting.done_at = Some(now.plus(SETTLE_MS));
@@ -167,7 +167,7 @@ fn fits_requests(client: &Client) -> bool {
     client.kept_bytes() - client.mailbox.bytes() + largest.unwrap_or(0) <= EXCESS_BYTES_MAX
 }
 
-/// Splits a queue into at least one part. Equal messages stay together, as the log would take one for a copy of the other.
+/// Splits a queue into at least one part. Equal messages stay together, as the Raft log would take one for a copy of the other.
 fn parts<'a>(queue: &'a [&'a QueuedMessage]) -> Vec<&'a [&'a QueuedMessage]> {
     let last: BTreeMap<&[u8], usize> =
         queue.iter().map(|queued| queued.message.as_bytes()).zip(0..).collect();

@@ -1,7 +1,7 @@
-//! A connection gets its replicated session from the log, and gives it back. A shard has such a client only in between.
+//! A connection gets its replicated session from the Raft log, and gives it back. A shard has such a client only in between.
 //!
-//! The log is asked when no node has a session of the client in memory. So `handoff.rs` has ended an older connection before, if its
-//! node can be reached. If not, the log fences it.
+//! The Raft log is asked when no node has a session of the client in memory. So `handoff.rs` has ended an older connection before, if its
+//! node can be reached. If not, the Raft log fences it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -79,7 +79,7 @@ impl Shard {
             || self.outbox.may_know(&pending.info.client_id)
     }
 
-    /// Lets a connection wait for the log. Its client is in the directory, without a session.
+    /// Lets a connection wait for the Raft log. Its client is in the directory, without a session.
     pub(super) fn ask_log(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         fx.pause(pending.conn);
         self.clients.bind(pending.conn, slot);
@@ -138,7 +138,7 @@ impl Shard {
         !self.outbox.unopened.is_empty()
     }
 
-    /// Gives one connection the session that the log has attached for it. Returns false if none waits. One sync may confirm thousands
+    /// Gives one connection the session that the Raft log has attached for it. Returns false if none waits. One sync may confirm thousands
     /// of CONNECTs, so the driver decides how many of them a turn takes.
     pub fn open_next(&mut self, now: Now, fx: &mut impl Effects) -> bool {
         let Some(&serial) = self.outbox.unopened.keys().next() else { return false };
@@ -225,7 +225,7 @@ impl Shard {
             received: sent,
             sent,
             awaits_retained: false,
-            has_lost_right: false,
+            has_lost_permission: false,
             spared: 0,
             feed: None,
             backlog,
@@ -245,7 +245,7 @@ impl Shard {
         }
         let client = &mut self.clients[slot];
         (client.is_replicated, client.info.created_at) = (true, created_at);
-        if client.will.as_ref().is_some_and(|will| will.right.is_some()) {
+        if client.will.as_ref().is_some_and(|will| will.verdict.is_some()) {
             self.outbox.open_wills.push((slot, serial));
         }
         let mut is_announced = false;
@@ -269,7 +269,7 @@ impl Shard {
         is_present
     }
 
-    /// Refuses the connection that waits for the log, and forgets its client.
+    /// Refuses the connection that waits for the Raft log, and forgets its client.
     pub(super) fn give_up_attaching(&mut self, slot: u32, reason: Reason, fx: &mut impl Effects) {
         let mut client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
@@ -278,20 +278,20 @@ impl Shard {
         }
     }
 
-    /// The will of a client, if it may be published. The log asks nobody when it is due.
+    /// The will of a client, if it may be published. The Raft log asks nobody when it is due.
     pub(super) fn will_for_log(&mut self, slot: u32, now: Now) -> Option<Will> {
         let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
         Some(Will { message: Body(will.message), delay: will.delay })
     }
 
-    /// Tells the log of the wills that back ends have judged by now.
+    /// Tells the Raft log of the wills that back ends have judged by now.
     pub(super) fn log_judged_wills(&mut self, now: Now) {
         for (slot, serial) in std::mem::take(&mut self.outbox.open_wills) {
             if self.outbox.attachment(slot).is_none_or(|attachment| attachment.serial != serial) {
                 continue;
             }
-            let right = self.clients[slot].will.as_ref().and_then(|will| will.right.as_ref());
-            if right.is_some_and(|right| right.get().is_none()) {
+            let verdict = self.clients[slot].will.as_ref().and_then(|will| will.verdict.as_ref());
+            if verdict.is_some_and(|verdict| verdict.get().is_none()) {
                 self.outbox.open_wills.push((slot, serial));
             } else {
                 let will = self.will_for_log(slot, now);
@@ -309,8 +309,8 @@ impl Shard {
         self.leave_to_log(slot, now, fx);
     }
 
-    /// Forgets a client whose session is in the log. Its id stays claimed until the log has all requests so far: otherwise a CONNECT on
-    /// another node could overtake its acknowledgements and its DISCONNECT.
+    /// Forgets a client whose session is in the Raft log. Its id stays claimed until the Raft log has all requests so far:
+    /// otherwise a CONNECT on another node could overtake its acknowledgements and its DISCONNECT.
     pub(super) fn leave_to_log(&mut self, slot: u32, now: Now, fx: &mut impl Effects) -> Client {
         let (id, serial) = (Arc::clone(&self.clients[slot].id), self.clients.next_serial());
         self.outbox.releasing.entry(Arc::clone(&id)).or_default().0 = serial;
@@ -318,7 +318,7 @@ impl Shard {
         self.remove_client(slot, fx)
     }
 
-    /// Tells a node that there is no session in memory, when the log knows what this shard knew of it.
+    /// Tells a node that there is no session in memory, when the Raft log knows what this shard knew of it.
     pub(super) fn refuse_session(&mut self, client: &str, request: SessionRequest, fx: &mut impl Effects) {
         match self.outbox.releasing.get_mut(client) {
             Some((_, requests)) if self.outbox.mode == Mode::Ready => requests.push(request),

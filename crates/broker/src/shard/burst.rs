@@ -19,7 +19,7 @@ use crate::targets::{RouteCache, Targets};
 
 /// Deliveries of one burst, at most: other clients have to be served too.
 const DELIVERIES_MAX: usize = 50_000;
-/// Bytes of topics and client ids of one burst in the log, where each message has its own.
+/// Bytes of topics and client ids of one burst in the Raft log, where each message has its own.
 const LOGGED_NAMES_BYTES_MAX: usize = 64 << 10;
 
 impl Shard {
@@ -47,7 +47,7 @@ impl Shard {
         }
         let is_answered = published.qos > QoS::AtMostOnce;
         let State::Connected { session, .. } = &client.state else { return None };
-        // Answers leave in order, and only those that wait for the log can queue up behind others.
+        // Answers leave in order, and only those that wait for the Raft log can queue up behind others.
         let is_behind_others = is_answered && session.has_pending_acks();
         if is_behind_others && !self.has_log() {
             return None;
@@ -59,7 +59,7 @@ impl Shard {
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);
         if is_answered && targets.has_log {
-            count_max = count_max.min(self.room_in_log(slot, topic, targets));
+            count_max = count_max.min(self.capacity_in_log(slot, topic, targets));
         } else if is_behind_others || (targets.has_log && targets.destinations.contains(&Destination::LOG)) {
             return None;
         }
@@ -78,7 +78,7 @@ impl Shard {
 
     /// The most messages of a burst with QoS 1 that [`Shard::log_burst`] takes.
     #[inline(never)]
-    fn room_in_log(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
+    fn capacity_in_log(&self, slot: u32, topic: &str, targets: &Targets) -> usize {
         let client = &self.clients[slot];
         match &client.state {
             State::Connected { session, .. }
@@ -91,7 +91,8 @@ impl Shard {
         }
     }
 
-    /// Gives a burst to all subscribers of its topic but the log. `first`: its first message, from which the others differ in the payload.
+    /// Gives a burst to all subscribers of its topic but the Raft log. `first`: its first message, from which the others differ in
+    /// the payload.
     pub(super) fn publish_burst(
         &mut self,
         from: u32,
@@ -247,7 +248,7 @@ impl Shard {
         let options = target.options();
         let Some(client) = self.clients.get_mut(target.session()) else { return true };
         if client.is_replicated && granted(options.qos, first.qos, &client.zone) > 0 {
-            // It comes through the log.
+            // It comes through the Raft log.
             return true;
         }
         let is_plain = (first.qos == QoS::AtMostOnce || options.qos == 0)

@@ -42,7 +42,7 @@ impl Shard {
         }
     }
 
-    /// While memory is short, only clients with messages are admitted: they free it. The log is asked later.
+    /// While memory is short, only clients with messages are admitted: they free it. The Raft log is asked later.
     #[cold]
     fn may_have_queue(&self, client_id: &str) -> bool {
         match self.clients.find(client_id).map(|slot| &self.clients[slot]) {
@@ -197,7 +197,7 @@ impl Shard {
         let last_serial = std::mem::replace(&mut client.serial, serial);
         // User name and address may have changed since the last connection.
         client.names = pending.names().map(Box::new);
-        client.rights = Default::default();
+        client.verdicts = Default::default();
         client.acl_cache = None;
         client.will = pending.will(client.mount(), epoch).map(Box::new);
         self.set_expiry(slot, pending.expiry_secs(), fx);

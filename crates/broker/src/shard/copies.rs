@@ -1,4 +1,4 @@
-//! The log gets copies of the wills of clean sessions, and of delayed messages (ADR 0036).
+//! The Raft log gets copies of the wills of clean sessions, and of delayed messages (ADR 0036).
 
 use config::SessionDurability;
 use mqtt::{MessageRef, Now, QoS, Reason};
@@ -18,7 +18,7 @@ impl Shard {
         self.clients.find(id).is_some() || self.registry.owner(id).is_some()
     }
 
-    /// Has the next sweep send the will of a clean session. A connection that ends before costs the log nothing.
+    /// Has the next sweep send the will of a clean session. A connection that ends before costs the Raft log nothing.
     #[inline]
     pub(super) fn note_will(&mut self, slot: u32) {
         let client = &self.clients[slot];
@@ -38,7 +38,7 @@ impl Shard {
         self.clients.slots().into_iter().for_each(|slot| self.note_will(slot));
     }
 
-    /// Sends or removes the copy of a will whose right has changed.
+    /// Sends or removes the copy of a will whose permission has changed.
     pub(super) fn recheck_will(&mut self, slot: u32, now: Now) {
         if self.outbox.wills.are_wanted
             && self.outbox.wills.stamps.contains_key(&slot) != self.is_will_allowed(slot, now)
@@ -55,7 +55,7 @@ impl Shard {
             }
             let Some(slot) = self.outbox.wills.unsent.pop_first() else { break };
             let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
-            if will.right.as_ref().is_some_and(|right| right.get().is_none()) {
+            if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
                 unjudged.push(slot);
             } else if let Some(will) = self.will_for_log(slot, now) {
                 let (client, stamps) = (&self.clients[slot], &mut self.outbox.wills.stamps);
@@ -94,13 +94,13 @@ impl Shard {
         }
     }
 
-    /// True if the log keeps the delayed messages of a client, or of the node itself.
+    /// True if the Raft log keeps the delayed messages of a client, or of the node itself.
     fn copies_delayed(&self, publisher: Option<u32>) -> bool {
         let of_client = |slot: u32| self.clients[slot].zone.session_durability == SessionDurability::Quorum;
         self.has_log() && publisher.map_or(self.settings.replicates, of_client)
     }
 
-    /// True if a delayed message cannot be acknowledged, as the log has no room for its copy.
+    /// True if a delayed message cannot be acknowledged, as the Raft log has no capacity for its copy.
     pub(super) fn refuses_delayed(&self, publisher: Option<u32>, qos: QoS) -> bool {
         qos > QoS::AtMostOnce
             && self.copies_delayed(publisher)

@@ -72,7 +72,7 @@ impl Shard {
     }
 
     /// Delivers a message to the picked member of a shared group here. With `shared_dispatch_ack_enabled`, a member whose mailbox
-    /// is full is passed over if another one has room. With [`Reach::Picks`] the message comes from a member that has gone.
+    /// is full is passed over if another one has capacity. With [`Reach::Picks`] the message comes from a member that has gone.
     pub(super) fn deliver_to_member(
         &mut self,
         group: u32,
@@ -89,10 +89,10 @@ impl Shard {
             self.stats.shared_missed += 1;
             return;
         };
-        if connected_first && !self.has_room_for(member.session(), message) {
+        if connected_first && !self.has_capacity_for(member.session(), message) {
             let others = self.subscriptions.groups.group(group).map(|g| g.after(member.session(), true));
             let mut others = others.into_iter().flatten();
-            if let Some(other) = others.find(|m| self.has_room_for(m.session(), message)) {
+            if let Some(other) = others.find(|m| self.has_capacity_for(m.session(), message)) {
                 member = other;
             }
         }
@@ -112,9 +112,9 @@ impl Shard {
         }
     }
 
-    fn has_room_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {
+    fn has_capacity_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {
         let client = self.clients.get(slot);
-        client.is_some_and(|c| c.mailbox.has_room(message.topic, &c.zone))
+        client.is_some_and(|c| c.mailbox.has_capacity(message.topic, &c.zone))
     }
 
     /// Puts a message into the output of a session, or where the session gets it from later. `options.retain_as_published` is the
@@ -132,7 +132,7 @@ impl Shard {
         let Some(client) = self.clients.get_mut(slot) else { return };
         options.qos = granted(options.qos, message.qos, &client.zone);
         if options.qos > 0 && client.is_replicated {
-            // It comes through the log.
+            // It comes through the Raft log.
             return;
         }
         self.stats.messages_delivered += 1;
@@ -196,7 +196,7 @@ impl Shard {
         self.hold(slot, queued, fx);
     }
 
-    /// Keeps a message for a session that cannot take it now, or that is on its way to or from another node.
+    /// Keeps a message for a session that cannot take it now, or that is in transit to or from another node.
     #[inline(never)]
     fn hold(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         if queued.options().qos > 0 {
@@ -253,7 +253,7 @@ impl Shard {
         }
     }
 
-    /// Puts many messages into a mailbox. A connected client is sent what would have no room there.
+    /// Puts many messages into a mailbox. A connected client is sent what would have no capacity there.
     pub(super) fn enqueue_all(
         &mut self,
         slot: u32,
@@ -262,14 +262,14 @@ impl Shard {
     ) {
         for queued in messages {
             let client = &self.clients[slot];
-            if !client.mailbox.has_room(queued.message.view().topic, &client.zone) {
+            if !client.mailbox.has_capacity(queued.message.view().topic, &client.zone) {
                 self.pump(slot, fx);
             }
             self.enqueue(slot, queued, fx);
         }
     }
 
-    /// Sends messages that wait for a client while its window and its output have room: first its mailbox, then retained
+    /// Sends messages that wait for a client while its window and its output have capacity: first its mailbox, then retained
     /// messages for its new subscriptions.
     pub(super) fn pump(&mut self, slot: u32, fx: &mut impl Effects) {
         self.pump_mailbox(slot, fx);
@@ -309,7 +309,7 @@ impl Shard {
         }
     }
 
-    /// Sends a message of the replicated log at once if nothing waits before it.
+    /// Sends a message of the Raft log at once if nothing waits before it.
     pub(super) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { conn, session } = &client.state else { return };
@@ -320,7 +320,7 @@ impl Shard {
         self.pump_mailbox(slot, fx);
     }
 
-    /// Sends a message to a connected client whose window has room.
+    /// Sends a message to a connected client whose window has capacity.
     #[inline(always)]
     fn send(&mut self, slot: u32, queued: &QueuedMessage, fx: &mut impl Effects) {
         let (client, options) = (&mut self.clients[slot], queued.options());
@@ -337,7 +337,7 @@ impl Shard {
         let mut cache = EncodeCache::with_message(queued.message.clone());
         let message = queued.message.view();
         let outcome = session.deliver(&message, &mut cache, &delivery, fx.epoch(), fx.out(*conn));
-        debug_assert!(outcome != DeliveryOutcome::NoRoom, "the window has room");
+        debug_assert!(outcome != DeliveryOutcome::NoRoom, "the window has capacity");
         if outcome != DeliveryOutcome::Sent {
             self.not_sent(slot, &message, outcome, fx);
             return self.log_dropped(slot, queued);

@@ -1,4 +1,4 @@
-//! Exclusive subscriptions (`$exclusive/…`) of the clients of a shard. One place of the node decides which client gets a
+//! Exclusive subscriptions (`$exclusive/…`) of the clients of a shard. The control thread decides which client gets a
 //! filter: [`crate::exclusive`].
 
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Shard {
                 answer.codes[wanted.at] = Reason::QuotaExceeded.code();
                 continue;
             }
-            // The client may have gone, or lost the right.
+            // The client may have gone, or lost permission.
             let is_allowed = conn.is_some() && {
                 let filter = self.clients[slot].unmounted(&wanted.filter).to_owned();
                 self.still_may_subscribe(slot, wanted.options.operation(), &filter, now)

@@ -1,4 +1,4 @@
-//! Messages out of the replicated log. A connection that keeps up gets each with its entry. Any other one gets addresses, and has the
+//! Messages out of the Raft log. A connection that keeps up gets each with its entry. Any other one gets addresses, and has the
 //! messages read from the disk as its mailbox empties.
 
 use consensus::Contents;
@@ -26,7 +26,7 @@ const RANKED_BYTES: usize = 32 << 20;
 const UNREAD_FEW: usize = 256;
 /// Bytes of new QoS 0 messages that wait for older ones.
 const LATE_BYTES_MAX: usize = 8 << 20;
-/// The publication of a message that has passed by the log, in the mailbox of a replicated session.
+/// The publication of a message that has passed by the Raft log, in the mailbox of a replicated session.
 pub(super) const LIVE: Publication = Publication(u64::MAX);
 
 impl Shard {
@@ -152,7 +152,7 @@ impl Shard {
         if is_repeated {
             self.repeat(slot, next, fx);
         } else {
-            // The log has applied the limits of the queue.
+            // The Raft log has applied the limits of the queue.
             self.allow_inherited(slot);
             self.accept_logged(slot, next, fx);
         }
@@ -181,7 +181,7 @@ impl Shard {
         let is_subscribed = |s: &Subscription| {
             mqtt::topic::matches(self.subscriptions.index.filter(s.filter), queued.message.view().topic)
         };
-        if attachment.has_lost_right && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
+        if attachment.has_lost_permission && !self.clients[slot].subscriptions().iter().any(is_subscribed) {
             return self.log_dropped(slot, &queued);
         }
         self.stats.messages_delivered += 1;
@@ -208,7 +208,7 @@ impl Shard {
         }
     }
 
-    /// Keeps a message of QoS 0 that has passed by the log.
+    /// Keeps a message of QoS 0 that has passed by the Raft log.
     pub(super) fn hold_live(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let (queued, bytes) =
             (QueuedMessage { publication: LIVE, ..queued }, self.clients[slot].mailbox.bytes());

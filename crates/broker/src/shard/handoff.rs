@@ -273,7 +273,7 @@ impl Shard {
         fx.send_session(request.from, id, self.snapshot(slot, fx.epoch()).give(id, request.request));
     }
 
-    /// A third node asks for a session that is still on its way here. It gets the session later, unless another node has the
+    /// A third node asks for a session that is still in transit here. It gets the session later, unless another node has the
     /// newer claim.
     fn queue_request(&mut self, slot: u32, request: SessionRequest, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
@@ -512,7 +512,7 @@ impl Shard {
         }
         leaving.step = LeavingStep::Settled { done_at: now.plus(LATE_MS) };
         if client.subscriptions().is_empty() {
-            // Nothing can be under way to it.
+            // Nothing can be in flight to it.
             self.finish_leaving(slot, now, fx);
         }
         self.clients.arm(slot);

@@ -13,7 +13,7 @@ use crate::migration::HandoffMessage;
 use crate::registry::Absence;
 use crate::routes::Destination;
 
-/// Milliseconds that a released session is kept: the message that it has ended on the other node may be under way.
+/// Milliseconds that a released session is kept: the message that it has ended on the other node may be in flight.
 const RELEASED_MS: u64 = 1_000;
 /// Milliseconds that a session waits to be asked for after another node has claimed its client id.
 const SUPERSEDED_MS: u64 = 60_000;

@@ -272,7 +272,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         if self.refuses_delayed(Some(slot), message.qos) {
-            self.dropped(Some(slot), message, DropReason::NoRoom, fx);
+            self.dropped(Some(slot), message, DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let staged = self.outbox.staged_count;

@@ -102,7 +102,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let client = &self.clients[slot];
-        // The log gives back the messages of replicated sessions.
+        // The Raft log gives back the messages of replicated sessions.
         if client.is_replicated || !client.is_here() {
             return;
         }

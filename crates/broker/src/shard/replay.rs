@@ -33,13 +33,13 @@ impl Shard {
         if !self.pending.has_suback(client.serial) && client.mailbox.replays().next().is_some() {
             // As far as a batch reaches, retained messages go before those that are published from now on: the client would take
             // an older one for the last one [MQTT-4.6.0-6].
-            while self.has_room_for_batch(slot) && self.fetch_replay(slot, fx) {}
+            while self.has_capacity_for_batch(slot) && self.fetch_replay(slot, fx) {}
         }
         self.pump(slot, fx);
     }
 
     /// True if so few messages wait that a batch of retained ones displaces none.
-    fn has_room_for_batch(&self, slot: u32) -> bool {
+    fn has_capacity_for_batch(&self, slot: u32) -> bool {
         let client = &self.clients[slot];
         let len = client.mailbox.len();
         let fits = |max: usize| len + REPLAY_BATCH.min(max) <= max;
@@ -88,7 +88,7 @@ impl Shard {
                     found = true;
                     continue;
                 }
-                // Room was looked for. They wait even where QoS 0 messages usually do not.
+                // The capacity was checked. They wait even where QoS 0 messages usually do not.
                 let mut queued = QueuedMessage::new(message, Options { qos, ..options }, 0);
                 if client.is_replicated {
                     queued.publication = super::fetch::LIVE;

@@ -1,4 +1,4 @@
-//! Messages into the replicated log and out of it, and the answers that wait until a quorum of disks has a request.
+//! Messages into the Raft log and out of it, and the answers that wait until a quorum of disks has a request.
 
 use std::collections::BTreeSet;
 
@@ -97,7 +97,7 @@ impl Shard {
         self.feed_touched(fx);
     }
 
-    /// Publishes messages of the node itself. Returns the batch that brings some of them to the log, if any.
+    /// Publishes messages of the node itself. Returns the batch that brings some of them to the Raft log, if any.
     pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
         let staged = self.outbox.staged_count;
         messages.iter().for_each(|message| self.publish_local(&message.view(), fx));
@@ -109,8 +109,8 @@ impl Shard {
         self.outbox.is_confirmed(batch)
     }
 
-    /// False while too much waits for the log.
-    pub fn log_has_room(&self) -> bool {
+    /// False while too much waits for the Raft log.
+    pub fn log_has_capacity(&self) -> bool {
         !self.outbox.is_crowded()
     }
 
@@ -134,7 +134,7 @@ impl Shard {
         view.qos > QoS::AtMostOnce && targets.has_log
     }
 
-    /// The number of connections that wait for the log, and the longest wait in milliseconds.
+    /// The number of connections that wait for the Raft log, and the longest wait in milliseconds.
     pub fn log_waits(&self, now: Now) -> (u64, u64) {
         let waits = self
             .outbox
@@ -183,7 +183,7 @@ impl Shard {
         }
     }
 
-    /// Lets the answer to a PUBLISH wait if the log has to know of it, and returns true then. `staged`: the count of the outbox
+    /// Lets the answer to a PUBLISH wait if the Raft log has to know of it, and returns true then. `staged`: the count of the outbox
     /// before the message was dispatched.
     #[inline(never)]
     #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
@@ -212,7 +212,7 @@ impl Shard {
             self.outbox.refusal_of_staged().filter(|_| !spares(session, self.outbox.attachment(slot)));
         if refusal.is_some() || !self.outbox.publish(by) {
             self.outbox.unstage();
-            self.dropped_many(Some(slot), 1, refusal.unwrap_or(DropReason::NoRoom), fx);
+            self.dropped_many(Some(slot), 1, refusal.unwrap_or(DropReason::NoCapacity), fx);
             self.refuse_publish(slot, conn, ack, fx);
             return true;
         }
@@ -242,7 +242,7 @@ impl Shard {
         frame::begin(head, Head { publication, reach: Reach::Everyone, retained: None, is_burst: false });
         first.encode_head(head);
         if !self.outbox.publish_all(by, head, burst.payloads()) {
-            self.dropped_many(Some(slot), ack.messages(), DropReason::NoRoom, fx);
+            self.dropped_many(Some(slot), ack.messages(), DropReason::NoCapacity, fx);
             return self.refuse_publish(slot, conn, ack, fx);
         }
         let ticket = self.tickets.hold(None);
@@ -305,7 +305,7 @@ impl Shard {
         }
     }
 
-    /// Tells the log of a new or changed subscription, if the session is replicated.
+    /// Tells the Raft log of a new or changed subscription, if the session is replicated.
     pub(super) fn log_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str) {
         if self.clients[slot].is_replicated
             && let Some(own) =
@@ -446,7 +446,7 @@ fn publisher(client: &Client) -> Publisher {
     if outlives { Publisher::Any } else { Publisher::Connection(client.serial) }
 }
 
-/// Messages out of the log.
+/// Messages out of the Raft log.
 impl Shard {
     /// Gives connections the messages that they have missed, and ends those that do not hold their session any more.
     fn resync(&mut self, held: Vec<Held>, now: Now, fx: &mut impl Effects) {
@@ -472,7 +472,7 @@ impl Shard {
         }
     }
 
-    /// The log has queued the will for replicated sessions, and for the shared groups that have any.
+    /// The Raft log has queued the will for replicated sessions, and for the shared groups that have any.
     fn deliver_will(&mut self, will: &Message, is_in_charge: bool, fx: &mut impl Effects) {
         let message = will.view();
         if self.is_delayed(message.topic) {

@@ -54,7 +54,7 @@ impl Shard {
         let client = &mut self.clients[slot];
         (client.info.created_at, client.info.discards_older) = (session.created_at, session.discards_older);
         client.expiry = session.expiry_secs;
-        client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, right: None }));
+        client.will = session.will.map(|(message, delay)| Box::new(Will { message, delay, verdict: None }));
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.state = State::Disconnected(Box::new(kept));
         client.is_stored = client.belongs_on_disk();

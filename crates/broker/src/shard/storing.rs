@@ -57,7 +57,7 @@ impl Shard {
         let slot = self.clients.add(client);
         self.claim(&id, Some(stamp), fx);
         let inflight = self.restore(slot, session, now, fx);
-        // Nothing of that time is under way any more.
+        // Nothing of that time is in flight any more.
         self.dedup.forget(slot);
         let client = &mut self.clients[slot];
         let ended = if header.disconnected_at == 0 { fx.epoch().0 } else { header.disconnected_at };
@@ -72,7 +72,7 @@ impl Shard {
         self.clients.arm(slot);
     }
 
-    /// The same as [`Shard::log_sessions`]. Checks that the log describes all stored sessions.
+    /// The same as [`Shard::log_sessions`]. Checks that the session log describes all stored sessions.
     #[cfg(test)]
     pub(crate) fn log_checked(&mut self) -> Option<LogEntry> {
         let entry = self.log_sessions();

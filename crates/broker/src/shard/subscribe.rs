@@ -338,7 +338,7 @@ impl Shard {
     }
 }
 
-/// Checks a filter against the rules of a zone. Does not check the rights of the client.
+/// Checks a filter against the rules of a zone. Does not check the permissions of the client.
 ///
 /// # Errors
 /// The reason code for the SUBACK.

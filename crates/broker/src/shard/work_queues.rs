@@ -1,4 +1,4 @@
-//! Messages of shared groups that leave the replicated log for members without replicated sessions (ADR 0035).
+//! Messages of shared groups that leave the Raft log for members without replicated sessions (ADR 0035).
 
 use super::Shard;
 use super::deliver::granted;

@@ -257,7 +257,7 @@ fn groups(rules: Rules) -> Cases {
                 Op::Connect { at: A, id: "a", options: ConnectOptions { clean: true, ..V3 } },
             ],
         ),
-        // Two members have full windows, and one has room for messages of this priority.
+        // Two members have full windows, and one has capacity for messages of this priority.
         (
             Rules { shared_ack: true, inflight_max: 1, queue_max: 1, priorities: &[("t", 1)], ..rules },
             vec![

@@ -71,7 +71,7 @@ struct Replay {
 struct Connection {
     at: usize,
     v5: bool,
-    room: usize,
+    capacity: usize,
     is_resumed: bool,
     heard: u64,
     /// Milliseconds of silence that end the connection; 0: no limit.
@@ -114,7 +114,7 @@ pub struct SessionView {
 /// Moves of a group message to another member, at most, if picked ones have gone.
 const HOPS_MAX: u8 = 8;
 
-/// A message on its way to the other shard.
+/// A message in transit to the other shard.
 #[derive(Clone, Debug, PartialEq)]
 struct ForwardedMessage {
     message: Message,
@@ -130,7 +130,7 @@ pub struct Model {
     now: u64,
     sessions: BTreeMap<&'static str, Session>,
     retained: BTreeMap<String, Message>,
-    /// Messages on their way from each shard to the other one.
+    /// Messages in transit from each shard to the other one.
     wires: [VecDeque<ForwardedMessage>; 2],
     /// The packets that each program has received in this step, as lines.
     pub out: [Vec<String>; 2],
@@ -236,7 +236,7 @@ impl Model {
         session.line = Some(Connection {
             at,
             v5: options.v5,
-            room: own.min(asked),
+            capacity: own.min(asked),
             is_resumed: present,
             heard: now,
             silence: u64::from(options.keep_alive) * 1500,

@@ -64,7 +64,7 @@ pub enum Op {
     Wait {
         ms: u64,
     },
-    /// Delivers the messages on their way from one shard to the other.
+    /// Delivers the messages in transit from one shard to the other.
     Forward {
         from: usize,
     },

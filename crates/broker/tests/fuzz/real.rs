@@ -162,7 +162,7 @@ impl Real {
         self.take_out();
     }
 
-    /// Delivers everything between the shards until nothing is under way.
+    /// Delivers everything between the shards until nothing is in flight.
     fn settle(&mut self) {
         let now = self.now();
         let mut moved = true;
@@ -178,7 +178,7 @@ impl Real {
                     shard.routes_in(ticket, now, driver);
                     moved = true;
                 }
-                for (ticket, filters) in std::mem::take(&mut driver.exclusive_questions) {
+                for (ticket, filters) in std::mem::take(&mut driver.exclusive_requests) {
                     let every_other: Vec<bool> = (0..filters).map(|nth| nth % 2 == 0).collect();
                     shard.exclusive_answered(ticket, &every_other, now, driver);
                     moved = true;
@@ -245,7 +245,7 @@ impl Real {
             zone: self.zones[at].clone(),
             grant: None,
             proof: None,
-            will_right: None,
+            will_verdict: None,
         };
         let bytes = hello(id, options);
         let whole = frame(&bytes, PACKET_BYTES_MAX as usize).unwrap().unwrap();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
-use broker::replicated::{Figures, QueueFigures};
+use broker::replicated::{QueueMetrics, ReplicaMetrics};
 use consensus::{Event, NodeKey, Now, Shortage, Standing};
 use platform::format::size;
 use serde_json::json;
@@ -58,7 +58,7 @@ impl Host {
     /// `None` if the cluster has no replicated sessions and asks for none.
     pub fn status(&self, now: Now) -> Option<ReplicaStatus> {
         let (replica, view) = self.running.as_ref()?;
-        let Figures {
+        let ReplicaMetrics {
             group,
             is_waiting,
             sessions,
@@ -68,7 +68,7 @@ impl Host {
             crowded,
             has_old_rules,
             dropped,
-        } = replica.figures(now)?;
+        } = replica.metrics(now)?;
         // A new generation may have a shorter log.
         let due = self.alarms.ends[0].min(group.applied + group.lag);
         let current = group.copies.iter().filter(|(_, last)| *last >= due).map(|(node, _)| *node);
@@ -148,7 +148,7 @@ impl Host {
     /// The alarms that are due, with their messages. Each needs a row in `problems.rs`.
     fn faults(&self, status: &ReplicaStatus, now: Now) -> Vec<(&'static str, String)> {
         let Some((replica, view)) = &self.running else { return Vec::new() };
-        let Figures { group, crowded, .. } = replica.figures(now).unwrap_or_default();
+        let ReplicaMetrics { group, crowded, .. } = replica.metrics(now).unwrap_or_default();
         if group.is_held_back {
             let message = "This node refuses persistent sessions and all messages of QoS 1 and 2: it has no data or no list of members, and its cluster may be \
                            out of reach. `emqx_ctl cluster discovery` shows who is silent. If this is a new cluster, start \
@@ -278,12 +278,12 @@ impl Host {
     }
 }
 
-fn queue_status(queue: QueueFigures, now: Now) -> QueueStatus {
-    let QueueFigures { name, messages, bytes, bytes_max, refuses, oldest } = queue;
+fn queue_status(queue: QueueMetrics, now: Now) -> QueueStatus {
+    let QueueMetrics { name, messages, bytes, bytes_max, refuses, oldest } = queue;
     QueueStatus { name, messages, bytes, bytes_max, refuses, age_ms: now.unix.saturating_sub(oldest) }
 }
 
-fn queue_high((count, mut queues): (usize, Vec<QueueFigures>)) -> Option<String> {
+fn queue_high((count, mut queues): (usize, Vec<QueueMetrics>)) -> Option<String> {
     let next = match (queues.iter().any(|queue| !queue.refuses), queues.iter().any(|queue| queue.refuses)) {
         (false, false) => return None,
         (true, false) => "drops its oldest messages",
@@ -291,7 +291,7 @@ fn queue_high((count, mut queues): (usize, Vec<QueueFigures>)) -> Option<String>
         (true, true) => "drops its oldest messages or refuses its publishers (mqueue_overflow)",
     };
     queues.sort_by_key(|queue| std::cmp::Reverse(queue.bytes));
-    let named = queues.iter().take(NAMED_MAX).map(|QueueFigures { name, bytes, bytes_max, .. }| {
+    let named = queues.iter().take(NAMED_MAX).map(|QueueMetrics { name, bytes, bytes_max, .. }| {
         let limit = if *bytes_max > 0 { format!("/{}", size(*bytes_max)) } else { String::new() };
         format!("{:?} {}{limit}", &name[..name.floor_char_boundary(NAME_BYTES_MAX)], size(*bytes))
     });

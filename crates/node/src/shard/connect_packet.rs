@@ -114,7 +114,7 @@ pub fn admit(
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
         Arc::new(ClientProfile { mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
     });
-    let will_right = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
+    let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
         ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)
     });
     let info = ConnInfo {
@@ -125,7 +125,7 @@ pub fn admit(
         zone: listener.zone.clone(),
         grant,
         proof: login.proof.take(),
-        will_right,
+        will_verdict,
     };
     Ok(Admitted::Now(info, profile))
 }
@@ -139,7 +139,7 @@ fn ask_about_will(
     access: &Arc<AccessControl>,
 ) -> Option<Arc<OnceLock<Verdict>>> {
     let will = connect.will.as_ref()?;
-    if !zone.enable_acl || grant.is_some_and(|grant| grant.is_superuser || grant.rights.is_some()) {
+    if !zone.enable_acl || grant.is_some_and(|grant| grant.is_superuser || grant.acl.is_some()) {
         return None;
     }
     let topics = [Some(will.topic), broker::delayed_target(will.topic)].into_iter().flatten();

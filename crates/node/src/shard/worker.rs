@@ -575,7 +575,7 @@ impl Worker {
     /// or memory is short.
     fn has_room(&self) -> bool {
         self.effects.may_read()
-            && self.shard.log_has_room()
+            && self.shard.log_has_capacity()
             && self.shared.memory.pressure() < Pressure::Refuse
     }
 

@@ -1,6 +1,6 @@
 //! A host with its disk and its clock, and the turns of its process.
 
-use broker::replicated::{Figures, Output, Replica, Sessions};
+use broker::replicated::{Output, Replica, ReplicaMetrics, Sessions};
 use broker::routes::Change;
 use broker::{ConnId, SessionDurability};
 use consensus::{Blob, Effect, NodeKey, Read, Setup, Standing, Uptime};
@@ -82,8 +82,8 @@ impl Host {
         self.process.as_ref().is_some_and(|process| process.replica.is_ready(self.clock(now)))
     }
 
-    pub fn figures(&self, now: u64) -> Option<Figures> {
-        self.process.as_ref()?.replica.figures(self.clock(now))
+    pub fn figures(&self, now: u64) -> Option<ReplicaMetrics> {
+        self.process.as_ref()?.replica.metrics(self.clock(now))
     }
 }
 

@@ -83,7 +83,7 @@ impl Process {
         match Packet::decode(socket.version, &frame).expect("their packets are sound") {
             Packet::Connect(connect) => {
                 let (peer, zone) = (([127, 0, 0, 1], 1).into(), Arc::clone(&self.zone));
-                let (assigned, listener, grant, proof, will_right) = Default::default();
+                let (assigned, listener, grant, proof, will_verdict) = Default::default();
                 let info = ConnInfo {
                     client_id: connect.client_id.into(),
                     assigned,
@@ -92,7 +92,7 @@ impl Process {
                     zone,
                     grant,
                     proof,
-                    will_right,
+                    will_verdict,
                 };
                 self.shard.connect(conn, &connect, info, now, &mut self.io);
             }

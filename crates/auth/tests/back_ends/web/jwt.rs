@@ -216,7 +216,7 @@ async fn claims_decide_as_in_4_4() {
 
 /// Returns which of the topics `a`, `b`, `c` and `me/x` a client called `me` may publish to and subscribe.
 fn allowed_topics(answer: &LoginAnswer) -> String {
-    let LoginAnswer::Allow(Grant { rights: Some(rights), .. }) = answer else { panic!("{answer:?}") };
+    let LoginAnswer::Allow(Grant { acl: Some(rights), .. }) = answer else { panic!("{answer:?}") };
     let client = ClientProfile::new("me".into(), None, ([127, 0, 0, 1], 1).into());
     let allowed = |operation| {
         let is_allowed =
@@ -379,7 +379,7 @@ async fn the_example_of_the_manual_works() {
     let token = String::from_utf8(script.unwrap().stdout).unwrap();
     let back_end = open(dir.path(), &example(heading, "conf"));
     let answer = back_end.login(&client(Some("pump-7")), Some(token.trim().as_bytes())).await;
-    let Ok(LoginAnswer::Allow(Grant { rights: Some(rights), .. })) = answer else { panic!("{answer:?}") };
+    let Ok(LoginAnswer::Allow(Grant { acl: Some(rights), .. })) = answer else { panic!("{answer:?}") };
     let may =
         |operation, topic| rights.verdict(&client(Some("pump-7")).as_subject(), operation, topic, now());
     assert_eq!(may(Operation::PUBLISH, "plant/pump-7/state"), Verdict::Allow);

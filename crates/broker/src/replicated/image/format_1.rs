@@ -105,7 +105,7 @@ impl Iterator for Drafts {
 }
 
 fn piece(messages: &Contents, records: &[u8]) -> Vec<u8> {
-    // A lost message keeps its place in the queue as one that has expired.
+    // A lost message keeps its position in the queue as one that has expired.
     let (properties, qos, created, expiry) = (Properties::NONE, QoS::AtMostOnce, Epoch(0), Some(0));
     let lost = MessageRef {
         topic: "$lost",

@@ -1,4 +1,4 @@
-//! Sessions that come into the log: from the memory of a node, or from another history.
+//! Sessions that come into the Raft log: from the memory of a node, or from another history.
 
 use std::collections::BTreeSet;
 
@@ -15,7 +15,7 @@ use crate::replicated::request::{Adopted, Recipient, Subscription, Terms};
 use crate::replicated::session::Parting;
 
 impl Sessions {
-    /// Returns the slot of the session. One that the client has in the log already keeps its subscriptions.
+    /// Returns the slot of the session. One that the client has in the Raft log already keeps its subscriptions.
     pub(in crate::replicated) fn prepare(
         &mut self,
         node: NodeKey,

@@ -1,4 +1,4 @@
-//! Copies of delayed messages (ADR 0036). The log publishes none: it only decides which node owns each.
+//! Copies of delayed messages (ADR 0036). The Raft log publishes none: it only decides which node owns each.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has room, and returns there when
+//! Shared groups are work queues (ADR 0035). A message waits with its group until a connected member has capacity, and returns there when
 //! the connection ends. With the rules of format 1 each message goes to the member that its publisher has picked.
 
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl Sessions {
             }
             Pick::Index(_) if self.work_queues.contains_key(key) => None,
             Pick::Index(index) => {
-                members.connected_from(index).find(|m| arrival.stored.qos == 0 || self.has_room(*m))
+                members.connected_from(index).find(|m| arrival.stored.qos == 0 || self.has_capacity(*m))
             }
         };
         let first = members.nth(0);
@@ -83,7 +83,7 @@ impl Sessions {
     }
 
     /// A member gets no more than its own limits allow.
-    fn has_room(&self, member: Target) -> bool {
+    fn has_capacity(&self, member: Target) -> bool {
         let session = &self.table[member.session()];
         let (queue, limits) = (
             &session.queue,
@@ -107,13 +107,13 @@ impl Sessions {
         groups.into_iter().for_each(|(key, member)| self.serve(&key, member));
     }
 
-    /// Takes messages from a work queue while a connected member has room. Messages with an affinity go to their own member.
+    /// Takes messages from a work queue while a connected member has capacity. Messages with an affinity go to their own member.
     fn serve(&mut self, key: &str, member: Target) {
         for _ in 0..SERVED_MAX {
             let first = self
                 .work_queues
                 .get(key)
-                .filter(|_| self.has_room(member))
+                .filter(|_| self.has_capacity(member))
                 .and_then(|queue| queue.backlog.front());
             let Some(item) = first else { return };
             let own = item

@@ -1,4 +1,4 @@
-//! Messages on their way into the queues.
+//! Messages in transit into the queues.
 
 use std::iter::{from_fn, once};
 use std::sync::Arc;

@@ -18,7 +18,7 @@ impl Sessions {
         self.wills.note_attach(attach.terms.id, seen);
         let address = attach.address;
         if self.has_current_rules() {
-            // The number depends only on the place of the request in the log, so the loss of an entry gives it to no other session.
+            // The number depends only on the position of the request in the Raft log, so the loss of an entry gives it to no other session.
             self.counters.attachments =
                 (self.counters.attachments + 1).max(self.at.index * ATTACHES_PER_ENTRY);
         }

@@ -98,7 +98,7 @@ impl Sessions {
         }
         let dropped = match u64::from(session.rules.queue_max) {
             _ if queue.backlog.len == 0 => 0,
-            _ if is_current => queue.make_room(count, bytes),
+            _ if is_current => queue.free_capacity(count, bytes),
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
         };
@@ -127,7 +127,7 @@ impl Sessions {
         queue.next = 0;
         let mut editor = Editor { queue: &mut queue, flow: Flow::Stopped, to: None, published: (0, 0) };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
-        let (dropped, after) = (queue.make_room(count, bytes), Fill::of(&queue));
+        let (dropped, after) = (queue.free_capacity(count, bytes), Fill::of(&queue));
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
         }

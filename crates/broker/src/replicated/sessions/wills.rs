@@ -1,4 +1,4 @@
-//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The log publishes those of a lost node.
+//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The Raft log publishes those of a lost node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -107,7 +107,7 @@ impl Wills {
         self.published.get(&node).is_some_and(|last| stamp <= *last)
     }
 
-    /// A client connects through the log. Its CONNECT may have waited behind a split, and be older than the will.
+    /// A client connects through the Raft log. Its CONNECT may have waited behind a split, and be older than the will.
     pub fn note_attach(&mut self, id: &str, seen: u64) {
         if self.copies.get(id).is_some_and(|copy| copy.due_at.is_some() || copy.kept_in <= seen) {
             self.remove(id);

@@ -34,7 +34,7 @@ fn a_delayed_message_is_acknowledged_when_it_is_on_disk_and_published_when_it_is
 }
 
 #[test]
-fn malformed_delays_and_messages_without_room_are_refused() {
+fn malformed_delays_and_messages_without_capacity_are_refused() {
     let (mut harness, p, all) = harness();
     let old = harness.connect(0, "old", ConnectOptions { version: Version::V311, ..V5 });
     harness.got(old);

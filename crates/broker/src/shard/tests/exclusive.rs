@@ -182,7 +182,7 @@ fn a_client_that_disconnects_before_the_answer_gets_no_exclusive_filter() {
     let mut harness = harness(2, 1);
     let a = open(&mut harness, 0, "a", PERSISTENT);
     send_subscribe(&mut harness, a, &["$exclusive/t"]);
-    // The same client connects again with the same session. The answer to its older question must not cost it the filter.
+    // The same client connects again with the same session. The answer to its older request must not cost it the filter.
     let again = harness.connect_only(0, "a", PERSISTENT);
     send_subscribe(&mut harness, again, &["$exclusive/t"]);
     harness.settle();
@@ -215,7 +215,7 @@ impl Access for Nobody {
 }
 
 #[test]
-fn a_client_that_loses_the_right_before_the_answer_gets_no_exclusive_filter() {
+fn a_client_that_is_denied_before_the_answer_gets_no_exclusive_filter() {
     let mut harness = harness(2, 1);
     let a = open(&mut harness, 0, "a", V5);
     send_subscribe(&mut harness, a, &["plain", "$exclusive/t"]);

@@ -39,7 +39,7 @@ pub struct Driver {
     pub forwards: VecDeque<(Destination, Vec<u8>)>,
     pub handoffs: VecDeque<(Destination, Vec<u8>)>,
     pub claims: VecDeque<(String, Option<Stamp>)>,
-    /// Questions for exclusive filters, and released ones.
+    /// Requests for exclusive filters, and released ones.
     exclusive: VecDeque<ExclusiveEffect>,
     pub tickets: VecDeque<(Extent, Ticket)>,
     pub stored: VecDeque<Ticket>,
@@ -184,12 +184,12 @@ impl Effects for Driver {
     }
 
     fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, _: Stamp, ticket: Ticket) -> bool {
-        let has_room = self.delayed.len() < self.delayed_max;
-        if has_room {
+        let has_capacity = self.delayed.len() < self.delayed_max;
+        if has_capacity {
             self.delayed.push((due.0, message.to_message()));
             self.stored.push_back(ticket);
         }
-        has_room
+        has_capacity
     }
 
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
@@ -230,7 +230,7 @@ pub struct Machine {
 
 pub struct Harness {
     pub machines: Vec<Machine>,
-    /// The exclusive claims of each node, entries on their way to other nodes, and rounds that wait for them.
+    /// The exclusive claims of each node, entries in transit to other nodes, and rounds that wait for them.
     pub exclusive: Vec<Exclusive>,
     entries: VecDeque<(usize, Arc<str>, Option<Vec<u8>>)>,
     rounds: VecDeque<(usize, RoundId)>,
@@ -348,14 +348,14 @@ impl Harness {
         }
     }
 
-    /// Splits the network: nodes on different sides count as out of reach. Everything that was under way is delivered before.
+    /// Splits the network: nodes on different sides count as out of reach. Everything that was in flight is delivered before.
     pub fn split(&mut self, sides: &[usize]) {
         self.settle();
         self.separate(sides);
         self.settle();
     }
 
-    /// Splits the network while messages are under way.
+    /// Splits the network while messages are in flight.
     pub fn separate(&mut self, sides: &[usize]) {
         self.separate_as(sides, Absence::OutOfReach);
     }
@@ -607,7 +607,7 @@ impl Harness {
         }
     }
 
-    /// Delivers everything until nothing is under way.
+    /// Delivers everything until nothing is in flight.
     pub fn settle(&mut self) {
         for _ in 0..1000 {
             self.spread_routes();
@@ -757,7 +757,7 @@ impl Harness {
             zone: Arc::new(self.zone.clone()),
             grant: None,
             proof: None,
-            will_right: None,
+            will_verdict: None,
         };
         let m = &mut self.machines[at];
         m.shard.connect(conn, &connect, info, Now(self.now), &mut m.driver);

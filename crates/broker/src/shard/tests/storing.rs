@@ -1,5 +1,5 @@
-//! Tests of sessions that a node has again after its process has ended at once. The harness compares the log with all sessions after
-//! each step, in these tests and all others.
+//! Tests of sessions that a node has again after its process has ended at once. The harness compares the session log with all
+//! sessions after each step, in these tests and all others.
 
 use std::sync::Arc;
 
@@ -8,7 +8,7 @@ use mqtt::Now;
 use super::harness::*;
 use crate::session_log::StoredSessions;
 
-/// A new process, `secs` seconds later, with the sessions that the log of the first machine describes.
+/// A new process, `secs` seconds later, with the sessions that the session log of the first machine describes.
 fn restart(old: &mut Harness, secs: u64) -> Harness {
     old.settle();
     let mut stored = StoredSessions::default();

@@ -70,7 +70,7 @@ fn a_message_without_subscribers_is_answered_so_and_counted() {
 }
 
 #[test]
-fn a_suback_waits_until_other_places_know_the_routes() {
+fn a_suback_waits_until_other_destinations_know_the_routes() {
     let mut harness = Harness::new(1, 2);
     let (c, d) = (harness.connect(0, "a0", V5), harness.connect(0, "b0", V5));
     harness.got(c);
@@ -79,7 +79,7 @@ fn a_suback_waits_until_other_places_know_the_routes() {
     let filters = [mqtt::packet::SubscribeFilter { filter: "t", options: Default::default() }];
     mqtt::packet::Subscribe::encode_for(Version::V5, 1, Default::default(), &filters, &mut bytes);
     harness.send(c, &bytes);
-    // The second subscriber changes no route, but has to wait for the one that is under way.
+    // The second subscriber changes no route, but has to wait for the one that is in flight.
     harness.send(d, &bytes);
     assert!(harness.got(c).is_empty() && harness.got(d).is_empty());
     harness.settle();
@@ -110,7 +110,7 @@ fn a_suback_does_not_overtake_earlier_ones() {
 }
 
 #[test]
-fn other_places_are_told_only_of_the_first_and_the_last_subscriber_of_a_filter() {
+fn other_destinations_are_told_only_of_the_first_and_the_last_subscriber_of_a_filter() {
     let mut harness = Harness::new(1, 1);
     let (a, b) = (harness.connect(0, "a", V5), harness.connect(0, "b", V5));
     for c in [a, b] {

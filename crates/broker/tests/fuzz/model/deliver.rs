@@ -6,14 +6,15 @@ use super::{Choices, ForwardedMessage, HOPS_MAX, Model, Session, Unacknowledged}
 use crate::op::{IDS, SubscribeOptions};
 
 impl Model {
-    /// Sends again what an earlier connection has left unacknowledged, as far as the window has room. [MQTT-4.4.0-1]
+    /// Sends again what an earlier connection has left unacknowledged, as far as the window has capacity. [MQTT-4.4.0-1]
     pub(super) fn send_again(&mut self, id: &str) {
         let now = self.now;
         loop {
             let session = self.session(id);
             let Some(line) = &session.line else { return };
             let sent = session.window.iter().filter(|f| f.sent).count();
-            let Some(next) = session.window.iter().position(|f| !f.sent).filter(|_| sent < line.room) else {
+            let Some(next) = session.window.iter().position(|f| !f.sent).filter(|_| sent < line.capacity)
+            else {
                 return;
             };
             let unacknowledged = &mut session.window[next];
@@ -31,7 +32,7 @@ impl Model {
         }
     }
 
-    /// Sends PUBREL again, which does not need room in the window. [MQTT-3.3.4-10]
+    /// Sends PUBREL again, which does not need capacity in the window. [MQTT-3.3.4-10]
     pub(super) fn release_again(&mut self, id: &str) {
         if self.session(id).line.is_none() {
             return;
@@ -46,22 +47,22 @@ impl Model {
         }
     }
 
-    /// Sends queued messages while the window has room.
+    /// Sends queued messages while the window has capacity.
     pub(super) fn pump(&mut self, id: &'static str) {
         loop {
             let session = self.session(id);
             let Some(line) = &session.line else { return };
-            let has_room = session.window.len() < line.room;
+            let has_capacity = session.window.len() < line.capacity;
             let Some(delivery) = session.queue.front() else {
                 if session.replays.is_empty() {
                     session.queue.rest();
                 }
-                if !has_room || !self.fetch_replay(id) {
+                if !has_capacity || !self.fetch_replay(id) {
                     return;
                 }
                 continue;
             };
-            if delivery.qos > 0 && !has_room {
+            if delivery.qos > 0 && !has_capacity {
                 return;
             }
             if let Some(delivery) = session.queue.pop_front() {
@@ -71,7 +72,7 @@ impl Model {
     }
 
     /// True if so few messages wait that a batch of retained ones displaces none.
-    pub(super) fn has_room_for_batch(&mut self, id: &'static str) -> bool {
+    pub(super) fn has_capacity_for_batch(&mut self, id: &'static str) -> bool {
         let (waiting, max) = (self.session(id).queue.len(), self.rules.queue_max);
         waiting < 64 && (max == 0 || waiting + max.min(64) <= max)
     }
@@ -143,7 +144,7 @@ impl Model {
         if let Some(line) = &session.line {
             let goes = match delivery.qos {
                 0 => !session.queue.has_qos0(),
-                _ => session.queue.len() == 0 && session.window.len() < line.room,
+                _ => session.queue.len() == 0 && session.window.len() < line.capacity,
             };
             if goes {
                 return self.send(id, delivery);
@@ -261,7 +262,7 @@ impl Model {
         self.sessions.iter().filter_map(|(id, s)| Some((*id, options_of(s)?))).collect()
     }
 
-    /// Picks any member [MQTT-4.8.2-4]. With acknowledged dispatch, connected members with room are preferred.
+    /// Picks any member [MQTT-4.8.2-4]. With acknowledged dispatch, connected members with capacity are preferred.
     pub(super) fn member(
         &self,
         group: &Filter,
@@ -279,7 +280,7 @@ impl Model {
             prefer(&|s| s.line.is_some());
             // The publisher's shard does not know the queues of another shard.
             if message.qos > 0 && rules.shards == 1 {
-                prefer(&|s| s.queue.has_room(&message.topic, &rules));
+                prefer(&|s| s.queue.has_capacity(&message.topic, &rules));
             }
         }
         (!members.is_empty()).then(|| members[choices.of(members.len())])

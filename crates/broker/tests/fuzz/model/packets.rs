@@ -101,7 +101,7 @@ impl Model {
             session.replays.push_back(Replay { filter: filter.text, options, after: None });
         }
         // Retained messages go before those that are published from now on.
-        while self.has_room_for_batch(id) && self.fetch_replay(id) {}
+        while self.has_capacity_for_batch(id) && self.fetch_replay(id) {}
         if !self.takes(id, ANSWER_BYTES) {
             return self.give_up(id, choices);
         }
@@ -205,14 +205,14 @@ impl Model {
             let reason = if is_wrong { "packet_identifier_not_found" } else { "success" };
             return self.say(id, format!("PUBCOMP {packet_id} {reason}"));
         }
-        let place = session.window.iter().position(|f| f.id == packet_id);
-        let state = place.map(|at| (session.window[at].delivery.qos, session.window[at].released));
+        let position = session.window.iter().position(|f| f.id == packet_id);
+        let state = position.map(|at| (session.window[at].delivery.qos, session.window[at].released));
         match (kind, state) {
             (AckKind::Puback, Some((1, _))) | (AckKind::Pubcomp, Some((2, true))) => {}
             // [MQTT-4.3.3-4]: an error ends the exchange.
             (AckKind::Pubrec, Some((2, _))) if error => {}
             (AckKind::Pubrec, Some((2, _))) => {
-                session.window[place.unwrap_or(0)].released = true;
+                session.window[position.unwrap_or(0)].released = true;
                 return self.say(id, format!("PUBREL {packet_id} success"));
             }
             (AckKind::Pubrec, None) if !error => {

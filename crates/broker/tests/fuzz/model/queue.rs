@@ -45,12 +45,12 @@ impl Queue {
         self.deliveries.iter().any(|(_, delivery)| delivery.qos == 0)
     }
 
-    pub(super) fn has_room(&self, topic: &str, rules: &Rules) -> bool {
+    pub(super) fn has_capacity(&self, topic: &str, rules: &Rules) -> bool {
         let rank = Rank::of(topic, rules);
         rules.queue_max == 0 || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < rules.queue_max
     }
 
-    /// Adds a message. If there is no room, the oldest one of the same priority is dropped.
+    /// Adds a message. If there is no capacity, the oldest one of the same priority is dropped.
     pub(super) fn push(&mut self, delivery: Delivery, rules: &Rules) {
         let rank = Rank::of(&delivery.message.topic, rules);
         self.deliveries.push((rank, delivery));

@@ -20,11 +20,11 @@ pub struct Driver {
     pub handoffs: Vec<(Destination, Vec<u8>)>,
     destination: Destination,
     has_sibling: bool,
-    /// Changes for the other shards of the node, and questions that wait until they know them.
+    /// Changes for the other shards of the node, and requests that wait until they know them.
     pub(super) interest_changes: Vec<Change>,
     pub(super) tickets: Vec<Ticket>,
-    /// Questions for exclusive filters with their number. They only come from sessions of peers, as the zones do not allow them.
-    pub(super) exclusive_questions: Vec<(Ticket, usize)>,
+    /// Requests for exclusive filters with their number. They only come from sessions of peers, as the zones do not allow them.
+    pub(super) exclusive_requests: Vec<(Ticket, usize)>,
     pub(super) node: Rc<RefCell<Node>>,
 }
 
@@ -47,7 +47,7 @@ impl Driver {
             has_sibling: shards > 1,
             interest_changes: Vec::new(),
             tickets: Vec::new(),
-            exclusive_questions: Vec::new(),
+            exclusive_requests: Vec::new(),
             node,
         }
     }
@@ -90,7 +90,7 @@ impl Effects for Driver {
     }
     fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
     fn ask_exclusive(&mut self, _: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
-        self.exclusive_questions.push((ticket, filters.len()));
+        self.exclusive_requests.push((ticket, filters.len()));
     }
     fn give_back(&mut self, _: &str, _: Ticket) {}
     fn stamp(&mut self) -> Stamp {

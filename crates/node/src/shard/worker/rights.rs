@@ -46,7 +46,7 @@ impl Worker {
             return true;
         }
         let Ok(packet) = Packet::decode_from_client(version, frame) else { return false };
-        let wanted = self.shard.missing_rights(ConnId(at), &packet, now);
+        let wanted = self.shard.missing_verdicts(ConnId(at), &packet, now);
         if wanted.is_empty() {
             return false;
         }
@@ -82,7 +82,7 @@ impl Worker {
             self.shard.malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
             return;
         }
-        self.shard.note_rights(ConnId(at), answers);
+        self.shard.note_verdicts(ConnId(at), answers);
         self.read_again(at);
     }
 
@@ -97,7 +97,7 @@ impl Worker {
                 self.read_again(at);
             }
             if !self.sources.has_remote_acl() {
-                self.shard.set_will_right(ConnId(at), None);
+                self.shard.set_will_verdict(ConnId(at), None);
             }
         }
         let waiting = if self.sources.has_remote_acl() { open } else { Vec::new() };
@@ -107,7 +107,7 @@ impl Worker {
 
     fn ask_about_next_will(&mut self) {
         while let Some(at) = self.stale_wills.waiting.pop() {
-            let wanted = Some(self.shard.rights_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
+            let wanted = Some(self.shard.operations_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
             let Some(question) = wanted.and_then(|wanted| self.rights_question(at, wanted)) else { continue };
             let (round, client) = (self.stale_wills.round, question.client.clone());
             let home = self.effects.siblings[self.number].clone();
@@ -133,7 +133,7 @@ impl Worker {
         if is_same && answers.iter().all(|answer| answer.may_be_cached) {
             let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
             self.shard
-                .set_will_right(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
+                .set_will_verdict(ConnId(at), Some(if is_allowed { Verdict::Allow } else { Verdict::Deny }));
         }
         self.ask_about_next_will();
     }
