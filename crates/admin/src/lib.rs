@@ -8,6 +8,7 @@ mod audit;
 pub mod ctl;
 mod http;
 mod load_history;
+mod measurements;
 mod plugins;
 mod rest;
 mod service;

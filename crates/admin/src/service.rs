@@ -14,11 +14,12 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 
 use crate::access::accounts::Accounts;
 use crate::access::users;
-use crate::api::{certificates, cluster_traces, measured, message_trace, monitor, topics};
+use crate::api::{certificates, cluster_traces, message_trace, monitor, topics};
 use crate::audit::Audit;
 use crate::http::ports::HttpPorts;
 use crate::http::{router, socket};
 use crate::load_history::LoadHistory;
+use crate::measurements::Measurements;
 use crate::plugins::Plugins;
 use crate::plugins::handle::PluginsHandle;
 use crate::state::Admin;
@@ -65,9 +66,7 @@ impl Service {
             transfer: Transfer::new(node.clone()),
             load: LoadHistory::new(node.name.clone()).into(),
             traces: Default::default(),
-            slow_ranking: node.observe(Default::default()),
-            topic_counter: node.observe(Default::default()),
-            topic_rates: Default::default(),
+            measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
         });
         serve_peers(admin.clone(), control);
@@ -82,7 +81,7 @@ impl Service {
         tasks.spawn_local(Plugins { admin: admin.clone(), router: router::for_port }.run(plugin_requests));
         tasks.spawn_local(recreate_configured(admin.clone(), control.is_alone()));
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
-        tasks.spawn_local(measured::keep_applied(admin.clone()));
+        tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::record_steps(admin.clone()));
         tasks.spawn_local(monitor::copy_peer_steps(admin.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
@@ -93,7 +92,7 @@ impl Service {
     }
 
     /// Returns a function that reads the message trace of this node.
-    pub fn traced_messages(&self) -> impl AsyncFn() -> Vec<observe::traced_message::FollowedMessage> + use<> {
+    pub fn traced_messages(&self) -> impl AsyncFn() -> Vec<observe::traced_message::TracedMessage> + use<> {
         let admin = self.admin.clone();
         async move || message_trace::local_messages(&admin).await.messages
     }

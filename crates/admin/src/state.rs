@@ -4,11 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use discovery::DiscoveryHandle;
+use node::Node;
 use node::control::Dialer;
-use node::{Node, Observation};
 use observe::metrics::Metrics;
-use observe::slow_subscriptions::SlowRanking;
-use observe::topic_metrics::TopicCounter;
 use parking_lot::Mutex;
 
 use crate::access::accounts::Accounts;
@@ -16,6 +14,7 @@ use crate::audit::Audit;
 use crate::http::ports::HttpPorts;
 use crate::http::sessions::Sessions;
 use crate::load_history::LoadHistory;
+use crate::measurements::Measurements;
 use crate::plugins::handle::PluginsHandle;
 use crate::traces::OpenTraces;
 use crate::transfer::Transfer;
@@ -36,9 +35,7 @@ pub struct Admin {
     pub load: Mutex<LoadHistory>,
     /// Locked during a change, so that the shards get the changes in order.
     pub traces: tokio::sync::Mutex<OpenTraces>,
-    pub slow_ranking: Observation<SlowRanking>,
-    pub topic_counter: Observation<TopicCounter>,
-    pub topic_rates: Mutex<crate::traces::TopicRates>,
+    pub measurements: Arc<Measurements>,
     /// Time and result of the last check whether another member would serve clients better. Locked while the members are queried.
     pub is_other_better: tokio::sync::Mutex<Option<(Instant, bool)>>,
 }

@@ -1,17 +1,14 @@
-//! The traces and measurements of this node. They are opened here, and the shards write them.
+//! The packet traces and the message trace that are open on this node.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Instant;
 
 use auth::ClusterTrace;
-use config::SlowSubscriptions;
 use node::Observation;
 use observe::message_trace::{MessageTrace, MessageTracer};
 use observe::packet_trace::Trace;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
 
 /// The traces that this node writes.
 #[derive(Default)]
@@ -22,8 +19,6 @@ pub struct OpenTraces {
     pub cluster: AppliedTraces,
     /// The running message trace, or the last one.
     pub messages: Option<LastMessageTrace>,
-    /// The topics and subscriptions that are measured.
-    pub measuring: (BTreeSet<String>, Option<SlowSubscriptions>),
 }
 
 /// The traces on all nodes, as this node has applied them.
@@ -55,44 +50,4 @@ pub struct Wanted {
 
 fn seconds_default() -> u64 {
     60
-}
-
-/// Time and topic metrics of the last step.
-pub type TopicRates = (Option<Instant>, BTreeMap<String, TopicMetrics>);
-
-/// The metrics of a topic, in the order of [`TopicMetrics`].
-const METRICS: [&str; 9] = [
-    "messages.qos0.in",
-    "messages.qos1.in",
-    "messages.qos2.in",
-    "messages.qos0.out",
-    "messages.qos1.out",
-    "messages.qos2.out",
-    "messages.dropped",
-    "messages.in",
-    "messages.out",
-];
-
-/// Messages of a topic: received by QoS, sent by QoS, dropped without a subscriber, and the sums of the former two.
-#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct TopicMetrics {
-    pub counts: [u64; 9],
-    /// Per second.
-    pub rates: [f64; 9],
-}
-
-impl TopicMetrics {
-    pub fn add(&mut self, other: &TopicMetrics) {
-        self.counts.iter_mut().zip(other.counts).for_each(|(sum, count)| *sum += count);
-        self.rates.iter_mut().zip(other.rates).for_each(|(sum, rate)| *sum += rate);
-    }
-
-    pub fn json(&self) -> Map<String, Value> {
-        let metrics = METRICS.iter().zip(self.counts.iter().zip(self.rates));
-        let both = |(name, (count, rate)): (&&str, (&u64, f64))| {
-            let rate = (rate * 100.0).round() / 100.0;
-            [(format!("{name}.count"), json!(count)), (format!("{name}.rate"), json!(rate))]
-        };
-        metrics.flat_map(both).collect()
-    }
 }

@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::message_trace::{CAME_FROM, now_us};
 use crate::metrics::{Kind, Metric, Metrics, Values};
-use crate::traced_message::{FollowedMessage, FollowedStep};
+use crate::traced_message::{TracedMessage, TracedStep};
 use receiver::{Outcome, Receiver};
 
 /// Shortest pause between two requests, also if the settings have a shorter one.
@@ -33,7 +33,7 @@ const STATUS_ERROR: u8 = 2;
 const CUMULATIVE: u8 = 2;
 
 /// Sends for as long as it is polled. The first failure after a success is logged.
-pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<FollowedMessage>) {
+pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<TracedMessage>) {
     let Some(settings) = node.settings().opentelemetry.clone() else { return };
     let started = nanos(now_us());
     let client = match http::Client::new(&settings.endpoint, &ClientTls::default()) {
@@ -129,7 +129,7 @@ fn metrics(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
 
 /// Returns spans for the steps that were not sent yet, and the number of steps of each message that are sent with them.
 fn new_spans(
-    messages: &[FollowedMessage],
+    messages: &[TracedMessage],
     sent: &HashMap<String, usize>,
     now: f64,
 ) -> (Vec<Value>, Vec<(String, usize)>) {
@@ -147,14 +147,14 @@ fn new_spans(
 
 /// Returns a span for the way of a message through this node, and one for each client that gets it. The span of the node where
 /// it was published is the parent of the others; its id is part of the message's, so that all nodes know it.
-fn spans_of(message: &FollowedMessage, steps: &[FollowedStep], is_first: bool) -> Vec<Value> {
-    let FollowedMessage { id, topic, publisher, qos, size, .. } = message;
+fn spans_of(message: &TracedMessage, steps: &[TracedStep], is_first: bool) -> Vec<Value> {
+    let TracedMessage { id, topic, publisher, qos, size, .. } = message;
     let root = &id[..16];
-    let came = |step: &FollowedStep| step.step == "received" && step.text.starts_with(CAME_FROM);
+    let came = |step: &TracedStep| step.step == "received" && step.text.starts_with(CAME_FROM);
     let is_root = is_first && steps.first().is_some_and(|step| step.step == "received" && !came(step));
     let span_id = if is_root { root.to_owned() } else { random_id() };
-    let span = |id: &str, parent: &str, name: String, kind: u8, steps: &[&FollowedStep]| {
-        let event = |step: &&FollowedStep| json!({"timeUnixNano": time(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
+    let span = |id: &str, parent: &str, name: String, kind: u8, steps: &[&TracedStep]| {
+        let event = |step: &&TracedStep| json!({"timeUnixNano": time(step), "name": step.step, "attributes": [attribute("text", step.text.as_str())]});
         let fault = steps.iter().find(|step| ["denied", "dropped", "expired"].contains(&&*step.step));
         json!({
             "traceId": message.id, "spanId": id, "parentSpanId": parent, "name": name, "kind": kind,
@@ -171,7 +171,7 @@ fn spans_of(message: &FollowedMessage, steps: &[FollowedStep], is_first: bool) -
             "status": fault.map_or(json!({}), |step| json!({"code": STATUS_ERROR, "message": step.text})),
         })
     };
-    let is_delivery = |step: &&FollowedStep| {
+    let is_delivery = |step: &&TracedStep| {
         step.client.is_some() && !["received", "allowed", "denied"].contains(&&*step.step)
     };
     let (deliveries, own): (Vec<_>, Vec<_>) = steps.iter().partition(is_delivery);
@@ -183,7 +183,7 @@ fn spans_of(message: &FollowedMessage, steps: &[FollowedStep], is_first: bool) -
         spans.push(span(&span_id, above, format!("{verb} {topic}"), kind, &own));
         parent = span_id;
     }
-    let mut clients: Vec<(&str, Vec<&FollowedStep>)> = Vec::new();
+    let mut clients: Vec<(&str, Vec<&TracedStep>)> = Vec::new();
     for step in deliveries {
         let client = step.client.as_deref().unwrap_or_default();
         match clients.iter_mut().find(|(known, _)| *known == client) {
@@ -197,7 +197,7 @@ fn spans_of(message: &FollowedMessage, steps: &[FollowedStep], is_first: bool) -
     spans
 }
 
-fn time(step: &FollowedStep) -> String {
+fn time(step: &TracedStep) -> String {
     nanos((step.at * 1_000.0).round() as u64)
 }
 
@@ -210,8 +210,8 @@ fn random_id() -> String {
 mod tests {
     use super::*;
 
-    fn step(at: f64, word: &str, client: Option<&str>, text: &str) -> FollowedStep {
-        FollowedStep {
+    fn step(at: f64, word: &str, client: Option<&str>, text: &str) -> TracedStep {
+        TracedStep {
             at,
             node: "a".into(),
             step: word.into(),
@@ -220,10 +220,10 @@ mod tests {
         }
     }
 
-    fn message(steps: Vec<FollowedStep>) -> FollowedMessage {
+    fn message(steps: Vec<TracedStep>) -> TracedMessage {
         let id = "0123456789abcdeffedcba9876543210".to_owned();
         let (topic, publisher) = ("a/b".to_owned(), "p".to_owned());
-        FollowedMessage { id, topic, publisher, qos: 1, size: 2, at: 5, steps }
+        TracedMessage { id, topic, publisher, qos: 1, size: 2, at: 5, steps }
     }
 
     #[test]

@@ -4,7 +4,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct FollowedMessage {
+#[schemars(rename = "FollowedMessage")]
+pub struct TracedMessage {
     pub id: String,
     pub topic: String,
     pub publisher: String,
@@ -12,11 +13,12 @@ pub struct FollowedMessage {
     /// Bytes of the payload.
     pub size: usize,
     pub at: u64,
-    pub steps: Vec<FollowedStep>,
+    pub steps: Vec<TracedStep>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct FollowedStep {
+#[schemars(rename = "FollowedStep")]
+pub struct TracedStep {
     /// By the clock of the node.
     pub at: f64,
     pub node: String,

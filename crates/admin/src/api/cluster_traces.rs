@@ -343,7 +343,7 @@ async fn download(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
     Ok(Answer::Archive(archive_name, body))
 }
 
-/// Begins and ends traces on time, and applies changes by other nodes. Also ends following messages.
+/// Begins and ends traces on time, and applies changes by other nodes. Also ends the message trace.
 pub(crate) async fn keep_applied(admin: Arc<Admin>) {
     loop {
         apply(&admin).await;

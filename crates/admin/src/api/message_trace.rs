@@ -8,7 +8,7 @@ use node::control::node_key;
 use observe::message_trace::{
     DecidingRule, MESSAGES_MAX, MessageTracer, ReportedMessage, ReportedStep, now_us,
 };
-use observe::traced_message::{FollowedMessage, FollowedStep};
+use observe::traced_message::{TracedMessage, TracedStep};
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -28,24 +28,25 @@ const STEP_BYTES: usize = 200;
 const TRAVEL_MS: f64 = 0.001;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/messages/trace" messages, "Returns the messages that are followed, with their steps on all nodes." -> FollowedMessages;
-    POST "/api/v4/messages/trace" start, "Follows messages from now on. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600)." (Wanted) -> FollowedMessages;
-    DELETE "/api/v4/messages/trace" end, "Ends following messages. Those that were seen can still be read." -> Done;
+    GET "/api/v4/messages/trace" messages, "Returns the traced messages, with their steps on all nodes." -> TracedMessages;
+    POST "/api/v4/messages/trace" start, "Starts a message trace. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600)." (Wanted) -> TracedMessages;
+    DELETE "/api/v4/messages/trace" end, "Ends the message trace. Its messages can still be read." -> Done;
 };
 
 query_table! {
     "FollowMessages" Start(wanted: Wanted) -> bool = |admin| switch_local(admin, Some(wanted)).await.is_ok();
     "EndFollowing" End -> bool = |admin| switch_local(admin, None).await.is_ok();
-    "FollowedMessages" ListMessages -> FollowedMessages = |admin| local_messages(admin).await;
+    "FollowedMessages" ListMessages -> TracedMessages = |admin| local_messages(admin).await;
     /// The wall clock in milliseconds.
     "ReadClock" ReadClock -> f64 = |_| clock_ms();
 }
 
 /// `GET /messages/trace`. Times are milliseconds since 1970.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
-pub struct FollowedMessages {
+#[schemars(rename = "FollowedMessages")]
+pub struct TracedMessages {
     pub running: bool,
-    /// The end; 0 if no messages were followed since the start of the nodes.
+    /// The end; 0 if no messages were traced since the start of the nodes.
     pub until: u64,
     pub topic: Option<String>,
     pub clientid: Option<String>,
@@ -54,7 +55,7 @@ pub struct FollowedMessages {
     /// Steps that came faster than they could be collected.
     pub lost_steps: u64,
     /// The oldest first.
-    pub messages: Vec<FollowedMessage>,
+    pub messages: Vec<TracedMessage>,
 }
 
 async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
@@ -67,8 +68,8 @@ async fn messages(admin: &Admin, _: Request) -> Result<Answer> {
     }
     // The node that answers comes first: where the others have begun to trace later, its choice counts.
     answers.sort_by_key(|(node, _)| *node != admin.node.name);
-    let mut all = FollowedMessages { clock_skew_ms, ..FollowedMessages::default() };
-    let mut messages: BTreeMap<String, FollowedMessage> = BTreeMap::new();
+    let mut all = TracedMessages { clock_skew_ms, ..TracedMessages::default() };
+    let mut messages: BTreeMap<String, TracedMessage> = BTreeMap::new();
     for (_, answer) in answers {
         if all.until < answer.until {
             (all.until, all.topic, all.clientid) = (answer.until, answer.topic, answer.clientid);
@@ -154,17 +155,17 @@ pub(super) async fn end_on_time(admin: &Admin) {
 }
 
 /// The messages that this node has seen: as many of the latest as fit into an answer.
-pub(crate) async fn local_messages(admin: &Admin) -> FollowedMessages {
+pub(crate) async fn local_messages(admin: &Admin) -> TracedMessages {
     let (mut answer, trace) = {
         let traces = admin.traces.lock().await;
-        let Some(last) = &traces.messages else { return FollowedMessages::default() };
-        let answer = FollowedMessages {
+        let Some(last) = &traces.messages else { return TracedMessages::default() };
+        let answer = TracedMessages {
             running: last.tracer.is_some() && last.until > Clock::epoch().0,
             until: last.until,
             topic: last.wanted.topic.clone(),
             clientid: last.wanted.clientid.clone(),
             lost_steps: last.trace.lost(),
-            ..FollowedMessages::default()
+            ..TracedMessages::default()
         };
         (answer, last.trace.clone())
     };
@@ -175,7 +176,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> FollowedMessages {
     for ReportedMessage { id, facts, steps } in trace.messages() {
         let step = |step: ReportedStep| {
             let peer = step.peer.map(|key| names.get(&key).map_or("another node", |name| name.as_str()));
-            FollowedStep {
+            TracedStep {
                 at: step.at as f64 / 1_000.0,
                 node: admin.node.name.clone(),
                 step: step.word.into(),
@@ -183,7 +184,7 @@ pub(crate) async fn local_messages(admin: &Admin) -> FollowedMessages {
                 text: peer.map_or(step.text.clone(), |peer| step.text.replacen("{}", peer, 1)),
             }
         };
-        let message = FollowedMessage {
+        let message = TracedMessage {
             id: format!("{id:032x}"),
             topic: facts.topic,
             publisher: facts.publisher,
@@ -219,8 +220,8 @@ fn clock_ms() -> f64 {
 
 /// Corrects the differences between the clocks, which are measured to a fraction of the time that a query takes: no message
 /// reaches a node before another node has sent it there. The clock of the node `own` is the measure.
-fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[FollowedMessage]) {
-    for FollowedMessage { steps, .. } in messages {
+fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[TracedMessage]) {
+    for TracedMessage { steps, .. } in messages {
         let Some(sent) = steps.iter().find(|step| step.step == "forwarded") else { continue };
         for step in steps.iter().filter(|step| step.node != sent.node) {
             let missing = time(sent, skew) - time(step, skew) + TRAVEL_MS;
@@ -234,7 +235,7 @@ fn refine_skew(skew: &mut BTreeMap<String, f64>, own: &str, messages: &[Followed
 }
 
 /// The time of a step by the clock of the node that answers.
-fn time(step: &FollowedStep, skew: &BTreeMap<String, f64>) -> f64 {
+fn time(step: &TracedStep, skew: &BTreeMap<String, f64>) -> f64 {
     step.at - skew.get(&step.node).copied().unwrap_or_default()
 }
 
@@ -244,14 +245,14 @@ mod tests {
 
     #[test]
     fn no_message_arrives_before_it_was_sent() {
-        let step = |at: f64, node: &str, step: &str| FollowedStep {
+        let step = |at: f64, node: &str, step: &str| TracedStep {
             at,
             node: node.into(),
             step: step.into(),
             client: None,
             text: String::new(),
         };
-        let message = |steps: Vec<FollowedStep>| FollowedMessage {
+        let message = |steps: Vec<TracedStep>| TracedMessage {
             id: String::new(),
             topic: String::new(),
             publisher: String::new(),

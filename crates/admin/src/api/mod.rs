@@ -25,7 +25,7 @@ mod limits;
 mod links;
 pub mod listeners;
 pub mod log;
-pub mod measured;
+mod measured;
 pub mod message_trace;
 mod metrics;
 pub mod modules;

@@ -5,14 +5,14 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use hyper::Method;
-use observe::traced_message::{FollowedMessage, FollowedStep};
+use observe::traced_message::{TracedMessage, TracedStep};
 use platform::format::local_time;
 use serde_json::json;
 
 use super::command::{Call, Command, command_table};
 use super::failure::{Failure, Outcome};
 use super::term::plain;
-use crate::api::message_trace::FollowedMessages;
+use crate::api::message_trace::TracedMessages;
 
 /// Interval between two looks at the steps.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
         Failure::message("bad_parameter", &message, format!("Error: {message}\n"))
     })?;
     let body = json!({kind: call.arg(0), "seconds": seconds});
-    let mut seen: FollowedMessages = call.api.send(Method::POST, "/api/v4/messages/trace", Some(body))?;
+    let mut seen: TracedMessages = call.api.send(Method::POST, "/api/v4/messages/trace", Some(body))?;
     let mut printed = HashSet::new();
     loop {
         if !call.json {
@@ -50,11 +50,11 @@ fn trace(call: &mut Call<'_>, kind: &str) -> Outcome {
 }
 
 /// Formats the steps that are not in `printed`, below a line for their message, and adds them there.
-fn new_steps(seen: &FollowedMessages, printed: &mut HashSet<String>) -> String {
+fn new_steps(seen: &TracedMessages, printed: &mut HashSet<String>) -> String {
     let mut text = String::new();
-    for FollowedMessage { id, topic, publisher, qos, size, at, steps } in &seen.messages {
-        let mut is_new = |step: &&FollowedStep| {
-            let FollowedStep { at, node, step, client, .. } = step;
+    for TracedMessage { id, topic, publisher, qos, size, at, steps } in &seen.messages {
+        let mut is_new = |step: &&TracedStep| {
+            let TracedStep { at, node, step, client, .. } = step;
             printed.insert(format!("{id} {at} {node} {step} {client:?}"))
         };
         let steps: Vec<_> = steps.iter().filter(|step| is_new(step)).collect();
@@ -63,7 +63,7 @@ fn new_steps(seen: &FollowedMessages, printed: &mut HashSet<String>) -> String {
         }
         let (time, topic, from) = (local_time(*at), plain(topic), plain(publisher));
         let _ = writeln!(text, "{time}.{:03} {topic} from {from}, QoS {qos}, {size} bytes", at % 1000);
-        for FollowedStep { at: time, node, text: words, .. } in steps {
+        for TracedStep { at: time, node, text: words, .. } in steps {
             let skew = seen.clock_skew_ms.get(node).copied().unwrap_or_default();
             let since = (time - skew - *at as f64).max(0.0);
             let _ = writeln!(text, "{since:>11.3} ms {node}: {}", plain(words));

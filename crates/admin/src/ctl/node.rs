@@ -43,14 +43,14 @@ fn broker(call: &mut Call<'_>) -> Outcome {
 }
 
 fn stats(call: &mut Call<'_>) -> Outcome {
-    print_figures(call, "/api/v4/nodes/self/stats")
+    print_metrics(call, "/api/v4/nodes/self/stats")
 }
 
 fn metrics(call: &mut Call<'_>) -> Outcome {
-    print_figures(call, "/api/v4/nodes/self/metrics")
+    print_metrics(call, "/api/v4/nodes/self/metrics")
 }
 
-fn print_figures(call: &mut Call<'_>, path: &str) -> Outcome {
+fn print_metrics(call: &mut Call<'_>, path: &str) -> Outcome {
     let metrics: BTreeMap<String, u64> = call.api.get(path)?;
     let text: String = metrics.iter().map(|(name, value)| format!("{name:<30}: {value}\n")).collect();
     call.print(&metrics, text)

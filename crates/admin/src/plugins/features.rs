@@ -5,7 +5,7 @@ use node::settings::broker_settings;
 use node::shard::message::ShardCommand;
 
 use super::{Change, Plugins, Prepared};
-use crate::api::{cluster_traces, measured};
+use crate::api::cluster_traces;
 use crate::state::Admin;
 
 /// For a plugin that reads the settings in force by itself.
@@ -33,7 +33,7 @@ async fn configure_shards(admin: &Admin, change: &Change) {
 }
 
 pub(super) fn measuring<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
-    Ok(Box::pin(measured::apply(admin)))
+    Ok(Box::pin(async { admin.measurements.apply() }))
 }
 
 pub(super) fn traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {

@@ -711,10 +711,10 @@ export const descriptions = {
   "Returns a ZIP archive with the files of all nodes.": "返回包含所有节点文件的 ZIP。",
   "Returns a part of the file of one node. Query: node, position, bytes.":
     "返回指定节点上文件的一部分。参数：node、position、bytes。",
-  "Returns the messages that are followed, with their steps on all nodes.": "返回被跟踪的消息及其在所有节点上的步骤。",
-  "Follows messages from now on. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600).":
+  "Returns the traced messages, with their steps on all nodes.": "返回被跟踪的消息及其在所有节点上的步骤。",
+  "Starts a message trace. Fields: topic (a filter) or clientid (publisher or receiver), seconds (60, at most 600).":
     "从现在起跟踪消息。字段：topic（过滤器）或 clientid（发布者或接收者）、seconds（默认 60，最多 600）。",
-  "Ends following messages. Those that were seen can still be read.": "停止跟踪消息。已记录的仍可读取。",
+  "Ends the message trace. Its messages can still be read.": "停止跟踪消息。已记录的仍可读取。",
   "Lists the members of the cluster, running and stopped, and the problems of all of them. With `?problems=false` no other node is asked.":
     "列出运行中和已停止的集群成员及其问题。带 `?problems=false` 时不询问其他节点。",
   "Joins the cluster of another node. Fields: node, dry_run.": "加入另一节点的集群。字段：node、dry_run。",

@@ -262,7 +262,7 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
         "The emqx data has been successfully exported to {}.\n",
         harness.node.data_dir.join("backup/a.json").display()
     );
-    let followed = format!(
+    let traced = format!(
         "{}.001 a/b\\n from c1, QoS 1, 2 bytes\n      0.250 ms emqx@s1.emqx.io: c1 has published it\n      \
          1.500 ms emqx@s1.emqx.io: no client subscribes to its topic\n",
         local_time(1_582_249_657_001)
@@ -335,10 +335,10 @@ fn composed_cases(harness: &Harness) -> Vec<(&'static str, u8, String)> {
                 local_time(1_582_249_718_000)
             ),
         ),
-        ("message follow a/#", 0, followed.clone()),
-        ("message follow a/# 5", 0, followed.clone()),
-        ("message follow-client c1", 0, followed.clone()),
-        ("message follow-client c1 5", 0, followed),
+        ("message follow a/#", 0, traced.clone()),
+        ("message follow a/# 5", 0, traced.clone()),
+        ("message follow-client c1", 0, traced.clone()),
+        ("message follow-client c1 5", 0, traced),
     ]
 }
 
