@@ -2,6 +2,7 @@
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
 # Usage: tools/test.sh all|rust|install|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
+#        JOBS=n Rust tests and SCRIPTS=n scripts run at a time.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -10,6 +11,8 @@ TARGET_DIR=$(target_dir)
 export TARGET_DIR
 logs=$TARGET_DIR/test-logs
 mkdir -p "$logs"
+# The packages of the tests hold a large, unoptimised program.
+export DPKG_DEB_COMPRESSOR_LEVEL=1
 
 # run_one SCRIPT : runs a test and prints its result. Returns 0 if it passed, 77 if it was skipped.
 run_one() {
@@ -56,7 +59,7 @@ await_one() {
 # Background jobs do not receive Ctrl-C, so their processes are ended here. Each test then cleans up.
 end() {
 	local pid
-	for pid in "${!running[@]}"; do pkill -P "$pid" || true; done
+	for pid in "${!running[@]}" ${building:-}; do pkill -P "$pid" || true; done
 	for pid in "${!running[@]}"; do wait "$pid" || true; done
 }
 trap end EXIT
@@ -89,6 +92,8 @@ build() {
 
 need_release() { [[ -n ${RELEASE_IS_NEW:-} ]] || { tools/release.sh quick >"$logs/release.log" 2>&1 || { tail -n 40 "$logs/release.log"; die "tools/release.sh quick failed"; }; RELEASE_IS_NEW=1; export PROGRAM_IS_BUILT=1; }; }
 
+released() { tools/released.sh "$1" >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"; }
+
 scripts() { # FOLDER NAME...
 	local folder=$1 f n=1 all=()
 	shift
@@ -99,11 +104,12 @@ scripts() { # FOLDER NAME...
 		[[ $(sed -n 2p "$f") == "# Test: "* ]] && all+=("$f")
 	done
 	# The earlier releases for the tests of an upgrade are built here, because a test has a time limit.
-	[[ $folder != install ]] || tools/released.sh 66cae53 >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"
-	[[ ${all[*]} != *stories/upgrade.sh* ]] || tools/released.sh 9598d99 >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"
+	[[ -z ${building:-} ]] || { wait "$building" || true; building=; }
+	[[ $folder != install ]] || released 66cae53
+	[[ ${all[*]} != *stories/upgrade.sh* ]] || released 9598d99
 	[[ ${all[*]} != *lab/chaos* && $folder != stories ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
-	# Hosts of the lab have separate networks, and their tests mostly wait, so two can run at once.
-	[[ $folder != clients ]] && n=2
+	# Hosts of the lab have separate networks, and their tests mostly wait, so several can run at once.
+	[[ $folder == clients ]] || n=${SCRIPTS:-3}
 	run_parallel $n "${all[@]}"
 }
 
@@ -115,6 +121,8 @@ before=$(untracked)
 case $what in
 all)
 	build
+	# This build takes only the processor time that the tests leave.
+	{ chrt --idle --pid 0 $BASHPID; released 66cae53; released 9598d99; } & building=$!
 	rust
 	say "ways to install"; scripts install
 	say "real clients"; scripts clients
