@@ -4,10 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use discovery::DiscoveryHandle;
-use node::Node;
-use node::control::Control;
 use node::control::message::ControlCommand;
 use node::ready::StartError;
+use node::{Node, NodeEvent};
 use observe::metrics::Metrics;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinHandle, JoinSet, spawn_local};
@@ -38,12 +37,11 @@ pub struct Service {
 }
 
 impl Service {
-    /// Starts everything. Must be called on the control thread, before `control` runs.
+    /// Starts everything. Must be called on the control thread, before its first turn.
     pub fn start(
         node: &Arc<Node>,
         metrics: Arc<Metrics>,
         discovery: Arc<DiscoveryHandle>,
-        control: &mut Control,
     ) -> Result<Service, StartError> {
         let settings = node.settings();
         let data_dir = &settings.node.data_dir;
@@ -56,7 +54,6 @@ impl Service {
             node: node.clone(),
             publisher: node.publisher(),
             metrics,
-            dialer: control.dialer(),
             discovery,
             accounts: Accounts::new(node.clone()),
             dashboard_sessions: Default::default(),
@@ -69,7 +66,7 @@ impl Service {
             measurements: Arc::new(Measurements::new(node)),
             is_other_better: Default::default(),
         });
-        serve_peers(admin.clone(), control);
+        serve_peers(&admin);
         let (stop_socket, stopped) = oneshot::channel();
         let stopped = async { stopped.await.unwrap_or(()) };
         let socket = spawn_local(socket::serve(socket, router::for_socket(&admin), stopped));
@@ -79,7 +76,10 @@ impl Service {
 
         let mut tasks = JoinSet::new();
         tasks.spawn_local(Plugins { admin: admin.clone(), router: router::for_port }.run(plugin_requests));
-        tasks.spawn_local(recreate_configured(admin.clone(), control.is_alone()));
+        tasks.spawn_local(recreate_configured(
+            admin.clone(),
+            node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
+        ));
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::record_steps(admin.clone()));
@@ -122,9 +122,11 @@ impl Service {
 }
 
 /// Registers this node's replies to the queries of other nodes.
-fn serve_peers(admin: Arc<Admin>, control: &mut Control) {
-    control.serve_with(Box::new(move |request, query| {
-        let admin = admin.clone();
+fn serve_peers(admin: &Arc<Admin>) {
+    let weak = Arc::downgrade(admin);
+    admin.node.watch(move |event| {
+        let (NodeEvent::PeerQuery { request, body }, Some(admin)) = (event, weak.upgrade()) else { return };
+        let query = body.to_vec();
         spawn_local(async move {
             if let Some((responder, fields)) = topics::responder(&query)
                 && let Some(body) = (responder.reply)(&admin, fields).await
@@ -132,7 +134,7 @@ fn serve_peers(admin: Arc<Admin>, control: &mut Control) {
                 admin.node.control.tell(ControlCommand::Respond { request, body });
             }
         });
-    }));
+    });
 }
 
 /// Creates the users and applications of the configuration again each time that this node has left a cluster and deleted its data.

@@ -5,7 +5,6 @@ use std::time::Instant;
 
 use discovery::DiscoveryHandle;
 use node::Node;
-use node::control::Dialer;
 use observe::metrics::Metrics;
 use parking_lot::Mutex;
 
@@ -24,7 +23,6 @@ pub struct Admin {
     pub node: Arc<Node>,
     pub publisher: node::Publisher,
     pub metrics: Arc<Metrics>,
-    pub dialer: Dialer,
     pub discovery: Arc<DiscoveryHandle>,
     pub accounts: Accounts,
     pub dashboard_sessions: Mutex<Sessions>,

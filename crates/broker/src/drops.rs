@@ -88,6 +88,7 @@ reasons! {
     Retained [] = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
     NoSubscribers [messages_dropped, messages_dropped_no_subscribers] = "", "dropped, as their topic has no subscribers";
     NotAuthorized [packets_publish_auth_error] = "", "refused, as the ACL denies them";
+    Intercepted [messages_dropped] = "", "refused by an interceptor";
     WillNotAuthorized [messages_dropped] = "", "dropped, as the ACL denies a will";
     NotReleased [messages_dropped_await_pubrel_timeout] = "", "of QoS 2 given up, as their PUBREL has not come in time";
 }

@@ -9,7 +9,7 @@ use mqtt::{Epoch, Message, MessageRef, Now};
 
 use crate::client::ConnId;
 use crate::drops::DropReason;
-use crate::event::{Cause, Event};
+use crate::event::{Cause, Event, Interception, Profile};
 use crate::holders::HolderChange;
 use crate::retained::Search;
 use crate::routes::{Destination, GroupCount, Interest};
@@ -189,4 +189,9 @@ pub trait Effects {
     /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, from
     /// [`Event::Subscribed`] on.
     fn event(&mut self, event: Event<'_>);
+
+    /// Reports [`Event::Publishing`], and returns the answer of the observers.
+    fn intercept(&mut self, _client: Profile<'_>, _message: &MessageRef<'_>) -> Interception {
+        Interception::Pass
+    }
 }

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use mqtt::packet::Ack;
-use mqtt::{MessageRef, Reason, Version};
+use mqtt::{Message, MessageRef, Reason, Version};
 
 use crate::access::{Operation, Subject};
 use crate::client::Client;
@@ -60,6 +60,8 @@ events! {
     Closed { client: ClientIdentity<'a>, counter: &'static str }
 
     // All events from here on are about messages.
+    /// The ACL has allowed the message of a client. An observer may still change or refuse it, see [`Interception`].
+    Publishing { client: Profile<'a>, message: &'a MessageRef<'a> }
     /// A message was accepted from a client, or from the node itself.
     Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool }
     /// A message was accepted, and will be published later.
@@ -102,10 +104,21 @@ impl<'a> Event<'a> {
             Self::Queued { client, message }
             | Self::Delivered { client, message, .. }
             | Self::Acknowledged { client, message, .. } => (Some(client), Some(message)),
+            Self::Publishing { client, message } => (Some(client.identity()), Some(message)),
             Self::Published { client, message, .. } => (client.map(Profile::identity), Some(message)),
             Self::Dropped { client, message, .. } => (client.map(Profile::identity), message),
         }
     }
+}
+
+/// The answer to [`Event::Publishing`].
+#[derive(Debug)]
+pub enum Interception {
+    Pass,
+    /// This message is published instead, with the QoS and the publisher of the original.
+    Replace(Message),
+    /// The message is dropped. A client of MQTT 5.0 gets reason code 0x83.
+    Refuse,
 }
 
 /// The receiver of a forwarded message.

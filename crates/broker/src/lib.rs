@@ -50,7 +50,7 @@ pub use counts::{DroppedOut, Messages};
 pub use delayed::target as delayed_target;
 pub use drops::{DropReason, Drops, Tally};
 pub use effects::{Effects, Extent, InterestChange, Passing, Pressure, Ticket, Wait};
-pub use event::{Cause, Event, EventKind, NextHop, Profile};
+pub use event::{Cause, Event, EventKind, Interception, NextHop, Profile};
 pub use frame::{has_picks as frame_has_picks, is_regrouped as frame_is_regrouped, message as frame_message};
 pub use migration::handoff_client_id;
 pub use parcel::Parcel;

@@ -41,7 +41,7 @@ const fn bit(kind: EventKind) -> u32 {
 }
 
 /// The kinds that are about messages.
-const OF_MESSAGES: u32 = !(bit(EventKind::Published) - 1);
+const OF_MESSAGES: u32 = !(bit(EventKind::Publishing) - 1);
 
 /// The selectors of all observers of a shard. An observer is known by its position among them.
 #[derive(Clone, Default)]

@@ -12,16 +12,19 @@ use config::Settings;
 use net::pipe::ClientEnd;
 use parking_lot::RwLock;
 use platform::Clock;
-use tokio::sync::watch;
+use tokio::sync::{Notify, oneshot, watch};
 
 use crate::alarms::problems::Problems;
 use crate::control::message::{ControlCommand, ControlHandle};
+use crate::control::{Control, Dialer};
 use crate::drop_alarms::{self, NodeDrops};
+use crate::events::NodeEvent;
 use crate::listener::Listener;
 use crate::listeners::Listeners;
 use crate::settings::LiveSettings;
 use crate::shard::Shared;
-use crate::shard::message::{Reply, ShardCommand, ShardHandle, home};
+use crate::shard::message::{ClientCommand, Reply, ShardCommand, ShardHandle, ShardMessage, home};
+use crate::shard::view::ShardView;
 use crate::status::ClusterStatus;
 
 pub use publish::{Busy, Publisher, Receipt};
@@ -49,6 +52,8 @@ pub struct Node {
     pub shared: Arc<Shared>,
     pub drops: Arc<NodeDrops>,
     pub problems: Problems,
+    /// Connects to other nodes as this node.
+    pub dialer: Dialer,
     phase: RwLock<Phase>,
     settings: watch::Sender<Arc<Settings>>,
     /// Number of publishers and sessions so far.
@@ -61,7 +66,7 @@ impl Node {
         shared: Arc<Shared>,
         shards: Vec<ShardHandle>,
         listeners: Arc<Listeners>,
-        problems: Problems,
+        control: &mut Control,
     ) -> Node {
         Node {
             name: settings.node.name.clone(),
@@ -70,7 +75,8 @@ impl Node {
             listeners,
             shared,
             drops: Arc::default(),
-            problems,
+            problems: control.alarms().problems(),
+            dialer: control.dialer(),
             turns: AtomicUsize::new(0),
             phase: RwLock::new(Phase::Starting),
             settings: watch::Sender::new(Arc::new(settings.clone())),
@@ -106,6 +112,23 @@ impl Node {
         self.control.ask(ControlCommand::Uptime).await.unwrap_or_default()
     }
 
+    /// Has `watcher` called for each event of the node from now on. It runs on the control thread, and must not block.
+    pub fn watch(&self, watcher: impl Fn(NodeEvent<'_>) + Send + Sync + 'static) {
+        self.shared.watchers.add(Box::new(watcher));
+    }
+
+    /// Returns a signal for the events that pass a test. Events between two waits count as one.
+    pub fn signal(&self, is_wanted: fn(NodeEvent<'_>) -> bool) -> Arc<Notify> {
+        let signal = Arc::new(Notify::new());
+        let notified = signal.clone();
+        self.watch(move |event| {
+            if is_wanted(event) {
+                notified.notify_one();
+            }
+        });
+        signal
+    }
+
     /// Returns a new publisher.
     pub fn publisher(&self) -> Publisher {
         Publisher { shard: self.next_shard().clone() }
@@ -113,7 +136,7 @@ impl Node {
 
     /// Returns the publisher for messages about a client: that of its home shard.
     pub fn publisher_about(&self, client: &str) -> Publisher {
-        Publisher { shard: self.shards[home(client, self.shards.len())].clone() }
+        Publisher { shard: self.home(client).clone() }
     }
 
     /// Opens a connection without a socket. The caller speaks MQTT on it, beginning with CONNECT. Authentication, the ACL and the
@@ -161,27 +184,45 @@ impl Node {
         &self.shards[(self.turns.fetch_add(1, Ordering::Relaxed) + 1) % self.shards.len()]
     }
 
-    /// Queries the home shard of a client id. `None` if the shard is stopping.
+    /// The home shard of a client id.
+    pub fn home(&self, client: &str) -> &ShardHandle {
+        &self.shards[home(client, self.shards.len())]
+    }
+
+    /// Runs a query on all shards at once. Shards that are stopping do not answer.
+    pub async fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(ShardView<'_>) -> T + Clone + Send + 'static,
+    ) -> Vec<T> {
+        let asked = self.shards.iter().map(|shard| shard.query(query.clone())).collect();
+        answers(asked).await
+    }
+
+    /// Sends a command to all shards at once.
+    pub async fn ask_all<T, C: Into<ShardMessage>>(&self, command: impl Fn(Reply<T>) -> C) -> Vec<T> {
+        let asked = self.shards.iter().map(|shard| shard.ask(&command)).collect();
+        answers(asked).await
+    }
+
+    /// Sends a command to the home shard of a client id. `None` if the shard is stopping.
     pub async fn ask_home<T>(
         &self,
         client: &str,
-        command: impl FnOnce(Reply<T>) -> ShardCommand,
+        command: impl FnOnce(Reply<T>) -> ClientCommand,
     ) -> Option<T> {
-        self.shards[home(client, self.shards.len())].ask(command).await.ok()
+        self.home(client).ask(command).await.ok()
     }
 
     /// Changes a session where it is: on its home shard, or on shard 0 if it is replicated and has no connection.
-    pub async fn change_session(&self, client: &str, command: impl Fn(Reply<bool>) -> ShardCommand) -> bool {
+    pub async fn change_session(&self, client: &str, command: impl Fn(Reply<bool>) -> ClientCommand) -> bool {
         self.ask_home(client, &command).await == Some(true) || self.shards[0].ask(command).await == Ok(true)
     }
+}
 
-    /// Queries all shards at once.
-    pub async fn ask_all<T>(&self, command: impl Fn(Reply<T>) -> ShardCommand) -> Vec<T> {
-        let asked: Vec<_> = self.shards.iter().map(|shard| shard.ask(&command)).collect();
-        let mut all = Vec::new();
-        for answer in asked {
-            all.extend(answer.await.ok());
-        }
-        all
+async fn answers<T>(asked: Vec<oneshot::Receiver<T>>) -> Vec<T> {
+    let mut all = Vec::new();
+    for answer in asked {
+        all.extend(answer.await.ok());
     }
+    all
 }

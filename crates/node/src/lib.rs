@@ -7,6 +7,7 @@ pub mod delayed;
 pub mod doctor;
 pub mod downtime;
 pub mod drop_alarms;
+mod events;
 pub mod expiry;
 mod handle;
 pub mod listener;
@@ -21,7 +22,9 @@ pub mod settings;
 pub mod shard;
 pub mod status;
 
+pub use events::NodeEvent;
 pub use handle::observe::Observation;
 pub use handle::{Busy, Node, Phase, Publisher, Receipt};
 pub use shard::message::Admission;
 pub use shard::observers::Observer;
+pub use shard::view::ShardView;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use broker::Pressure;
 
 use crate::control::message::{AlarmCommand, ControlHandle};
-use crate::shard::message::ShardCommand;
 use crate::shard::message::ShardHandle;
+use crate::shard::message::{ClientCommand, ShardCommand};
 use config::MemoryLimit;
 use platform::allocator::release_free_memory;
 use platform::cgroup::{Group, Groups};
@@ -267,7 +267,7 @@ async fn evict(shards: &[ShardHandle], bytes: u64) -> bool {
     let (mut all, mut held_by_all) = (Vec::new(), 0);
     for (number, shard) in shards.iter().enumerate() {
         let count = EVICTED_AT_ONCE;
-        let largest = shard.ask(|reply| ShardCommand::LargestClients { count, reply });
+        let largest = shard.ask(|reply| ClientCommand::LargestClients { count, reply });
         let (largest, held) = largest.await.unwrap_or_default();
         held_by_all += held as u64;
         all.extend(largest.into_iter().map(|(client, bytes)| (bytes, number, client)));
@@ -287,7 +287,7 @@ async fn evict(shards: &[ShardHandle], bytes: u64) -> bool {
             bytes = held,
             "memory is short: the client that holds the most memory is evicted"
         );
-        let _ = shards[number].ask(|reply| ShardCommand::Evict { client, reply }).await;
+        let _ = shards[number].ask(|reply| ClientCommand::Evict { client, reply }).await;
     }
     true
 }

@@ -1,7 +1,24 @@
 //! Periodic checks that raise and end alarms.
 
-pub mod back_ends;
+mod back_ends;
 pub mod certificates;
-pub mod connections;
-pub mod disk;
-pub mod host;
+mod connections;
+mod disk;
+mod host;
+
+use std::sync::Arc;
+
+use node::Node;
+use store::Store;
+
+/// Runs the checks for as long as it is polled.
+pub async fn watch(node: Arc<Node>, store: Store) {
+    let (settings, shared, control) = (node.settings(), &node.shared, &node.control);
+    let data_dir = &settings.node.data_dir;
+    tokio::join!(
+        back_ends::watch(shared.access_control.clone(), control.clone()),
+        connections::watch(&node),
+        disk::watch(store, shared.disk.clone(), data_dir.clone(), control.clone()),
+        host::watch(settings.host_alarms, data_dir.clone(), control.clone()),
+    );
+}

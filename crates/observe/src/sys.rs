@@ -7,23 +7,35 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mqtt::{MessageRef, Properties, QoS};
-use node::control::Control;
-use node::{Node, Publisher};
+use node::{Node, NodeEvent, Publisher};
 use platform::Clock;
 use platform::format;
 use platform::product::{PRODUCT, VERSION};
 use tokio::sync::Notify;
 
 use crate::metrics::Metrics;
-pub use lost_clients::publish_lost_clients;
-pub use presence::publish_presence;
+use lost_clients::publish_lost_clients;
+use presence::publish_presence;
 
 /// Shortest interval of publications, also if the settings have a shorter one.
 const PERIOD_MIN: Duration = Duration::from_millis(100);
 
+/// Publishes alarms and clients from now on. The future publishes the periodic messages.
+pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()> + use<> {
+    let topics = NodeTopics::new(node);
+    node.watch(move |event| {
+        if let NodeEvent::Alarm(alarm) = event {
+            topics.send(&format!("alarms/{}", alarm.word()), &alarm.to_json().to_string());
+        }
+    });
+    publish_presence(node);
+    publish_lost_clients(node);
+    publish(node.clone(), metrics, node.signal(|event| matches!(event, NodeEvent::MembersChanged)))
+}
+
 /// Publishes for as long as it is polled. A change of the members publishes the retained messages again: the list of running
 /// nodes is one of them, and a join deletes those of this node.
-pub async fn publish(node: Arc<Node>, metrics: Arc<Metrics>, members_changed: Arc<Notify>) {
+async fn publish(node: Arc<Node>, metrics: Arc<Metrics>, members_changed: Arc<Notify>) {
     let settings = &node.settings().broker;
     let each = |period: Duration| tokio::time::interval(period.max(PERIOD_MIN));
     let (mut interval, mut heartbeat) = (each(settings.sys_interval), each(settings.sys_heartbeat));
@@ -41,14 +53,6 @@ pub async fn publish(node: Arc<Node>, metrics: Arc<Metrics>, members_changed: Ar
             }
         }
     }
-}
-
-/// Publishes each alarm from now on.
-pub fn publish_alarms(node: &Node, control: &mut Control) {
-    let topics = NodeTopics::new(node);
-    control.on_alarm(Box::new(move |alarm| {
-        topics.send(&format!("alarms/{}", alarm.word()), &alarm.to_json().to_string())
-    }));
 }
 
 /// The topics below `$SYS/brokers/NODE`.

@@ -28,7 +28,6 @@ use net::tls;
 use net::tls::ocsp;
 use node::control;
 use node::delayed;
-use node::listeners::Listeners;
 use node::listeners::crl;
 use node::ready::{Ready, StartError};
 use node::replica::{self, Host, ReplicaMessage, hand_over};
@@ -37,7 +36,6 @@ use node::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
 use node::shard::{Shared, Unstarted};
 use node::{Node, Phase};
 use observe::metrics::Metrics;
-use observe::sys;
 use platform::disk::DiskThread;
 use platform::log::NOTICE;
 use prepare::PreparedNode;
@@ -81,10 +79,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
 
 /// A node whose threads and tasks run.
 struct RunningNode {
-    shared: Arc<Shared>,
     node: Arc<Node>,
-    listeners: Arc<Listeners>,
-    shards: Vec<ShardHandle>,
     shard_threads: Vec<thread::JoinHandle<()>>,
     disk: DiskThread,
     control: StoppableTask,
@@ -121,49 +116,25 @@ impl RunningNode {
         let PreparedNode { shared, unstarted, shards, mut control, inbox, bell, discovery, .. } = prepared;
         let dialer = control.dialer();
         let shard_threads = start_shards(unstarted, prepared.replica, settings, &shared, &shards)?;
-        let problems = control.alarms().problems();
-        let node = Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), problems));
+        let node =
+            Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
         let metrics = Arc::new(Metrics::new(node.clone()));
-        let admin = admin::Service::start(&node, metrics.clone(), discovery.clone(), &mut control)?;
-        sys::publish_alarms(&node, &mut control);
-        sys::publish_presence(&node);
-        if replica::is_wanted(settings) {
-            sys::publish_lost_clients(&node, &mut control);
-        }
+        let admin = admin::Service::start(&node, metrics.clone(), discovery.clone())?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
             // epmd frees the name when this connection ends: so it stays open until the process ends.
             spawn_local(registration.keep());
         }
-        let members_changed = control.members_changed();
         let control = StoppableTask::start(|stopped| control.run(inbox, bell, stopped));
 
         let (memory, handle) = (&shared.memory, &shared.control);
         let mut background = vec![
-            spawn_local(observe::alarms::back_ends::watch(shared.access_control.clone(), handle.clone())),
-            spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
             spawn_local(node::expiry::sweep(handle.clone())),
-            spawn_local(sys::publish(node.clone(), metrics.clone(), members_changed)),
             spawn_local(node::pressure::watch(memory.clone(), shards.clone(), handle.clone())),
-            spawn_local(observe::alarms::disk::watch(
-                store,
-                disk.disk(),
-                settings.node.data_dir.clone(),
-                handle.clone(),
-            )),
             spawn_local(node::drop_alarms::watch(node.drops.clone(), shards.clone(), handle.clone())),
-            spawn_local(observe::alarms::connections::watch(
-                settings,
-                listeners.clone(),
-                shared.has_peers.clone(),
-                shards.clone(),
-                handle.clone(),
-            )),
-            spawn_local(observe::alarms::host::watch(
-                settings.host_alarms,
-                settings.node.data_dir.clone(),
-                handle.clone(),
-            )),
+            spawn_local(observe::alarms::watch(node.clone(), store)),
+            spawn_local(observe::sys::start(&node, metrics.clone())),
+            spawn_local(observe::push_gateway::run(node.clone(), metrics.clone())),
             spawn_local(observe::opentelemetry::export(node.clone(), metrics, admin.traced_messages())),
         ];
         if std::process::id() == 1 {
@@ -175,10 +146,7 @@ impl RunningNode {
         let discovering = discovery::start(&settings.cluster, &name, &cookies, this_node, discovery);
         let (discovering, first_round) = discovering.unzip();
         let node = RunningNode {
-            shared,
             node,
-            listeners,
-            shards,
             shard_threads,
             disk,
             control,
@@ -213,30 +181,30 @@ impl RunningNode {
             }
         }
         self.restore_sessions(settings, stored_sessions).await;
-        replica::until(&self.shards, ReplicaMessage::IsReady).await;
+        replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
-        crl::fetch(&self.listeners, settings.revocation).await
+        crl::fetch(&self.node.listeners, settings.revocation).await
     }
 
     /// Gives the sessions of the last run to their shards, and waits until they are in the new logs.
     async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
         let (count, began) = (sessions.len(), Instant::now());
-        let mut by_shard: Vec<Vec<_>> = self.shards.iter().map(|_| Vec::new()).collect();
+        let mut by_shard: Vec<Vec<_>> = self.node.shards.iter().map(|_| Vec::new()).collect();
         let unconfirmed = node::downtime::unconfirmed(&settings.node.data_dir);
         for mut session in sessions {
             session.discount(unconfirmed);
             let zone = settings.zones.get(session.zone()).or_else(|| settings.zones.get(""));
             let zone = zone.cloned().unwrap_or_default();
-            by_shard[home(session.client_id(), self.shards.len())].push((session, zone));
+            by_shard[home(session.client_id(), self.node.shards.len())].push((session, zone));
         }
-        for (shard, sessions) in self.shards.iter().zip(by_shard) {
+        for (shard, sessions) in self.node.shards.iter().zip(by_shard) {
             let _ = shard.ask(|reply| ShardCommand::Restore { sessions, reply }).await;
             // Its turn has ended, and so it has written them.
             let _ = shard.ask(ShardCommand::Barrier).await;
         }
-        if self.shared.stores_sessions || self.shared.session_logs.has_old() {
-            self.shared.session_logs.complete().await;
+        if self.node.shared.stores_sessions || self.node.shared.session_logs.has_old() {
+            self.node.shared.session_logs.complete().await;
         }
         if count > 0 {
             tracing::info!(count, time = ?began.elapsed(), "the sessions of the last run are back");
@@ -246,24 +214,26 @@ impl RunningNode {
     /// Opens the listeners.
     async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
         let status = self.node.status().await;
-        let listeners = &self.listeners;
+        let listeners = &self.node.listeners;
         self.background.push(spawn_local(crl::refresh(listeners.clone(), settings.revocation, has_all_crls)));
         for how in listeners.ocsp_staplings() {
             self.background.push(spawn_local(ocsp::refresh(how.clone())));
         }
-        if self.shared.stores_sessions {
+        if self.node.shared.stores_sessions {
             self.background.push(spawn_local(node::downtime::note(settings.node.data_dir.clone())));
         }
-        listeners.open(&self.shards, ready);
-        let opening = listeners.clone().open_when_free(self.shards.clone(), self.shared.control.clone());
+        listeners.open(&self.node.shards, ready);
+        let opening =
+            listeners.clone().open_when_free(self.node.shards.clone(), self.node.shared.control.clone());
         self.background.push(spawn_local(opening));
-        let watching = listeners.clone().watch_files(self.shards.clone(), self.shared.control.clone());
+        let watching =
+            listeners.clone().watch_files(self.node.shards.clone(), self.node.shared.control.clone());
         self.background.push(spawn_local(watching));
-        let Shared { delayed, clock, .. } = &*self.shared;
+        let Shared { delayed, clock, .. } = &*self.node.shared;
         self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
         let keeper = delayed::copies::Keeper {
             delayed: delayed.clone(),
-            shard: self.shards[0].clone(),
+            shard: self.node.shards[0].clone(),
             clock: clock.clone(),
         };
         self.background.push(spawn_local(keeper.run(self.node.live_settings())));
@@ -271,7 +241,7 @@ impl RunningNode {
         self.node.set_phase(Phase::Running);
         announce::announce(settings, listeners, &status);
         ready.ready();
-        tracing::info!(shards = self.shards.len(), "the node serves");
+        tracing::info!(shards = self.node.shards.len(), "the node serves");
         // Most of it has only run for the start.
         platform::host::release_code();
     }
@@ -292,20 +262,20 @@ impl RunningNode {
         }
 
         stop::waits_for("sessions to be replicated");
-        hand_over::adopt_if_switching(&self.shards, settings, began).await;
+        hand_over::adopt_if_switching(&self.node.shards, settings, began).await;
         // The others prepare while the clients leave.
-        replica::ask(&self.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+        replica::ask(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
 
         stop::waits_for("clients to take their last messages");
         self.node.drain().await;
-        let has_heirs = self.shared.delayed.has_copies
-            && self.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
-        if !has_heirs && let count @ 1.. = self.shared.delayed.count() {
+        let has_heirs = self.node.shared.delayed.has_copies
+            && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
+        if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {
             tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
         }
 
         stop::waits_for("other nodes to take over the replicated sessions");
-        hand_over::before_stop(&self.shards, began).await;
+        hand_over::before_stop(&self.node.shards, began).await;
 
         self.accepting_peers.abort();
         stop::waits_for("the other members to be told");
@@ -314,7 +284,7 @@ impl RunningNode {
         self.admin.stop().await;
 
         stop::waits_for("the disk");
-        for shard in &self.shards {
+        for shard in &self.node.shards {
             shard.sender.send(ShardMessage::Stop);
         }
         for thread in self.shard_threads {
@@ -366,3 +336,6 @@ fn accept_peers(
     let (bus, clock, control) = (dialer.bus.clone(), shared.clock.clone(), shared.control.sender.clone());
     Ok(spawn_local(control::accept(socket, bus, local, clock, control, discovery.clone())))
 }
+
+#[cfg(test)]
+mod tests;

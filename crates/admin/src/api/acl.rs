@@ -3,7 +3,7 @@
 use auth::{AclEntry, Action, Kind, Restriction, is_name};
 use broker::access::{CachedAnswer, Verdict};
 use node::Node;
-use node::shard::message::ShardCommand;
+use node::shard::message::ClientCommand;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -311,8 +311,8 @@ async fn clear_cache(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecision>> {
-    let command = |reply| ShardCommand::AclCache { client: clientid.to_owned(), reply };
-    let answers = node.ask_home(clientid, command).await??;
+    let id = clientid.to_owned();
+    let answers = node.home(clientid).query(move |view| view.shard.acl_cache(&id, view.now)).await.ok()??;
     let now = Clock::epoch().0;
     let decision = |answer: CachedAnswer| CachedDecision {
         access: if answer.operation.is_publish() { "publish" } else { "subscribe" }.to_owned(),
@@ -324,7 +324,7 @@ async fn local_acl_cache(node: &Node, clientid: &str) -> Option<Vec<CachedDecisi
 }
 
 async fn clear_local_acl_cache(node: &Node, clientid: Option<String>) -> bool {
-    let command = |reply| ShardCommand::ClearAclCache { client: clientid.clone(), reply };
+    let command = |reply| ClientCommand::ClearAclCache { client: clientid.clone(), reply };
     match &clientid {
         None => {
             node.ask_all(command).await;

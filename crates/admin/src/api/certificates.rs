@@ -24,7 +24,7 @@ async fn certificates(admin: &Admin, request: Request) -> Result<Answer> {
 fn local_certificates(admin: &Admin) -> Vec<Certificate> {
     let mut all = admin.node.listeners.certificates();
     all.extend(admin.http_ports.certificates());
-    all.extend(admin.dialer.bus.certificate());
+    all.extend(admin.node.dialer.bus.certificate());
     all
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use net::socket::SocketTraffic;
 use node::Node;
-use node::shard::message::ShardCommand;
+use node::shard::message::ClientCommand;
 use node::status::Denials;
 use platform::format::local_time;
 use schemars::JsonSchema;
@@ -38,7 +38,7 @@ query_table! {
     /// The clients of one client id, of one user name, or all.
     "Clients" ListClients(id: Option<String>, username: Option<String>, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_name(id, username), part).await;
     "Matching" FilterClients(filter: ClientFilter, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_filter(filter), part).await;
-    "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ShardCommand::Kick { client: id.clone(), reply }).await;
+    "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ClientCommand::Kick { client: id.clone(), reply }).await;
 }
 
 /// `GET /clients`: a client id with a connection, a stored session, or both.
@@ -192,7 +192,7 @@ async fn local_clients(node: &Node, chosen: Chosen, part: Part) -> Slice<Client>
 
 /// Returns the clients with these ids, sorted by id.
 async fn clients_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Client> {
-    let infos = node.ask_all(|reply| ShardCommand::Clients { ids: ids.clone(), reply });
+    let infos = node.ask_all(|reply| ClientCommand::Clients { ids: ids.clone(), reply });
     let mut clients: Vec<Client> = infos
         .await
         .into_iter()

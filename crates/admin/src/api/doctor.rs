@@ -20,7 +20,7 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
             all.filter(|node| *node != admin.node.name).collect()
         }
     };
-    let bus = &admin.dialer.bus;
+    let bus = &admin.node.dialer.bus;
     let node = LocalNode {
         name: admin.node.name.clone(),
         mode: bus.epmd.map_or(PortMode::Ekka, PortMode::Epmd),
@@ -30,7 +30,7 @@ pub(super) async fn examine(admin: &Admin, target: Option<String>) -> Vec<Findin
         protocol: VERSION_MIN..=VERSION_MAX,
         certificate_until_ms: bus.certificate().map(|certificate| certificate.not_after),
     };
-    let mut findings = doctor::examine(node, Arc::new(admin.dialer.clone()), targets.clone()).await;
+    let mut findings = doctor::examine(node, Arc::new(admin.node.dialer.clone()), targets.clone()).await;
     findings.extend(missing_lanes(admin, &targets).await);
     findings.extend(duplicate_nodes(admin, targets).await);
     findings.extend(discovery_finding(admin).await);

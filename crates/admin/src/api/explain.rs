@@ -13,7 +13,7 @@ use mqtt::packet::Connect;
 use mqtt::session::check_publish;
 use mqtt::{Properties, QoS, Reason, Version};
 use node::Node;
-use node::shard::message::ShardCommand;
+use node::shard::message::ClientCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -246,7 +246,7 @@ async fn explain_acl(
         return vec![Step { source: Source::Zone, verdict: Some(Verdict::Allow), text }];
     }
     let id = attempt.clientid.clone().unwrap_or_default();
-    let login = node.ask_home(&id, |reply| ShardCommand::Login { client: id.clone(), reply }).await;
+    let login = node.ask_home(&id, |reply| ClientCommand::Login { client: id.clone(), reply }).await;
     let (grant, connected) = login.unwrap_or_default();
     let mut client = ClientProfile::new(id, attempt.username.clone(), address(attempt));
     if let Some(connected) = connected {

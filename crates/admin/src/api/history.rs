@@ -4,7 +4,7 @@ use broker::Cause;
 use mqtt::Reason;
 use node::Node;
 use node::shard::history::{PastEvent, What};
-use node::shard::message::ShardCommand;
+use node::shard::message::ClientCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -43,7 +43,7 @@ async fn history(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn local_history(node: &Node, client: &str) -> Vec<ClientEventJson> {
     let events =
-        node.ask_home(client, |reply| ShardCommand::History { client: client.to_owned(), reply }).await;
+        node.ask_home(client, |reply| ClientCommand::History { client: client.to_owned(), reply }).await;
     events.into_iter().flatten().map(|event| event_json(event, &node.name)).collect()
 }
 

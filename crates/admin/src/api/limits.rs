@@ -2,7 +2,7 @@
 
 use config::Rate;
 use node::Node;
-use node::shard::message::{NewLimits, ShardCommand};
+use node::shard::message::{ClientCommand, NewLimits};
 use node::shard::rate_limit::RateLimits;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -99,7 +99,7 @@ async fn change(admin: &Admin, request: Request, limits: ClientLimits) -> Result
 
 async fn change_local(node: &Node, id: &str, limits: &ClientLimits) -> bool {
     let Ok(limits) = parse(limits) else { return false };
-    node.ask_home(id, |reply| ShardCommand::Limit { client: id.to_owned(), limits, reply }).await
+    node.ask_home(id, |reply| ClientCommand::Limit { client: id.to_owned(), limits, reply }).await
         == Some(true)
 }
 

@@ -235,7 +235,7 @@ async fn publish_batch(admin: &Admin, request: Request) -> Result<Answer> {
 /// Publishes messages without an ACL check. Error `busy` if the node has no capacity for them now.
 async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let node = &admin.node;
-    if node.shared.is_closed.load(Ordering::Acquire) {
+    if node.phase() == node::Phase::Starting || node.shared.is_closed.load(Ordering::Acquire) {
         let text = "the node has not joined its cluster yet, and has published nothing; use another node";
         return Err(Refusal::new(Code::Unknown, "not_joined", text));
     }

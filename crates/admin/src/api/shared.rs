@@ -6,7 +6,6 @@ use std::sync::Arc;
 use config::SharedStrategy;
 use node::Node;
 use node::control::message::ControlCommand;
-use node::shard::message::ShardCommand;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -52,7 +51,13 @@ pub struct GroupMember {
 async fn shared(admin: &Admin, request: Request) -> Result<Answer> {
     let (node, page) = (&admin.node, request.page()?);
     let mut keys = node.control.ask(ControlCommand::SharedGroups).await.unwrap_or_default();
-    keys.extend(node.shards[0].ask(ShardCommand::ReplicatedGroups).await.unwrap_or_default());
+    keys.extend(
+        node.query(|view| view.replica.map(|replica| replica.shared_groups()))
+            .await
+            .into_iter()
+            .flatten()
+            .flatten(),
+    );
     let split = |key: &Arc<str>| {
         broker::routes::shared(key)
             .map(|(group, filter)| (group.to_owned(), filter.to_owned(), key.to_string()))
@@ -92,7 +97,10 @@ async fn local_members(node: &Node, groups: Vec<String>) -> Vec<Vec<Member>> {
         let keys: Arc<[String]> = keys.into();
         let limit = MEMBERS_MAX.min(left);
         let mut of_keys = vec![Vec::new(); keys.len()];
-        let asked = node.ask_all(|reply| ShardCommand::GroupMembers { groups: keys.clone(), limit, reply });
+        let groups = keys.clone();
+        let asked = node.query(move |view| {
+            groups.iter().map(|group| view.group_members(group, limit)).collect::<Vec<_>>()
+        });
         for of_shard in asked.await {
             of_keys.iter_mut().zip(of_shard).for_each(|(all, members)| all.extend(members));
         }

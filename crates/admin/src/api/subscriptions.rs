@@ -9,7 +9,7 @@ use std::sync::Arc;
 use mqtt::QoS;
 use node::Node;
 use node::control::message::ControlCommand;
-use node::shard::message::ShardCommand;
+use node::shard::message::{ClientCommand, ShardCommand};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -250,7 +250,10 @@ async fn matching_subscriptions(node: &Node, query: &SubscriptionFilter, part: P
 
 /// Returns the subscriptions of these clients, sorted by client id and filter.
 async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription> {
-    let infos = node.ask_all(|reply| ShardCommand::Subscriptions { ids: ids.clone(), reply });
+    let infos = node.query({
+        let ids = Arc::clone(&ids);
+        move |view| view.subscriptions(&ids)
+    });
     let mut all: Vec<broker::SubscriptionInfo> = infos.await.into_iter().flatten().collect();
     all.sort_by(|a, b| (&a.client_id, &a.filter).cmp(&(&b.client_id, &b.filter)));
     let subscription = |info: broker::SubscriptionInfo| Subscription {
@@ -264,12 +267,12 @@ async fn subscriptions_of(node: &Node, ids: Arc<[Arc<str>]>) -> Vec<Subscription
 
 async fn local_subscribe(node: &Node, id: String, filter: String, qos: u8) -> bool {
     let Some(qos) = QoS::from_bits(qos) else { return false };
-    let command = |reply| ShardCommand::Subscribe { client: id.clone(), filter: filter.clone(), qos, reply };
+    let command = |reply| ClientCommand::Subscribe { client: id.clone(), filter: filter.clone(), qos, reply };
     node.change_session(&id, command).await
 }
 
 async fn local_unsubscribe(node: &Node, id: String, filter: String) -> bool {
-    let command = |reply| ShardCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
+    let command = |reply| ClientCommand::Unsubscribe { client: id.clone(), filter: filter.clone(), reply };
     if node.change_session(&id, command).await {
         return true;
     }

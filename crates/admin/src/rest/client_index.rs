@@ -8,9 +8,12 @@ use std::sync::Arc;
 
 use broker::stats::Gauges;
 use node::Node;
-use node::shard::message::{ClientCondition, ShardCommand, ShardHandle};
+use node::shard::message::ShardHandle;
 
 use super::paging::Part;
+
+/// A condition on a client. It must be quick, as it is checked for all clients.
+pub type ClientCondition = Arc<dyn Fn(&broker::ClientFacts<'_>) -> bool + Send + Sync>;
 
 /// Clients that the shards are asked for at a time when all are examined.
 pub const STEP: usize = 256;
@@ -74,7 +77,7 @@ pub async fn select_clients(node: &Node, chosen: Chosen, items: Items, part: Par
 
 /// Returns the number of items of all clients.
 async fn count(node: &Node, items: Items) -> usize {
-    let gauges = node.ask_all(ShardCommand::Gauges).await;
+    let gauges = node.query(|view| view.gauges()).await;
     let count = |gauges: &Gauges| match items {
         Items::Clients => gauges.sessions,
         Items::Subscriptions => gauges.subscriptions,
@@ -88,7 +91,7 @@ async fn index(node: &Node, chosen: Chosen) -> Vec<(Arc<str>, usize)> {
         Chosen::All => Arc::new(|_| true),
         Chosen::Matching(matches) => matches,
         Chosen::ClientId(id) => {
-            let entries = node.ask_all(|reply| ShardCommand::IndexEntry { client: id.clone(), reply }).await;
+            let entries = node.query(move |view| view.index_entry(&id)).await;
             return entries.into_iter().flatten().take(1).collect();
         }
     };
@@ -97,7 +100,7 @@ async fn index(node: &Node, chosen: Chosen) -> Vec<(Arc<str>, usize)> {
     while next.iter().any(Option::is_some) {
         let ask = |(shard, next): (&ShardHandle, &Option<u32>)| {
             let (from, matches) = ((*next)?, matches.clone());
-            Some(shard.ask(|reply| ShardCommand::Index { from, matches, reply }))
+            Some(shard.query(move |view| view.index(from, &*matches)))
         };
         let asked: Vec<_> = node.shards.iter().zip(&next).map(ask).collect();
         for (next, answer) in next.iter_mut().zip(asked) {

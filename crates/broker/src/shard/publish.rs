@@ -14,11 +14,13 @@ use crate::client::{ConnId, PublisherCache, State};
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure, Ticket, Wait};
-use crate::event::{Event, Profile};
+use crate::event::{Event, EventKind, Interception, Profile};
 use crate::targets::{RouteCache, Targets};
 
 /// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
 pub(super) const SPARED_MAX: u8 = 32;
+
+const INVALID_TOPIC: (DropReason, Reason) = (DropReason::InvalidTopic, Reason::TopicNameInvalid);
 
 /// A connection that has published in spite of a shortage of memory.
 pub(super) struct Spared {
@@ -57,7 +59,7 @@ impl Shard {
         slot: u32,
         conn: ConnId,
         published: &Published<'_>,
-        input: Input<'_>,
+        mut input: Input<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
@@ -83,13 +85,20 @@ impl Shard {
                 &mounted
             }
         };
-        let message = published.message(topic, client_id.as_bytes(), fx.epoch());
+        let mut message = published.message(topic, client_id.as_bytes(), fx.epoch());
+        // The mountpoint may make it longer than any packet can hold.
+        let mut refusal = (topic.len() > usize::from(u16::MAX)).then_some(INVALID_TOPIC);
+        let interception;
+        if self.wants(EventKind::Publishing) && refusal.is_none() {
+            std::hint::cold_path();
+            interception = fx.intercept(Profile(&self.clients[slot]), &message);
+            refusal = apply(&interception, &mut message, &mut input);
+        }
         let mut used = 0;
-        if topic.len() > usize::from(u16::MAX) {
-            // The mountpoint makes it longer than any packet can hold.
-            self.dropped(Some(slot), &message, DropReason::InvalidTopic, fx);
-            self.answer_publish(slot, conn, published.ticket, Reason::TopicNameInvalid, None, fx);
-        } else if self.is_delayed(topic) {
+        if let Some((why, reason)) = refusal {
+            self.dropped(Some(slot), &message, why, fx);
+            self.answer_publish(slot, conn, published.ticket, reason, None, fx);
+        } else if self.is_delayed(message.topic) {
             self.publish_later(slot, conn, published.ticket, &message, now, fx);
         } else {
             used = self.publish_now(slot, conn, published, &message, input, routes, now, fx);
@@ -364,6 +373,25 @@ impl Shard {
             session.close(Reason::NotAuthorized, fx.out(conn));
         } else {
             session.acknowledge(ack, Reason::NotAuthorized, fx.out(conn));
+        }
+    }
+}
+
+/// Changes a message as its interceptors want, or returns why it is refused.
+#[inline(always)]
+fn apply<'a>(
+    interception: &'a Interception,
+    message: &mut MessageRef<'a>,
+    input: &mut Input<'_>,
+) -> Option<(DropReason, Reason)> {
+    match interception {
+        Interception::Pass => None,
+        Interception::Refuse => Some((DropReason::Intercepted, Reason::ImplementationSpecific)),
+        Interception::Replace(other) => {
+            *message = MessageRef { qos: message.qos, publisher: message.publisher, ..other.view() };
+            // The packets behind it must not join it in a burst.
+            input.bytes = &input.bytes[..input.packet];
+            (message.topic.is_empty() || message.topic.contains(['+', '#', '\0'])).then_some(INVALID_TOPIC)
         }
     }
 }

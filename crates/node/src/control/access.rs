@@ -3,7 +3,7 @@
 use auth::Kind;
 
 use super::effects::NodeFx;
-use crate::shard::message::{ShardCommand, ShardHandle, home};
+use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home};
 
 impl NodeFx {
     /// Disconnects clients that were banned, and has rights checked again if they have changed.
@@ -14,7 +14,7 @@ impl NodeFx {
             let is_client = kind == Kind::ClientId;
             let home = home(&who, self.shards.len());
             for shard in if is_client { &self.shards[home..=home] } else { &self.shards } {
-                shard.tell(ShardCommand::Ban { kind, who: who.clone() });
+                shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
         }
         if self.data.access.take_acl_changed() {

@@ -31,6 +31,7 @@ use super::wire_ids::{
     CAN_REPLICATE, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
     REQUEST_SYNC, ROUTES,
 };
+use crate::events::{NodeEvent, Watchers};
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
 use crate::shard::message::{PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
@@ -39,12 +40,6 @@ use net::wire::Wire;
 use platform::Clock;
 use platform::double_buffer::DoubleBuffer;
 use platform::inbox::Sender;
-
-/// Called with the name and the client ids of a node that has failed.
-pub type OnLostClients = Box<dyn Fn(String, Vec<Arc<str>>)>;
-
-/// Answers a request of another node about this one.
-pub type ServeApi = Box<dyn Fn(IncomingRequest, Vec<u8>)>;
 
 /// The driver's side of the cluster machine.
 pub struct NodeFx {
@@ -71,8 +66,7 @@ pub struct NodeFx {
     pub(super) deferred: Deferred,
     /// True while no client may connect, because this node has to join its cluster, or does not know its users and bans yet.
     pub(super) is_closed: Arc<AtomicBool>,
-    pub(super) serve_api: Option<ServeApi>,
-    pub(super) on_lost_clients: Option<OnLostClients>,
+    pub(super) watchers: Watchers,
 }
 
 /// Effects that the control loop handles at the end of its turn.
@@ -115,8 +109,7 @@ impl NodeFx {
             requests: HashMap::new(),
             deferred: Deferred::default(),
             is_closed: shared.is_closed.clone(),
-            serve_api: None,
-            on_lost_clients: None,
+            watchers: shared.watchers.clone(),
         }
     }
 
@@ -257,10 +250,10 @@ impl Effects for NodeFx {
 
     fn node_down(&mut self, node: NodeId, how: DownReason) {
         if !matches!(how, DownReason::Stopped | DownReason::Left)
-            && let Some(report) = &self.on_lost_clients
             && let Some(PeerState { name: Some(name), tables, .. }) = self.peers.get_mut(node)
         {
-            report(name.to_string(), tables.keys(CLIENTS).cloned().collect());
+            let clients: Vec<_> = tables.keys(CLIENTS).cloned().collect();
+            self.watchers.notify(NodeEvent::PeerFailed { name: name.as_str(), clients: &clients });
         }
         let destination = self.peer(node).destination;
         let absence = if how == DownReason::Silent { Absence::OutOfReach } else { Absence::Ended };

@@ -5,6 +5,7 @@ use cluster::{Cause, DownReason, Event, NodeName};
 
 use super::Control;
 use super::member_alarms::down_reason;
+use crate::events::NodeEvent;
 use platform::log::NOTICE;
 
 /// Alarm while members are silent although nothing indicates that they have stopped.
@@ -44,7 +45,7 @@ impl Control {
         | Event::Left { .. }
         | Event::Identity = event
         {
-            self.members_changed.notify_one();
+            self.fx.watchers.notify(NodeEvent::MembersChanged);
         }
         match event {
             Event::Up { id, name, .. } => self.fx.peer_up(id, &name),

@@ -44,7 +44,8 @@ use std::time::{Duration, Instant};
 use cluster::{Cause, Digest, Node};
 use tokio::sync::{Notify, oneshot};
 
-use crate::alarms::{Alarm, Alarms};
+use crate::alarms::Alarms;
+use crate::events::NodeEvent;
 use crate::shard::Shared;
 use crate::shard::message::ShardHandle;
 use auth::AccessStore;
@@ -100,8 +101,6 @@ pub struct Control {
     /// Number of the latest command for the cluster machine.
     command_serial: u64,
     started: Instant,
-    members_changed: Arc<Notify>,
-    is_alone: Arc<Notify>,
     alarms: Alarms,
     member_alarms: MemberAlarms,
     recent_events: RecentEvents,
@@ -145,8 +144,6 @@ impl Control {
             fx,
             command_serial: 0,
             started: Instant::now(),
-            members_changed: Arc::default(),
-            is_alone: Arc::default(),
             alarms: parts.alarms,
             member_alarms,
             recent_events: RecentEvents::default(),
@@ -159,6 +156,8 @@ impl Control {
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
         };
+        let watchers = control.fx.watchers.clone();
+        control.alarms.on_change(Box::new(move |alarm| watchers.notify(NodeEvent::Alarm(&alarm))));
         member_alarms::report_saved_state(&parts.saved, &mut control.alarms);
         control.update_rank();
         control.open_or_close();
@@ -297,37 +296,10 @@ impl Control {
         self.fx.interest.publish(&self.fx.shards);
         self.answer_peer_syncs();
         for (request, body) in std::mem::take(&mut self.fx.deferred.api_requests) {
-            if let Some(serve) = &self.fx.serve_api {
-                serve(request, body);
-            }
+            self.fx.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
         }
         // Other tasks of this thread use the retained messages between two turns.
         self.fx.data.release_lock();
-    }
-
-    /// Sets the function that answers requests of other nodes about this one.
-    pub fn serve_with(&mut self, serve: effects::ServeApi) {
-        self.fx.serve_api = Some(serve);
-    }
-
-    /// Sets the function that is called when an alarm is activated or deactivated.
-    pub fn on_alarm(&mut self, publish: Box<dyn Fn(Alarm)>) {
-        self.alarms.on_change(publish);
-    }
-
-    /// Sets the function that gets the clients of a failed node.
-    pub fn on_lost_clients(&mut self, publish: effects::OnLostClients) {
-        self.fx.on_lost_clients = Some(publish);
-    }
-
-    /// Notified when the list of members changes, or when a member starts or stops.
-    pub fn members_changed(&self) -> Arc<Notify> {
-        self.members_changed.clone()
-    }
-
-    /// Notified when this node is alone and empty: it has left its cluster, was removed, or could not join one.
-    pub fn is_alone(&self) -> Arc<Notify> {
-        self.is_alone.clone()
     }
 
     /// Brings the rank of this node's cluster up to date, which decides about the direction of a join.

@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use super::Control;
 use super::message::{ControlCommand, ControlHandle};
 use super::wire_ids::{ACCESS, TABLES};
+use crate::events::NodeEvent;
 use crate::replica::{self, ReplicaMessage};
 use crate::shard::message::ShardCommand;
 
@@ -60,7 +61,7 @@ impl Control {
             self.discovery.start_round();
         }
         if was_closed && !is_closed && self.node.members().nth(1).is_none() {
-            self.is_alone.notify_one();
+            self.fx.watchers.notify(NodeEvent::LeftCluster);
         }
     }
 

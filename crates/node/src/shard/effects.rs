@@ -497,6 +497,10 @@ impl Effects for ShardEffects {
         self.shared.retained.read().matches(search, self.epoch, into)
     }
 
+    fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {
+        self.observers.intercept(client, message, self.epoch)
+    }
+
     fn event(&mut self, event: Event<'_>) {
         self.observers.notify(&event, self.epoch);
         match event {
@@ -562,6 +566,7 @@ mod tests {
             config::load(release.as_ref(), &config::Environment::default()).expect("the shipped settings");
         let (control, _inbox) = platform::inbox::inbox(Box::new(tokio::sync::Notify::new()));
         let shared = Shared {
+            watchers: Default::default(),
             shards: 2,
             coalesces_wakeups: false,
             tries_io_uring: false,

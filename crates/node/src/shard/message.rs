@@ -8,11 +8,11 @@ use super::observers::ObserverTask;
 use crate::status::Denials;
 use crate::status::{ReplicaStatus, StoredSessions};
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
-use broker::access::{CachedAnswer, Grant};
+use broker::access::Grant;
 use broker::registry::Absence;
 use broker::routes::Destination;
 use broker::stats::{Gauges, Stats};
-use broker::{ClientFacts, ClientInfo, Extent, Stamp, StoredSession, SubscriptionInfo, Ticket, Zone};
+use broker::{ClientInfo, Extent, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
 use foldhash::fast::FixedState;
@@ -26,6 +26,7 @@ use super::lanes::{LaneBacklog, LaneFigures};
 use super::pending::Login;
 use super::rate_limit::RateLimits;
 use super::traffic::Traffic;
+use super::view::ShardView;
 use crate::listener::Listener;
 use crate::replica::ReplicaMessage;
 use net::listen::ListenSocket;
@@ -62,29 +63,50 @@ pub enum ShardMessage {
     /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
     HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
     /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
-    Forwards { from: Destination, frames: Vec<u8>, read_at: Instant },
+    Forwards {
+        from: Destination,
+        frames: Vec<u8>,
+        read_at: Instant,
+    },
     /// The connection of this shard's data lane to a peer.
-    LaneOut { peer: Destination, made: Box<LaneOut> },
+    LaneOut {
+        peer: Destination,
+        made: Box<LaneOut>,
+    },
     /// The connection of a peer's data lane to this shard.
     LaneIn(Box<LaneIn>),
     /// Asks for [`Note::LanesFlushed`] with this number once peers have received all frames sent so far.
     AwaitFlush(u64),
     /// Asks for [`Note::Alive`] if a peer whose link is quiet answers on the data lane.
-    AskAlive { peer: Destination },
+    AskAlive {
+        peer: Destination,
+    },
     /// A change of the client ids that a peer owns, or of the peer's state.
     Peer(PeerChange),
     /// A handoff message of a peer for a client id whose home is this shard.
-    Handoff { from: Destination, bytes: Vec<u8> },
+    Handoff {
+        from: Destination,
+        bytes: Vec<u8>,
+    },
     /// The answer to [`Note::Routes`].
     RoutesIn(Ticket),
     /// The answer to [`Note::AskExclusive`].
-    Exclusive { ticket: Ticket, granted: Vec<bool> },
+    Exclusive {
+        ticket: Ticket,
+        granted: Vec<bool>,
+    },
     /// A client has lost an exclusive filter.
-    ExclusiveEnded { ticket: Ticket, filter: Arc<str> },
+    ExclusiveEnded {
+        ticket: Ticket,
+        filter: Arc<str>,
+    },
     /// Ends a hold on a ticket of this shard, see [`broker::Shard::release`].
     Release(Ticket, Reason),
     /// Asks for [`ShardMessage::Release`] once the effects of all earlier frames on sessions are on disk.
-    AwaitStoring { from: usize, ticket: Ticket },
+    AwaitStoring {
+        from: usize,
+        ticket: Ticket,
+    },
     /// So many awaited changes of this shard's sessions are on disk.
     ChangesStored(u64),
     /// For the replica of the sessions, which shard 0 drives.
@@ -92,11 +114,17 @@ pub enum ShardMessage {
     /// From that replica.
     Notices(broker::replicated::Notices),
     /// The answer of a login check that took time.
-    LoginChecked { connection: u32, check: u64, answer: SlowAnswer },
+    LoginChecked {
+        connection: u32,
+        check: u64,
+        answer: SlowAnswer,
+    },
     /// The answers of back ends about rights.
     RightsAnswered(Box<AnsweredRights>),
     /// A command of another thread of this node.
     Command(ShardCommand),
+    Client(ClientCommand),
+    Query(Box<dyn FnOnce(ShardView<'_>) + Send>),
     /// Adds, removes, changes or queries an observer.
     Observers(ObserverTask),
     /// Ends the thread.
@@ -122,12 +150,6 @@ pub struct CongestedClient {
     pub sustained: std::time::Duration,
 }
 
-/// A condition on a client. It must be quick, as it is checked for all clients.
-pub type ClientCondition = Arc<dyn Fn(&ClientFacts<'_>) -> bool + Send + Sync>;
-
-/// Client ids with the numbers of their subscriptions, and the number with which the index goes on.
-pub type IndexPart = (Vec<(Arc<str>, usize)>, Option<u32>);
-
 /// The treatment of a feature's messages by a full queue that refuses publishers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Admission {
@@ -150,41 +172,38 @@ pub enum NewLimits {
 /// Facts that came with a client's login, and the client as back ends for rights see it.
 type KnownLogin = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 
-/// A command to a shard: a question about its clients, or a change.
-pub enum ShardCommand {
-    /// A client id with the number of its subscriptions, if it is here.
-    IndexEntry { client: String, reply: Reply<Option<(Arc<str>, usize)>> },
-    /// Some of the client ids that a condition selects, with the numbers of their subscriptions. `from` is 0, then the number that
-    /// the last answer names.
-    Index { from: u32, matches: ClientCondition, reply: Reply<IndexPart> },
-    /// The messages that were dropped or refused since the last such command.
-    TakeDrops(Reply<broker::Drops>),
-    /// Numbers of connections, sessions and subscriptions.
-    Gauges(Reply<Gauges>),
+/// A command about some clients of a shard.
+pub enum ClientCommand {
     /// Facts about those clients that are here, the traffic of their sockets, and their denials.
     Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
     /// The login of a client: facts that came with it, and the client as back ends for rights see it.
     Login { client: String, reply: Reply<KnownLogin> },
     /// The latest events of a client id, the oldest first.
     History { client: String, reply: Reply<Vec<PastEvent>> },
-    /// Subscriptions of those clients that are here.
-    Subscriptions { ids: Arc<[Arc<str>]>, reply: Reply<Vec<SubscriptionInfo>> },
-    /// Client ids of at most `limit` members of each shared group that are here, and whether they are connected.
-    GroupMembers { groups: Arc<[String]>, limit: usize, reply: Reply<Vec<Vec<(String, bool)>>> },
     /// Ends a connection and its session; `false` if there is none.
     Kick { client: String, reply: Reply<bool> },
     /// Subscribes on behalf of a client; `false` if it is not here.
     Subscribe { client: String, filter: String, qos: QoS, reply: Reply<bool> },
     /// Removes a subscription of a client; `false` if there is none.
     Unsubscribe { client: String, filter: String, reply: Reply<bool> },
-    /// The cached decisions about a client; `None` if it is not here.
-    AclCache { client: String, reply: Reply<Option<Vec<CachedAnswer>>> },
     /// Changes the limits of a connected client; `false` if it is not here.
     Limit { client: String, limits: NewLimits, reply: Reply<bool> },
     /// Clears the ACL cache of one client or of all; `false` if that client is not here.
     ClearAclCache { client: Option<String>, reply: Reply<bool> },
     /// Ends the sessions that a new ban matches.
     Ban { kind: Kind, who: String },
+    /// Ends a client and its session, because memory is short.
+    Evict { client: Arc<str>, reply: Reply<()> },
+    /// The clients for which most memory is used.
+    LargestClients { count: usize, reply: Reply<LargestClients> },
+    /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.
+    Congested(Reply<Vec<CongestedClient>>),
+}
+
+/// A command to a shard as a whole.
+pub enum ShardCommand {
+    /// The messages that were dropped or refused since the last such command.
+    TakeDrops(Reply<broker::Drops>),
     /// Checks the rights of all clients again.
     RecheckRights,
     /// Takes the sources of logins and rights that are in force now.
@@ -193,10 +212,6 @@ pub enum ShardCommand {
     WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
     /// Replaces the settings of the machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
-    /// The clients for which most memory is used.
-    LargestClients { count: usize, reply: Reply<LargestClients> },
-    /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.
-    Congested(Reply<Vec<CongestedClient>>),
     /// Milliseconds for which messages have waited for each peer.
     LaneLags(Reply<Vec<(Destination, u64)>>),
     /// Messages that each peer has not acknowledged.
@@ -207,10 +222,6 @@ pub enum ShardCommand {
     AdoptAll(Reply<usize>),
     /// The node stops, so messages that still wait for other nodes count as dropped.
     Abandon,
-    /// Ends a client and its session, because memory is short.
-    Evict { client: Arc<str>, reply: Reply<()> },
-    /// Selects the client ids that no reachable node has.
-    Unclaimed { ids: Vec<Arc<str>>, reply: Reply<Vec<Arc<str>>> },
     /// Publishes a message of the node itself.
     Publish(Message),
     /// See [`crate::Publisher::publish`].
@@ -218,8 +229,6 @@ pub enum ShardCommand {
     /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all
     /// for these sessions are.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
-    /// The shared groups that have members with replicated sessions. For shard 0.
-    ReplicatedGroups(Reply<Vec<Arc<str>>>),
     /// The routes that only the replicated sessions know. For shard 0.
     ReplicatedRoutes(Reply<Option<crate::replica::Routes>>),
     /// Figures for the metrics.
@@ -334,6 +343,18 @@ pub enum Note {
     LanesFlushed(u64),
 }
 
+impl From<ShardCommand> for ShardMessage {
+    fn from(command: ShardCommand) -> ShardMessage {
+        ShardMessage::Command(command)
+    }
+}
+
+impl From<ClientCommand> for ShardMessage {
+    fn from(command: ClientCommand) -> ShardMessage {
+        ShardMessage::Client(command)
+    }
+}
+
 /// A shard, for all other threads.
 #[derive(Clone)]
 pub struct ShardHandle {
@@ -342,10 +363,18 @@ pub struct ShardHandle {
 
 impl ShardHandle {
     /// Sends a command. The receiver gets the answer, or an error if the thread is stopping.
-    pub fn ask<T>(&self, command: impl FnOnce(Reply<T>) -> ShardCommand) -> oneshot::Receiver<T> {
+    pub fn ask<T, C: Into<ShardMessage>>(&self, command: impl FnOnce(Reply<T>) -> C) -> oneshot::Receiver<T> {
         let (reply, answer) = oneshot::channel();
         self.tell(command(reply));
         answer
+    }
+
+    /// Runs a query on the thread of the shard.
+    pub fn query<T: Send + 'static>(
+        &self,
+        query: impl FnOnce(ShardView<'_>) -> T + Send + 'static,
+    ) -> oneshot::Receiver<T> {
+        self.ask(|reply| ShardMessage::Query(Box::new(|view| answer(reply, query(view)))))
     }
 
     /// Connects a client that the listener has admitted. From now on the shard counts its end.
@@ -362,8 +391,8 @@ impl ShardHandle {
     }
 
     /// Sends a command that has no answer.
-    pub fn tell(&self, command: ShardCommand) {
-        self.sender.send(ShardMessage::Command(command));
+    pub fn tell(&self, command: impl Into<ShardMessage>) {
+        self.sender.send(command.into());
     }
 }
 

@@ -21,6 +21,7 @@ pub mod rate_limit;
 mod ring;
 mod start;
 pub mod traffic;
+pub(crate) mod view;
 mod worker;
 
 use std::sync::Arc;
@@ -32,6 +33,7 @@ use platform::Clock;
 
 use crate::control::message::ControlHandle;
 use crate::delayed::Delayed;
+use crate::events::Watchers;
 use crate::pressure::Gauge;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
@@ -71,6 +73,8 @@ pub struct Shared {
     pub clock: Arc<Clock>,
     /// The control thread.
     pub control: ControlHandle,
+    /// The features that hear the events of the control thread.
+    pub watchers: Watchers,
     /// Whether other nodes serve in the cluster. Without any, claims and routes need no confirmation.
     pub has_peers: Arc<AtomicBool>,
     /// Whether the node refuses clients because it has joined a cluster and does not have its users and rights yet.

@@ -4,9 +4,9 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use broker::{ClientIdentity, Event, EventKind, Selection, Selector};
-use mqtt::Epoch;
+use broker::{ClientIdentity, Event, EventKind, Interception, Profile, Selection, Selector};
 use mqtt::session::OutputBuffer;
+use mqtt::{Epoch, MessageRef};
 
 /// Largest difference between the time of a message and the clock, see [`Observer::needs_distinct_times`].
 const AHEAD_MS_MAX: u64 = 1_000;
@@ -18,6 +18,12 @@ pub trait Observer: Any + Send {
 
     /// Takes a selected event. `now` is the wall clock of the shard's turn.
     fn event(&mut self, event: &Event<'_>, now: Epoch);
+
+    /// Takes [`Event::Publishing`] instead of [`Observer::event`]. The message is as earlier observers have left it.
+    fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>, now: Epoch) -> Interception {
+        self.event(&Event::Publishing { client, message }, now);
+        Interception::Pass
+    }
 
     /// True if it tells equal messages apart by their times of creation. These are up to a second ahead of the clock then.
     fn needs_distinct_times(&self) -> bool {
@@ -69,6 +75,26 @@ impl Observers {
                 self.list[at].1.event(event, now);
             }
         }
+    }
+
+    /// Passes a message through the observers that have selected it, until one refuses it.
+    #[inline(never)]
+    pub(super) fn intercept(
+        &mut self,
+        client: Profile<'_>,
+        original: &MessageRef<'_>,
+        now: Epoch,
+    ) -> Interception {
+        let mut outcome = Interception::Pass;
+        for at in self.selection.observers(EventKind::Publishing, Some(client.identity()), Some(original)) {
+            let message = if let Interception::Replace(other) = &outcome { other.view() } else { *original };
+            match self.list[at].1.intercept(client, &message, now) {
+                Interception::Pass => {}
+                Interception::Refuse => return Interception::Refuse,
+                replaced => outcome = replaced,
+            }
+        }
+        outcome
     }
 
     pub(super) fn want(&self, kind: EventKind, client: ClientIdentity<'_>) -> bool {

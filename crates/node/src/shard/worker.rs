@@ -364,6 +364,8 @@ impl Worker {
             ShardMessage::RightsAnswered(answered) => self.rights_answered(*answered, now),
             ShardMessage::Command(command) => self.execute(command, now),
             ShardMessage::Observers(task) => self.run_observer_task(task),
+            ShardMessage::Client(command) => self.execute_on_clients(command, now),
+            ShardMessage::Query(query) => query(self.view(now)),
             ShardMessage::Stop => self.stopping = true,
         }
     }

@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use config::Settings;
+use node::Node;
 use platform::format::local_time;
 use serde_json::json;
 
 use node::control::message::{ControlCommand, ControlHandle};
 use node::listeners::Listeners;
-use node::shard::message::{CongestedClient, ShardCommand, ShardHandle};
+use node::shard::message::{ClientCommand, CongestedClient, ShardCommand, ShardHandle};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -19,30 +19,18 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 type Congested = BTreeMap<String, (Instant, Duration)>;
 
 /// Activates and deactivates the alarms for as long as it is polled.
-pub fn watch(
-    settings: &Settings,
-    listeners: Arc<Listeners>,
-    has_peers: Arc<AtomicBool>,
-    shards: Vec<ShardHandle>,
-    control: ControlHandle,
-) -> impl Future<Output = ()> + use<> {
-    let watches_clients = settings.listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
-    async move {
-        let mut congested = Congested::new();
-        let mut full = BTreeSet::new();
-        loop {
-            tokio::time::sleep(CHECK_EVERY).await;
-            check_listeners(&mut full, &listeners, &control);
-            if has_peers.load(Ordering::Relaxed) {
-                let mut lags = Vec::new();
-                for shard in &shards {
-                    lags.extend(shard.ask(ShardCommand::LaneLags).await.unwrap_or_default());
-                }
-                control.tell(ControlCommand::LaneLags(lags));
-            }
-            if watches_clients {
-                check_clients(&mut congested, &shards, &control).await;
-            }
+pub async fn watch(node: &Node) {
+    let watches_clients =
+        node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
+    let (mut congested, mut full) = (Congested::new(), BTreeSet::new());
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        check_listeners(&mut full, &node.listeners, &node.control);
+        if node.shared.has_peers.load(Ordering::Relaxed) {
+            node.control.tell(ControlCommand::LaneLags(node.ask_all(ShardCommand::LaneLags).await.concat()));
+        }
+        if watches_clients {
+            check_clients(&mut congested, &node.shards, &node.control).await;
         }
     }
 }
@@ -63,7 +51,7 @@ fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, cont
 
 async fn check_clients(congested: &mut Congested, shards: &[ShardHandle], control: &ControlHandle) {
     for shard in shards {
-        for client in shard.ask(ShardCommand::Congested).await.unwrap_or_default() {
+        for client in shard.ask(ClientCommand::Congested).await.unwrap_or_default() {
             let name = activate(&client, control);
             congested.insert(name, (Instant::now(), client.sustained));
         }

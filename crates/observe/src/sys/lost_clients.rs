@@ -9,10 +9,9 @@ use platform::Clock;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use node::control::Control;
 use node::replica::{self, ReplicaMessage};
-use node::shard::message::{ShardCommand, home};
-use node::{Admission, Busy, Node};
+use node::shard::message::home;
+use node::{Admission, Busy, Node, NodeEvent};
 
 /// Time for which clients and subscribers can connect again, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
@@ -23,11 +22,18 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 const BATCH_MAX: usize = 256;
 
 /// Publishes them from now on, while the module `emqx_mod_presence` is on.
-pub fn publish_lost_clients(node: &Arc<Node>, control: &mut Control) {
-    let node = node.clone();
-    control.on_lost_clients(Box::new(move |name, ids| {
-        tokio::task::spawn_local(publish(node.clone(), name, ids));
-    }));
+pub fn publish_lost_clients(node: &Arc<Node>) {
+    if !replica::is_wanted(&node.settings()) {
+        return;
+    }
+    let weak = Arc::downgrade(node);
+    node.watch(move |event| {
+        if let NodeEvent::PeerFailed { name, clients } = event
+            && let Some(node) = weak.upgrade()
+        {
+            tokio::task::spawn_local(publish(node, name.to_owned(), clients.to_vec()));
+        }
+    });
 }
 
 async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()> {
@@ -60,8 +66,14 @@ async fn publish(node: Arc<Node>, name: String, ids: Vec<Arc<str>>) -> Option<()
         for ids in ids.chunks(BATCH_MAX) {
             loop {
                 // The event must not follow the `connected` of a newer connection.
-                let gone =
-                    shard.ask(|reply| ShardCommand::Unclaimed { ids: ids.to_vec(), reply }).await.ok()?;
+                let mut gone = ids.to_vec();
+                let gone = shard
+                    .query(|view| {
+                        gone.retain(|id| !view.shard.is_claimed(id));
+                        gone
+                    })
+                    .await
+                    .ok()?;
                 let messages = gone.iter().filter_map(event).collect();
                 match node.publisher_about(&ids[0]).publish(messages, Admission::Accepted).await {
                     Ok(_) => break,

@@ -91,6 +91,7 @@ impl PreparedNode {
             memory: Arc::new(Gauge::new(settings.node.max_memory)),
             clock: clock.clone(),
             control: ControlHandle { sender },
+            watchers: Default::default(),
             has_peers: Arc::new(AtomicBool::new(false)),
             is_closed: Arc::new(AtomicBool::new(false)),
             is_sys_wanted: Arc::new(AtomicBool::new(false)),

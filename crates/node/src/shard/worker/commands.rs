@@ -4,41 +4,29 @@ use std::cmp::Reverse;
 use std::sync::Arc;
 
 use auth::Kind;
+use broker::ConnId;
 use broker::replicated::Replica;
-use broker::stats::Gauges;
-use broker::{ConnId, Shard};
 use config::Zone;
 use mqtt::{Message, Now};
 use platform::allocator::release_free_memory;
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{Admission, CongestedClient, NewLimits, ShardCommand, ShardFigures, answer};
+use crate::shard::message::{
+    Admission, ClientCommand, CongestedClient, NewLimits, ShardCommand, ShardFigures, answer,
+};
 use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
 use crate::shard::traffic::Traffic;
+use crate::shard::view::ShardView;
 
 /// Most congested clients that a shard reports at a time.
 const CONGESTED_MAX: usize = 100;
 
-/// Clients that are examined for an index at a time. This takes less than a millisecond.
-const INDEX_STEP: u32 = 4_096;
-
 impl Worker {
     pub(super) fn execute(&mut self, command: ShardCommand, now: Now) {
         let (shard, fx) = (&mut self.shard, &mut self.effects);
-        // The replica has the replicated sessions without a connection.
         let replica = self.host.as_mut().and_then(|host| host.replica_mut());
         match command {
-            ShardCommand::IndexEntry { client, reply } => {
-                answer(reply, shard.index_entry(&client).or_else(|| replica?.index_entry(&client)));
-            }
-            ShardCommand::Index { from, matches, reply } => {
-                let (mut found, next) = shard.index(from, INDEX_STEP, |client| matches(client));
-                let absent = replica.map(|replica| replica.index(from, INDEX_STEP, |client| matches(client)));
-                let (absent, further) = absent.unwrap_or_default();
-                found.extend(absent);
-                answer(reply, (found, next.or(further)));
-            }
             ShardCommand::TakeDrops(reply) => {
                 shard.dropped_elsewhere(&fx.lanes.take_drops(), fx);
                 shard.dropped_elsewhere(&replica.map(Replica::take_drops).unwrap_or_default(), fx);
@@ -46,77 +34,8 @@ impl Worker {
                 drops.merge(&std::mem::take(&mut fx.drops));
                 answer(reply, drops);
             }
-            ShardCommand::Gauges(reply) => answer(reply, gauges(shard, replica)),
-            ShardCommand::Clients { ids, reply } => {
-                let clients =
-                    ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
-                let with_traffic = clients.map(|client| {
-                    let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
-                    let socket = conn.and_then(|conn| conn.stream.socket());
-                    let denials = fx.denials.of(&client.client_id);
-                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default(), denials)
-                });
-                answer(reply, with_traffic.collect());
-            }
-            ShardCommand::Login { client, reply } => {
-                let client = shard.client(&client);
-                let conn = client.as_ref().and_then(|client| client.conn);
-                let profile = conn.and_then(|conn| self.asked_clients.get(&conn.0));
-                let grant = client.and_then(|client| client.grant);
-                answer(reply, (grant, profile.map(|asked| asked.profile.clone())));
-            }
-            ShardCommand::History { client, reply } => answer(reply, fx.history.of(&client)),
-            ShardCommand::Subscriptions { ids, reply } => {
-                let of = |id: &Arc<str>| {
-                    shard.client_subscriptions(id).or_else(|| replica.as_ref()?.client_subscriptions(id))
-                };
-                answer(reply, ids.iter().filter_map(of).flatten().collect());
-            }
-            ShardCommand::GroupMembers { groups, limit, reply } => {
-                let of = |group: &String| {
-                    let absent = replica.iter().flat_map(|replica| replica.group_members(group, limit));
-                    shard.group_members(group, limit).into_iter().chain(absent).collect()
-                };
-                answer(reply, groups.iter().map(of).collect());
-            }
-            ShardCommand::ReplicatedGroups(reply) => {
-                answer(reply, replica.map(|replica| replica.shared_groups()).unwrap_or_default())
-            }
             ShardCommand::ReplicatedRoutes(reply) => {
                 answer(reply, self.host.as_ref().and_then(|host| host.routes()))
-            }
-            ShardCommand::Kick { client, reply } => {
-                answer(
-                    reply,
-                    shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
-                );
-            }
-            ShardCommand::Subscribe { client, filter, qos, reply } => {
-                let is_done = shard.subscribe_for(&client, &filter, qos, fx);
-                answer(
-                    reply,
-                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, qos)),
-                );
-            }
-            ShardCommand::Unsubscribe { client, filter, reply } => {
-                let is_done = shard.unsubscribe_for(&client, &filter, fx);
-                answer(
-                    reply,
-                    is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)),
-                );
-            }
-            ShardCommand::AclCache { client, reply } => answer(reply, shard.acl_cache(&client, now)),
-            ShardCommand::Limit { client, limits, reply } => answer(reply, self.limit(&client, limits, now)),
-            ShardCommand::ClearAclCache { client, reply } => {
-                shard.clear_acl_cache(client.as_deref());
-                answer(reply, client.is_none_or(|client| shard.client(&client).is_some()));
-            }
-            ShardCommand::Ban { kind, who } => {
-                let client_id = (kind == Kind::ClientId).then_some(&*who);
-                shard.ban(client_id, |client| is_matched(kind, &who, client), now, fx);
-                if let Some(replica) = replica {
-                    replica.ban(client_id, |client| is_matched(kind, &who, client));
-                }
             }
             ShardCommand::RecheckRights => shard.recheck(now, fx),
             ShardCommand::RenewSources(reply) => {
@@ -130,23 +49,12 @@ impl Worker {
                 shard.set_settings(*settings);
                 answer(reply, ());
             }
-            ShardCommand::LargestClients { count, reply } => {
-                answer(reply, shard.greediest(count, |conn| fx.outs[conn.0 as usize].out.len()));
-            }
-            ShardCommand::Congested(reply) => answer(reply, self.congested()),
             ShardCommand::LaneLags(reply) => {
                 answer(reply, fx.lanes.lags(cluster::Now::new(now.0, fx.epoch.0)))
             }
             ShardCommand::DurableSessions(reply) => answer(reply, self.durable_sessions(now)),
             ShardCommand::AdoptAll(reply) => answer(reply, shard.adopt_all()),
             ShardCommand::LaneBacklogs(reply) => answer(reply, fx.lanes.backlogs()),
-            ShardCommand::Evict { client, reply } => {
-                shard.evict(&client, now, fx);
-                answer(reply, ());
-            }
-            ShardCommand::Unclaimed { ids, reply } => {
-                answer(reply, ids.into_iter().filter(|id| !shard.is_claimed(id)).collect())
-            }
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, admission, reply } => {
                 let is_refused = admission == Admission::New
@@ -165,7 +73,7 @@ impl Worker {
                         dropped: fx.traffic.dropped + fx.lanes.dropped(),
                         ..fx.traffic.clone()
                     },
-                    gauges: gauges(shard, replica),
+                    gauges: ShardView { shard, replica: replica.as_deref(), now }.gauges(),
                     lanes: fx.lanes.figures(cluster::Now::new(now.0, fx.epoch.0)),
                     latency: fx.latency.histogram().clone(),
                     replica: self.replica_status(now),
@@ -205,6 +113,77 @@ impl Worker {
             ShardCommand::Barrier(reply) => answer(reply, ()),
             ShardCommand::ReleaseMemory => release_free_memory(),
         }
+    }
+
+    pub(super) fn execute_on_clients(&mut self, command: ClientCommand, now: Now) {
+        let (shard, fx) = (&mut self.shard, &mut self.effects);
+        // The replica has the replicated sessions without a connection.
+        let replica = self.host.as_mut().and_then(|host| host.replica_mut());
+        match command {
+            ClientCommand::Clients { ids, reply } => {
+                let clients =
+                    ids.iter().filter_map(|id| shard.client(id).or_else(|| replica.as_ref()?.client(id)));
+                let with_traffic = clients.map(|client| {
+                    let conn = client.conn.and_then(|conn| self.conns.get_mut(conn.0 as usize));
+                    let socket = conn.and_then(|conn| conn.stream.socket());
+                    let denials = fx.denials.of(&client.client_id);
+                    (client, socket.map(|socket| socket.traffic()).unwrap_or_default(), denials)
+                });
+                answer(reply, with_traffic.collect());
+            }
+            ClientCommand::Login { client, reply } => {
+                let client = shard.client(&client);
+                let conn = client.as_ref().and_then(|client| client.conn);
+                let profile = conn.and_then(|conn| self.asked_clients.get(&conn.0));
+                let grant = client.and_then(|client| client.grant);
+                answer(reply, (grant, profile.map(|asked| asked.profile.clone())));
+            }
+            ClientCommand::History { client, reply } => answer(reply, fx.history.of(&client)),
+            ClientCommand::Kick { client, reply } => {
+                answer(
+                    reply,
+                    shard.kick(&client, now, fx) || replica.is_some_and(|replica| replica.kick(&client)),
+                );
+            }
+            ClientCommand::Subscribe { client, filter, qos, reply } => {
+                let is_done = shard.subscribe_for(&client, &filter, qos, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.subscribe_for(&client, &filter, qos)),
+                );
+            }
+            ClientCommand::Unsubscribe { client, filter, reply } => {
+                let is_done = shard.unsubscribe_for(&client, &filter, fx);
+                answer(
+                    reply,
+                    is_done || replica.is_some_and(|replica| replica.unsubscribe_for(&client, &filter)),
+                );
+            }
+            ClientCommand::Limit { client, limits, reply } => answer(reply, self.limit(&client, limits, now)),
+            ClientCommand::ClearAclCache { client, reply } => {
+                shard.clear_acl_cache(client.as_deref());
+                answer(reply, client.is_none_or(|client| shard.client(&client).is_some()));
+            }
+            ClientCommand::Ban { kind, who } => {
+                let client_id = (kind == Kind::ClientId).then_some(&*who);
+                shard.ban(client_id, |client| is_matched(kind, &who, client), now, fx);
+                if let Some(replica) = replica {
+                    replica.ban(client_id, |client| is_matched(kind, &who, client));
+                }
+            }
+            ClientCommand::Evict { client, reply } => {
+                shard.evict(&client, now, fx);
+                answer(reply, ());
+            }
+            ClientCommand::LargestClients { count, reply } => {
+                answer(reply, shard.greediest(count, |conn| fx.outs[conn.0 as usize].out.len()));
+            }
+            ClientCommand::Congested(reply) => answer(reply, self.congested()),
+        }
+    }
+
+    pub(super) fn view(&self, now: Now) -> ShardView<'_> {
+        ShardView { shard: &self.shard, replica: self.host.as_ref().and_then(|host| host.replica()), now }
     }
 
     /// Returns clients whose output the kernel does not take, if their zone has an alarm for that.
@@ -265,14 +244,6 @@ impl Worker {
         }
         Some(logged)
     }
-}
-
-fn gauges(shard: &Shard, replica: Option<&mut Replica>) -> Gauges {
-    let mut gauges = shard.gauges();
-    if let Some(replica) = replica {
-        replica.add_gauges(&mut gauges);
-    }
-    gauges
 }
 
 /// Returns whether a ban of that kind and name matches a client.

@@ -1,0 +1,39 @@
+//! Events of the node as a whole. Those of clients and messages are [`broker::Event`].
+
+use std::sync::Arc;
+
+use cluster::IncomingRequest;
+use parking_lot::RwLock;
+
+use crate::alarms::Alarm;
+
+/// An event of the control thread.
+#[derive(Clone, Copy)]
+pub enum NodeEvent<'a> {
+    /// An alarm was activated or deactivated, and `alarm.actions` has `publish`.
+    Alarm(&'a Alarm),
+    /// The list of members has changed, or a member has started or stopped.
+    MembersChanged,
+    /// This node is alone and empty: it has left its cluster, was removed, or could not join one.
+    LeftCluster,
+    /// A peer has failed. It had these client ids.
+    PeerFailed { name: &'a str, clients: &'a [Arc<str>] },
+    /// A peer queries this node. `ControlCommand::Respond` answers it.
+    PeerQuery { request: IncomingRequest, body: &'a [u8] },
+}
+
+type Watcher = Box<dyn Fn(NodeEvent<'_>) + Send + Sync>;
+
+/// The functions that get these events.
+#[derive(Clone, Default)]
+pub struct Watchers(Arc<RwLock<Vec<Watcher>>>);
+
+impl Watchers {
+    pub(crate) fn add(&self, watcher: Watcher) {
+        self.0.write().push(watcher);
+    }
+
+    pub(crate) fn notify(&self, event: NodeEvent<'_>) {
+        self.0.read().iter().for_each(|watcher| watcher(event));
+    }
+}

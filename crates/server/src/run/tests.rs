@@ -1,0 +1,133 @@
+//! Features on a real node in this process. They have nothing but its handle.
+
+use broker::{Event, EventKind, Interception, Profile, Scope, Selector};
+use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
+use net::pipe::{ClientEnd, Closed};
+use node::{Admission, Observer};
+use platform::Clock;
+
+use super::*;
+
+fn with_node(feature: impl AsyncFnOnce(&Node)) {
+    tls::install_provider();
+    let root = tempfile::tempdir().expect("a directory");
+    let free =
+        std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a port");
+    let file = format!(
+        "node.name = handle{}@127.0.0.1\nnode.shards = 3\nmqtt.session_durability = quorum\nallow_anonymous = true\nacl_nomatch = allow\n\
+         listener.tcp.only = {}/mqtt.sock\nlistener.tcp.only.max_connections = 2\n",
+        free.port() - cluster::port_of("handle"),
+        root.path().display(),
+    );
+    for directory in ["etc", "data"] {
+        std::fs::create_dir(root.path().join(directory)).expect("a directory");
+    }
+    std::fs::write(root.path().join("etc/emqx.conf"), file).expect("a file");
+    let mut settings =
+        config::load(root.path(), &Default::default()).unwrap_or_else(|problems| panic!("{problems}"));
+    settings.management.listeners.clear();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    task::LocalSet::new().block_on(&runtime, async {
+        let prepared = PreparedNode::new(&settings).await.expect("sockets and data");
+        let (mut running, first_round) = RunningNode::start(prepared, &settings).expect("threads");
+        running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await;
+        running.admit_clients(&settings, &Ready::silent(), true).await;
+        tokio::time::timeout(Duration::from_secs(60), feature(&running.node)).await.expect("no step hangs");
+        running.stop(&settings).await;
+    });
+}
+
+fn open(node: &Node) -> Result<ClientEnd, &'static str> {
+    let (listener, _) = node.listeners.each().next().expect("a listener");
+    node.open_session(listener, ([127, 0, 0, 1], 7).into())
+}
+
+/// Connects with MQTT 3.1.1 and a persistent session. The client id has one letter.
+async fn connect(node: &Node, id: u8) -> ClientEnd {
+    let client = open(node).expect("the listener has capacity");
+    exchange(&client, &[b"\x10\x0d\0\x04MQTT\x04\0\0\0\0\x01", &[id][..]].concat(), b"\x20\x02\0\0").await;
+    client
+}
+
+async fn exchange(client: &ClientEnd, request: &[u8], expected: &[u8]) {
+    client.send(request).await.expect("the connection is open");
+    let mut received = Vec::new();
+    while received.len() < expected.len() {
+        received.extend(client.receive().await.expect("the connection is open"));
+    }
+    assert_eq!(received, expected);
+}
+
+fn message(topic: &str, payload: &[u8]) -> Message {
+    let (properties, qos, created) = (Properties::NONE, QoS::AtLeastOnce, Clock::epoch());
+    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher: b"" }
+        .to_message()
+}
+
+#[test]
+fn every_shard_confirms_messages_for_a_replicated_session() {
+    with_node(async |node| {
+        let client = connect(node, b'c').await;
+        exchange(&client, b"\x82\x06\0\x01\0\x01t\x01", b"\x90\x03\0\x01\x01").await;
+        for n in 1..=3 {
+            let receipt = node.publisher().publish(vec![message("t", &[n])], Admission::New).await;
+            assert!(receipt.expect("the node has capacity").confirmed().await);
+            exchange(&client, b"", &[0x32, 6, 0, 1, b't', 0, n, n]).await;
+        }
+        let published = node.query(|view| view.shard.stats().messages_publish).await;
+        assert!(published.len() == 3 && !published.contains(&0), "{published:?}");
+    });
+}
+
+#[test]
+fn sessions_without_a_socket_count_for_their_listener_and_end_with_a_drain() {
+    with_node(async |node| {
+        let clients = [connect(node, b'a').await, connect(node, b'b').await];
+        assert_eq!(open(node).err(), Some("max_connections"));
+        assert_eq!(node.query(|view| view.gauges().connections).await.iter().sum::<u64>(), 2);
+        node.drain().await;
+        for client in clients {
+            assert_eq!(client.receive().await, Err(Closed));
+        }
+    });
+}
+
+/// Decides about the messages of the topic `i` by their payload.
+#[derive(Clone)]
+struct Filter;
+
+impl Observer for Filter {
+    fn selector(&self) -> Selector {
+        Selector::new(&[EventKind::Publishing], Scope::Topics(vec!["i".into()]))
+    }
+
+    fn event(&mut self, _: &Event<'_>, _: Epoch) {}
+
+    fn intercept(&mut self, _: Profile<'_>, original: &MessageRef<'_>, _: Epoch) -> Interception {
+        match original.payload {
+            b"r" => Interception::Replace(message("o", b"R")),
+            b"#" => Interception::Replace(message("#", b"")),
+            b"x" => Interception::Refuse,
+            _ => Interception::Pass,
+        }
+    }
+}
+
+#[test]
+fn an_interceptor_decides_about_each_message_of_its_topics_also_in_a_burst() {
+    let packets = |all: &[&[u8; 2]]| {
+        all.iter().flat_map(|[topic, payload]| [0x30, 4, 0, 1, *topic, *payload]).collect::<Vec<u8>>()
+    };
+    with_node(async |node| {
+        let (subscriber, publisher) = (connect(node, b's').await, connect(node, b'p').await);
+        exchange(&subscriber, b"\x82\x06\0\x01\0\x01+\0", b"\x90\x03\0\x01\0").await;
+        let filter = node.observe(Filter);
+        filter.ask(|_| ()).await;
+        exchange(&publisher, &packets(&[b"ip", b"ix", b"ir", b"ix", b"i#", b"ux"]), b"").await;
+        exchange(&subscriber, b"", &packets(&[b"ip", b"oR", b"ux"])).await;
+        drop(filter);
+        node.query(|_| ()).await;
+        exchange(&publisher, &packets(&[b"ix"]), b"").await;
+        exchange(&subscriber, b"", &packets(&[b"ix"])).await;
+    });
+}
