@@ -1,5 +1,5 @@
 //! Alarms: conditions that need an operator. Each is activated when it begins and deactivated when it is over, and reported in
-//! the log and under `$SYS/brokers/NODE/alarms/`. Past alarms are kept for a while, also over a restart of the node.
+//! the log file and under `$SYS/brokers/NODE/alarms/`. Past alarms are kept for a while, also over a restart of the node.
 
 pub mod problems;
 
@@ -188,8 +188,8 @@ impl Alarms {
     }
 
     /// Sets the alarm about memory, with the bytes used and the limit. `None` deactivates it.
-    pub fn set_memory_shortage(&mut self, figures: Option<(u64, u64)>) {
-        let Some((used, limit)) = figures else {
+    pub fn set_memory_shortage(&mut self, metrics: Option<(u64, u64)>) {
+        let Some((used, limit)) = metrics else {
             self.deactivate("high_memory_usage");
             return;
         };

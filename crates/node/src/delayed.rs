@@ -33,14 +33,14 @@ pub const LOG_LIMIT: Duration = Duration::from_secs(1);
 
 /// The delayed messages of this node. Their keys are big-endian on disk, so that the records are in the order in which they are due.
 pub struct Delayed {
-    /// The replicated log gets copies of them, and they stay with a node that joins a cluster.
+    /// The Raft log gets copies of them, and they stay with a node that joins a cluster.
     pub has_copies: bool,
     store: Store,
     space: Space,
     disk: Disk,
     /// Most messages that may wait.
     messages_max: AtomicU64,
-    /// Messages on disk, or on their way there.
+    /// Messages on disk, or in transit there.
     count: AtomicU64,
     /// No record is before this key. A scan from the beginning would pass all removed records that the store has not purged yet.
     first: Mutex<Key>,

@@ -59,7 +59,7 @@ pub async fn watch(node: Arc<NodeDrops>, shards: Vec<ShardHandle>, control: Cont
     }
 }
 
-/// Writes what a stop has dropped into the log and the history of alarms.
+/// Writes what a stop has dropped into the log file and the history of alarms.
 pub async fn report_last(node: &NodeDrops, shards: &[ShardHandle], control: &ControlHandle) {
     shards.iter().for_each(|shard| shard.tell(ShardCommand::Abandon));
     let mut episodes = Episodes::default();
@@ -118,7 +118,7 @@ impl Episodes {
     }
 }
 
-/// The node stops, and the log gets the rest.
+/// The node stops, and the log file gets the rest.
 impl Drop for Episodes {
     fn drop(&mut self) {
         for (reason, episode) in &mut self.0 {

@@ -1,4 +1,4 @@
-//! Events of the node as a whole. Those of clients and messages are [`broker::Event`].
+//! Events of the node as a whole. Events of clients and messages are [`broker::Event`].
 
 use std::sync::Arc;
 

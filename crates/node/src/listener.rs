@@ -9,10 +9,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
-
-use crate::shard::flapping::FlappingPolicy;
-use crate::shard::rate_limit::RateLimits;
 use config::{AccessRule, ListenAddress, Protocol, Zone};
 use net::socket::Socket;
 use net::stream::{Layers, Stream};
@@ -20,6 +16,10 @@ use net::tls::identity::Identity;
 use net::tls::listener::ServerTls;
 use net::tls::weak::WeakTlsWarnings;
 use net::websocket::WebRules;
+use parking_lot::Mutex;
+
+use crate::shard::flapping::FlappingPolicy;
+use crate::shard::rate_limit::RateLimits;
 
 /// A listener of this node.
 pub struct Listener {

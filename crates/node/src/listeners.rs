@@ -10,7 +10,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use config::{ListenAddress, Protocol, Settings};
+use net::listen::{self, ListenSocket, SocketFile};
+use net::tls::TlsError;
+use net::tls::client_auth::RevocationLists;
+use net::tls::installation;
 use net::tls::installation::Certificate;
+use net::tls::listener::{ListenerTls, OcspStapling};
+use net::tls::watch;
 use parking_lot::Mutex;
 use platform::file_versions::FileVersions;
 
@@ -18,13 +25,6 @@ use crate::control::message::{AlarmCommand, ControlHandle};
 use crate::listener::Listener;
 use crate::ready::{Ready, StartError};
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
-use config::{ListenAddress, Protocol, Settings};
-use net::listen::{self, ListenSocket, SocketFile};
-use net::tls::TlsError;
-use net::tls::client_auth::RevocationLists;
-use net::tls::installation;
-use net::tls::listener::{ListenerTls, OcspStapling};
-use net::tls::watch;
 pub use settings::UnusableListeners;
 use settings::{RoutingQuotas, listener, routing_quotas, tls_settings};
 

@@ -6,14 +6,14 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
 use broker::Pressure;
-
-use crate::control::message::{AlarmCommand, ControlHandle};
-use crate::shard::message::ShardHandle;
-use crate::shard::message::{ClientCommand, ShardCommand};
 use config::MemoryLimit;
 use platform::allocator::release_free_memory;
 use platform::cgroup::{Group, Groups};
 use platform::host;
+
+use crate::control::message::{AlarmCommand, ControlHandle};
+use crate::shard::message::ShardHandle;
+use crate::shard::message::{ClientCommand, ShardCommand};
 
 /// The use at which each step begins, in percent of the limit.
 const STEPS: [(Pressure, u64); 4] =
@@ -156,9 +156,9 @@ impl Gauge {
     /// Returns the time until the next check. Clients can fill a byte per nanosecond, and must not pass over a step in between.
     fn pause(&self) -> Duration {
         let is_near = self.meters.iter().any(|meter| meter.used() >= meter.limit / 2);
-        let room = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
-        let room = self.meters.iter().map(room).min().unwrap_or(u64::MAX);
-        Duration::from_nanos(room).clamp(CHECK_MIN, if is_near { CHECK_OFTEN } else { CHECK_SELDOM })
+        let capacity = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
+        let capacity = self.meters.iter().map(capacity).min().unwrap_or(u64::MAX);
+        Duration::from_nanos(capacity).clamp(CHECK_MIN, if is_near { CHECK_OFTEN } else { CHECK_SELDOM })
     }
 }
 

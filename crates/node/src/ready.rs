@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use platform::product::{PRODUCT, VERSION};
 
 use crate::service_manager;
-use platform::product::{PRODUCT, VERSION};
 
 /// The receiver of the outcome. It gets the first of [`Ready::ready`] and [`Ready::failed`], also from clones.
 #[derive(Debug, Clone)]

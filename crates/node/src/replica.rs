@@ -4,7 +4,7 @@
 pub mod hand_over;
 mod imports;
 mod journal;
-mod message;
+pub(crate) mod message;
 mod status;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -33,16 +33,16 @@ pub fn is_wanted(settings: &Settings) -> bool {
 }
 
 /// Asks the replica until it says yes, or the node ends.
-pub async fn until(shards: &[ShardHandle], question: impl Fn(Reply<bool>) -> ReplicaMessage) {
-    while ask(shards, &question).await == Some(false) {
+pub async fn until(shards: &[ShardHandle], query: impl Fn(Reply<bool>) -> ReplicaMessage) {
+    while ask(shards, &query).await == Some(false) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 
 /// `None` if the node ends.
-pub async fn ask<T>(shards: &[ShardHandle], question: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
+pub async fn ask<T>(shards: &[ShardHandle], query: impl FnOnce(Reply<T>) -> ReplicaMessage) -> Option<T> {
     let (reply, answer) = oneshot::channel();
-    shards[0].sender.send(ShardMessage::Replica(question(reply)));
+    shards[0].sender.send(ShardMessage::Replica(query(reply)));
     answer.await.ok()
 }
 
@@ -60,7 +60,7 @@ pub struct Host {
     /// Waiting for the proposals of an import.
     pub importers: VecDeque<Reply<Option<()>>>,
     pub import: Option<message::Progress>,
-    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a log, or if an
+    /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a Raft log, or if an
     /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,
     /// Waiting for the answers to [`ReplicaMessage::Copies`], by their numbers.
@@ -109,9 +109,9 @@ impl Host {
         })))
     }
 
-    /// An import pauses before it costs the room that publishers need.
+    /// An import pauses before it costs the capacity that publishers need.
     pub fn may_import(&self) -> bool {
-        let Capacity { disk_free, disk_reserve, .. } = self.journal.state().room;
+        let Capacity { disk_free, disk_reserve, .. } = self.journal.state().capacity;
         disk_free >= 2 * disk_reserve && self.replica().is_some_and(Replica::may_import)
     }
 
@@ -180,11 +180,11 @@ impl Host {
         let Some((replica, _)) = &mut self.running else { return };
         let (disk, backlog_max) =
             (self.journal.state(), memory.replicated_queues_max().map(|bytes| bytes as u64));
-        replica.set_capacity(Capacity { backlog_max, is_writable: disk.error.is_none(), ..disk.room });
+        replica.set_capacity(Capacity { backlog_max, is_writable: disk.error.is_none(), ..disk.capacity });
         replica.set_may_found(self.discovery.as_ref().is_none_or(|handle| handle.may_found()));
     }
 
-    /// A node that has served without a log is in its cluster already.
+    /// A node that has served without a Raft log is in its cluster already.
     pub fn want(&mut self) {
         (self.is_wanted, self.discovery) = (true, None);
         if let Some(replica) = self.replica_mut() {
@@ -194,8 +194,8 @@ impl Host {
 
     /// See [`ReplicaMessage::Found`].
     pub fn found(&mut self, now: Now) -> bool {
-        let figures = self.replica_mut().and_then(|replica| replica.metrics(now));
-        self.discovery.take_if(|_| figures.is_some_and(|figures| figures.group.is_held_back)).is_some()
+        let metrics = self.replica_mut().and_then(|replica| replica.metrics(now));
+        self.discovery.take_if(|_| metrics.is_some_and(|metrics| metrics.group.is_held_back)).is_some()
     }
 
     /// Ends the replica. The next view begins an empty one.

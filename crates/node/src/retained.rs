@@ -1,17 +1,17 @@
 //! The retained messages of the node: the broker's store in memory, with each write on disk as well.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
 use broker::Stamp;
 use broker::retained::{Refused, Retained, Search};
 use cluster::replica::{Buckets, Origin};
 use cluster::{Records, VisitRecords};
-use mqtt::{Epoch, Message};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use store::{Space, Store, StoreError};
-
 use config::Retainer;
+use mqtt::{Epoch, Message};
 use platform::Clock;
 use platform::disk::{Callback, Change, Disk, Write};
+use store::{Space, Store, StoreError};
 
 /// Retained messages in memory and on disk.
 pub struct RetainedStore {
@@ -54,7 +54,7 @@ impl RetainedStore {
         self.retained.set_rules(rules);
     }
 
-    /// Makes room for another tombstone: purges the oldest ones, on disk too.
+    /// Makes space for another tombstone: purges the oldest ones, on disk too.
     fn purge_tombstones(&mut self) {
         while let Some(topic) = self.retained.one_deletion_too_many() {
             Records::purge(self, topic.as_bytes());

@@ -1,4 +1,4 @@
-//! Sessions on disk (`mqtt.session_durability = local`): the log of each shard, and the return of the sessions at the next start.
+//! Sessions on disk (`mqtt.session_durability = local`): the session log of each shard, and the return of the sessions at the next start.
 //!
 //! Each run of the node begins new logs, as the number of shards may change. The logs of the last run count until all their sessions
 //! are in the new ones, which a mark says. So a node that ends while it starts loses none.
@@ -88,7 +88,7 @@ impl SessionLogs {
         let of_last = logs.into_iter().filter(|((run, _), _)| *run == complete);
         let mut sessions: Vec<StoredSession> = of_last.flat_map(|(_, log)| log.into_sessions()).collect();
         if shards > 1 {
-            // The log of a publisher may have a packet identifier whose message has not reached the log of a subscriber.
+            // The session log of a publisher may have a packet identifier whose message has not reached the session log of a subscriber.
             sessions.iter_mut().for_each(StoredSession::forget_unreleased);
         }
         let first = (0..shards).map(|_| AtomicU64::new(0)).collect();

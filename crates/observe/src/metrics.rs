@@ -83,8 +83,8 @@ impl Metrics {
             drops: node.drops.totals(),
             ..Snapshot::default()
         };
-        let cluster = node.control.ask(ControlCommand::Figures);
-        for shard in node.ask_all(ShardCommand::Figures).await {
+        let cluster = node.control.ask(ControlCommand::Metrics);
+        for shard in node.ask_all(ShardCommand::Metrics).await {
             snapshot.stats.add(&shard.stats);
             snapshot.traffic.add(&shard.traffic);
             snapshot.gauges.add(&shard.gauges);

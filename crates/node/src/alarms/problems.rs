@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use crate::status::Impact::{self, AtRisk, Loss, RefusesClients, RefusesMessages, Unavailable};
 use parking_lot::RwLock;
+
+use crate::status::Impact::{self, AtRisk, Loss, RefusesClients, RefusesMessages, Unavailable};
 
 /// The meaning of an alarm.
 #[derive(Debug, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use cluster::bus::handshake::{Handshake, Local, Purpose};
 use discovery::DiscoveryHandle;
+use net::wire::Wire;
 use platform::Clock;
 use platform::inbox::Sender;
 use tokio::task::JoinHandle;
@@ -14,7 +15,6 @@ use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options}
 use super::message::ControlMessage;
 use super::probe;
 use crate::shard::message::LaneOut;
-use net::wire::Wire;
 
 /// Most handshakes at a time.
 const HANDSHAKES_MAX: usize = 256;
@@ -41,7 +41,7 @@ pub async fn accept(
             }
         };
         handshakes.retain(|handshake| !handshake.is_finished());
-        // Strangers may hold all places without sending anything. The oldest handshake ends then: one of a peer is short.
+        // Strangers may hold all slots without sending anything. The oldest handshake ends then: one of a peer is short.
         if handshakes.len() >= HANDSHAKES_MAX
             && let Some(oldest) = handshakes.pop_front()
         {

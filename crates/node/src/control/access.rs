@@ -6,7 +6,7 @@ use super::effects::NodeFx;
 use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home};
 
 impl NodeFx {
-    /// Disconnects clients that were banned, and has rights checked again if they have changed.
+    /// Disconnects clients that were banned, and has permissions checked again if they have changed.
     pub(super) fn apply_access_changes(&mut self) {
         for (kind, who) in self.data.access.take_banned() {
             tracing::info!(kind = kind.word(), who, "banned");
@@ -23,9 +23,9 @@ impl NodeFx {
     }
 }
 
-/// Has every shard check the rights of its clients again.
+/// Has every shard check the permissions of its clients again.
 pub fn recheck(shards: &[ShardHandle]) {
     for shard in shards {
-        shard.tell(ShardCommand::RecheckRights);
+        shard.tell(ShardCommand::RecheckAcl);
     }
 }

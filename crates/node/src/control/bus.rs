@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use cluster::Cause;
 use cluster::bus::handshake::{Handshake, Peer, Progress};
-use net::tls::installation::Certificate;
-
-use super::wire::AsyncWire;
 use config::ssl_dist;
+use net::tls::installation::Certificate;
 use net::tls::{self, TlsFiles};
 use net::wire::Wire;
+
+use super::wire::AsyncWire;
 
 /// Longest time without an acknowledgement from the peer's kernel.
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(12);

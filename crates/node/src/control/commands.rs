@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::status::ClusterStatus;
 use cluster::{Cause, CommandId, Digest, NodeName};
 
 use super::Control;
@@ -10,6 +9,7 @@ use super::message::{AlarmCommand, ControlCommand};
 use super::wire_ids::{CLIENTS, EXCLUSIVE, GROUPS, PERSISTENT_GROUPS, REQUEST_API, ROUTES};
 use crate::alarms::Alarms;
 use crate::shard::message::answer;
+use crate::status::ClusterStatus;
 
 impl Control {
     pub(super) fn execute(&mut self, command: ControlCommand) {
@@ -65,7 +65,7 @@ impl Control {
             ControlCommand::LaneLags(lags) => self.report_lags(&lags),
             ControlCommand::Links { backlogs, reply } => answer(reply, self.member_links(&backlogs)),
             ControlCommand::Events(reply) => answer(reply, self.recent_events.latest_first()),
-            ControlCommand::Figures(reply) => answer(reply, self.figures()),
+            ControlCommand::Metrics(reply) => answer(reply, self.metrics()),
             ControlCommand::Routes(reply) => answer(reply, self.fx.routes()),
             ControlCommand::SharedGroups(reply) => answer(reply, self.fx.shared_groups()),
             ControlCommand::BackupDir(reply) => answer(reply, self.fx.data.backup_dir()),
@@ -113,6 +113,6 @@ fn execute_on_alarms(alarms: &mut Alarms, command: AlarmCommand) {
         AlarmCommand::Update { name, details, message } => alarms.update(&name, details, message),
         AlarmCommand::Deactivate { name, reply } => answer(reply, alarms.deactivate(&name)),
         AlarmCommand::ListenerFaults(faults) => alarms.set_listener_faults(&faults),
-        AlarmCommand::MemoryShortage(figures) => alarms.set_memory_shortage(figures),
+        AlarmCommand::MemoryShortage(metrics) => alarms.set_memory_shortage(metrics),
     }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use cluster::Cause;
 use cluster::bus::handshake::{Local, Purpose};
+use platform::Clock;
 
 use super::bus::BusSettings;
 use super::dial;
-use platform::Clock;
 
 /// Time limit for an answer at the former address. Usually nothing listens there any more.
 const ANSWER_LIMIT: Duration = Duration::from_secs(1);

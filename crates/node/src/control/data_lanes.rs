@@ -11,6 +11,7 @@ use broker::routes::{Change, Destination};
 use cluster::bus::handshake::Peer;
 use cluster::{NodeId, NodeName};
 use mqtt::Now;
+use net::wire::Wire;
 
 use super::Control;
 use super::effects::NodeFx;
@@ -18,7 +19,6 @@ use super::message::ControlMessage;
 use super::peers::LaneState;
 use super::wire_ids::CAST_CONNECT_LANE;
 use crate::shard::message::{LaneIn, LaneOut, PeerChange, ShardMessage, to_all};
-use net::wire::Wire;
 
 /// Pause before a lane that has lost its connection is connected again.
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use cluster::bus::handshake::{Handshake, Local, Purpose};
 use cluster::{Cause, DialId, NodeId, NodeName};
+use net::wire::Wire;
 use parking_lot::RwLock;
 use platform::Clock;
 use rustls::pki_types::ServerName;
@@ -14,7 +15,6 @@ use rustls::pki_types::ServerName;
 use super::bus::{BusSettings, PeerConnection, run_handshake, set_socket_options};
 use super::message::ControlMessage;
 use crate::shard::message::LaneOut;
-use net::wire::Wire;
 
 /// Time limit for the lookup of a host name, and for a TCP connection.
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);

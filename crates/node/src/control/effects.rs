@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use auth::AccessStore;
 use broker::holders::Holders;
 use broker::registry::Absence;
 use broker::routes::{Change, Destination, GroupCount, Interest};
@@ -13,7 +14,11 @@ use cluster::{
     Cause, CommandId, DialId, DownReason, Effects, Event, Identity, Incarnation, IncomingRequest, LinkId,
     MapId, NodeId, NodeName, Outcome, Records, RequestId, Standing, TableId, VisitEntries, Wipe,
 };
+use net::wire::Wire;
 use parking_lot::RwLock;
+use platform::Clock;
+use platform::double_buffer::DoubleBuffer;
+use platform::inbox::Sender;
 
 use super::bus::BusSettings;
 use super::data::NodeData;
@@ -35,11 +40,6 @@ use crate::events::{NodeEvent, Watchers};
 use crate::shard::Shared;
 use crate::shard::message as shard_message;
 use crate::shard::message::{PeerChange, Reply, ShardHandle, ShardMessage, home, to_all};
-use auth::AccessStore;
-use net::wire::Wire;
-use platform::Clock;
-use platform::double_buffer::DoubleBuffer;
-use platform::inbox::Sender;
 
 /// The driver's side of the cluster machine.
 pub struct NodeFx {

@@ -2,11 +2,11 @@
 
 use cluster::member::State;
 use cluster::{Cause, DownReason, Event, NodeName};
+use platform::log::NOTICE;
 
 use super::Control;
 use super::member_alarms::down_reason;
 use crate::events::NodeEvent;
-use platform::log::NOTICE;
 
 /// Alarm while members are silent although nothing indicates that they have stopped.
 const PARTITION: &str = "partition";

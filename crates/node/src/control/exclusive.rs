@@ -1,5 +1,5 @@
 //! Exclusive filters, which one client of the cluster has for itself. [`broker::exclusive`] decides about them in the control
-//! thread, one place for the whole node. This file carries out its effects, and asks the peers for the state that a decision
+//! thread, once for the whole node. This file carries out its effects, and asks the peers for the state that a decision
 //! needs.
 
 use std::sync::Arc;
@@ -23,7 +23,7 @@ pub(super) struct ExclusiveFilters {
     pub answered: Vec<AnsweredRound>,
 }
 
-/// A round of questions to all peers. It ends when this node holds the tables that the peers had when they answered.
+/// A round of requests to all peers. It ends when this node holds the tables that the peers had when they answered.
 pub(super) struct AnsweredRound {
     pub round: RoundId,
     /// Sequence number of each peer's tables when it answered.

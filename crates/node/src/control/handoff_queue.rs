@@ -1,5 +1,5 @@
 //! Handoff messages between the home shards of a client id on two nodes, in their order. A session may be larger than the buffer
-//! of a link, and many may move at once: messages wait here until the link has room, and long ones are sent in pieces.
+//! of a link, and many may move at once: messages wait here until the link has capacity, and long ones are sent in pieces.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,7 +13,7 @@ const PIECE_BYTES: usize = 256 << 10;
 /// Most bytes that wait for one peer, and most bytes of an incomplete message from one peer.
 const WAITING_MAX: usize = 1 << 30;
 
-/// Outgoing messages that wait for room, and incomplete incoming messages.
+/// Outgoing messages that wait for capacity, and incomplete incoming messages.
 #[derive(Default)]
 pub(super) struct HandoffQueue {
     outgoing: BTreeMap<NodeId, Outgoing>,
@@ -50,7 +50,7 @@ impl HandoffQueue {
         self.outgoing.is_empty()
     }
 
-    /// Sends as much as the links have room for.
+    /// Sends as much as the links have capacity for.
     pub(super) fn send(&mut self, node: &mut Node) {
         self.outgoing.retain(|peer, outgoing| {
             while let Some(message) = outgoing.messages.front() {

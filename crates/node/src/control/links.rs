@@ -5,12 +5,12 @@ use std::io;
 use std::time::Duration;
 
 use cluster::LinkId;
+use net::wire::Wire;
 use platform::inbox::Sender;
 use tokio::sync::mpsc;
 
 use super::message::ControlMessage;
 use super::wire::AsyncWire;
-use net::wire::Wire;
 
 /// Time limit for the last bytes of a link that is closed.
 const CLOSE_LIMIT: Duration = Duration::from_secs(1);

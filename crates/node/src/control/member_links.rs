@@ -1,10 +1,10 @@
 //! The connections to the other members, as operators see them.
 
-use crate::status::{Link, LinkWord};
 use cluster::{Cause, DownReason, LinkState, MemberLink};
 
 use super::Control;
 use crate::shard::lanes::LaneBacklog;
+use crate::status::{Link, LinkWord};
 
 impl Control {
     /// Returns the connections to the other members, sorted by name, without the round trips.

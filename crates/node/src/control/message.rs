@@ -5,8 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::status::ClusterStatus;
-use crate::status::{ClusterEvent, Link};
 use auth::{Kind, Snapshot};
 use broker::routes::Destination;
 use cluster::bus::handshake::Peer;
@@ -14,6 +12,7 @@ use cluster::{
     Cause, ClusterId, Command, DialId, Digest, IncomingRequest, LinkId, NodeId, NodeName, Outcome,
 };
 use mqtt::Message;
+use net::wire::Wire;
 use platform::inbox::Sender;
 use serde_json::Value;
 use tokio::sync::oneshot;
@@ -21,7 +20,7 @@ use tokio::sync::oneshot;
 use crate::alarms::Alarm;
 use crate::shard::lanes::LaneBacklog;
 use crate::shard::message::{LaneOut, Note, Reply};
-use net::wire::Wire;
+use crate::status::{ClusterEvent, ClusterStatus, Link};
 
 /// A message to the control thread.
 pub enum ControlMessage {
@@ -48,7 +47,7 @@ pub enum ControlMessage {
 /// A route, and the node that has it; `None` for this node.
 pub type RouteOwner = (Arc<str>, Option<Arc<NodeName>>);
 
-/// A command to the control thread: a question about the cluster, or a change.
+/// A command to the control thread: a request about the cluster, or a change.
 pub enum ControlCommand {
     /// Time since the process started.
     Uptime(Reply<Duration>),
@@ -97,8 +96,8 @@ pub enum ControlCommand {
     },
     /// The latest events of the cluster, the latest first.
     Events(Reply<Vec<ClusterEvent>>),
-    /// Figures of the cluster for the metrics.
-    Figures(Reply<ClusterFigures>),
+    /// Metrics of the cluster.
+    Metrics(Reply<ClusterMetrics>),
     /// All routes of all running nodes.
     Routes(Reply<Vec<RouteOwner>>),
     /// The shared groups that have members on any running node. A group may be there several times.
@@ -115,12 +114,12 @@ pub enum ControlCommand {
 
 /// The cluster as this node sees it, in numbers.
 #[derive(Debug, Default)]
-pub struct ClusterFigures {
+pub struct ClusterMetrics {
     /// Routes of all running nodes.
     pub routes: u64,
     pub nodes_running: u64,
     pub nodes_stopped: u64,
-    /// Digests of the records that all nodes have: retained messages, users with rights and bans, members.
+    /// Digests of the records that all nodes have: retained messages, users with ACL rules and bans, members.
     pub retained: Digest,
     pub access: Digest,
     pub members: Digest,
@@ -130,7 +129,7 @@ pub struct ClusterFigures {
     pub uptime: Duration,
 }
 
-/// A command about the records that all nodes replicate: retained messages, users, rights and bans.
+/// A command about the records that all nodes replicate: retained messages, users, ACL rules and bans.
 pub enum RecordCommand {
     /// Deletes retained messages in the whole cluster; the number of those that existed.
     DeleteRetained { topics: Vec<String>, reply: Reply<u64> },

@@ -41,17 +41,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use auth::AccessStore;
 use cluster::{Cause, Digest, Node};
+use discovery::DiscoveryHandle;
+use platform::abort_on_panic::AbortOnPanic;
+use platform::inbox::Inbox;
 use tokio::sync::{Notify, oneshot};
 
 use crate::alarms::Alarms;
 use crate::events::NodeEvent;
 use crate::shard::Shared;
 use crate::shard::message::ShardHandle;
-use auth::AccessStore;
-use discovery::DiscoveryHandle;
-use platform::abort_on_panic::AbortOnPanic;
-use platform::inbox::Inbox;
 
 pub use accept::accept;
 pub use access::recheck;
@@ -63,7 +63,7 @@ pub use state_file::SavedState;
 
 use effects::NodeFx;
 use member_alarms::MemberAlarms;
-use message::{ClusterFigures, ControlMessage};
+use message::{ClusterMetrics, ControlMessage};
 use recent_events::RecentEvents;
 use replica_view::ReplicaView;
 use wire_ids::{GROUPS, ROUTES};
@@ -315,14 +315,14 @@ impl Control {
         rank
     }
 
-    /// Returns the figures of the cluster for the metrics.
-    fn figures(&self) -> ClusterFigures {
+    /// Returns the metrics of the cluster.
+    fn metrics(&self) -> ClusterMetrics {
         let status = self.node.status();
         let digests = self.node.table_digests();
         let of_running = digests
             .iter()
             .filter(|d| status.running.contains(&d.node) && [ROUTES, GROUPS].contains(&d.table));
-        ClusterFigures {
+        ClusterMetrics {
             routes: of_running.map(|d| d.digest.count).sum(),
             nodes_running: status.running.len() as u64,
             nodes_stopped: status.stopped.len() as u64,

@@ -1,4 +1,4 @@
-//! Notes of the shards: changes of their subscriptions and client ids, and their questions to the cluster.
+//! Notes of the shards: changes of their subscriptions and client ids, and their requests to the cluster.
 
 use std::sync::Arc;
 

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use cluster::bus::handshake::{Local, MAGIC, Peer, Purpose};
 use cluster::{Cause, NodeName};
+use platform::Clock;
+use platform::product::VERSION;
 use rustls::pki_types::ServerName;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -16,12 +18,10 @@ use super::bus::{BusSettings, PeerConnection};
 use super::dial::{self, Dialer};
 use super::wire::AsyncWire;
 use crate::doctor::{PeerInfo, Probe, ProbeError};
-use platform::Clock;
-use platform::product::VERSION;
 
-/// Question: version and clock. The answer is [`NodeFacts`].
+/// Request: version and clock. The answer is [`NodeFacts`].
 const ASK_FACTS: u8 = b'h';
-/// Question: the same, after an attempt to connect to the caller.
+/// Request: the same, after an attempt to connect to the caller.
 const ASK_CONNECT_BACK: u8 = b'b';
 const ANSWER_BYTES_MAX: usize = 4096;
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
@@ -48,13 +48,13 @@ impl Dialer {
         if peer.name == name { Ok(peer) } else { Err(Cause::NameMismatch) }
     }
 
-    /// Asks the node at an address one question. Returns its name with the answer.
-    async fn ask(&self, address: SocketAddr, name: &str, question: u8) -> Result<(String, NodeFacts), Cause> {
+    /// Sends one query to the node at an address. Returns its name with the answer.
+    async fn ask(&self, address: SocketAddr, name: &str, query: u8) -> Result<(String, NodeFacts), Cause> {
         let name = NodeName::parse(name).map_err(|_| Cause::NameMismatch)?;
         let PeerConnection { peer, wire, rest } = self.dial_address(address, name, Purpose::Probe).await?;
         let mut wire = AsyncWire::new(wire).map_err(|_| Cause::Closed)?;
         let answer = tokio::time::timeout(ANSWER_LIMIT, async {
-            write(&mut wire, &[question]).await?;
+            write(&mut wire, &[query]).await?;
             read(&mut wire, rest).await
         });
         let answer = answer.await.map_err(|_| Cause::TimedOut)?.map_err(|_| Cause::Closed)?;
@@ -116,7 +116,7 @@ impl Probe for Dialer {
     }
 }
 
-/// Answers the question of a probe.
+/// Answers the request of a probe.
 pub(super) async fn serve(
     connection: PeerConnection,
     settings: BusSettings,
@@ -125,18 +125,18 @@ pub(super) async fn serve(
 ) {
     let PeerConnection { peer: caller, wire, rest } = connection;
     let Ok(mut wire) = AsyncWire::new(wire) else { return };
-    let mut question = rest.first().copied();
+    let mut query = rest.first().copied();
     let served = tokio::time::timeout(ANSWER_LIMIT, async {
         let mut buffer = [0; 1];
-        while question.is_none() {
+        while query.is_none() {
             match wire.try_read(&mut buffer) {
                 Ok(0) => return Ok(()),
-                Ok(_) => question = Some(buffer[0]),
+                Ok(_) => query = Some(buffer[0]),
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => wire.ready(false).await?,
                 Err(e) => return Err(e),
             }
         }
-        let trouble = if question == Some(ASK_CONNECT_BACK) {
+        let trouble = if query == Some(ASK_CONNECT_BACK) {
             connect_back(&caller, &settings, local, &clock).await.err()
         } else {
             None

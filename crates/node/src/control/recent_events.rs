@@ -2,9 +2,10 @@
 
 use std::collections::VecDeque;
 
-use crate::status::ClusterEvent;
 use cluster::member::State;
 use cluster::{DownReason, Event, NodeName, Wipe};
+
+use crate::status::ClusterEvent;
 
 const EVENTS_MAX: usize = 100;
 

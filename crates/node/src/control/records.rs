@@ -1,4 +1,4 @@
-//! Records that all nodes replicate: retained messages, users, rights and bans. Commands and the passing of time change them
+//! Records that all nodes replicate: retained messages, users, ACL rules and bans. Commands and the passing of time change them
 //! here.
 
 use mqtt::Message;

@@ -43,7 +43,7 @@ impl Control {
             return;
         }
         let identity = self.node.identity();
-        // A node that joins under the name of a stopped member replaces it. For the log that holds after autoclean too.
+        // A node that joins under the name of a stopped member replaces it. For the Raft log that holds after autoclean too.
         let has_successor = |old: &Member| {
             self.node
                 .member_records()

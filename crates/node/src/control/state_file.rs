@@ -31,7 +31,7 @@ pub enum SavedState {
 }
 
 impl SavedState {
-    /// Reads the record. Damaged files are copied below `backup/`, if there is room.
+    /// Reads the record. Damaged files are copied below `backup/`, if there is capacity.
     ///
     /// # Errors
     /// This process may not read a file; a sentence for operators.

@@ -25,7 +25,7 @@ pub(super) enum SyncWaiter {
     Shards(Vec<(usize, Ticket)>),
     /// The same, and messages that peers have sent by earlier routes have to arrive.
     ShardsAfterDelivery(Vec<(usize, Ticket)>),
-    /// A round of questions about exclusive filters.
+    /// A round of requests about exclusive filters.
     Exclusive(RoundId),
 }
 
@@ -151,9 +151,9 @@ impl Control {
         let own = self.node.identity().id;
         let peers: Vec<NodeId> =
             self.node.members().filter(|(m, running)| *running && m.id != own).map(|(m, _)| m.id).collect();
-        let mut question = self.node.own_sequence().to_be_bytes().to_vec();
+        let mut query = self.node.own_sequence().to_be_bytes().to_vec();
         if let SyncWaiter::ShardsAfterDelivery(_) = waiter {
-            question.push(1);
+            query.push(1);
         }
         let deadline = now.at + LIMIT.as_millis() as u64;
         let sync =
@@ -165,7 +165,7 @@ impl Control {
         let number = self.fx.syncs.serial;
         self.fx.syncs.syncs.insert(number, sync);
         for peer in peers {
-            match self.node.request(peer, REQUEST_SYNC, &question, LIMIT, now) {
+            match self.node.request(peer, REQUEST_SYNC, &query, LIMIT, now) {
                 Ok(request) => drop(self.fx.syncs.requests.insert(request, (number, peer))),
                 Err(cause) => self.fx.syncs.note_answer(number, peer, Err(cause)),
             }
@@ -251,7 +251,7 @@ mod tests {
         assert!(pending.receive_answer(RequestId(2), Ok(&[])));
         assert!(!pending.receive_answer(RequestId(3), Ok(&[])), "not a sync");
         assert!(pending.answered.is_empty());
-        // The link to the third peer has no room for the request.
+        // The link to the third peer has no capacity for the request.
         pending.note_answer(7, c, Err(Cause::NoRoom));
         let sync = &pending.answered[0];
         assert_eq!((sync.sequences.as_slice(), sync.silent.as_slice()), (&[(a, 5), (b, 0)][..], &[c][..]));

@@ -20,7 +20,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Interval of the log lines while the disk delays the deletion.
 const REMIND_EVERY: Duration = Duration::from_secs(10);
 
-/// Describes for the log how a node that is out of its cluster can return.
+/// Describes for the log file how a node that is out of its cluster can return.
 fn next_step(discovery: Discovery, discovers: bool) -> &'static str {
     match discovery {
         _ if !discovers => "It stays out until `emqx_ctl cluster join`",
@@ -130,7 +130,7 @@ impl Control {
     }
 }
 
-/// Moves the data aside, and tries again until there is room for the copy. `None` if the node is stopping.
+/// Moves the data aside, and tries again until there is capacity for the copy. `None` if the node is stopping.
 async fn move_data_aside(control: &ControlHandle, why: &Wipe) -> Option<oneshot::Receiver<()>> {
     loop {
         match control.ask(|reply| ControlCommand::MoveDataAside(why.clone(), reply)).await {

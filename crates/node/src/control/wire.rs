@@ -3,10 +3,9 @@
 
 use std::io::{self, IoSlice, Read, Write};
 
+use net::wire::Wire;
 use tokio::io::Interest;
 use tokio::io::unix::AsyncFd;
-
-use net::wire::Wire;
 
 /// A [`Wire`] that can be awaited.
 pub struct AsyncWire(AsyncFd<Wire>);

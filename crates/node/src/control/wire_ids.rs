@@ -22,7 +22,7 @@ pub const PERSISTENT: &[u8] = &[1];
 
 /// Retained messages: topic → message.
 pub const RETAINED: MapId = MapId(1);
-/// Bans, users and rights: see [`login`].
+/// Bans, users and ACL rules: see [`auth`].
 pub const ACCESS: MapId = MapId(2);
 
 /// Capability: the node takes part in replicated sessions.

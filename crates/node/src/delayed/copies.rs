@@ -1,4 +1,4 @@
-//! Keeps the delayed messages of this node and their copies in the replicated log alike, and inherits those of lost nodes (ADR 0036).
+//! Keeps the delayed messages of this node and their copies in the Raft log alike, and inherits those of lost nodes (ADR 0036).
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use crate::replica::ReplicaMessage;
 use crate::settings::LiveSettings;
 use crate::shard::message::{ShardHandle, ShardMessage};
 
-/// Pause between two looks at the log.
+/// Pause between two looks at the Raft log.
 const STEP: Duration = Duration::from_millis(250);
 /// A message that is less late has not been inherited. Neither has any message so soon after a barrier.
 const MARGIN: Duration = Duration::from_millis(INHERIT_MS / 2);
@@ -64,7 +64,7 @@ impl Fence {
     }
 }
 
-/// Its methods return `None` if the log or the store is not available. They are repeated then.
+/// Its methods return `None` if the Raft log or the store is not available. They are repeated then.
 pub struct Keeper {
     pub delayed: Arc<Delayed>,
     pub shard: ShardHandle,
@@ -74,7 +74,7 @@ pub struct Keeper {
 impl Keeper {
     /// Works for as long as it is polled, while the module is on.
     pub async fn run(self, mut settings: LiveSettings) {
-        // The store is synced after the log, so a power cut may have taken messages from it.
+        // The store is synced after the Raft log, so a power cut may have taken messages from it.
         let (mut is_restored, mut uncopied) = (false, None);
         while settings.wait_for(|settings| settings.modules.delayed).await.is_ok() {
             let mut has_more = false;
@@ -97,7 +97,7 @@ impl Keeper {
     }
 
     async fn carry_out(&self, Chores { overdue, orphans, .. }: Chores) -> Option<()> {
-        // A removal may have overtaken its copy, or have ended with another history of the log.
+        // A removal may have overtaken its copy, or have ended with another history of the Raft log.
         let stale = self.absent(overdue).await?;
         if !stale.is_empty() {
             self.propose(CopyQuery::Remove(stale)).await?;
@@ -111,7 +111,7 @@ impl Keeper {
         self.restore(new).await
     }
 
-    /// Gives the log the messages of one batch that it lacks. Returns the first key that is left.
+    /// Gives the Raft log the messages of one batch that it lacks. Returns the first key that is left.
     async fn copy_some(&self, first: Key) -> Option<Key> {
         let read = move |delayed: &Delayed| {
             let mut batch = Batch::default();

@@ -13,12 +13,12 @@ use super::{Batch, Key, LOG_LIMIT, copies};
 use crate::shard::message::ShardCommand;
 use crate::{Admission, Node, Publisher, Receipt};
 
-/// Bytes of due messages that wait for room in the replicated sessions. Beyond them all delayed messages wait.
+/// Bytes of due messages that wait for capacity in the replicated sessions. Beyond them all delayed messages wait.
 const HELD_BYTES_MAX: usize = 8 << 20;
 /// Pause between the start and the first publication. Subscribers of messages that became due meanwhile have to reconnect first,
 /// and the peers have to report their subscriptions.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Pause before another attempt if the shard has no room for a batch, or the disk cannot be read.
+/// Pause before another attempt if the shard has no capacity for a batch, or the disk cannot be read.
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 
 /// Runs for as long as it is polled. A record is removed after its message was published: if the node ends in between, the message is
@@ -26,7 +26,7 @@ const RETRY_AFTER: Duration = Duration::from_millis(100);
 pub async fn run(node: Arc<Node>) {
     let (delayed, publisher, mut settings) = (&node.shared.delayed, node.publisher(), node.live_settings());
     tokio::time::sleep(SETTLE).await;
-    // Messages for replicated sessions that have no room, with the keys of their batches. Others go past them.
+    // Messages for replicated sessions that have no capacity, with the keys of their batches. Others go past them.
     let mut held: VecDeque<Batch> = VecDeque::new();
     let mut fence = copies::Fence::default();
     loop {

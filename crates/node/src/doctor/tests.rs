@@ -1,5 +1,6 @@
-use super::*;
 use tokio::net::TcpListener;
+
+use super::*;
 
 #[test]
 fn connection_errors_name_the_firewall_as_one_possible_cause() {

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::task::JoinSet;
-
-use crate::listeners::Listeners;
 use config::value::without_login;
 use config::{ClientTls, RevocationPace};
 use net::http;
 use net::tls::client_auth::parse_lists;
+use tokio::task::JoinSet;
+
+use crate::listeners::Listeners;
 
 /// Maximum length of a list. Large authorities have tens of megabytes.
 const LIST_BYTES_MAX: usize = 256 << 20;

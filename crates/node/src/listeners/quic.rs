@@ -9,7 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use config::ListenAddress;
+use net::pipe::ClientEnd;
+use net::tls::identity::Names;
+use net::tls::listener::ServerTls;
 use parking_lot::Mutex;
+use platform::Clock;
 use quinn::crypto::rustls::QuicServerConfig;
 use quinn::{
     Connecting, Connection, Endpoint, EndpointConfig, RecvStream, SendStream, TransportConfig, VarInt,
@@ -21,11 +26,6 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::listener::Listener;
 use crate::shard::message::ShardHandle;
-use config::ListenAddress;
-use net::pipe::ClientEnd;
-use net::tls::identity::Names;
-use net::tls::listener::ServerTls;
-use platform::Clock;
 
 /// Maximum bytes of datagrams that are kept of a connection before its handshake begins.
 const INITIAL_BYTES: u64 = 16 << 10;

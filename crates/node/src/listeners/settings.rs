@@ -5,17 +5,17 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use parking_lot::Mutex;
-
-use crate::listener::Listener;
-use crate::shard::flapping::FlappingPolicy;
-use crate::shard::rate_limit::{RateLimits, TokenBucket};
 use config::{Protocol, Settings, Zone};
 use net::tls::TlsError;
 use net::tls::client_auth::{ClientAuth, RevocationLists};
 use net::tls::identity::Identity;
 use net::tls::listener::{ListenerTls, OcspStapling, ServerTls};
 use net::websocket::{Origins, WebRules};
+use parking_lot::Mutex;
+
+use crate::listener::Listener;
+use crate::shard::flapping::FlappingPolicy;
+use crate::shard::rate_limit::{RateLimits, TokenBucket};
 
 pub(super) fn listener(
     settings: &Settings,

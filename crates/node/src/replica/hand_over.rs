@@ -8,7 +8,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{ReplicaMessage, ask, is_wanted, until};
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 
-/// Times after the beginning of a stop by which the sessions have to be in the log, and the others have to do without this node.
+/// Times after the beginning of a stop by which the sessions have to be in the Raft log, and the others have to do without this node.
 const ADOPT_LIMIT: Duration = Duration::from_secs(4);
 const STOP_LIMIT: Duration = Duration::from_millis(7_500);
 

@@ -16,7 +16,7 @@ use super::message::{Progress, ReplicaMessage, Tell};
 use crate::shard::message::Reply;
 
 const DIR: &str = "replica.import";
-/// Pauses while the log takes no import, and after an error.
+/// Pauses while the Raft log takes no import, and after an error.
 const ASK_EVERY: Duration = Duration::from_millis(50);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
@@ -99,11 +99,11 @@ fn import(data_dir: &Path, dir: &Path, fork: Fork, tell: &Tell) -> io::Result<()
     fs::remove_dir_all(dir)
 }
 
-/// Asks until the log is ready for it.
-fn ask<T>(tell: &Tell, question: impl Fn(Reply<Option<T>>) -> ReplicaMessage) -> io::Result<T> {
+/// Asks until the Raft log is ready for it.
+fn ask<T>(tell: &Tell, query: impl Fn(Reply<Option<T>>) -> ReplicaMessage) -> io::Result<T> {
     loop {
         let (reply, answer) = oneshot::channel();
-        tell(question(reply));
+        tell(query(reply));
         match answer.blocking_recv().map_err(|_| io::Error::other("the node stops or changes its cluster"))? {
             Some(answer) => return Ok(answer),
             None => thread::sleep(ASK_EVERY),

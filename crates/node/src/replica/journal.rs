@@ -36,7 +36,7 @@ pub enum Job {
 pub struct DiskState {
     /// The reason why writes fail now.
     pub error: Option<String>,
-    pub room: Capacity,
+    pub capacity: Capacity,
 }
 
 pub struct Journal {

@@ -39,7 +39,7 @@ pub enum ReplicaMessage {
     Synced(u64),
     WasRead(u64, Vec<Bytes>),
     CheckpointWritten(u64, bool),
-    /// These two are answered with `None` while the log takes no import. A proposal is answered when it is applied.
+    /// These two are answered with `None` while the Raft log takes no import. A proposal is answered when it is applied.
     BeginImport(Reply<Option<Known>>),
     Import(Vec<u8>, Reply<Option<()>>),
     ImportProgress(Option<Progress>),
@@ -55,7 +55,7 @@ pub enum ReplicaMessage {
     /// Asks for replicated sessions although the settings do not.
     Want,
     IsWantedByOthers(Reply<bool>),
-    /// The node begins a log although its seeds are silent. True if it was waiting for them.
+    /// The node begins a Raft log although its seeds are silent. True if it was waiting for them.
     Found(Reply<bool>),
     /// Not answered while the node changes its cluster.
     Copies(CopyQuery, Reply<CopyAnswer>),

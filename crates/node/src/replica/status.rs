@@ -1,8 +1,7 @@
-//! The replica for operators: its status, its alarms and its lines in the log.
+//! The replica for operators: its status, its alarms and its lines in the log file.
 
 use std::collections::BTreeMap;
 
-use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
 use broker::replicated::{QueueMetrics, ReplicaMetrics};
 use consensus::{Event, NodeKey, Now, Shortage, Standing};
 use platform::format::size;
@@ -10,6 +9,7 @@ use serde_json::json;
 
 use super::{Host, View};
 use crate::control::message::ControlHandle;
+use crate::status::{ImportProgress, QueueStatus, ReplicaStatus, Role};
 
 const NO_QUORUM: &str = "sessions_no_quorum";
 const NO_COPY: &str = "sessions_no_copy";
@@ -37,7 +37,7 @@ pub struct Alarms {
     look_at: u64,
     /// The present faults by the names of their alarms, each with the time of the first look that found it.
     faults: BTreeMap<&'static str, u64>,
-    /// The end of the log at the last looks, the oldest first. A copy that lacks the oldest is behind.
+    /// The end of the Raft log at the last looks, the oldest first. A copy that lacks the oldest is behind.
     ends: [u64; (LASTING_MS / LOOK_MS) as usize],
 }
 
@@ -103,7 +103,7 @@ impl Host {
             largest_queues: survey.largest.into_iter().map(|queue| queue_status(queue, now)).collect(),
             oldest_queue: survey.oldest.map(|queue| queue_status(queue, now)),
             queues_high: crowded.0 as u64,
-            disk_free_bytes: Some(self.journal.state().room.disk_free).filter(|bytes| *bytes < u64::MAX),
+            disk_free_bytes: Some(self.journal.state().capacity.disk_free).filter(|bytes| *bytes < u64::MAX),
             snapshot_total_bytes: group.snapshot_total,
             unfit_snapshot_bytes: group.unfit_snapshot.filter(|_| is_waiting || group.lag > 0),
             import: self.import.map(|import| ImportProgress { done: import.done, total: import.total }),

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use mio::Interest;
 use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
+use net::stream::Stream;
 
 use super::coalescing::Activity;
 use super::pending::{PendingConnection, Step};
 use super::rate_limit::RateLimiter;
 use crate::listener::Listener;
-use net::stream::Stream;
 
 /// Maximum pieces of output in one system call.
 const PIECES_MAX: usize = 64;
@@ -32,7 +32,7 @@ pub struct Conn {
     pub watched: Option<Interest>,
     /// The socket takes no more output. An event tells when it does again.
     pub write_blocked: bool,
-    /// Much output was waiting. The shard is told when there is room again.
+    /// Much output was waiting. The shard is told when there is capacity again.
     pub slow_reader: bool,
     /// Input waits, in `partial` or in the socket, because the connection was paused.
     pub input_deferred: bool,
@@ -77,8 +77,8 @@ impl Conn {
         if needed > self.partial.capacity() {
             let doubled = 2 * self.partial.capacity();
             let most = if self.is_open() { doubled } else { self.pending_bytes_max() };
-            let room = needed.max(doubled.min(most));
-            self.partial.reserve_exact(room - self.partial.len());
+            let capacity = needed.max(doubled.min(most));
+            self.partial.reserve_exact(capacity - self.partial.len());
         }
         self.partial.extend_from_slice(bytes);
     }

@@ -4,20 +4,20 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
+use auth::{
+    AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources,
+};
 use broker::access::{Operation, Verdict};
 use broker::{ConnInfo, Pressure, Zone};
 use mqtt::packet::{Connect, ConnectError, OwnedConnect, kind};
 use mqtt::session::{OutputBuffer, packet_bytes_max, refuse};
 use mqtt::{Reason, Version, frame_of};
+use net::tls::identity::Names;
 
 use super::Shared;
 use super::message::home;
 use super::pending::{Login, PendingConnection};
 use crate::listener::Listener;
-use auth::{
-    AccessControl, AclRequest, ClientProfile, Decision, Denial, Grant, LoginRequest, SlowCheck, Sources,
-};
-use net::tls::identity::Names;
 
 /// A client that is not refused.
 pub enum Admitted {
@@ -145,13 +145,13 @@ fn ask_about_will(
     let topics = [Some(will.topic), broker::delayed_target(will.topic)].into_iter().flatten();
     let operation = Operation::Publish { qos: will.qos, retain: will.retain };
     let wanted = topics.map(|topic| (operation, topic.to_owned())).collect();
-    let right = Arc::new(OnceLock::new());
-    let answer = right.clone();
+    let verdict = Arc::new(OnceLock::new());
+    let answer = verdict.clone();
     access.request_acl(AclRequest { client: client.clone(), zone: zone.clone(), wanted }, move |answers| {
         let is_allowed = answers.iter().all(|answer| answer.verdict == Verdict::Allow);
         let _ = answer.set(if is_allowed { Verdict::Allow } else { Verdict::Deny });
     });
-    Some(right)
+    Some(verdict)
 }
 
 /// Decodes a CONNECT and returns it with its length; `None` if it is incomplete. The answer to an invalid one is written to `out`,

@@ -5,8 +5,9 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 
-use crate::status::{Denials, DeniedAction};
 use broker::access::Operation;
+
+use crate::status::{Denials, DeniedAction};
 
 /// Clients that all shards of a node together remember.
 const OF_NODE_MAX: usize = 20_000;

@@ -101,7 +101,7 @@ pub(super) fn handshake_failed(peer: SocketAddr, listener: &str, error: &io::Err
     }
 }
 
-/// Returns whether the reason is a protocol error of the client, and not a limit or a missing right.
+/// Returns whether the reason is a protocol error of the client, and not a limit or a missing permission.
 fn breaks_protocol(reason: Reason) -> bool {
     matches!(
         reason,

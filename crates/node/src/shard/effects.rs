@@ -13,6 +13,8 @@ use broker::{
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Frame, Message, MessageRef, Now, QoS, Version};
+use platform::Clock;
+use platform::disk::Callback;
 
 use super::Shared;
 use super::denials::DenialTable;
@@ -24,8 +26,6 @@ use super::message::{Note, ShardHandle, ShardMessage};
 use super::observers::Observers;
 use super::output::{InputPause, Output, StoredAfter};
 use crate::shard::traffic::Traffic;
-use platform::Clock;
-use platform::disk::Callback;
 
 /// Maximum bytes of frames that wait for a sibling shard. Further frames are dropped and counted.
 const SIBLING_BYTES_MAX: usize = 64 << 20;
@@ -77,7 +77,7 @@ pub struct ShardEffects {
     notes_sent_at: Now,
     pub(super) observers: Observers,
     holds: u32,
-    /// The malformed packet for which the next connection ends, for the log.
+    /// The malformed packet for which the next connection ends, for the log file.
     pub(super) bad_packet: Option<BadPacket>,
     pub(super) traffic: Traffic,
     /// Messages that the driver has dropped or refused.
@@ -177,7 +177,7 @@ impl ShardEffects {
         self.siblings_are_behind = self.siblings_are_behind && self.siblings.iter().any(is_behind);
     }
 
-    /// Returns whether there is no room for a PUBLISH, so that its connection must be paused. If memory is short, 5.0 clients get
+    /// Returns whether there is no capacity for a PUBLISH, so that its connection must be paused. If memory is short, 5.0 clients get
     /// a reason code instead. If the disk is behind, all wait, as nobody knows for how long.
     pub(super) fn must_hold(
         &mut self,
@@ -303,8 +303,8 @@ impl ShardEffects {
                 .all(|note| matches!(note, Note::Claim { .. } | Note::Holders(HolderChange::Entry(..))));
         if !can_wait {
             self.notes_sent_at = now;
-            let room = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
-            let notes = std::mem::replace(&mut self.notes, room);
+            let next = Vec::with_capacity(self.notes.len().min(NOTES_MAX));
+            let notes = std::mem::replace(&mut self.notes, next);
             let shard = usize::from(self.destination.number());
             self.shared.control.sender.send(crate::control::message::ControlMessage::Notes { shard, notes });
         }
@@ -471,7 +471,7 @@ impl Effects for ShardEffects {
             }
             Err(refused) => {
                 tracing::warn!(topic, reason = %refused, "a message was not retained");
-                // The node publishes its own figures again and again, so they would keep the alarm active.
+                // The node publishes its own metrics again and again, so they would keep the alarm active.
                 if !topic.starts_with("$SYS/") {
                     self.dropped(Some(&message.view()), None, DropReason::Retained);
                 }

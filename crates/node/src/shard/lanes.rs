@@ -10,10 +10,10 @@ use broker::routes::Destination;
 use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
 use cluster::{Incarnation, NodeId};
 use mio::{Interest, Registry, Token};
+use net::wire::Wire;
 
 use absence::Dropped;
 use data_lane::DataLane;
-use net::wire::Wire;
 
 /// Kind of a frame with a forwarded message.
 const FORWARD: u8 = KIND_MIN;
@@ -23,8 +23,8 @@ const ALIVE: u8 = KIND_MIN + 1;
 const REPLICA: u8 = KIND_MIN + 2;
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
 const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
-/// Publishers to a peer are paused while its connected lane has less room than this. A lane with this much room takes any message.
-const ROOM_MIN: usize = LIMITS.buffer_bytes_max / 4;
+/// Publishers to a peer are paused while its connected lane has less capacity than this. A lane with this much capacity takes any message.
+const FREE_BYTES_MIN: usize = LIMITS.buffer_bytes_max / 4;
 /// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
 /// Maximum bytes read from a lane in one turn.
@@ -43,9 +43,9 @@ pub struct Lanes {
     out: Vec<Option<usize>>,
     first_token: usize,
     buffer: Vec<u8>,
-    /// Questions of [`Lanes::await_flush`], with the number of frames that each lane must deliver.
-    flush_questions: Vec<(u64, Vec<(usize, u64)>)>,
-    /// Some lane has less room than [`ROOM_MIN`].
+    /// Requests of [`Lanes::await_flush`], with the number of frames that each lane must deliver.
+    flush_queries: Vec<(u64, Vec<(usize, u64)>)>,
+    /// Some lane has less capacity than [`FREE_BYTES_MIN`].
     is_full: bool,
     /// Bytes from and to other nodes since the start.
     bytes: LaneBytes,
@@ -62,9 +62,9 @@ struct LaneBytes {
     sent: u64,
 }
 
-/// Figures of the outgoing lanes of a shard, for the metrics.
+/// Metrics of the outgoing lanes of a shard.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct LaneFigures {
+pub struct LaneMetrics {
     pub bytes_received: u64,
     pub bytes_sent: u64,
     /// Bytes of frames that the peers have not acknowledged.
@@ -81,9 +81,9 @@ pub struct LaneBacklog {
     pub frames: u64,
 }
 
-impl LaneFigures {
-    /// Adds the figures of another shard.
-    pub fn add(&mut self, other: &LaneFigures) {
+impl LaneMetrics {
+    /// Adds the metrics of another shard.
+    pub fn add(&mut self, other: &LaneMetrics) {
         self.bytes_received += other.bytes_received;
         self.bytes_sent += other.bytes_sent;
         self.bytes_waiting += other.bytes_waiting;
@@ -145,7 +145,7 @@ impl Lanes {
             out: Vec::new(),
             first_token,
             buffer: Vec::new(),
-            flush_questions: Vec::new(),
+            flush_queries: Vec::new(),
             is_full: false,
             bytes: LaneBytes::default(),
             replica_frames: Vec::new(),
@@ -154,7 +154,7 @@ impl Lanes {
         }
     }
 
-    /// Queues a frame for a peer. Returns false if there is no lane, or no room in it.
+    /// Queues a frame for a peer. Returns false if there is no lane, or no capacity in it.
     pub fn push(&mut self, peer: Destination, frame: [&[u8]; 2]) -> bool {
         let Some(at) = self.outgoing(peer) else { return false };
         let lane = &mut self.lanes[at];
@@ -169,7 +169,9 @@ impl Lanes {
     /// Queues a frame of the replica, which repeats what is lost. So it neither waits for a connection nor fills a slow one.
     pub fn push_replica_frame(&mut self, peer: Destination, frame: &[u8]) {
         let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
-        if lane.wire.is_some() && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.room() >= 2 * ROOM_MIN) {
+        if lane.wire.is_some()
+            && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.room() >= 2 * FREE_BYTES_MIN)
+        {
             let _ = lane.lane.push(REPLICA, frame);
         }
     }
@@ -190,29 +192,29 @@ impl Lanes {
         }
     }
 
-    /// Notes a question that [`Lanes::flushed`] answers once peers have received all frames pushed so far.
-    pub fn await_flush(&mut self, question: u64) {
+    /// Notes a request that [`Lanes::flushed`] answers once peers have received all frames pushed so far.
+    pub fn await_flush(&mut self, query: u64) {
         let marks = self.out.iter().flatten().map(|at| (*at, self.lanes[*at].lane.stats().pushed));
-        self.flush_questions.push((question, marks.collect()));
+        self.flush_queries.push((query, marks.collect()));
     }
 
-    /// Returns the questions whose frames have all arrived. Lanes without a connection do not count.
+    /// Returns the requests whose frames have all arrived. Lanes without a connection do not count.
     pub fn flushed(&mut self) -> Vec<u64> {
         let lanes = &self.lanes;
         let is_flushed = |(at, pushed): &(usize, u64)| {
             lanes.get(*at).is_none_or(|l| l.wire.is_none() || l.lane.done() >= *pushed)
         };
-        let over = self.flush_questions.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
-        over.map(|(question, _)| question).collect()
+        let over = self.flush_queries.extract_if(.., |(_, marks)| marks.iter().all(is_flushed));
+        over.map(|(query, _)| query).collect()
     }
 
-    /// Returns whether the lanes have room for the next message, however long it is. Must be called before each message, as many
+    /// Returns whether the lanes have capacity for the next message, however long it is. Must be called before each message, as many
     /// may come in one turn.
-    pub fn have_room(&self) -> bool {
+    pub fn have_capacity(&self) -> bool {
         !self.is_full
     }
 
-    /// Returns whether messages for a destination have to wait until its lane has room.
+    /// Returns whether messages for a destination have to wait until its lane has capacity.
     pub fn is_full_to(&self, destination: Destination) -> bool {
         destination.is_peer() && self.outgoing(destination).is_some_and(|at| self.lanes[at].is_full())
     }
@@ -340,7 +342,7 @@ impl Lanes {
         if let Some(at) = gone {
             self.count_dropped(peer, broker::DropReason::NodeGone, self.lanes[at].kept_messages());
         }
-        self.flush_questions.iter_mut().for_each(|(_, marks)| marks.retain(|(at, _)| Some(*at) != gone));
+        self.flush_queries.iter_mut().for_each(|(_, marks)| marks.retain(|(at, _)| Some(*at) != gone));
         self.lanes.retain(|_, lane| lane.peer != peer);
         if let Some(slot) = self.out.get_mut(usize::from(peer.number())) {
             *slot = None;
@@ -404,7 +406,7 @@ impl Lanes {
                 lane.disconnected(lost);
             }
         }
-        // Only acknowledgements make room.
+        // Only acknowledgements make space.
         self.is_full = self.lanes.iter().any(|(_, lane)| lane.is_full());
         more
     }
@@ -440,10 +442,10 @@ impl Lanes {
         }
     }
 
-    /// Returns the figures for the metrics.
-    pub fn figures(&self, now: cluster::Now) -> LaneFigures {
+    /// Returns the metrics.
+    pub fn metrics(&self, now: cluster::Now) -> LaneMetrics {
         let out = || self.lanes.iter().map(|(_, lane)| lane).filter(|lane| lane.from.is_none());
-        LaneFigures {
+        LaneMetrics {
             bytes_received: self.bytes.received,
             bytes_sent: self.bytes.sent,
             bytes_waiting: out().map(|lane| lane.lane.backlog() as u64).sum(),
@@ -531,20 +533,20 @@ mod tests {
         let (mut lanes, peer, now) = (Lanes::new(0), Destination::peer(0), |at| cluster::Now::new(at, at));
         lanes.peer_up(peer, 1);
         lanes.flush(now(1_000), &mut Vec::new());
-        assert_eq!(lanes.figures(now(5_000)).lag_ms, 0);
+        assert_eq!(lanes.metrics(now(5_000)).lag_ms, 0);
         lanes.push(peer, [b"fra", b"me"]);
         lanes.flush(now(6_000), &mut Vec::new());
         lanes.push(peer, [b"fra", b"me"]);
         lanes.flush(now(7_000), &mut Vec::new());
-        let figures = lanes.figures(now(8_000));
-        assert_eq!((figures.lag_ms, figures.bytes_waiting), (2_000, 20));
+        let metrics = lanes.metrics(now(8_000));
+        assert_eq!((metrics.lag_ms, metrics.bytes_waiting), (2_000, 20));
         // The peer starts anew, and the frames for its old process are dropped.
         lanes.peer_up(peer, 2);
-        assert_eq!(lanes.figures(now(9_000)).lag_ms, 0);
+        assert_eq!(lanes.metrics(now(9_000)).lag_ms, 0);
     }
 
     #[test]
-    fn frames_of_peers_are_read_only_while_there_is_room() {
+    fn frames_of_peers_are_read_only_while_there_is_capacity() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
         let here = std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
         let (there, _) = listener.accept().expect("accepts");

@@ -4,9 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use super::observers::ObserverTask;
-use crate::status::Denials;
-use crate::status::{ReplicaStatus, StoredSessions};
 use auth::{AclAnswer, ClientProfile, Kind, SlowAnswer};
 use broker::access::Grant;
 use broker::registry::Absence;
@@ -17,24 +14,26 @@ use cluster::{Incarnation, NodeId};
 use config::Rate;
 use foldhash::fast::FixedState;
 use mqtt::{Message, QoS, Reason};
-use platform::histogram::Histogram;
-use platform::inbox::Sender;
-use tokio::sync::oneshot;
-
-use super::history::PastEvent;
-use super::lanes::{LaneBacklog, LaneFigures};
-use super::pending::Login;
-use super::rate_limit::RateLimits;
-use super::traffic::Traffic;
-use super::view::ShardView;
-use crate::listener::Listener;
-use crate::replica::ReplicaMessage;
 use net::listen::ListenSocket;
 use net::pipe::{ClientEnd, pipe};
 use net::socket::SocketTraffic;
 use net::stream::Stream;
 use net::tls::identity::Names;
 use net::wire::Wire;
+use platform::histogram::Histogram;
+use platform::inbox::Sender;
+use tokio::sync::oneshot;
+
+use super::history::PastEvent;
+use super::lanes::{LaneBacklog, LaneMetrics};
+use super::observers::ObserverTask;
+use super::pending::Login;
+use super::rate_limit::RateLimits;
+use super::traffic::Traffic;
+use super::view::ShardView;
+use crate::listener::Listener;
+use crate::replica::message::{ReplicaMessage, Routes};
+use crate::status::{Denials, ReplicaStatus, StoredSessions};
 
 /// Returns the home shard of a client id.
 pub fn home(client: &str, shards: usize) -> usize {
@@ -119,8 +118,8 @@ pub enum ShardMessage {
         check: u64,
         answer: SlowAnswer,
     },
-    /// The answers of back ends about rights.
-    RightsAnswered(Box<AnsweredRights>),
+    /// The answers of back ends about permissions.
+    AclAnswered(Box<AclAnswers>),
     /// A command of another thread of this node.
     Command(ShardCommand),
     Client(ClientCommand),
@@ -131,10 +130,10 @@ pub enum ShardMessage {
     Stop,
 }
 
-/// The answers of back ends to a shard's question.
-pub struct AnsweredRights {
+/// The answers of back ends to a shard's request.
+pub struct AclAnswers {
     pub connection: u32,
-    pub question: u64,
+    pub query: u64,
     pub answers: Vec<AclAnswer>,
 }
 
@@ -169,14 +168,14 @@ pub enum NewLimits {
     KeepAlive(u16),
 }
 
-/// Facts that came with a client's login, and the client as back ends for rights see it.
+/// Facts that came with a client's login, and the client as ACL back ends see it.
 type KnownLogin = (Option<Arc<Grant>>, Option<Arc<ClientProfile>>);
 
 /// A command about some clients of a shard.
 pub enum ClientCommand {
     /// Facts about those clients that are here, the traffic of their sockets, and their denials.
     Clients { ids: Arc<[Arc<str>]>, reply: Reply<Vec<(ClientInfo, SocketTraffic, Option<Denials>)>> },
-    /// The login of a client: facts that came with it, and the client as back ends for rights see it.
+    /// The login of a client: facts that came with it, and the client as ACL back ends see it.
     Login { client: String, reply: Reply<KnownLogin> },
     /// The latest events of a client id, the oldest first.
     History { client: String, reply: Reply<Vec<PastEvent>> },
@@ -204,9 +203,9 @@ pub enum ClientCommand {
 pub enum ShardCommand {
     /// The messages that were dropped or refused since the last such command.
     TakeDrops(Reply<broker::Drops>),
-    /// Checks the rights of all clients again.
-    RecheckRights,
-    /// Takes the sources of logins and rights that are in force now.
+    /// Checks the permissions of all clients again.
+    RecheckAcl,
+    /// Takes the sources of authentication and authorization that are in force now.
     RenewSources(Reply<()>),
     /// The answers of new sources about the will of a connected client.
     WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
@@ -230,9 +229,9 @@ pub enum ShardCommand {
     /// for these sessions are.
     SortOutRefused { messages: Vec<Message>, is_behind: bool, reply: Reply<(Vec<Message>, Vec<Message>)> },
     /// The routes that only the replicated sessions know. For shard 0.
-    ReplicatedRoutes(Reply<Option<crate::replica::Routes>>),
-    /// Figures for the metrics.
-    Figures(Reply<Box<ShardFigures>>),
+    ReplicatedRoutes(Reply<Option<Routes>>),
+    /// The metrics of the shard.
+    Metrics(Reply<Box<ShardMetrics>>),
     /// Closes the sockets of a listener. Its clients stay.
     Unlisten { listener: Arc<String>, reply: Reply<()> },
     /// Replaces the sockets of a listener.
@@ -254,16 +253,16 @@ pub enum ShardCommand {
 }
 
 /// The counters of a shard since its start, and its present numbers.
-pub struct ShardFigures {
+pub struct ShardMetrics {
     pub stats: Stats,
     pub traffic: Traffic,
     pub gauges: Gauges,
-    pub lanes: LaneFigures,
+    pub lanes: LaneMetrics,
     pub latency: Histogram,
     pub replica: Option<ReplicaStatus>,
 }
 
-/// A connection on its way to another thread.
+/// A connection in transit to another thread.
 pub struct Adopted {
     pub stream: Stream,
     pub listener: Arc<Listener>,

@@ -27,9 +27,12 @@ mod worker;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
+use auth::AccessControl;
 use broker::routes::Interest;
 use parking_lot::RwLock;
 use platform::Clock;
+use platform::disk::Disk;
+use platform::double_buffer::Reader;
 
 use crate::control::message::ControlHandle;
 use crate::delayed::Delayed;
@@ -37,9 +40,6 @@ use crate::events::Watchers;
 use crate::pressure::Gauge;
 use crate::retained::RetainedStore;
 use crate::session_logs::SessionLogs;
-use auth::AccessControl;
-use platform::disk::Disk;
-use platform::double_buffer::Reader;
 
 pub use start::{Unstarted, prepare};
 
@@ -61,9 +61,9 @@ pub struct Shared {
     pub session_logs: SessionLogs,
     /// Some zone stores its sessions there.
     pub stores_sessions: bool,
-    /// The replicated log has sessions.
+    /// The Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
-    /// Users, rights and bans.
+    /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
     /// The disk thread. Publishers wait if its queue is long.
     pub disk: Disk,
@@ -77,7 +77,7 @@ pub struct Shared {
     pub watchers: Watchers,
     /// Whether other nodes serve in the cluster. Without any, claims and routes need no confirmation.
     pub has_peers: Arc<AtomicBool>,
-    /// Whether the node refuses clients because it has joined a cluster and does not have its users and rights yet.
+    /// Whether the node refuses clients because it has joined a cluster and does not have its users and ACL rules yet.
     pub is_closed: Arc<AtomicBool>,
     /// Whether a client in the cluster subscribes to `$SYS` topics about clients.
     pub is_sys_wanted: Arc<AtomicBool>,

@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 
+use config::Rate;
 use mqtt::Now;
 use parking_lot::Mutex;
-
-use config::Rate;
 
 /// A token bucket. It refills evenly and holds at most the tokens of one period.
 #[derive(Clone, Debug)]

@@ -16,6 +16,7 @@
 //! shard, which adopts it.
 
 mod accept;
+mod acl;
 mod batches;
 mod commands;
 mod connect;
@@ -25,7 +26,6 @@ mod observing;
 mod output;
 mod pending_conns;
 mod replicating;
-mod rights;
 mod storing;
 
 use std::cmp::Reverse;
@@ -34,12 +34,16 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use auth::{Ban, Kind};
 use broker::routes::Destination;
 use broker::{Cause, ConnId, Effects as _, Input, Pressure, Shard, ShardConfig};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
 use mqtt::session::{OutputBuffer, refuse};
 use mqtt::{Now, Reason, Version};
+use net::listen::ListenSocket;
+use net::socket::Socket;
+use platform::inbox::{Inbox, Sender};
 use slab::Slab;
 
 use super::Shared;
@@ -58,19 +62,15 @@ use super::rate_limit::{PublishQuota, RateLimiter};
 use super::ring::Ring;
 use crate::listener::Listener;
 use crate::replica::Host;
-use auth::{Ban, Kind};
-use net::listen::ListenSocket;
-use net::socket::Socket;
+use acl::AskedClient;
 use pending_conns::PendingConns;
-use platform::inbox::{Inbox, Sender};
 use replicating::REPLICA_ROUTES;
-use rights::AskedClient;
 use storing::Storing;
 
 pub(super) const WAKE: Token = Token(usize::MAX);
 const LISTENERS: usize = 1 << 48;
 const LANES: usize = 1 << 49;
-/// Clients for which the lists of a shard have room from the start, as copying a list delays all others. Unused room takes addresses,
+/// Clients for which the lists of a shard have capacity from the start, as copying a list delays all others. Unused capacity takes addresses,
 /// and no memory.
 const RESERVED_CLIENTS: usize = 1 << 16;
 /// Maximum bytes read from one connection in one turn.
@@ -116,12 +116,12 @@ pub struct Worker {
     /// Connections that take no more output, and since when.
     write_blocked: BTreeMap<u32, Now>,
     flapping: Flapping,
-    /// Number of questions so far that took time, about logins and rights.
+    /// Number of requests so far that took time, about authentication and authorization.
     login_checks: u64,
-    /// The sources of logins and rights. They change by a command, together with those of the machine.
+    /// The sources of authentication and authorization. They change by a command, together with those of the machine.
     sources: Arc<auth::Sources>,
-    stale_wills: rights::StaleWills,
-    /// Clients whose rights back ends know, and clients with certificates.
+    stale_wills: acl::StaleWills,
+    /// Clients whose permissions back ends know, and clients with certificates.
     asked_clients: HashMap<u32, AskedClient>,
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, Authenticated>,
@@ -173,7 +173,7 @@ impl Worker {
             shard,
             effects,
             sources: shared.access_control.sources(),
-            stale_wills: rights::StaleWills::default(),
+            stale_wills: acl::StaleWills::default(),
             shared,
             read_buffer: vec![0; READ_BYTES],
             received_frames: ReceivedFrames::default(),
@@ -331,7 +331,7 @@ impl Worker {
                 self.handle_frames(peer, &frames);
             }
             ShardMessage::AskAlive { peer } => self.effects.lanes.ask_alive(peer),
-            ShardMessage::AwaitFlush(question) => self.effects.lanes.await_flush(question),
+            ShardMessage::AwaitFlush(query) => self.effects.lanes.await_flush(query),
             ShardMessage::Peer(change) => self.peer_change(change, now),
             ShardMessage::Handoff { from, bytes } => {
                 self.shard.receive_handoff(from, &bytes, now, &mut self.effects);
@@ -361,7 +361,7 @@ impl Worker {
             ShardMessage::LoginChecked { connection, check, answer } => {
                 self.login_checked(connection, check, answer)
             }
-            ShardMessage::RightsAnswered(answered) => self.rights_answered(*answered, now),
+            ShardMessage::AclAnswered(answered) => self.acl_answered(*answered, now),
             ShardMessage::Command(command) => self.execute(command, now),
             ShardMessage::Observers(task) => self.run_observer_task(task),
             ShardMessage::Client(command) => self.execute_on_clients(command, now),
@@ -483,7 +483,7 @@ impl Worker {
     /// Returns whether a message of this topic may have to go into a lane that is full.
     fn meets_full_lane(&mut self, topic: &str) -> bool {
         let (shard, fx) = (&mut self.shard, &self.effects);
-        !fx.lanes.have_room()
+        !fx.lanes.have_capacity()
             && shard.destinations_of(topic, fx).iter().any(|destination| fx.lanes.is_full_to(*destination))
     }
 
@@ -575,7 +575,7 @@ impl Worker {
 
     /// Returns whether messages of the node itself may be published now. They wait while a sibling is too far behind,
     /// or memory is short.
-    fn has_room(&self) -> bool {
+    fn has_capacity(&self) -> bool {
         self.effects.may_read()
             && self.shard.log_has_capacity()
             && self.shared.memory.pressure() < Pressure::Refuse

@@ -8,8 +8,8 @@ use broker::DropReason;
 use broker::stats::{Gauges, Stats};
 use cluster::Digest;
 use node::alarms::problems::{ROWS, Row};
-use node::control::message::ClusterFigures;
-use node::shard::lanes::LaneFigures;
+use node::control::message::ClusterMetrics;
+use node::shard::lanes::LaneMetrics;
 use node::shard::traffic::Traffic;
 use node::status::{ReplicaStatus, Role};
 use platform::histogram::{self, Histogram};
@@ -23,8 +23,8 @@ pub struct Snapshot {
     pub traffic: Traffic,
     pub gauges: Gauges,
     pub(super) back_ends: Vec<BackEndMetrics>,
-    pub(super) cluster: ClusterFigures,
-    pub(super) lanes: LaneFigures,
+    pub(super) cluster: ClusterMetrics,
+    pub(super) lanes: LaneMetrics,
     pub(super) replica: Option<ReplicaStatus>,
     pub(super) problems: Vec<&'static Row>,
     pub(super) drops: BTreeMap<DropReason, u64>,
@@ -317,7 +317,7 @@ impl Snapshot {
 
     fn add_tables(&self, all: &mut Vec<Metric>) {
         let by_table = |number: fn(&Digest) -> u64| {
-            let ClusterFigures { retained, access, members, .. } = &self.cluster;
+            let ClusterMetrics { retained, access, members, .. } = &self.cluster;
             let tables = [("retained", retained), ("access", access), ("members", members)];
             Values::Labelled("table", tables.map(|(table, digest)| (table, number(digest) as f64)).into())
         };

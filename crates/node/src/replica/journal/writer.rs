@@ -1,4 +1,4 @@
-//! The thread that appends to the journal, and watches the room on its disk. One sync serves all records that have gathered.
+//! The thread that appends to the journal, and watches the capacity on its disk. One sync serves all records that are queued.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -116,17 +116,17 @@ impl Writer {
         }
     }
 
-    /// The ballast counts as free, as it goes when a write needs its room.
+    /// The ballast counts as free, as it goes when a write needs its capacity.
     fn measure(&self) -> Capacity {
         let ballast = fs::metadata(self.data_dir.join(BALLAST)).map_or(0, |file| file.len());
-        let room = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
+        let capacity = rustix::fs::statvfs(&self.data_dir).map_or(Capacity::default(), |disk| Capacity {
             disk_free: disk.f_bavail * disk.f_frsize + ballast,
             disk_reserve: RESERVE_BYTES.min(disk.f_blocks * disk.f_frsize / 10),
             ..Capacity::default()
         });
-        let room = Capacity { journal_bytes: self.segments.catalog.bytes(), ..room };
-        self.state.lock().room = room;
-        room
+        let capacity = Capacity { journal_bytes: self.segments.catalog.bytes(), ..capacity };
+        self.state.lock().capacity = capacity;
+        capacity
     }
 
     fn work(&mut self, jobs: Vec<Job>, others: &Others) {
@@ -186,7 +186,7 @@ impl Writer {
     }
 }
 
-/// Returns true if the disk was full, and has some room now.
+/// Returns true if the disk was full, and has some capacity now.
 pub(super) fn gives_up_ballast(data_dir: &Path, error: &io::Error) -> bool {
     let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     is_full && fs::remove_file(data_dir.join(BALLAST)).is_ok()

@@ -7,9 +7,9 @@ use broker::routes::Destination;
 use cluster::bus::lane::{Lane, LaneError};
 use cluster::{Incarnation, NodeId};
 use mio::Token;
-
-use super::ROOM_MIN;
 use net::wire::Wire;
+
+use super::FREE_BYTES_MIN;
 
 /// A data lane and its connection.
 pub(super) struct DataLane {
@@ -70,7 +70,7 @@ impl DataLane {
 
     /// A lane without a connection must not pause publishers.
     pub fn is_full(&self) -> bool {
-        self.wire.is_some() && self.lane.room() < ROOM_MIN
+        self.wire.is_some() && self.lane.room() < FREE_BYTES_MIN
     }
 
     pub fn sender(&self) -> Option<NodeId> {

@@ -89,8 +89,8 @@ impl Worker {
         at
     }
 
-    /// Has the poll report input of a connection, and room for output once that has been short. A connection that moves to another
-    /// thread after its first read is never registered here, and most never have to wait for room.
+    /// Has the poll report input of a connection, and capacity for output once that has been short. A connection that moves to another
+    /// thread after its first read is never registered here, and most never have to wait for capacity.
     pub(super) fn watch(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let wanted =

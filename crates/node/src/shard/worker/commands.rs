@@ -13,7 +13,7 @@ use tokio::sync::oneshot;
 
 use super::Worker;
 use crate::shard::message::{
-    Admission, ClientCommand, CongestedClient, NewLimits, ShardCommand, ShardFigures, answer,
+    Admission, ClientCommand, CongestedClient, NewLimits, ShardCommand, ShardMetrics, answer,
 };
 use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
 use crate::shard::traffic::Traffic;
@@ -37,7 +37,7 @@ impl Worker {
             ShardCommand::ReplicatedRoutes(reply) => {
                 answer(reply, self.host.as_ref().and_then(|host| host.routes()))
             }
-            ShardCommand::RecheckRights => shard.recheck(now, fx),
+            ShardCommand::RecheckAcl => shard.recheck(now, fx),
             ShardCommand::RenewSources(reply) => {
                 self.renew_sources();
                 answer(reply, ());
@@ -66,19 +66,19 @@ impl Worker {
                     |message: &Message| (is_behind || shard.is_log_short()) && shard.is_for_log(message, fx);
                 answer(reply, messages.into_iter().partition(refuses));
             }
-            ShardCommand::Figures(reply) => {
-                let figures = ShardFigures {
+            ShardCommand::Metrics(reply) => {
+                let metrics = ShardMetrics {
                     stats: shard.stats().clone(),
                     traffic: Traffic {
                         dropped: fx.traffic.dropped + fx.lanes.dropped(),
                         ..fx.traffic.clone()
                     },
                     gauges: ShardView { shard, replica: replica.as_deref(), now }.gauges(),
-                    lanes: fx.lanes.figures(cluster::Now::new(now.0, fx.epoch.0)),
+                    lanes: fx.lanes.metrics(cluster::Now::new(now.0, fx.epoch.0)),
                     latency: fx.latency.histogram().clone(),
                     replica: self.replica_status(now),
                 };
-                answer(reply, Box::new(figures));
+                answer(reply, Box::new(metrics));
             }
             ShardCommand::Unlisten { listener, reply } => {
                 self.unlisten(&listener);
@@ -231,13 +231,13 @@ impl Worker {
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
-        let has_room = self.has_room()
+        let has_capacity = self.has_capacity()
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
             && !messages
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         self.confirm_receipts();
-        let (reply, logged) = has_room.then(oneshot::channel)?;
+        let (reply, logged) = has_capacity.then(oneshot::channel)?;
         match self.shard.publish_all(messages, &mut self.effects) {
             Some(batch) => self.unlogged.push_back((batch, reply)),
             None => answer(reply, ()),

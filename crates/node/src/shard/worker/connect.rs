@@ -1,5 +1,6 @@
 //! Connections from their first byte of MQTT until the login of their client.
 
+use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 use broker::{ClientIdentity, ConnInfo, Event};
 use mqtt::session::ClientCapabilities;
 
@@ -8,7 +9,6 @@ use super::super::connect_packet::{self, Admitted};
 use super::*;
 use crate::control::message::RecordCommand;
 use crate::shard::history::What;
-use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 
 impl Worker {
     /// Decodes the packet that a pending connection waits for. Returns its length; 0 if the bytes wait or the connection has ended.

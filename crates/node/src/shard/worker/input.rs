@@ -17,8 +17,8 @@ const DELIVERIES_PER_CLOCK_READ: u64 = 1_000;
 /// Bytes of output, without large payloads, above which a client's packets wait. They are answers, as messages stop at half of
 /// it: a client that sends requests and never reads must not fill the memory.
 const UNREAD_MAX: usize = 2 << 20;
-/// Pause of a connection if there is no room for its message or for the answers to it.
-const NO_ROOM_PAUSE_MS: u64 = 50;
+/// Pause of a connection if there is no capacity for its message or for the answers to it.
+const FULL_PAUSE_MS: u64 = 50;
 /// Pause of a connection whose message meets a full lane. The fastest network needs longer to empty the lane.
 const FULL_LANE_PAUSE_MS: u64 = 10;
 
@@ -125,11 +125,11 @@ impl Worker {
         }
     }
 
-    /// Handles the bytes of a read that had room for so many.
+    /// Handles the bytes of a read that had capacity for so many.
     #[inline]
-    pub(super) fn has_read(&mut self, at: u32, bytes: &[u8], room: usize, now: Now) {
+    pub(super) fn has_read(&mut self, at: u32, bytes: &[u8], capacity: usize, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let may_have_more = bytes.len() == room || conn.stream.may_hold_more();
+        let may_have_more = bytes.len() == capacity || conn.stream.may_hold_more();
         conn.all_input_read = conn.read_closed && !may_have_more;
         conn.in_read_queue = conn.read_closed || may_have_more;
         if conn.in_read_queue {
@@ -208,16 +208,17 @@ impl Worker {
     }
 
     /// Reads the rest of the input of a client that has closed its side during its login check. If it has sent only
-    /// a CONNECT, the connection is dropped. Otherwise the input is kept, as far as there is room.
+    /// a CONNECT, the connection is dropped. Otherwise the input is kept, as far as there is capacity.
     fn read_last_input(&mut self, at: u32) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         conn.in_read_queue = false;
         conn.input_deferred = true;
-        let room = conn.pending_bytes_max().saturating_sub(conn.partial.len()).min(self.read_buffer.len());
-        if room == 0 {
+        let capacity =
+            conn.pending_bytes_max().saturating_sub(conn.partial.len()).min(self.read_buffer.len());
+        if capacity == 0 {
             return;
         }
-        match conn.stream.read(&mut self.read_buffer[..room]) {
+        match conn.stream.read(&mut self.read_buffer[..capacity]) {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {
                 conn.in_read_queue = true;
                 self.read_queue.push(at);
@@ -324,7 +325,7 @@ impl Worker {
         let is_spared = || self.shard.spares_consumer(ConnId(at));
         if is_unread || (is_message && self.effects.must_hold(version, &frame, is_spared)) {
             conn.input_deferred = true;
-            self.pause_reads(at, now.plus(NO_ROOM_PAUSE_MS));
+            self.pause_reads(at, now.plus(FULL_PAUSE_MS));
             return Next::Wait;
         }
         if is_message && !self.effects.may_read() {
@@ -332,12 +333,12 @@ impl Worker {
             self.yield_turn(at, now);
             return Next::Wait;
         }
-        if is_message && !self.effects.lanes.have_room() && self.awaits_lane(at, version, &frame, now) {
+        if is_message && !self.effects.lanes.have_capacity() && self.awaits_lane(at, version, &frame, now) {
             return Next::Wait;
         }
         if self.sources.has_remote_acl()
             && matches!(frame.kind, kind::PUBLISH | kind::SUBSCRIBE)
-            && self.awaits_rights(at, version, &frame, now)
+            && self.awaits_acl(at, version, &frame, now)
         {
             self.conns[at as usize].input_deferred = true;
             return Next::Wait;

@@ -3,7 +3,6 @@
 
 use std::sync::atomic::Ordering;
 
-use crate::status::ReplicaStatus;
 use broker::Ticket;
 use broker::replicated::{Notices, Output, Replica};
 use consensus::{Effect, Event, NodeKey};
@@ -11,6 +10,7 @@ use consensus::{Effect, Event, NodeKey};
 use super::*;
 use crate::replica::{Job, ReplicaMessage, Tell};
 use crate::shard::message::answer;
+use crate::status::ReplicaStatus;
 
 /// Marks the answer to the routes of the replica. The tickets of the machine count from 1.
 pub(super) const REPLICA_ROUTES: Ticket = Ticket(0);

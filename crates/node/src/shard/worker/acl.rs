@@ -1,4 +1,4 @@
-//! Rights that back ends have to be asked for. The packet waits until the answer is there, and so do those after it; all other
+//! ACL checks by back ends. The packet waits until the answer is there, and so do those after it; all other
 //! clients go on.
 
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use broker::access::{Operation, Verdict};
 use mqtt::Frame;
 
 use super::*;
-use crate::shard::message::{AnsweredRights, ShardCommand};
+use crate::shard::message::{AclAnswers, ShardCommand};
 
 /// Wills that a shard asks about at a time after a change of the sources. All at once would crowd out the logins.
 const WILLS_AT_A_TIME: usize = 8;
@@ -21,15 +21,15 @@ pub(super) struct StaleWills {
     waiting: Vec<u32>,
 }
 
-/// A client whose rights back ends know.
+/// A client whose permissions back ends know.
 pub(super) struct AskedClient {
     pub profile: Arc<ClientProfile>,
     awaited: Option<Awaited>,
 }
 
-/// A question that a packet waits for.
+/// A request that a packet waits for.
 struct Awaited {
-    question: u64,
+    query: u64,
     /// The packet is a message of QoS 1 or 2. It must not be acknowledged and dropped only because a back end has failed.
     is_message: bool,
 }
@@ -41,7 +41,7 @@ impl Worker {
     }
 
     /// Returns whether a packet has to wait for back ends, and asks them.
-    pub(super) fn awaits_rights(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
+    pub(super) fn awaits_acl(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         if self.asked_clients.get(&at).is_some_and(|client| client.awaited.is_some()) {
             return true;
         }
@@ -51,32 +51,32 @@ impl Worker {
             return false;
         }
         let is_message = matches!(&packet, Packet::Publish(publish) if publish.qos > mqtt::QoS::AtMostOnce);
-        let question = self.ask_for_rights(at, wanted);
+        let query = self.request_acl(at, wanted);
         if let Some(client) = self.asked_clients.get_mut(&at) {
-            client.awaited = question.map(|question| Awaited { question, is_message });
+            client.awaited = query.map(|query| Awaited { query, is_message });
         }
         true
     }
 
-    /// Asks back ends. Returns the number of the question.
-    fn ask_for_rights(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<u64> {
-        let asked = self.rights_question(at, wanted)?;
+    /// Asks back ends. Returns the number of the request.
+    fn request_acl(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<u64> {
+        let asked = self.acl_request(at, wanted)?;
         self.login_checks += 1;
-        let (question, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
+        let (query, home) = (self.login_checks, self.effects.siblings[self.number].sender.clone());
         let done = move |answers| {
-            let answered = AnsweredRights { connection: at, question, answers };
-            home.send(ShardMessage::RightsAnswered(Box::new(answered)));
+            let answered = AclAnswers { connection: at, query, answers };
+            home.send(ShardMessage::AclAnswered(Box::new(answered)));
         };
         self.shared.access_control.request_acl(asked, done);
-        Some(question)
+        Some(query)
     }
 
     /// Takes the answers of back ends, and reads the packet again that has waited for them.
-    pub(super) fn rights_answered(&mut self, answered: AnsweredRights, now: Now) {
-        let AnsweredRights { connection: at, question, answers } = answered;
+    pub(super) fn acl_answered(&mut self, answered: AclAnswers, now: Now) {
+        let AclAnswers { connection: at, query, answers } = answered;
         // The connection may be another one by now.
         let Some(client) = self.asked_clients.get_mut(&at) else { return };
-        let Some(awaited) = client.awaited.take_if(|awaited| awaited.question == question) else { return };
+        let Some(awaited) = client.awaited.take_if(|awaited| awaited.query == query) else { return };
         if awaited.is_message && answers.iter().any(|answer| !answer.may_be_cached) {
             // The client sends its message again when it is back.
             self.shard.malformed(ConnId(at), Reason::ServerBusy, now, &mut self.effects);
@@ -108,13 +108,13 @@ impl Worker {
     fn ask_about_next_will(&mut self) {
         while let Some(at) = self.stale_wills.waiting.pop() {
             let wanted = Some(self.shard.operations_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());
-            let Some(question) = wanted.and_then(|wanted| self.rights_question(at, wanted)) else { continue };
-            let (round, client) = (self.stale_wills.round, question.client.clone());
+            let Some(query) = wanted.and_then(|wanted| self.acl_request(at, wanted)) else { continue };
+            let (round, client) = (self.stale_wills.round, query.client.clone());
             let home = self.effects.siblings[self.number].clone();
             let done = move |answers| {
                 home.tell(ShardCommand::WillAnswered { connection: at, round, client, answers })
             };
-            return self.shared.access_control.request_acl(question, done);
+            return self.shared.access_control.request_acl(query, done);
         }
     }
 
@@ -138,8 +138,8 @@ impl Worker {
         self.ask_about_next_will();
     }
 
-    /// Makes a question. A client that has connected before the back end was loaded gets its profile now.
-    fn rights_question(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<AclRequest> {
+    /// Makes a request. A client that has connected before the back end was loaded gets its profile now.
+    fn acl_request(&mut self, at: u32, wanted: Vec<(Operation, String)>) -> Option<AclRequest> {
         let listener = &self.conns.get(at as usize)?.listener;
         let (zone, listener_port) = (listener.zone.clone(), listener.address.port());
         if !self.asked_clients.contains_key(&at) {
