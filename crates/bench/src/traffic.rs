@@ -106,7 +106,7 @@ pub struct Traffic {
     /// Check of the whole shared group.
     group: Option<SequenceCheck>,
     roles: Vec<Role>,
-    /// Senders whose window has room.
+    /// Senders whose window has capacity.
     ready: Vec<usize>,
     received: u64,
     acknowledged: u64,
@@ -307,9 +307,9 @@ impl Traffic {
                     let sender = &self.senders[at];
                     let outstanding = (sender.sent * self.fan_out).saturating_sub(sender.delivered);
                     let outstanding = outstanding.div_ceil(self.fan_out.max(1)).max(sender.in_flight);
-                    let room = window.saturating_sub(outstanding).min(sender.limit - sender.sent);
+                    let capacity = window.saturating_sub(outstanding).min(sender.limit - sender.sent);
                     let stamp = connections.now();
-                    for _ in 0..room {
+                    for _ in 0..capacity {
                         self.send(connections, at, stamp);
                     }
                 }

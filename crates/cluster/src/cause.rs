@@ -31,7 +31,7 @@ pub enum Cause {
     /// The node is not a member of this cluster, or is alone in it.
     NodeNotInCluster = 12,
     /// The queue to that node is full.
-    NoRoom = 13,
+    NoCapacity = 13,
     /// The other node does not know this kind of request.
     NotSupported = 14,
 }
@@ -52,7 +52,7 @@ impl Cause {
             Self::Myself => "myself",
             Self::Closed => "closed",
             Self::NodeNotInCluster => "node_not_in_cluster",
-            Self::NoRoom => "no_room",
+            Self::NoCapacity => "no_room",
             Self::NotSupported => "not_supported",
         }
     }
@@ -72,7 +72,7 @@ impl Cause {
             Myself,
             Closed,
             NodeNotInCluster,
-            NoRoom,
+            NoCapacity,
             NotSupported,
         ]
         .into_iter()

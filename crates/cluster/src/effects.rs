@@ -45,7 +45,7 @@ pub type VisitEntries<'a> = dyn FnMut(&[u8], &[u8]) -> bool + 'a;
 pub type VisitRecords<'a> = dyn FnMut(&[u8], Stamp, Option<&[u8]>) -> bool + 'a;
 
 /// The records of a replicated map, held by the consumer. Removed keys remain as tombstones until [`Records::purge`],
-/// or until there is no room for them.
+/// or until there is no capacity for them.
 pub trait Records {
     /// The stamp of a key, also of a removed one.
     fn stamp(&self, key: &[u8]) -> Option<Stamp>;

@@ -405,8 +405,8 @@ impl Node {
     }
 
     fn send_map_write(&mut self, body: &[u8]) {
-        let has_room = |peer: &&mut Peer| peer.running && peer.lane.room() > MAP_WRITE_RESERVE;
-        for peer in self.peers.values_mut().filter(has_room) {
+        let has_capacity = |peer: &&mut Peer| peer.running && peer.lane.capacity() > MAP_WRITE_RESERVE;
+        for peer in self.peers.values_mut().filter(has_capacity) {
             // A full lane drops the write; anti-entropy repairs it.
             let _ = peer.lane.push(frame::MAP_WRITE, body);
         }
@@ -556,7 +556,7 @@ impl Node {
     fn send(&mut self, to: NodeId, kind: u8, body: &[u8]) -> Result<(), Cause> {
         let peer = self.peers.get_mut(&to).ok_or(Cause::NodeDown)?;
         self.flush_due = true;
-        peer.lane.push(kind, body).map_err(|_| Cause::NoRoom)
+        peer.lane.push(kind, body).map_err(|_| Cause::NoCapacity)
     }
 
     /// Sends a frame to each member that serves.

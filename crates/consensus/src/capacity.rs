@@ -28,7 +28,7 @@ impl Default for Capacity {
     }
 }
 
-/// The reason why the state must not grow, with the node that lacks the room.
+/// The reason why the state must not grow, with the node that lacks the capacity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortage {
     Disk(NodeKey),

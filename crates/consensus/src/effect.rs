@@ -64,7 +64,7 @@ pub enum Event {
     Alone { without: NodeKey },
     /// Another history has replaced that of this node, which is set aside.
     Merged,
-    /// The node has dropped its outdated state, as the disk has no room for a snapshot beside it.
+    /// The node has dropped its outdated state, as the disk has no space for a snapshot beside it.
     Discarded,
     /// So many blobs are damaged here. The other nodes are asked for them.
     BlobsDamaged(usize),

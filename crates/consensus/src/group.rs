@@ -100,8 +100,8 @@ pub struct Group<M: Machine, T> {
     contradicted: Option<(u64, u64)>,
     /// See [`Group::set_may_found`].
     may_found: bool,
-    room: Capacity,
-    /// The bytes of a snapshot for which the disk has no room.
+    capacity: Capacity,
+    /// The bytes of a snapshot for which the disk has no space.
     unfit_snapshot: Option<u64>,
     /// At the last tick.
     lacked_disk: bool,
@@ -144,7 +144,7 @@ impl<M: Machine, T> Group<M, T> {
             was_only_copy: false,
             contradicted: None,
             may_found: true,
-            room: Capacity::default(),
+            capacity: Capacity::default(),
             unfit_snapshot: None,
             lacked_disk: false,
             marks: Marks::default(),
@@ -293,10 +293,10 @@ impl<M: Machine, T> Group<M, T> {
         let (Some(engine), Some(message)) = (&mut self.engine, message.to_message()) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // Entries must not pile up in front of a disk that takes none.
-        let has_room =
+        let has_capacity =
             engine.is_leader() || !(self.journal.is_stuck(now.at) || self.checkpoints.is_required());
         // The status of the sender may show that this replica must not vote.
-        if !is_addressed || !has_room || self.peers.last_status(from).is_none() {
+        if !is_addressed || !has_capacity || self.peers.last_status(from).is_none() {
             return;
         }
         if engine.is_contradicted_by(&message) {

@@ -38,7 +38,7 @@ pub(crate) struct Survey {
     pub voters: Vec<(Health, ReplicaId)>,
     pub learners: Vec<(Health, ReplicaId)>,
     /// A member that has no replica in the group.
-    pub newcomer: Option<ReplicaId>,
+    pub joiner: Option<ReplicaId>,
     /// Nodes that stop together with a voter have had the time to say so.
     pub are_stops_known: bool,
 }
@@ -75,7 +75,7 @@ impl Survey {
         let has_too_many = self.voters.len() >= wanted || (self.are_stops_known && self.stop_costs_quorum());
         let demoted = self.voters.iter().max().filter(|_| self.leader == Health::Fit && has_too_many);
         let change = (gone.map(Change::Remove))
-            .or(self.newcomer.map(Change::Learner))
+            .or(self.joiner.map(Change::Learner))
             .or(promoted.map(Change::Voter))
             .or(demoted.map(|(_, id)| Change::Learner(*id)));
         change.map(Step::Change)
@@ -91,7 +91,7 @@ mod tests {
     fn step(wanted: usize, leader: Health, voters: &[Health], learners: &[Health]) -> String {
         let numbered = |list: &[Health], first| list.iter().copied().zip((first..).map(ReplicaId)).collect();
         let (voters, learners) = (numbered(voters, 1), numbered(learners, 11));
-        let survey = Survey { leader, voters, learners, newcomer: None, are_stops_known: true };
+        let survey = Survey { leader, voters, learners, joiner: None, are_stops_known: true };
         match survey.next_step(wanted) {
             None => "nothing".into(),
             Some(Step::HandOver(id)) => format!("leader {}", id.0),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-/// Bytes that are on their way at a time.
+/// Bytes that are in flight at a time.
 const WINDOW_BYTES: usize = 4 << 20;
 const RESEND_MS: u64 = 500;
 

@@ -122,7 +122,7 @@ const AWAITING_REL_MAX: u16 = 3;
 impl Model {
     fn deliver(&mut self, qos: u8) -> DeliveryOutcome {
         if self.window.len() >= self.inflight_max {
-            return DeliveryOutcome::NoRoom;
+            return DeliveryOutcome::WindowFull;
         }
         self.last_id += 1;
         self.window.push((self.last_id, qos, false));

@@ -162,8 +162,8 @@ mod tests {
         ];
         for (name, there, list, expected) in cases {
             let root = tempfile::tempdir().expect("a directory");
-            for (path, files, limit, figures) in there {
-                make(&root.path().join(path), *files, limit, *figures);
+            for (path, files, limit, metrics) in there {
+                make(&root.path().join(path), *files, limit, *metrics);
             }
             let groups = Groups::find(list, root.path());
             let found = groups

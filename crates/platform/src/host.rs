@@ -1,4 +1,4 @@
-//! Figures of the operating system about this process and its host.
+//! Metrics of the operating system about this process and its host.
 
 use std::io;
 use std::os::fd::AsRawFd;
@@ -127,7 +127,7 @@ pub fn descriptors() -> (u64, u64) {
 const RESERVED_SHARE: u64 = 16;
 /// Most file descriptors that are reserved.
 const RESERVED_MAX: u64 = 1024;
-/// Descriptors that the kernel has room for from the start. They take 8 bytes each.
+/// Descriptors that the kernel has capacity for from the start. They take 8 bytes each.
 const RESERVED_TABLE: u64 = 1 << 17;
 /// Descriptors after which the limit is read again.
 const LIMIT_READ_EVERY: u64 = 32;

@@ -348,7 +348,7 @@ pub fn make_dir(dir: &Path) -> io::Result<()> {
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", dir.display())))
 }
 
-/// True if the disk has no room for a file or its content.
+/// True if the disk has no space for a file or its content.
 pub fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }

@@ -40,7 +40,7 @@ pub struct Stream {
     pub ends: [End; 2],
     /// Arrival time of the last segment towards each end.
     last_arrival: [u64; 2],
-    /// Segments towards each end that were on their way when a cut began.
+    /// Segments towards each end that were in flight when a cut began.
     interrupted: [VecDeque<Segment>; 2],
     /// Segments towards each end that were sent during the cut.
     unsent: [VecDeque<Segment>; 2],

@@ -289,7 +289,7 @@ impl Oracle {
         self.disturbed_at = now;
         for client in 0..self.sessions.len() {
             if self.keeps_sessions && !is_wiped && self.sessions[client].is_only_at(host, now) {
-                // Messages from other nodes may have been on their way.
+                // Messages from other nodes may have been in flight.
                 let (messages, session) = (&self.messages, &mut self.sessions[client]);
                 session.expected.retain(|message| messages[message].is_received_by(host));
                 continue;

@@ -166,17 +166,17 @@ impl World {
     fn run_until(&mut self, what: &str, is_done: impl Fn(&World) -> bool) {
         let end = self.now + PATIENCE_MS;
         while !is_done(self) {
-            let figures = || {
+            let metrics = || {
                 self.hosts
                     .iter()
-                    .map(|host| format!("\n{:?} {:?}", host.key, host.figures(self.now)))
+                    .map(|host| format!("\n{:?} {:?}", host.key, host.metrics(self.now)))
                     .collect::<String>()
             };
             assert!(
                 self.now < end,
                 "not in time: {what}; missing: {:?}{}",
                 self.history.missing(),
-                figures()
+                metrics()
             );
             self.run_for(100);
         }
@@ -185,7 +185,7 @@ impl World {
     /// True if all hosts follow one leader, and as many vote as should.
     fn is_healthy(&self) -> bool {
         let groups: Vec<_> =
-            self.hosts.iter().filter_map(|host| Some(host.figures(self.now)?.group)).collect();
+            self.hosts.iter().filter_map(|host| Some(host.metrics(self.now)?.group)).collect();
         let votes = groups
             .iter()
             .filter(|group| matches!(group.role, consensus::Role::Leader | consensus::Role::Voter));
@@ -203,10 +203,10 @@ impl World {
 
     fn is_at_rest(&self) -> bool {
         let states = self.hosts.iter().filter_map(|host| {
-            let figures = host
-                .figures(self.now)
-                .filter(|figures| figures.queued == 0 && host.disk.set_aside.is_empty())?;
-            Some((figures.group.applied, host.process.as_ref()?.replica.sessions().image().comparable()))
+            let metrics = host
+                .metrics(self.now)
+                .filter(|metrics| metrics.queued == 0 && host.disk.set_aside.is_empty())?;
+            Some((metrics.group.applied, host.process.as_ref()?.replica.sessions().image().comparable()))
         });
         let states: Vec<_> = states.collect();
         let is_level = states.len() == self.hosts.len() && states.iter().all(|state| state.0 == states[0].0);

@@ -191,11 +191,11 @@ impl Effects for ShardEffects<'_> {
         }
         let Some(out) = self.io.lanes_out.get_mut(&destination.number()) else { return self.io.refused += 1 };
         let length = frame[0].len() + frame[1].len();
-        if !out.lane.has_room_for(length) && !self.control.serving.contains_key(&out.peer) {
+        if !out.lane.has_capacity_for(length) && !self.control.serving.contains_key(&out.peer) {
             out.stream = None;
             out.lane.disconnected();
         }
-        while !out.lane.has_room_for(length) && out.lane.drop_oldest().is_some() {}
+        while !out.lane.has_capacity_for(length) && out.lane.drop_oldest().is_some() {}
         self.io.refused += u64::from(out.lane.push_pieces(FORWARD, frame).is_err());
     }
 

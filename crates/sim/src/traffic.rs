@@ -143,7 +143,7 @@ fn subscribe(world: &mut World, client: usize) {
             _ => FILTERS[world.rng.random_range(0..FILTERS.len())],
         };
         let qos = QoS::from_bits(world.rng.random_range(0..3)).unwrap_or_default();
-        // Another SUBSCRIBE of a filter could lower its QoS while messages are on their way, so there is only one.
+        // Another SUBSCRIBE of a filter could lower its QoS while messages are in flight, so there is only one.
         let known = world.oracle.sessions[client].subscriptions.get(filter);
         if known.is_none_or(|known| known.until.is_some() || (known.since.is_none() && !has_requests))
             && filters.iter().all(|(known, _)| known != filter)

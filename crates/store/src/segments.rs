@@ -107,7 +107,7 @@ impl Segments {
         open.file.write_all_at(new, offset + self.written as u64)?;
         let end = offset + self.unsynced.len() as u64;
         if end > open.entry.bytes && new.len() < AHEAD_BYTES / 8 {
-            // A disk without room for the zeros may still have some for records.
+            // A disk without space for the zeros may still have some for records.
             // One large write would make one large page of the cache, all of which counts as dirty after each small record.
             let mut pages = (end..end + AHEAD_BYTES as u64).step_by(PAGE_BYTES);
             let _ = pages.try_for_each(|at| open.file.write_all_at(&[0; PAGE_BYTES], at));

@@ -301,7 +301,7 @@ fn refusal(cause: Cause, other: Option<&str>) -> Refusal {
         Cause::BadCertificate => format!("TLS with {node} failed: its certificate or ours was refused"),
         Cause::JoinInProgress => format!("{node} is joining another node; try again when it has ended"),
         Cause::NodeNotInCluster => format!("{node} is not in a cluster with others"),
-        Cause::NoRoom => return failed(other),
+        Cause::NoCapacity => return failed(other),
         Cause::NodeDown
         | Cause::NotAPeer
         | Cause::TimedOut

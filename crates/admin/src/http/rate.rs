@@ -29,8 +29,8 @@ impl<const MAX: u32> Rate<MAX> {
             self.requests.clear();
         }
         let network = Some(network(address));
-        let has_room = self.requests.len() < ADDRESSES_MAX || self.requests.contains_key(&network);
-        let requests = self.requests.entry(network.filter(|_| has_room)).or_default();
+        let has_capacity = self.requests.len() < ADDRESSES_MAX || self.requests.contains_key(&network);
+        let requests = self.requests.entry(network.filter(|_| has_capacity)).or_default();
         *requests = requests.saturating_add(1);
         *requests <= MAX
     }

@@ -85,7 +85,7 @@ impl Shard {
                 if self.has_log() && self.outbox.refusal(topic).is_none() && targets.groups.is_empty() =>
             {
                 let names = LOGGED_NAMES_BYTES_MAX / (topic.len() + client.id.len());
-                session.room_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)
+                session.capacity_for_pending_acks().min(AckTicket::MESSAGES_MAX).min(names)
             }
             _ => 0,
         }

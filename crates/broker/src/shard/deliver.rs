@@ -152,7 +152,7 @@ impl Shard {
                 client.mailbox.count_dropped();
                 return self.dropped(Some(slot), message, DropReason::SlowReader, fx);
             }
-            if is_next && !is_slow && (options.qos == 0 || session.has_room()) {
+            if is_next && !is_slow && (options.qos == 0 || session.has_capacity()) {
                 let is_plain = options.qos == 0 && options.identifier == 0;
                 if is_plain
                     && !is_observed
@@ -165,7 +165,7 @@ impl Shard {
                 let ids = [options.identifier];
                 let delivery = delivery(options, &ids, group);
                 match session.deliver(message, cache, &delivery, epoch, out) {
-                    DeliveryOutcome::NoRoom => {}
+                    DeliveryOutcome::WindowFull => {}
                     outcome => {
                         let is_stored = client.is_stored;
                         if outcome == DeliveryOutcome::Sent {
@@ -291,7 +291,7 @@ impl Shard {
             let Some(next) = client.mailbox.next() else {
                 client.mailbox.shrink();
                 if client.mailbox.replays().next().is_none()
-                    || !session.has_room()
+                    || !session.has_capacity()
                     || self.pending.has_suback(client.serial)
                     || !self.fetch_replay(slot, fx)
                 {
@@ -300,7 +300,7 @@ impl Shard {
                 continue;
             };
             let options = next.options();
-            if options.qos > 0 && !session.has_room() {
+            if options.qos > 0 && !session.has_capacity() {
                 self.window_stalls += 1;
                 return;
             }
@@ -313,7 +313,7 @@ impl Shard {
     pub(super) fn send_or_enqueue(&mut self, slot: u32, queued: QueuedMessage, fx: &mut impl Effects) {
         let client = &self.clients[slot];
         let State::Connected { conn, session } = &client.state else { return };
-        if client.mailbox.is_empty() && session.has_room() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
+        if client.mailbox.is_empty() && session.has_capacity() && fx.out(*conn).len() <= OUTPUT_HIGH_BYTES {
             return self.send(slot, &queued, fx);
         }
         self.enqueue(slot, queued, fx);
@@ -337,7 +337,7 @@ impl Shard {
         let mut cache = EncodeCache::with_message(queued.message.clone());
         let message = queued.message.view();
         let outcome = session.deliver(&message, &mut cache, &delivery, fx.epoch(), fx.out(*conn));
-        debug_assert!(outcome != DeliveryOutcome::NoRoom, "the window has capacity");
+        debug_assert!(outcome != DeliveryOutcome::WindowFull, "the window has capacity");
         if outcome != DeliveryOutcome::Sent {
             self.not_sent(slot, &message, outcome, fx);
             return self.log_dropped(slot, queued);

@@ -138,7 +138,7 @@ impl Shard {
         }
         if is_repeated
             && item.stored.is_some()
-            && (!session.has_room() || fx.out(*conn).len() > OUTPUT_HIGH_BYTES)
+            && (!session.has_capacity() || fx.out(*conn).len() > OUTPUT_HIGH_BYTES)
         {
             // The limit holds only for PUBLISH packets [MQTT-3.3.4-10].
             if std::mem::take(&mut feed.has_pubrels) {

@@ -252,10 +252,10 @@ impl Handshake {
         }
         let before = self.partial.len();
         // Only as many bytes as a handshake can need are buffered. The rest belongs to the lane.
-        let room = MAGIC.len() + MESSAGE_BYTES_MAX + 2;
+        let capacity = MAGIC.len() + MESSAGE_BYTES_MAX + 2;
         let mut fed = 0;
         loop {
-            let more = bytes.len().min(fed + room.saturating_sub(self.partial.len()));
+            let more = bytes.len().min(fed + capacity.saturating_sub(self.partial.len()));
             self.partial.extend_from_slice(&bytes[fed..more]);
             fed = more;
             let progress = self.advance(out);

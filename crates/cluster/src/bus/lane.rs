@@ -58,7 +58,7 @@ pub enum LaneError {
     Malformed,
 }
 
-/// The lane has no room for the frame. It was not accepted, and is counted in [`Stats::refused`].
+/// The lane has no capacity for the frame. It was not accepted, and is counted in [`Stats::refused`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Full;
 
@@ -86,7 +86,7 @@ pub trait Sink {
 pub struct Stats {
     /// Frames accepted by [`Lane::push`].
     pub pushed: u64,
-    /// Frames refused for lack of room.
+    /// Frames refused for lack of capacity.
     pub refused: u64,
     /// Frames dropped because the other end has been replaced.
     pub lost: u64,
@@ -205,7 +205,7 @@ impl Lane {
         order
     }
 
-    /// The connection is lost. Frames can still be pushed while there is room.
+    /// The connection is lost. Frames can still be pushed while there is capacity.
     pub fn disconnected(&mut self) {
         self.connection = Connection::Down;
         self.partial = Vec::new();
@@ -228,7 +228,7 @@ impl Lane {
     }
 
     /// Number of bytes that [`Self::push`] still accepts.
-    pub fn room(&self) -> usize {
+    pub fn capacity(&self) -> usize {
         self.limits.buffer_bytes_max.saturating_sub(self.backlog())
     }
 
@@ -252,13 +252,13 @@ impl Lane {
         self.stats
     }
 
-    /// Whether there is room for a frame with a body of that length. A long frame needs only a quarter of the buffer to
+    /// Whether there is capacity for a frame with a body of that length. A long frame needs only a quarter of the buffer to
     /// be free; otherwise it might wait forever on a busy lane.
-    pub fn has_room_for(&self, length: usize) -> bool {
-        self.room() >= self.limits.buffer_bytes_max / 4 || HEADER + length <= self.room()
+    pub fn has_capacity_for(&self, length: usize) -> bool {
+        self.capacity() >= self.limits.buffer_bytes_max / 4 || HEADER + length <= self.capacity()
     }
 
-    /// Queues a frame, if there is room for it; see [`Limits`].
+    /// Queues a frame, if there is capacity for it; see [`Limits`].
     pub fn push(&mut self, kind: u8, body: &[u8]) -> Result<(), Full> {
         self.push_with(kind, body.len(), |out| out.extend_from_slice(body))
     }
@@ -277,7 +277,7 @@ impl Lane {
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Full> {
         debug_assert!(kind >= KIND_MIN, "lower kinds are reserved for the lane");
-        if !self.has_room_for(length) || length >= self.limits.frame_bytes_max {
+        if !self.has_capacity_for(length) || length >= self.limits.frame_bytes_max {
             self.stats.refused += 1;
             return Err(Full);
         }
@@ -293,7 +293,7 @@ impl Lane {
         Ok(())
     }
 
-    /// Drops the oldest frame to make room while there is no connection, and returns its kind. The other side counts it in
+    /// Drops the oldest frame to free space while there is no connection, and returns its kind. The other side counts it in
     /// [`Stats::missed`] unless it has received it.
     pub fn drop_oldest(&mut self) -> Option<u8> {
         let (kind, _) = self.frames().next().filter(|_| self.connection == Connection::Down)?;

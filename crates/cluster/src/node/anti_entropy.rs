@@ -210,12 +210,12 @@ impl Node {
         self.flush_due = false;
     }
 
-    /// Sends changes and snapshots of the tables, and transfers of the maps, as far as the lanes have room.
+    /// Sends changes and snapshots of the tables, and transfers of the maps, as far as the lanes have capacity.
     pub(super) fn send_bulk(&mut self, fx: &mut dyn Effects) {
         let mut body = std::mem::take(&mut self.scratch);
         for peer in self.peers.values_mut().filter(|peer| peer.running && peer.lane.is_up()) {
             let mut frames = 0;
-            while peer.lane.room() > BULK_RESERVE {
+            while peer.lane.capacity() > BULK_RESERVE {
                 if frames == BULK_FRAMES_MAX {
                     self.flush_due = true;
                     break;

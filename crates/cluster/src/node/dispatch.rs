@@ -181,7 +181,7 @@ impl Node {
             fx.event(Event::Healed { together: false });
         }
         if peer.is_apart {
-            // A new lane has room.
+            // A new lane has capacity.
             let _ = self.send(id, frame::STAY_APART, &[]);
             return;
         }

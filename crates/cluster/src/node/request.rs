@@ -53,13 +53,13 @@ impl Node {
         self.send_to_running(to, frame::CAST, &[&kind.to_be_bytes()[..], body].concat())
     }
 
-    /// Like [`Self::cast`], but leaves room in the lane for urgent messages.
+    /// Like [`Self::cast`], but leaves capacity in the lane for urgent messages.
     ///
     /// # Errors
     /// As for [`Self::cast`].
     pub fn cast_bulk(&mut self, to: NodeId, kind: u16, body: &[u8]) -> Result<(), Cause> {
-        if self.peers.get(&to).is_some_and(|peer| peer.running && peer.lane.room() <= BULK_RESERVE) {
-            return Err(Cause::NoRoom);
+        if self.peers.get(&to).is_some_and(|peer| peer.running && peer.lane.capacity() <= BULK_RESERVE) {
+            return Err(Cause::NoCapacity);
         }
         self.cast(to, kind, body)
     }

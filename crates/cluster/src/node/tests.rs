@@ -869,7 +869,7 @@ fn endless_requests_of_a_peer_do_not_fill_the_memory() {
     let (asked, asker) = (harness.node(0).identity().id, harness.node(1).identity().id);
     for _ in 0..20 {
         harness.input(1, |node, _, _| {
-            (0..5_000).for_each(|_| node.send(asked, frame::MAPS_REQUEST, &[]).expect("room"))
+            (0..5_000).for_each(|_| node.send(asked, frame::MAPS_REQUEST, &[]).expect("capacity"))
         });
         harness.run(1);
         assert!(harness.node(0).peers[&asker].map_sync.len() < 1_100);

@@ -151,7 +151,7 @@ impl<M: Machine, T> Group<M, T> {
         [log, snapshot, self.machine.first_lent()].into_iter().flatten().fold(self.journal.end, u64::min)
     }
 
-    /// True if the log has outgrown the image or a good part of the disk can be freed, and there is room for a checkpoint.
+    /// True if the log has outgrown the image or a good part of the disk can be freed, and there is space for a checkpoint.
     fn is_checkpoint_due(&self, now: Now) -> bool {
         let (all, unit, image) = (&self.checkpoints, self.setup.log_bytes, self.machine.size().image);
         let interval = (LOG_PER_IMAGE * image).min((LOG_FACTOR_MAX * unit).max(2 * image)).max(unit);

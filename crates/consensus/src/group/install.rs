@@ -83,7 +83,7 @@ impl<M: Machine, T> Group<M, T> {
                 true => head.index > own.applied && !self.is_contradicted_by(&head),
                 false => self.fork(&head, &ancestors).is_none(),
             });
-            if is_obsolete && self.snapshot_fits(bytes, self.room.journal_bytes) {
+            if is_obsolete && self.snapshot_fits(bytes, self.capacity.journal_bytes) {
                 self.discard(Event::Discarded);
             }
             self.unfit_snapshot = Some(bytes);
@@ -140,7 +140,7 @@ impl<M: Machine, T> Group<M, T> {
         let left = incoming.unconfirmed.len();
         // A slow disk must not make the sender begin anew.
         if left < before
-            || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.room.is_writable)
+            || (left > 0 && now.at >= incoming.progress_at + PATIENCE_MS / 3 && self.capacity.is_writable)
         {
             let frame = Frame::Received { index: incoming.head.index, parts: incoming.parts - left as u64 };
             self.out.push(Effect::Send(incoming.from, codec::encode(&frame)));

@@ -15,7 +15,7 @@ use crate::ledger::{EntryHead, Ledger, LogTime, Proposal};
 use crate::plan::{Health, Step, Survey};
 use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 
-/// Entries that are under way at a time. Proposals gather meanwhile, so entries grow with the load.
+/// Entries that are under way at a time. Proposals queue up meanwhile, so entries grow with the load.
 const UNDER_WAY_MAX: u64 = 2;
 /// An entry takes no further proposal once it has so many bytes.
 const ENTRY_BYTES: usize = 256 << 10;
@@ -173,10 +173,10 @@ impl<M: Machine, T> Group<M, T> {
         let rules = self.machine.rules().max(self.leadership.as_ref().and_then(|own| own.rules).unwrap_or(0));
         let mut heard =
             self.peers.statuses(now.at).filter(|status| status.rules >= rules).map(|status| status.replica);
-        let newcomer = heard.find(|replica| replicas.all().all(|id| id != *replica));
+        let joiner = heard.find(|replica| replicas.all().all(|id| id != *replica));
         let stops_since = self.leadership.as_ref().and_then(|leadership| leadership.stops_since);
         let are_stops_known = stops_since.is_some_and(|since| now.at >= since + STOPS_MS);
-        Survey { leader, voters, learners, newcomer, are_stops_known }
+        Survey { leader, voters, learners, joiner, are_stops_known }
     }
 
     fn health(&self, engine: &Engine, replica: ReplicaId, now: Now) -> Health {

@@ -33,7 +33,7 @@ pub struct Report {
     /// Bytes that have come of a snapshot, and all its bytes if they are known.
     pub snapshot_bytes: Option<u64>,
     pub snapshot_total: Option<u64>,
-    /// The bytes of a snapshot for which the disk has no room.
+    /// The bytes of a snapshot for which the disk has no space.
     pub unfit_snapshot: Option<u64>,
     /// See [`Group::is_alone`].
     pub is_alone: bool,
@@ -127,7 +127,7 @@ impl<M: Machine, T> Group<M, T> {
             unfit_snapshot: self.unfit_snapshot,
             is_alone: self.is_alone(),
             is_stuck: self.is_stuck(now),
-            journal_bytes: self.room.journal_bytes,
+            journal_bytes: self.capacity.journal_bytes,
             is_held_back: self.is_held_back(now),
             shortage: self.shortage(now),
             ..Report::default()

@@ -14,7 +14,7 @@ use crate::id::ReplicaId;
 use crate::journal::Head;
 use crate::{Draft, Effect, FORMAT_2_RULES, Image, Live, Machine, NodeKey, Now, Read};
 
-/// Parts of a snapshot that are on their way at a time, and the bytes after which one takes no further extent.
+/// Parts of a snapshot that are in flight at a time, and the bytes after which one takes no further extent.
 const WINDOW: u64 = 8;
 const PART_BYTES: u64 = 512 << 10;
 /// Milliseconds without progress after which a snapshot begins anew.
@@ -241,9 +241,9 @@ impl<I> Stage<I> {
 fn first_part(extents: &VecDeque<Range<u64>>) -> Vec<Range<u64>> {
     let mut bytes = 0;
     let fits = |extent: &&Range<u64>| {
-        let had_room = bytes < PART_BYTES;
+        let had_capacity = bytes < PART_BYTES;
         bytes += extent.end - extent.start;
-        had_room
+        had_capacity
     };
     extents.iter().take_while(fits).cloned().collect()
 }

@@ -47,7 +47,7 @@ pub(crate) fn put_packet(first: u8, out: &mut Vec<u8>, write: impl FnOnce(&mut V
         *place = length as u8;
         return;
     }
-    // The length takes one byte in most control packets. For longer packets, move the body to make room for more bytes.
+    // The length takes one byte in most control packets. For longer packets, move the body to free space for more bytes.
     let mut varint = Vec::with_capacity(4);
     varint.put_varint(length);
     out.splice(start + 1..start + 2, varint);

@@ -58,7 +58,7 @@ impl OutboundAliases {
         OutboundAliases { max: client_max.min(OUTBOUND_MAX), topics: Vec::new() }
     }
 
-    /// Returns the alias for a topic, and assigns one if there is room.
+    /// Returns the alias for a topic, and assigns one if there is capacity.
     pub(super) fn alias_for(&mut self, topic: &str) -> Option<Alias> {
         if !(TOPIC_BYTES_MIN..=TOPIC_BYTES_MAX).contains(&topic.len()) {
             return None;

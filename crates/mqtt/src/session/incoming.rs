@@ -271,11 +271,11 @@ impl super::Session {
 
     /// Returns whether the next PUBLISH should wait until the broker has acknowledged earlier ones, as it might exceed a limit.
     pub fn has_many_pending_acks(&self) -> bool {
-        self.has_pending_acks() && self.room_for_pending_acks() == 0
+        self.has_pending_acks() && self.capacity_for_pending_acks() == 0
     }
 
     /// Returns how many more QoS 1 messages may wait for their acknowledgement before that is so.
-    pub fn room_for_pending_acks(&self) -> usize {
+    pub fn capacity_for_pending_acks(&self) -> usize {
         let counted =
             self.incoming.awaiting_rel() + if self.rules.version.is_v5() { self.acks.qos1() } else { 0 };
         let allowed = self.incoming.awaiting_rel_max.map_or(usize::MAX, usize::from);

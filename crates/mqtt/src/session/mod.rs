@@ -120,7 +120,7 @@ pub enum Request<'p> {
     Subscribe(Subscribe<'p>),
     /// Respond with [`Session::unsuback`].
     Unsubscribe(Unsubscribe<'p>),
-    /// The client has received a message. There may be room in the window for another one.
+    /// The client has received a message. There may be capacity in the window for another one.
     Acked,
     /// The acknowledgement has an unknown packet identifier. It only needs to be counted.
     Missed,
@@ -191,7 +191,7 @@ impl Rules {
     }
 }
 
-/// Checks a message of a client against the limits of its zone. Does not check its rights.
+/// Checks a message of a client against the limits of its zone. Does not check the ACL.
 ///
 /// # Errors
 /// The reason code for the client.
@@ -491,9 +491,9 @@ impl Session {
         self.send_packet(out, |bytes| unsuback.encode(self.version(), bytes));
     }
 
-    /// Returns whether there is room in the window for a QoS 1 or 2 message.
-    pub fn has_room(&self) -> bool {
-        self.outgoing.has_room()
+    /// Returns whether there is capacity in the window for a QoS 1 or 2 message.
+    pub fn has_capacity(&self) -> bool {
+        self.outgoing.has_capacity()
     }
 
     /// Returns the number of messages that the client has not acknowledged.

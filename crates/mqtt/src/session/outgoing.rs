@@ -32,7 +32,7 @@ pub enum DeliveryOutcome {
     /// The message is in the output buffer and, if its QoS is not 0, in the window.
     Sent,
     /// The window is full and nothing was changed. Try again after [`super::Request::Acked`].
-    NoRoom,
+    WindowFull,
     /// The message is larger than the client accepts, or than a packet can be. It is dropped as if it had been
     /// delivered [MQTT-3.1.2-25].
     TooLarge,
@@ -66,7 +66,7 @@ impl TopicRewrite {
 pub(super) enum AckOutcome {
     /// Send a PUBREL with this reason.
     SendPubrel(Reason),
-    /// The exchange is complete, and there is room in the window.
+    /// The exchange is complete, and there is capacity in the window.
     Completed,
     /// The packet identifier is unknown. Nothing changes.
     UnknownId,
@@ -158,7 +158,7 @@ impl Outgoing {
         }
         if options.qos > QoS::AtMostOnce {
             let Some(id) = self.add_to_window(message, cache, options) else {
-                return DeliveryOutcome::NoRoom;
+                return DeliveryOutcome::WindowFull;
             };
             packet.packet_id = id;
         } else if message.payload.len() >= LARGE_PAYLOAD_BYTES {
@@ -193,7 +193,7 @@ impl Outgoing {
         if options.qos > QoS::AtMostOnce {
             id = self.add_to_window(message, cache, options);
             if id.is_none() {
-                return DeliveryOutcome::NoRoom;
+                return DeliveryOutcome::WindowFull;
             }
         } else if is_large {
             cache.shared_message(message);
@@ -215,7 +215,7 @@ impl Outgoing {
         cache: &mut EncodeCache,
         options: &DeliveryOptions<'_>,
     ) -> Option<u16> {
-        if !self.has_room() {
+        if !self.has_capacity() {
             return None;
         }
         let id = self.next_id();
@@ -236,7 +236,7 @@ impl Outgoing {
         self.window.as_ref().is_some_and(|window| window.unsent > 0)
     }
 
-    /// Sends messages of an earlier connection again while there is room in the window: a PUBLISH with DUP or, after a
+    /// Sends messages of an earlier connection again while there is capacity in the window: a PUBLISH with DUP or, after a
     /// PUBREC, a PUBREL. Identifiers and order stay the same [MQTT-4.4.0-1] [MQTT-4.6.0-1].
     pub(super) fn resend_messages(
         &mut self,
@@ -332,7 +332,7 @@ impl Outgoing {
         window.entries[window.find(id)?].message.as_ref()
     }
 
-    pub(super) fn has_room(&self) -> bool {
+    pub(super) fn has_capacity(&self) -> bool {
         self.inflight() < usize::from(self.inflight_max)
     }
 
@@ -383,7 +383,7 @@ impl super::Session {
         self.outgoing.last_id = id.wrapping_sub(1);
     }
 
-    /// Sends a message of an earlier connection again, or its PUBREL, whether or not the window has room. Returns false if it is too
+    /// Sends a message of an earlier connection again, or its PUBREL, whether or not the window has capacity. Returns false if it is too
     /// large for this connection.
     pub fn repeat(&mut self, entry: Entry, epoch: Epoch, out: &mut OutputBuffer) -> bool {
         let (client, Outgoing { window, topic_rewrite, .. }) = (self.capabilities(), &mut self.outgoing);

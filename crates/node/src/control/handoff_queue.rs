@@ -68,7 +68,7 @@ impl HandoffQueue {
                         outgoing.messages.pop_front();
                     }
                     Ok(()) => outgoing.sent += PIECE_BYTES,
-                    Err(Cause::NoRoom) => return true,
+                    Err(Cause::NoCapacity) => return true,
                     // The peer is down. The shards that wait for its answers learn that from the cluster machine.
                     Err(_) => return false,
                 }

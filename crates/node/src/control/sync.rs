@@ -252,7 +252,7 @@ mod tests {
         assert!(!pending.receive_answer(RequestId(3), Ok(&[])), "not a sync");
         assert!(pending.answered.is_empty());
         // The link to the third peer has no capacity for the request.
-        pending.note_answer(7, c, Err(Cause::NoRoom));
+        pending.note_answer(7, c, Err(Cause::NoCapacity));
         let sync = &pending.answered[0];
         assert_eq!((sync.sequences.as_slice(), sync.silent.as_slice()), (&[(a, 5), (b, 0)][..], &[c][..]));
         assert!(pending.syncs.is_empty() && pending.requests.is_empty());

@@ -170,7 +170,7 @@ impl Lanes {
     pub fn push_replica_frame(&mut self, peer: Destination, frame: &[u8]) {
         let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
         if lane.wire.is_some()
-            && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.room() >= 2 * FREE_BYTES_MIN)
+            && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN)
         {
             let _ = lane.lane.push(REPLICA, frame);
         }

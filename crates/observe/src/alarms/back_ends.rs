@@ -1,4 +1,4 @@
-//! An alarm for each system of the user's that does not answer questions about logins and rights.
+//! An alarm for each system of the user's that does not answer authentication and ACL requests.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

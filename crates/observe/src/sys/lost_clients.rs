@@ -15,7 +15,7 @@ use node::{Admission, Busy, Node, NodeEvent};
 
 /// Time for which clients and subscribers can connect again, and the node can return.
 const GRACE: Duration = Duration::from_secs(7);
-/// Longest wait for a leader and for room, and the pause between two attempts.
+/// Longest wait for a leader and for capacity, and the pause between two attempts.
 const LIMIT: Duration = Duration::from_secs(120);
 const RETRY_AFTER: Duration = Duration::from_millis(100);
 /// Events that a shard publishes at a time.

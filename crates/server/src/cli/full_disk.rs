@@ -1,4 +1,4 @@
-//! Advice after a start that has failed on a full disk: the room that the node needs, and the files that it can do without.
+//! Advice after a start that has failed on a full disk: the space that the node needs, and the files that it can do without.
 
 use std::fmt::Write;
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use platform::format;
 
-/// Room for the directories and first files of a node, with a margin, in bytes.
+/// Space for the directories and first files of a node, with a margin, in bytes.
 const START_BYTES: u64 = 4 << 20;
 /// Most files that the advice lists.
 const LISTED_MAX: usize = 10;

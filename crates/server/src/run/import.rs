@@ -54,7 +54,7 @@ impl Stored {
     }
 }
 
-/// Refuses a start that would leave out the users and rights of EMQ X 4.4.
+/// Refuses a start that would leave out the users and ACL of EMQ X 4.4.
 ///
 /// # Errors
 /// A text for the operator.

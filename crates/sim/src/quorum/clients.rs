@@ -9,7 +9,7 @@ use super::{Event, Phase, World};
 use crate::client::{Client, ClientEvent};
 
 const PUBLISHERS: usize = 3;
-/// Messages that a publisher has on their way.
+/// Messages that a publisher has in flight.
 const PENDING_MAX: usize = 6;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,9 +69,9 @@ impl World {
             self.after(CLIENT_MS..CLIENT_MS + delay, Event::Input(conn.host, Input::Close(conn.attempt)));
             self.devices[n].client.conn = None;
         } else if has_traffic && conn.accepted && n < PUBLISHERS {
-            let room = PENDING_MAX - device.client.pending.len();
+            let capacity = PENDING_MAX - device.client.pending.len();
             let mut bytes = Vec::new();
-            for _ in 0..self.rng.random_range(0..=room.min(3)) {
+            for _ in 0..self.rng.random_range(0..=capacity.min(3)) {
                 let qos = if self.rng.random() || !is_chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
                 let (message, topic) = self.history.publish(n, qos);
                 self.trace(format_args!("c{n} publishes {message} to {topic}"));

@@ -82,7 +82,7 @@ impl Host {
         self.process.as_ref().is_some_and(|process| process.replica.is_ready(self.clock(now)))
     }
 
-    pub fn figures(&self, now: u64) -> Option<ReplicaMetrics> {
+    pub fn metrics(&self, now: u64) -> Option<ReplicaMetrics> {
         self.process.as_ref()?.replica.metrics(self.clock(now))
     }
 }

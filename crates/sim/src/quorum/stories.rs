@@ -127,7 +127,7 @@ impl World {
         // Only the node that is behind can recognise a snapshot of the volume, and only by entries that are not in it.
         let is_copy: bool = self.rng.random();
         if !is_copy {
-            let applied = |world: &World| world.hosts[restored].figures(world.now).map(|f| f.group.applied);
+            let applied = |world: &World| world.hosts[restored].metrics(world.now).map(|f| f.group.applied);
             let before = applied(self);
             self.run_until("the log grows", |world| applied(world) > before.map(|index| index + 8));
             self.run_for(500);
@@ -177,22 +177,22 @@ impl World {
     /// The queue of a consumer that stays away reaches the limit of one node's memory or disk.
     fn run_short(&mut self, n: usize) {
         self.run_until("a message waits", |world| {
-            world.hosts[n].figures(world.now).is_some_and(|f| f.queued > 0)
+            world.hosts[n].metrics(world.now).is_some_and(|f| f.queued > 0)
         });
         let short = [
             Capacity { backlog_max: Some(0), ..Capacity::default() },
             Capacity { disk_free: 0, disk_reserve: 1, ..Capacity::default() },
         ];
-        for room in [short[self.rng.random_range(0..2)], Capacity::default()] {
-            self.set_capacity(n..n + 1, room);
+        for capacity in [short[self.rng.random_range(0..2)], Capacity::default()] {
+            self.set_capacity(n..n + 1, capacity);
             self.run_for(NOTICE_MS);
             assert!(self.is_healthy(), "a shortage does not cost the quorum");
         }
     }
 
-    fn set_capacity(&mut self, hosts: std::ops::Range<usize>, room: Capacity) {
+    fn set_capacity(&mut self, hosts: std::ops::Range<usize>, capacity: Capacity) {
         let processes = self.hosts[hosts].iter_mut().flat_map(|host| &mut host.process);
-        processes.for_each(|process| process.replica.set_capacity(room));
+        processes.for_each(|process| process.replica.set_capacity(capacity));
     }
 
     fn await_stop(&mut self, hosts: &[usize]) {
@@ -202,6 +202,6 @@ impl World {
     }
 
     fn has_leader(&self, n: usize) -> bool {
-        self.hosts[n].figures(self.now).is_some_and(|figures| figures.group.leader.is_some())
+        self.hosts[n].metrics(self.now).is_some_and(|metrics| metrics.group.leader.is_some())
     }
 }

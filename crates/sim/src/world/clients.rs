@@ -54,7 +54,7 @@ impl World {
         self.push(at, Event::ToClient { attempt, bytes, end });
     }
 
-    /// Breaks a client's connection. Bytes on their way are lost.
+    /// Breaks a client's connection. Bytes in flight are lost.
     pub fn break_client_stream(&mut self, attempt: u64) {
         let now = self.now;
         for key in self.events_of(attempt) {

@@ -95,7 +95,7 @@ pub struct World {
     /// Clients also use exclusive subscriptions.
     pub uses_exclusive: bool,
     /// Sessions survive crashes, as they are on disk and each client stays with its node. Only with one shard: from one to the other
-    /// a message may be on its way, for which the driver of a real node waits.
+    /// a message may be in flight, for which the driver of a real node waits.
     pub keeps_sessions: bool,
     pub outcomes: BTreeMap<CommandId, Outcome>,
     pub zone: std::sync::Arc<Zone>,

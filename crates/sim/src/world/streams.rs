@@ -27,7 +27,7 @@ struct Handshaken {
 }
 
 impl World {
-    /// Breaks the streams between the pairs of hosts that `hit` selects. Segments on their way are lost.
+    /// Breaks the streams between the pairs of hosts that `hit` selects. Segments in flight are lost.
     pub fn break_streams_between(&mut self, hit: impl Fn(usize, usize) -> bool) {
         let hit = |stream: &Stream| hit(stream.ends[0].host, stream.ends[1].host);
         let streams: Vec<_> =

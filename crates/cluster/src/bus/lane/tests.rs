@@ -72,11 +72,11 @@ impl Pair {
 #[test]
 fn frames_arrive_in_order_and_are_dropped_once_acknowledged() {
     let mut pair = Pair::new(Limits::default());
-    pair.a.push(20, b"before the first connection").expect("room");
+    pair.a.push(20, b"before the first connection").expect("capacity");
     pair.connect();
     for i in 0..1000u32 {
-        pair.a.push(16, &i.to_be_bytes()).expect("room");
-        pair.b.push(17, b"").expect("room");
+        pair.a.push(16, &i.to_be_bytes()).expect("capacity");
+        pair.b.push(17, b"").expect("capacity");
     }
     pair.settle();
     assert_eq!(pair.at_b.frames.len(), 1001);
@@ -98,7 +98,7 @@ fn the_memory_of_a_backlog_is_freed_once_it_is_sent() {
     full(&mut pair.a);
     for now in 0..20_000 {
         pair.step(4096, now * 100);
-        // There is no room at first.
+        // There is no capacity at first.
         let _ = pair.a.push(16, &[0; 1000]);
     }
     assert!(pair.a.backlog() > 0);
@@ -157,18 +157,18 @@ fn frames_for_a_replaced_process_are_dropped_and_counted() {
     pair.connect();
     pair.settle();
     for _ in 0..3 {
-        pair.a.push(16, b"x").expect("room");
+        pair.a.push(16, b"x").expect("capacity");
         pair.settle();
     }
     pair.disconnect();
-    pair.a.push(16, b"to the old one").expect("room");
+    pair.a.push(16, b"to the old one").expect("capacity");
     pair.b = Lane::new(3, Limits::default());
     pair.at_b.frames.clear();
     pair.connect();
-    pair.a.push(16, b"also, it may be").expect("room");
+    pair.a.push(16, b"also, it may be").expect("capacity");
     pair.settle();
     assert_eq!(pair.at_a.resumed.last(), Some(&Resumed { fresh: true, lost: 2 }));
-    pair.a.push(16, b"to the new one").expect("room");
+    pair.a.push(16, b"to the new one").expect("capacity");
     pair.settle();
     assert_eq!(pair.at_b.frames, [(16, b"to the new one".to_vec())]);
     assert_eq!(pair.a.stats().lost, 2);
@@ -181,15 +181,15 @@ fn frames_pushed_for_a_new_process_before_it_connects_reach_it() {
     pair.connect();
     pair.settle();
     pair.disconnect();
-    pair.a.push(16, b"to the old one").expect("room");
+    pair.a.push(16, b"to the old one").expect("capacity");
     pair.b = Lane::new(3, Limits::default());
     assert_eq!(pair.a.renew(8), Ordering::Greater);
-    pair.a.push(16, b"to the new one").expect("room");
+    pair.a.push(16, b"to the new one").expect("capacity");
     pair.connect();
     pair.settle();
     assert_eq!(pair.a.renew(8), Ordering::Equal, "the incarnation is the known one");
     assert_eq!(pair.a.renew(7), Ordering::Less, "a late report of the old incarnation");
-    pair.a.push(16, b"and more").expect("room");
+    pair.a.push(16, b"and more").expect("capacity");
     pair.settle();
     assert_eq!(pair.at_b.frames, [(16, b"to the new one".to_vec()), (16, b"and more".to_vec())]);
     assert_eq!(pair.a.stats().lost, 1);
@@ -200,11 +200,11 @@ fn frames_pushed_for_a_new_process_before_it_connects_reach_it() {
 fn an_end_that_was_reset_to_a_snapshot_can_send_again() {
     let mut pair = Pair::new(Limits::default());
     pair.connect();
-    (0..9).for_each(|_| pair.a.push(16, b"before").expect("room"));
+    (0..9).for_each(|_| pair.a.push(16, b"before").expect("capacity"));
     pair.settle();
     pair.disconnect();
     pair.a = Lane::new(1, Limits::default());
-    pair.a.push(16, b"after").expect("room");
+    pair.a.push(16, b"after").expect("capacity");
     pair.connect();
     let greeting = pair.b.to_write().to_vec();
     assert_eq!(pair.a.receive(&greeting, Now::default(), &mut pair.at_a), Err(LaneError::Malformed));
@@ -217,7 +217,7 @@ fn an_end_that_was_reset_to_a_snapshot_can_send_again() {
 #[test]
 fn a_full_lane_refuses_frames_and_counts_them() {
     let mut lane = Lane::new(1, Limits { buffer_bytes_max: 100, frame_bytes_max: 1_000 });
-    lane.push(16, &[0; 70]).expect("room");
+    lane.push(16, &[0; 70]).expect("capacity");
     lane.push(16, &[0; 500]).expect("a quarter is free");
     assert_eq!(lane.push(16, &[0; 1]), Err(Full));
     assert_eq!(lane.stats().refused, 1);
@@ -268,10 +268,10 @@ fn a_stream_of_frames_keeps_the_buffer_small() {
 #[test]
 fn a_peer_that_never_reads_does_not_make_buffers_grow() {
     let mut pair = Pair::new(Limits::default());
-    pair.b.push(16, b"is never acknowledged").expect("room");
+    pair.b.push(16, b"is never acknowledged").expect("capacity");
     pair.connect();
     pair.settle();
-    pair.b.push(16, b"stays").expect("room");
+    pair.b.push(16, b"stays").expect("capacity");
     let backlog = pair.b.backlog();
     let mut stream = Vec::new();
     for _ in 0..1_000 {
@@ -295,8 +295,8 @@ fn acknowledgements_are_sent_between_frames_for_any_size_of_writes() {
     let mut pair = Pair::new(Limits::default());
     pair.connect();
     for n in 0..200u32 {
-        pair.a.push(16, &vec![1; 3_000 + n as usize]).expect("room");
-        pair.b.push(17, &vec![2; 2_000 + n as usize]).expect("room");
+        pair.a.push(16, &vec![1; 3_000 + n as usize]).expect("capacity");
+        pair.b.push(17, &vec![2; 2_000 + n as usize]).expect("capacity");
     }
     let mut now = 0;
     while pair.a.backlog() + pair.b.backlog() > 0 || pair.a.wake_at().is_some() || pair.b.wake_at().is_some()
@@ -313,7 +313,7 @@ fn acknowledgements_are_sent_between_frames_for_any_size_of_writes() {
 fn the_memory_of_a_large_frame_is_freed() {
     let mut pair = Pair::new(Limits { buffer_bytes_max: 8 << 20, frame_bytes_max: 8 << 20 });
     pair.connect();
-    pair.a.push(16, &vec![0; 4 << 20]).expect("room");
+    pair.a.push(16, &vec![0; 4 << 20]).expect("capacity");
     pair.settle();
     assert_eq!(pair.at_b.frames.len(), 1);
     assert!(pair.b.partial.capacity() <= CAPACITY_KEPT, "{}", pair.b.partial.capacity());
@@ -326,14 +326,14 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
         pair.connect();
         pair.settle();
         // Enough acknowledged bytes for `compact` to move the buffer.
-        pair.a.push(16, &vec![1; 100_000]).expect("room");
+        pair.a.push(16, &vec![1; 100_000]).expect("capacity");
         pair.settle();
         for _ in 0..20 {
-            pair.a.push(16, &[1; 10]).expect("room");
+            pair.a.push(16, &[1; 10]).expect("capacity");
         }
         pair.step(bytes, 1);
         assert_eq!(pair.a.renew(1), Ordering::Greater);
-        pair.a.push(16, b"for the new one").expect("room");
+        pair.a.push(16, b"for the new one").expect("capacity");
         pair.b = Lane::new(3, Limits::default());
         pair.at_b = Seen::default();
         pair.connect();

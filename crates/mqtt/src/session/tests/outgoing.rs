@@ -71,8 +71,8 @@ fn the_client_and_the_zone_limit_the_window() {
         for _ in 0..window {
             assert_eq!(client.deliver(&message(1, "a"), 1).0, DeliveryOutcome::Sent);
         }
-        assert!(!client.session.has_room());
-        assert_eq!(client.deliver(&message(1, "a"), 1), (DeliveryOutcome::NoRoom, vec![]));
+        assert!(!client.session.has_capacity());
+        assert_eq!(client.deliver(&message(1, "a"), 1), (DeliveryOutcome::WindowFull, vec![]));
         assert_eq!(client.deliver(&message(1, "a"), 0).0, DeliveryOutcome::Sent, "QoS 0 needs no room");
         assert_eq!(client.send(Packet::Pingreq).len(), 1);
         client.ack(AckKind::Puback, 2);
@@ -86,9 +86,9 @@ fn qos_2_messages_stay_in_the_window_until_their_pubcomp() {
     let mut client = TestClient::new(V5, &[Property::ReceiveMax(1)], &Zone::default());
     client.deliver(&message(2, "a"), 2);
     client.ack(AckKind::Pubrec, 1);
-    assert!(!client.session.has_room());
+    assert!(!client.session.has_capacity());
     assert_eq!(client.ack(AckKind::Pubcomp, 1), ["acked"]);
-    assert!(client.session.has_room());
+    assert!(client.session.has_capacity());
 }
 
 /// [MQTT-2.2.1-4], [MQTT-2.3.1-4] (3.1.1)
@@ -136,7 +136,7 @@ fn packets_larger_than_the_client_accepts_are_not_sent() {
     assert_eq!(client.deliver(&message(1, &long), 1), (DeliveryOutcome::TooLarge, vec![]));
     let mut client = TestClient::new(V5, &[Property::MaxPacketSize(8)], &Zone::default());
     assert_eq!(client.deliver(&message(1, "a"), 1), (DeliveryOutcome::TooLarge, vec![]));
-    assert_eq!((client.session.inflight(), client.session.has_room()), (0, true));
+    assert_eq!((client.session.inflight(), client.session.has_capacity()), (0, true));
     // A SUBACK must not be omitted, so the connection is closed if the SUBACK is too large. The DISCONNECT is small
     // enough.
     client.session.suback(1, &[0; 10], &mut client.out);
@@ -375,7 +375,7 @@ fn retransmission_does_not_exceed_a_smaller_window() {
     let mut client = TestClient::resumed(V5, &[Property::ReceiveMax(2)], &Zone::default(), inflight);
     client.session.resend(Epoch(1000), &mut client.out);
     assert_eq!(client.output(), ["PUBLISH \"a\" q1 1 dup", "PUBLISH \"b\" q1 2 dup"]);
-    assert_eq!(client.deliver(&message(1, "f"), 1).0, DeliveryOutcome::NoRoom, "the window is full");
+    assert_eq!(client.deliver(&message(1, "f"), 1).0, DeliveryOutcome::WindowFull, "the window is full");
     assert_eq!(client.ack(AckKind::Puback, 2), ["acked", "PUBLISH \"c\" q1 3 dup"]);
     assert_eq!(client.ack(AckKind::Puback, 5), ["acked"], "a message that was not sent again yet");
     assert_eq!(client.ack(AckKind::Puback, 1), ["acked", "PUBLISH \"d\" q1 4 dup"]);

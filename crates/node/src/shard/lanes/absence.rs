@@ -47,7 +47,7 @@ impl Lanes {
         if lane.absence.is_some() && frame_has_picks(frame[0]) {
             self.orphans.push((peer, frame.concat()));
         }
-        while !lane.lane.has_room_for(frame[0].len() + frame[1].len())
+        while !lane.lane.has_capacity_for(frame[0].len() + frame[1].len())
             && let Some(kind) = lane.lane.drop_oldest()
         {
             dropped += u64::from(kind == FORWARD);

@@ -70,7 +70,7 @@ impl DataLane {
 
     /// A lane without a connection must not pause publishers.
     pub fn is_full(&self) -> bool {
-        self.wire.is_some() && self.lane.room() < FREE_BYTES_MIN
+        self.wire.is_some() && self.lane.capacity() < FREE_BYTES_MIN
     }
 
     pub fn sender(&self) -> Option<NodeId> {
