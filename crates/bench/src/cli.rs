@@ -9,7 +9,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use serde_json::{Map, Value, json};
 
 use crate::connections::Target;
-use crate::scenarios::{Figures, Needs, RunOptions, SCENARIOS, Scenario};
+use crate::scenarios::{Metrics, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
@@ -441,20 +441,20 @@ fn run(m: &ArgMatches) -> Fallible<()> {
     };
     let all = names.is_empty();
     for scenario in chosen(&names)?.into_iter().filter(|scenario| !all || fits(scenario)) {
-        let figures = (scenario.run)(&options).map_err(|e| format!("{}: {e}", scenario.name))?;
-        print(scenario, &figures, flag(m, "json"));
+        let metrics = (scenario.run)(&options).map_err(|e| format!("{}: {e}", scenario.name))?;
+        print(scenario, &metrics, flag(m, "json"));
     }
     Ok(())
 }
 
-fn print(scenario: &Scenario, figures: &Figures, as_json: bool) {
+fn print(scenario: &Scenario, metrics: &Metrics, as_json: bool) {
     if as_json {
-        let map: Map<String, Value> = figures.iter().map(|(k, v)| ((*k).to_owned(), json!(v))).collect();
+        let map: Map<String, Value> = metrics.iter().map(|(k, v)| ((*k).to_owned(), json!(v))).collect();
         println!("{}", json!({ "scenario": scenario.name, "figures": map }));
         return;
     }
     println!("{} ({})", scenario.name, scenario.about);
-    for (name, value) in figures {
+    for (name, value) in metrics {
         println!("  {name:28} {value:14.2}");
     }
 }

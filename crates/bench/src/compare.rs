@@ -37,7 +37,7 @@ pub struct Comparison {
     pub sizes: Vec<(&'static str, String)>,
 }
 
-/// The values of one figure of a scenario with one broker, one for each run.
+/// The values of one metric of a scenario with one broker, one for each run.
 #[derive(Clone, Debug, Default)]
 pub struct Series(pub Vec<f64>);
 
@@ -67,19 +67,19 @@ impl Series {
 pub struct Row {
     /// The scenario.
     pub scenario: &'static Scenario,
-    /// Figures by name, for each contender.
-    pub figures: Vec<Vec<(String, Series)>>,
+    /// Metrics by name, for each contender.
+    pub metrics: Vec<Vec<(String, Series)>>,
     /// Descriptions of failed runs.
     pub failures: Vec<String>,
 }
 
 impl Row {
-    /// Returns the series of a figure for each contender.
-    pub fn series(&self, figure: &str) -> Vec<Series> {
-        let find = |figures: &Vec<(String, Series)>| {
-            figures.iter().find(|(name, _)| name == figure).map(|(_, series)| series.clone())
+    /// Returns the series of a metric for each contender.
+    pub fn series(&self, metric: &str) -> Vec<Series> {
+        let find = |metrics: &Vec<(String, Series)>| {
+            metrics.iter().find(|(name, _)| name == metric).map(|(_, series)| series.clone())
         };
-        self.figures.iter().map(|figures| find(figures).unwrap_or_default()).collect()
+        self.metrics.iter().map(|metrics| find(metrics).unwrap_or_default()).collect()
     }
 }
 
@@ -95,16 +95,16 @@ fn contenders(comparison: &Comparison) -> Fallible<Vec<Contender>> {
     Ok(list)
 }
 
-/// The figures of a run, and the time for which the host of a virtual machine has taken its processors away meanwhile.
+/// The metrics of a run, and the time for which the host of a virtual machine has taken its processors away meanwhile.
 struct Run {
-    figures: Vec<(String, f64)>,
+    metrics: Vec<(String, f64)>,
     stolen: Duration,
 }
 
 /// Runs a load. If it has a p99, which would show the pauses of the whole machine, it gets several attempts, and the least disturbed
-/// one counts. The figures play no part in that choice.
+/// one counts. The metrics play no part in that choice.
 fn run_undisturbed(comparison: &Comparison, contender: &Contender, scenario: &Scenario) -> Fallible<Run> {
-    let has_p99 = scenario.metrics.iter().any(|metric| metric.figure.contains("p99"));
+    let has_p99 = scenario.metrics.iter().any(|metric| metric.metric.contains("p99"));
     let mut best = run_once(comparison, contender, scenario)?;
     for _ in 1..ATTEMPTS {
         if has_p99 && best.stolen > STOLEN_MAX {
@@ -137,16 +137,16 @@ fn run_once(comparison: &Comparison, contender: &Contender, scenario: &Scenario)
         return Err(String::from_utf8_lossy(&output.stderr).trim().to_owned().into());
     }
     let value: Value = serde_json::from_slice(&output.stdout)?;
-    let figures = value.get("figures").and_then(Value::as_object).ok_or("no figures")?;
-    let figures = figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect();
-    Ok(Run { figures, stolen })
+    let metrics = value.get("figures").and_then(Value::as_object).ok_or("no figures")?;
+    let metrics = metrics.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect();
+    Ok(Run { metrics, stolen })
 }
 
 /// Runs a comparison, prints the results, and writes the report if one is requested.
 pub fn run(comparison: &Comparison) -> Fallible<()> {
     let contenders = contenders(comparison)?;
     let nothing =
-        |&scenario| Row { scenario, figures: vec![Vec::new(); contenders.len()], failures: Vec::new() };
+        |&scenario| Row { scenario, metrics: vec![Vec::new(); contenders.len()], failures: Vec::new() };
     let mut rows: Vec<Row> = comparison.scenarios.iter().map(nothing).collect();
     // Each round runs all loads with all brokers, so that values to compare are measured within minutes.
     for round in 1..=comparison.rounds {
@@ -155,7 +155,7 @@ pub fn run(comparison: &Comparison) -> Fallible<()> {
             eprintln!("round {round} of {}: {name}", comparison.rounds);
             for (at, contender) in contenders.iter().enumerate().filter(|(_, c)| c.supports(row.scenario)) {
                 match run_undisturbed(comparison, contender, row.scenario) {
-                    Ok(run) => add_figures(&mut row.figures[at], run.figures),
+                    Ok(run) => add_metrics(&mut row.metrics[at], run.metrics),
                     Err(e) => row.failures.push(format!("{}, {name}: {e}", contender.name)),
                 }
             }
@@ -172,8 +172,8 @@ pub fn run(comparison: &Comparison) -> Fallible<()> {
         let directory = file.with_extension("");
         fs::create_dir_all(&directory)?;
         let mut plots = Vec::new();
-        for (name, title, figures) in PLOTS {
-            let drawing = plot::bars(title, &contenders, &rows, figures);
+        for (name, title, metrics) in PLOTS {
+            let drawing = plot::bars(title, &contenders, &rows, metrics);
             if let Some(drawing) = drawing {
                 fs::write(directory.join(format!("{name}.svg")), drawing)?;
                 plots.push((*name, *title));
@@ -186,7 +186,7 @@ pub fn run(comparison: &Comparison) -> Fallible<()> {
     if failed > 0 { Err(format!("{failed} runs failed").into()) } else { Ok(()) }
 }
 
-/// The charts: file name, title and figures.
+/// The charts: file name, title and metrics.
 const PLOTS: &[(&str, &str, &[&str])] = &[
     (
         "throughput",
@@ -207,11 +207,11 @@ const PLOTS: &[(&str, &str, &[&str])] = &[
     ),
 ];
 
-fn add_figures(figures: &mut Vec<(String, Series)>, new: Vec<(String, f64)>) {
+fn add_metrics(metrics: &mut Vec<(String, Series)>, new: Vec<(String, f64)>) {
     for (name, value) in new {
-        match figures.iter_mut().find(|(known, _)| *known == name) {
+        match metrics.iter_mut().find(|(known, _)| *known == name) {
             Some((_, series)) => series.0.push(value),
-            None => figures.push((name, Series(vec![value]))),
+            None => metrics.push((name, Series(vec![value]))),
         }
     }
 }
@@ -220,13 +220,13 @@ fn print_row(contenders: &[Contender], row: &Row) {
     println!("{} ({})", row.scenario.name, row.scenario.about);
     for metric in row.scenario.metrics {
         let mut line = format!("  {:28}", metric.words);
-        let measured = row.series(metric.figure);
+        let measured = row.series(metric.metric);
         for (contender, series) in contenders.iter().zip(measured).filter(|(_, series)| !series.0.is_empty())
         {
             let (median, low, high) = series.spread();
             line += &format!("  {} {} ({}..{})", contender.name, short(median), short(low), short(high));
         }
-        for (contender, ratio) in contenders.iter().zip(ratios(&row.series(metric.figure), metric.goal)) {
+        for (contender, ratio) in contenders.iter().zip(ratios(&row.series(metric.metric), metric.goal)) {
             if let Some(ratio) = ratio {
                 line += &format!("  {ratio:.2} × {}", contender.name);
             }
@@ -244,10 +244,10 @@ fn print_row(contenders: &[Contender], row: &Row) {
 
 /// Returns the number of faulty deliveries of each contender in all rounds.
 pub fn faults(row: &Row) -> Vec<f64> {
-    let sum = |figure| row.series(figure).into_iter().map(|series| series.0.iter().sum::<f64>());
-    let mut total = vec![0.0; row.figures.len()];
-    for figure in ["lost", "duplicated", "reordered", "corrupt"] {
-        for (all, one) in total.iter_mut().zip(sum(figure)) {
+    let sum = |metric| row.series(metric).into_iter().map(|series| series.0.iter().sum::<f64>());
+    let mut total = vec![0.0; row.metrics.len()];
+    for metric in ["lost", "duplicated", "reordered", "corrupt"] {
+        for (all, one) in total.iter_mut().zip(sum(metric)) {
             *all += one;
         }
     }
@@ -312,9 +312,9 @@ mod tests {
     #[test]
     fn a_load_is_compared_with_its_baseline() {
         let row = |name, values: &[f64]| {
-            let figures = vec![vec![("per_cpu_second".to_owned(), Series(values.to_vec()))]];
+            let metrics = vec![vec![("per_cpu_second".to_owned(), Series(values.to_vec()))]];
             let scenario = SCENARIOS.iter().find(|scenario| scenario.name == name).expect("there is one");
-            Row { scenario, figures, failures: Vec::new() }
+            Row { scenario, metrics, failures: Vec::new() }
         };
         let rows = [row("pairs-q0", &[4.0, 8.0]), row("across-q0", &[2.0, 2.0]), row("across-q1", &[1.0])];
         let found: Vec<_> =

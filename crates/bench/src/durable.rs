@@ -1,4 +1,4 @@
-//! Measures persistent sessions on disk. Each part starts its own brokers on loopback and prints its figures.
+//! Measures persistent sessions on disk. Each part starts its own brokers on loopback and prints its metrics.
 
 mod backlog;
 mod clean;

@@ -1,4 +1,4 @@
-//! Bar charts as SVG. Each figure has a group with a bar for each broker, relative to the longest of the group. A thin line shows
+//! Bar charts as SVG. Each metric has a group with a bar for each broker, relative to the longest of the group. A thin line shows
 //! the spread.
 
 use std::fmt::Write;
@@ -15,13 +15,13 @@ fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
-/// Draws the chart. Returns `None` if none of the figures was measured.
-pub fn bars(title: &str, contenders: &[Contender], rows: &[Row], figures: &[&str]) -> Option<String> {
+/// Draws the chart. Returns `None` if none of the metrics was measured.
+pub fn bars(title: &str, contenders: &[Contender], rows: &[Row], metrics: &[&str]) -> Option<String> {
     let mut body = String::new();
     let mut y = 62.0;
     for row in rows {
-        for metric in row.scenario.metrics.iter().filter(|metric| figures.contains(&metric.figure)) {
-            let spreads: Vec<_> = row.series(metric.figure).iter().map(|series| series.spread()).collect();
+        for metric in row.scenario.metrics.iter().filter(|metric| metrics.contains(&metric.metric)) {
+            let spreads: Vec<_> = row.series(metric.metric).iter().map(|series| series.spread()).collect();
             let longest = spreads.iter().map(|spread| spread.2).fold(0.0, f64::max);
             if longest <= 0.0 {
                 continue;

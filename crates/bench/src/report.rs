@@ -52,7 +52,7 @@ pub fn write(
     plots: &[(&str, &str)],
 ) -> String {
     let mut page = introduction(comparison, contenders);
-    page += &figures(contenders, rows);
+    page += &metrics(contenders, rows);
     page += &baselines(rows);
     page += &failures(contenders, rows);
     if let Some(directory) = comparison.out.as_ref().and_then(|out| out.file_stem()?.to_str()) {
@@ -63,7 +63,7 @@ pub fn write(
     page
 }
 
-/// Returns the title, the conditions of the comparison, and an explanation of the figures.
+/// Returns the title, the conditions of the comparison, and an explanation of the metrics.
 fn introduction(comparison: &Comparison, contenders: &[Contender]) -> String {
     let mut page = String::from("# Benchmarks\n\n");
     let names: Vec<String> = contenders.iter().map(|c| format!("{} {}", c.name, c.version)).collect();
@@ -96,8 +96,8 @@ fn introduction(comparison: &Comparison, contenders: &[Contender]) -> String {
     page
 }
 
-/// Returns the table of all figures, with a column for each contender and its ratio to the last one.
-fn figures(contenders: &[Contender], rows: &[Row]) -> String {
+/// Returns the table of all metrics, with a column for each contender and its ratio to the last one.
+fn metrics(contenders: &[Contender], rows: &[Row]) -> String {
     let mut table = String::new();
     let heads: Vec<&str> = contenders.iter().map(|c| c.name).collect();
     let others = &heads[..heads.len().saturating_sub(1)];
@@ -106,7 +106,7 @@ fn figures(contenders: &[Contender], rows: &[Row]) -> String {
     let _ = writeln!(table, "|---|---|{}", "---|".repeat(heads.len() + others.len()));
     for row in rows {
         for metric in row.scenario.metrics {
-            let series = row.series(metric.figure);
+            let series = row.series(metric.metric);
             let cells: Vec<String> = series
                 .iter()
                 .map(|one| match one.spread() {

@@ -75,12 +75,12 @@ impl RunOptions {
 }
 
 /// Measured values, by name.
-pub type Figures = Vec<(&'static str, f64)>;
+pub type Metrics = Vec<(&'static str, f64)>;
 
 /// A value that the comparison of brokers shows.
 pub struct Metric {
-    /// Its name in [`Figures`].
-    pub figure: &'static str,
+    /// Its name in [`Metrics`].
+    pub metric: &'static str,
     /// Text for the report, with the unit.
     pub words: &'static str,
     /// Direction in which the value improves.
@@ -109,7 +109,7 @@ pub struct Scenario {
     /// The same load on one core and one node. This scenario should cost little more.
     pub baseline: Option<&'static str>,
     /// Runs it.
-    pub run: fn(&RunOptions) -> Fallible<Figures>,
+    pub run: fn(&RunOptions) -> Fallible<Metrics>,
 }
 
 /// Requirements of a scenario on the broker.
@@ -143,12 +143,12 @@ impl Scenario {
     }
 }
 
-const fn higher(figure: &'static str, words: &'static str) -> Metric {
-    Metric { figure, words, goal: Goal::Higher }
+const fn higher(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Higher }
 }
 
-const fn lower(figure: &'static str, words: &'static str) -> Metric {
-    Metric { figure, words, goal: Goal::Lower }
+const fn lower(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Lower }
 }
 
 const THROUGHPUT: &[Metric] = &[higher("per_cpu_second", "deliveries per CPU-second")];
@@ -171,7 +171,7 @@ const fn load(
     name: &'static str,
     about: &'static str,
     metrics: &'static [Metric],
-    run: fn(&RunOptions) -> Fallible<Figures>,
+    run: fn(&RunOptions) -> Fallible<Metrics>,
 ) -> Scenario {
     Scenario { name, about, needs: Needs::Plain, metrics, baseline: None, run }
 }
@@ -329,8 +329,8 @@ fn one_filter_each(ids: &[usize], filter: impl Fn(usize) -> String) -> Vec<Subsc
     ids.iter().enumerate().map(|(n, &id)| Subscriptions { id, filters: vec![filter(n)] }).collect()
 }
 
-fn faults(figures: &mut Figures, faults: Faults) {
-    figures.extend([
+fn faults(metrics: &mut Metrics, faults: Faults) {
+    metrics.extend([
         ("lost", faults.lost as f64),
         ("duplicated", faults.duplicated as f64),
         ("reordered", faults.reordered as f64),
@@ -342,9 +342,9 @@ fn micros(time: Duration) -> f64 {
     time.as_secs_f64() * 1e6
 }
 
-fn throughput(measure: &Measurement) -> Figures {
+fn throughput(measure: &Measurement) -> Metrics {
     let seconds = measure.time.as_secs_f64();
-    let mut figures = vec![
+    let mut metrics = vec![
         ("per_cpu_second", measure.per_cpu_second()),
         ("cpu_seconds_per_million", measure.broker_cpu.as_secs_f64() * 1e6 / measure.delivered.max(1) as f64),
         ("per_second", measure.delivered as f64 / seconds),
@@ -354,8 +354,8 @@ fn throughput(measure: &Measurement) -> Figures {
         ("p99_us", micros(measure.latency.quantile(0.99))),
         ("refused", measure.refused as f64),
     ];
-    faults(&mut figures, measure.faults);
-    figures
+    faults(&mut metrics, measure.faults);
+    metrics
 }
 
 fn timed(options: &RunOptions) -> RunLength {
@@ -395,12 +395,12 @@ fn pairs_up(options: &RunOptions, qos: u8, pace: Pace, nodes: Nodes) -> Fallible
     Ok((connections, traffic))
 }
 
-fn pairs(options: &RunOptions, qos: u8) -> Fallible<Figures> {
+fn pairs(options: &RunOptions, qos: u8) -> Fallible<Metrics> {
     let (mut connections, mut traffic) = pairs_up(options, qos, Pace::Window(options.window), Nodes::Same)?;
     Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
 }
 
-fn across(options: &RunOptions, qos: u8) -> Fallible<Figures> {
+fn across(options: &RunOptions, qos: u8) -> Fallible<Metrics> {
     if options.target.addresses.len() < 2 {
         return Err("this one needs the nodes of a cluster: -h HOST:PORT,HOST:PORT".into());
     }
@@ -409,7 +409,7 @@ fn across(options: &RunOptions, qos: u8) -> Fallible<Figures> {
     Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
 }
 
-fn fan_out(options: &RunOptions) -> Fallible<Figures> {
+fn fan_out(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let publisher = connect_clean(&mut connections, "p", 1)?;
     let subscribers = connect_clean(&mut connections, "s", 200)?;
@@ -422,7 +422,7 @@ fn fan_out(options: &RunOptions) -> Fallible<Figures> {
     Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
 }
 
-fn fan_in(options: &RunOptions) -> Fallible<Figures> {
+fn fan_in(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let publishers = connect_clean(&mut connections, "p", 50)?;
     let subscriber = connect_clean(&mut connections, "s", 1)?;
@@ -435,7 +435,7 @@ fn fan_in(options: &RunOptions) -> Fallible<Figures> {
     Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
 }
 
-fn shared(options: &RunOptions) -> Fallible<Figures> {
+fn shared(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let publishers = connect_clean(&mut connections, "p", 50)?;
     let members = connect_clean(&mut connections, "s", 10)?;
@@ -456,19 +456,19 @@ fn shared(options: &RunOptions) -> Fallible<Figures> {
     Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
 }
 
-fn latencies(measure: &Measurement) -> Figures {
-    let mut figures = vec![
+fn latencies(measure: &Measurement) -> Metrics {
+    let mut metrics = vec![
         ("p50_us", micros(measure.latency.quantile(0.5))),
         ("p99_us", micros(measure.latency.quantile(0.99))),
         ("p999_us", micros(measure.latency.quantile(0.999))),
         ("cpu_us_per_message", micros(measure.broker_cpu) / measure.delivered.max(1) as f64),
         ("per_second", measure.delivered as f64 / measure.time.as_secs_f64()),
     ];
-    faults(&mut figures, measure.faults);
-    figures
+    faults(&mut metrics, measure.faults);
+    metrics
 }
 
-fn latency(options: &RunOptions, qos: u8) -> Fallible<Figures> {
+fn latency(options: &RunOptions, qos: u8) -> Fallible<Metrics> {
     let (mut connections, mut traffic) = pairs_up(options, qos, Pace::Rate(5000.0), Nodes::Same)?;
     // A broker that has just started has other work too.
     wait_idle(&mut connections, SETTLE)?;
@@ -477,7 +477,7 @@ fn latency(options: &RunOptions, qos: u8) -> Fallible<Figures> {
 
 /// Measures the latency at 70 % of saturation, the highest rate that both broker and generator sustain. The search starts at the
 /// throughput with windows, which is higher because messages come in larger batches.
-fn latency_at_70(options: &RunOptions) -> Fallible<Figures> {
+fn latency_at_70(options: &RunOptions) -> Fallible<Metrics> {
     let (mut connections, mut traffic) = pairs_up(options, 0, Pace::Window(options.window), Nodes::Same)?;
     let full = traffic.run(&mut connections, &options.brokers, timed(options))?;
     drop(connections);
@@ -493,9 +493,9 @@ fn latency_at_70(options: &RunOptions) -> Fallible<Figures> {
         }
     }
     let measure = at(rate * 0.7)?;
-    let mut figures = latencies(&measure);
-    figures.push(("saturation_per_second", rate));
-    Ok(figures)
+    let mut metrics = latencies(&measure);
+    metrics.push(("saturation_per_second", rate));
+    Ok(metrics)
 }
 
 /// True if all messages arrived, and the queue did not grow.
@@ -504,18 +504,18 @@ fn is_sustained(measure: &Measurement, rate: f64) -> bool {
     measure.faults.lost == 0 && delivered > 0.97 * rate && measure.latency.quantile(0.99) < SETTLE / 20
 }
 
-fn idle(options: &RunOptions) -> Fallible<Figures> {
+fn idle(options: &RunOptions) -> Fallible<Metrics> {
     idle_clients(options, 15_000)
 }
 
-fn idle_tls(options: &RunOptions) -> Fallible<Figures> {
+fn idle_tls(options: &RunOptions) -> Fallible<Metrics> {
     if options.target.layers.tls.is_none() {
         return Err("this one needs --ssl and the port of a TLS listener".into());
     }
     idle_clients(options, 1000)
 }
 
-fn idle_clients(options: &RunOptions, count: usize) -> Fallible<Figures> {
+fn idle_clients(options: &RunOptions, count: usize) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     // The first clients cause allocations that happen only once.
     connect_clean(&mut connections, "w", 200)?;
@@ -532,7 +532,7 @@ fn idle_clients(options: &RunOptions, count: usize) -> Fallible<Figures> {
     Ok(vec![("bytes_per_connection", bytes / count as f64), ("cpu_share_when_idle", quiet)])
 }
 
-fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> Fallible<Figures> {
+fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let per_client = options.filters;
     let clients = options.count(1000).next_multiple_of(clients_per_filter);
@@ -557,7 +557,7 @@ fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> Fallible<Fi
     Ok(vec![("bytes_per_subscription", bytes / count), ("subscribes_per_cpu_second", count / cpu.max(1e-9))])
 }
 
-fn queue(options: &RunOptions) -> Fallible<Figures> {
+fn queue(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let sessions = 10;
     let count = options.count(100_000) as u64;
@@ -586,12 +586,12 @@ fn queue(options: &RunOptions) -> Fallible<Figures> {
     let clean: Vec<ClientSpec> = names("q", sessions).into_iter().map(ClientSpec::clean).collect();
     let mut connections = options.connections()?;
     connect_and_disconnect(&mut connections, &clean, AT_ONCE)?;
-    let mut figures = vec![
+    let mut metrics = vec![
         ("in_per_cpu_second", inward.per_cpu_second()),
         ("drained_per_cpu_second", outward.per_cpu_second()),
         ("bytes_per_message", bytes / count as f64),
         ("refused", inward.refused as f64),
     ];
-    faults(&mut figures, outward.faults);
-    Ok(figures)
+    faults(&mut metrics, outward.faults);
+    Ok(metrics)
 }

@@ -20,7 +20,7 @@ pub struct Link {
     /// The other member.
     pub node: String,
     pub state: LinkWord,
-    /// Time of a question to the other node and its answer; `None` if there was no answer within a second.
+    /// Time of a query to the other node and its answer; `None` if there was no answer within a second.
     pub round_trip_ms: Option<f64>,
     /// Bytes and frames that the other node has not acknowledged.
     pub waiting_bytes: u64,
@@ -62,7 +62,7 @@ pub enum Impact {
     AtRisk,
     /// The node serves, but has dropped or refused some messages or logins.
     Loss,
-    /// The node lacks room for messages. It is ready unless another member does better.
+    /// The node lacks capacity for messages. It is ready unless another member does better.
     RefusesMessages,
     /// The node refuses new clients. It is ready unless another member does better.
     RefusesClients,
@@ -163,7 +163,7 @@ pub struct ReplicaStatus {
     /// Size of the new copy that is under way, if it is known.
     #[serde(default)]
     pub snapshot_total_bytes: Option<u64>,
-    /// Size of a new copy for which the disk has no room.
+    /// Size of a new copy for which the disk has no space.
     #[serde(default)]
     pub unfit_snapshot_bytes: Option<u64>,
     /// The node adds the sessions that it had before a join or during a split.

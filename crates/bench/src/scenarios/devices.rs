@@ -8,7 +8,7 @@ const STRIDE: usize = 7_919;
 const OTHER_FILES: u64 = 2_000;
 
 /// Each of 2,000 devices has a subscriber of its own.
-pub(super) fn pairs(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Figures> {
+pub(super) fn pairs(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let count = options.count(2_000);
     let mut traffic = connect_devices(options, &mut connections, count, qos, rate)?;
@@ -21,7 +21,7 @@ pub(super) fn pairs(options: &RunOptions, qos: u8, rate: f64) -> Fallible<Figure
 }
 
 /// One subscriber gets 20,000 messages a second of so many devices, or of as many as the limit of open files allows.
-pub(super) fn fan_in(options: &RunOptions, devices: usize, qos: u8) -> Fallible<Figures> {
+pub(super) fn fan_in(options: &RunOptions, devices: usize, qos: u8) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let files = process::raise_files_max().saturating_sub(OTHER_FILES).max(1);
     let count = options.count(devices).min(usize::try_from(files).unwrap_or(usize::MAX));
@@ -42,9 +42,9 @@ pub(super) fn fan_in(options: &RunOptions, devices: usize, qos: u8) -> Fallible<
         &options.brokers,
         RunLength::Time { warm, measure: options.measure },
     )?;
-    let mut figures = throughput(&run);
-    figures.push(("devices", count as f64));
-    Ok(figures)
+    let mut metrics = throughput(&run);
+    metrics.push(("devices", count as f64));
+    Ok(metrics)
 }
 
 fn topic(device: usize) -> String {

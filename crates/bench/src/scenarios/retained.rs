@@ -66,7 +66,7 @@ impl Callbacks for Fetching {
 }
 
 /// Measures the storing, the fetching and the memory of retained messages.
-pub(super) fn retained(options: &RunOptions) -> Fallible<Figures> {
+pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let count = options.count(50_000);
     let payload = Payload::new(options.payload);
@@ -116,13 +116,13 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Figures> {
         sum.add(fetching.check.faults(|_| count as u64));
     }
     let fetched = (count * (ids.len() - 1)) as f64 / (options.cpu()? - before).as_secs_f64().max(1e-9);
-    let mut figures = vec![
+    let mut metrics = vec![
         ("bytes_per_message", bytes / count as f64),
         ("fetched_per_cpu_second", fetched),
         ("stored_per_cpu_second", count as f64 / stored.max(1e-9)),
         ("refused", storing.refused as f64),
     ];
-    faults(&mut figures, sum);
+    faults(&mut metrics, sum);
     // The retained messages are deleted, so that the next round starts with an empty store.
     let templates = (0..count).map(|n| {
         let topic = format!("kept/{}/{}", n / 1000, n % 1000);
@@ -133,5 +133,5 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Figures> {
         template.write(connections.out(ids[0]), 0);
     }
     wait_idle(&mut connections, SETTLE)?;
-    Ok(figures)
+    Ok(metrics)
 }

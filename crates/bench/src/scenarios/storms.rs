@@ -15,7 +15,7 @@ pub(super) fn connects(
     options: &RunOptions,
     count: usize,
     kind: fn(ClientSpec) -> ClientSpec,
-) -> Fallible<Figures> {
+) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let count = options.count(count);
     let [warm, specs] =
@@ -28,7 +28,7 @@ pub(super) fn connects(
 }
 
 /// A client publishes to another: first they are alone, then 2,000 clients connect at once.
-pub(super) fn noticed(options: &RunOptions, kind: fn(ClientSpec) -> ClientSpec) -> Fallible<Figures> {
+pub(super) fn noticed(options: &RunOptions, kind: fn(ClientSpec) -> ClientSpec) -> Fallible<Metrics> {
     let mut probe = Probe::connect(options, kind)?;
     // A broker that has just started has other work too.
     wait_idle(&mut probe.connections, SETTLE / 2)?;

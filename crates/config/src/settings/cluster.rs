@@ -25,7 +25,7 @@ settings! {
         autoclean: Option<Duration> = optional(duration), ["cluster.autoclean": Duration];
         /// Joins the sides of a network partition when it ends. off: they stay apart until `emqx_ctl cluster heal`.
         autoheal: bool = flag, ["cluster.autoheal": Flag = "off"];
-        /// Maximum time that the first round of an automatic discovery delays the answers to clients.
+        /// Maximum time for which a starting node delays clients while it looks for its cluster.
         join_wait: Duration = duration, ["cluster.join_wait": Duration = "5s"];
         /// Transport between nodes: TCP over IPv4, TCP over IPv6, or TLS. All nodes of a cluster need the same.
         proto_dist: ProtoDist = choice([ProtoDist::InetTcp, ProtoDist::Inet6Tcp, ProtoDist::InetTls]),

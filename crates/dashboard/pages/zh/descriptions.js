@@ -10,8 +10,8 @@ export const descriptions = {
     "成员宕机多久后被集群清除。该成员仍可带着数据回来。未设置时永久保留缺席的成员。",
   "Joins the sides of a network partition when it ends. off: they stay apart until `emqx_ctl cluster heal`.":
     "网络分区结束后自动合并。off：保持分离，直到执行 `emqx_ctl cluster heal`。",
-  "Maximum time that the first round of an automatic discovery delays the answers to clients.":
-    "第一轮自动发现最多推迟多久才响应客户端。",
+  "Maximum time for which a starting node delays clients while it looks for its cluster.":
+    "节点启动时为寻找集群最多推迟多久才响应客户端。",
   "Full names of the nodes to join, separated by commas.": "要加入的节点全名，以逗号分隔。",
   "Multicast group.": "组播地址。",
   "UDP ports in order of preference, separated by commas. The node uses the first free one.":

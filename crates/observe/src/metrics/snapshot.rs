@@ -210,7 +210,7 @@ impl Snapshot {
             ),
             (
                 "client.check_acl",
-                "Rights that were checked, without answers from the cache.",
+                "ACL checks, without answers from the cache.",
                 (stats.client_acl_allow + stats.client_acl_deny).saturating_sub(stats.client_acl_cache_hit),
             ),
             ("lanes.bytes_received", "Bytes of messages from other nodes.", self.lanes.bytes_received),
@@ -238,7 +238,7 @@ impl Snapshot {
             (
                 "vm.process_messages_in_queues",
                 self.inbox_bytes as f64,
-                "Bytes of messages on their way from one thread of the node to another.",
+                "Bytes of messages in flight from one thread of the node to another.",
             ),
             ("vm.total_memory", self.host_memory.0 as f64, "Memory of the host in bytes."),
             ("vm.used_memory", self.host_memory.1 as f64, "Memory of the host that is in use, in bytes."),
@@ -295,16 +295,14 @@ impl Snapshot {
     fn add_back_ends(&self, all: &mut Vec<Metric>) {
         type Number = fn(&BackEndMetrics) -> f64;
         let rows: [(&str, Kind, &str, Number); 5] = [
-            ("back_end.questions", Kind::Counter, "Questions about logins and rights.", |of| {
+            ("back_end.questions", Kind::Counter, "Authentication and ACL requests.", |of| {
                 of.requests as f64
             }),
-            ("back_end.errors", Kind::Counter, "Questions without an answer.", |of| of.errors as f64),
+            ("back_end.errors", Kind::Counter, "Requests without an answer.", |of| of.errors as f64),
             ("back_end.answer_seconds", Kind::Counter, "Time that the answers have taken together.", |of| {
                 of.microseconds as f64 / 1e6
             }),
-            ("back_end.under_way", Kind::Gauge, "Questions that wait for an answer.", |of| {
-                of.in_flight as f64
-            }),
+            ("back_end.under_way", Kind::Gauge, "Requests in flight.", |of| of.in_flight as f64),
             ("back_end.down", Kind::Gauge, "1 while it does not answer, otherwise 0.", |of| {
                 f64::from(u8::from(of.down.is_some()))
             }),
