@@ -23,12 +23,12 @@ mod worker_pool;
 
 pub use access_control::{AccessControl, FILE_MODULE, acl_file, check_plugins};
 pub use accounts::{Account, AccountKind, Role};
-pub use acl_file::{RuleFile, read as read_rules};
+pub use acl_file::read as read_rules;
 pub use authentication::{Decision, SlowAnswer, SlowCheck};
 pub use authorization::AclRequest;
 pub use back_end::limiter::BackEndMetrics;
 pub use back_end::shipped_acl::UnansweredAcl;
-pub use back_end::{Answering, BackEnd, ClientProfile, LoginAnswer};
+pub use back_end::{BackEnd, ClientProfile, LoginAnswer};
 pub use broker::access::{Answer as AclAnswer, Grant};
 pub use explain::{Source, Step};
 pub use lists::{AclEntry, Action, Ban, Kind, Lists, User, is_name, watched_topic_key};

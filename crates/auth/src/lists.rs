@@ -173,7 +173,7 @@ pub struct Lists {
 
 impl Lists {
     /// Returns the ban of the client's id, user name or address at `now` (seconds since 1970).
-    pub fn ban_of(
+    pub(crate) fn ban_of(
         &self,
         client_id: &str,
         username: Option<&str>,
@@ -199,14 +199,14 @@ impl Lists {
     }
 
     /// Returns the password hashes for the client id and the user name, as far as there are such users.
-    pub fn password_hashes(&self, client_id: &str, username: Option<&str>) -> Vec<String> {
+    pub(crate) fn password_hashes(&self, client_id: &str, username: Option<&str>) -> Vec<String> {
         let by_id = self.users.get(Kind::ClientId, client_id);
         let by_name = username.and_then(|name| self.users.get(Kind::Username, name));
         by_id.into_iter().chain(by_name).map(|user| user.hash.clone()).collect()
     }
 
     /// True if any ACL entry applies to this client, for any topic.
-    pub fn has_acl_for(&self, who: &Subject<'_>) -> bool {
+    pub(crate) fn has_acl_for(&self, who: &Subject<'_>) -> bool {
         !self.acl.0.is_empty() && self.acl_of(who).next().is_some()
     }
 

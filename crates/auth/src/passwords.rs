@@ -191,7 +191,7 @@ fn verify_legacy(algorithm: LegacyHash, stored: &[u8], password: &[u8]) -> bool 
 }
 
 /// Compares all bytes, so that the time does not tell where the first difference is.
-pub fn is_equal(given: &[u8], stored: &[u8]) -> bool {
+pub(crate) fn is_equal(given: &[u8], stored: &[u8]) -> bool {
     given.len() == stored.len() && given.iter().zip(stored).fold(0, |diff, (a, b)| diff | (a ^ b)) == 0
 }
 

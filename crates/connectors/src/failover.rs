@@ -15,7 +15,7 @@ const HEDGE_DELAY_MAX: Duration = Duration::from_secs(2);
 const FAILBACK_AFTER: Duration = Duration::from_secs(60);
 
 /// Equivalent servers, each with its connections.
-pub struct Failover<Connections> {
+pub(crate) struct Failover<Connections> {
     servers: Vec<(ServerAddress, Connections)>,
     hedge_delay: Duration,
     /// Index of the server in use, and when the servers before it were tried last.

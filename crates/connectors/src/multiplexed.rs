@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::server::TimeLimits;
 
 /// An open connection. It closes when this is dropped.
-pub struct Connection<Handle> {
+pub(crate) struct Connection<Handle> {
     /// Sends requests, many at a time.
     pub handle: Handle,
     driver: AbortHandle,
@@ -50,14 +50,14 @@ impl Drop for Unanswered<'_> {
 }
 
 /// Opens connections for [`Multiplexed`].
-pub trait Open: Send + Sync {
+pub(crate) trait Open: Send + Sync {
     type Handle: Clone + Send + Sync;
 
     fn open(&self) -> impl Future<Output = Result<Connection<Self::Handle>, String>> + Send;
 }
 
 /// A connection that all requests share. The first request opens it, and the next one after its loss.
-pub struct Multiplexed<Opener: Open> {
+pub(crate) struct Multiplexed<Opener: Open> {
     opener: Opener,
     limits: TimeLimits,
     state: Mutex<State<Opener::Handle>>,

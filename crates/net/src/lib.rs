@@ -4,7 +4,7 @@ pub mod dial;
 pub mod http;
 pub mod listen;
 pub mod pipe;
-pub mod proxy;
+mod proxy;
 pub mod socket;
 pub mod stream;
 pub mod tls;

@@ -16,7 +16,7 @@ const LINE_BYTES_MAX: usize = 107;
 /// Length of the fixed part of version 2: signature, version and command, family, length.
 const HEAD_BYTES: usize = 16;
 /// Maximum length of a version 2 header that is accepted, with the addresses and further values.
-pub const HEADER_BYTES_MAX: usize = 4096;
+pub(crate) const HEADER_BYTES_MAX: usize = 4096;
 /// Minimum length of both versions: so much can be read before the version is known.
 const FIRST_BYTES: usize = 12;
 

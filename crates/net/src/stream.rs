@@ -14,7 +14,7 @@ use crate::websocket::{Forwarded, WebRules, WebStream};
 use crate::wire::Wire;
 
 /// Maximum TLS records without data that one [`Stream::read`] handles.
-pub const EMPTY_RECORDS_MAX: usize = 16;
+pub(crate) const EMPTY_RECORDS_MAX: usize = 16;
 
 /// A non-blocking byte stream of a client. Its methods return `WouldBlock` instead of waiting.
 pub enum Stream {

@@ -98,7 +98,7 @@ impl Wire {
 
     /// Reads, but handles at most `empty_records_max` TLS records without data, and then fails with `Interrupted`. So a peer that
     /// sends only such records does not keep others waiting.
-    pub fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
+    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
         match self {
             Wire::Plain(socket) => retry(|| socket.read(buffer)),
             Wire::Client(tls) => tls.read_within(buffer, empty_records_max),

@@ -22,7 +22,7 @@ static SLOW: LazyLock<Semaphore> = LazyLock::new(|| {
 
 /// The way in which a system hashes passwords.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PasswordHash {
+pub(crate) enum PasswordHash {
     Digest(LegacyHash, Salt),
     /// The hash contains its salt. If `has_salt`, a column of its own has the salt too.
     Bcrypt {
@@ -37,7 +37,7 @@ pub enum PasswordHash {
 
 /// Position of the salt in the text that is hashed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Salt {
+pub(crate) enum Salt {
     None,
     Before,
     After,
@@ -45,7 +45,7 @@ pub enum Salt {
 
 /// Hash function in the message authentication code of pbkdf2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mac {
+pub(crate) enum Mac {
     Md4,
     Md5,
     Ripemd160,

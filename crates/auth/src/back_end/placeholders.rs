@@ -6,12 +6,12 @@ use broker::access::rules::covers;
 use super::ClientProfile;
 
 /// Fills `%u`, `%c`, `%C` and `%d` in. A name that the client does not have leaves its placeholder.
-pub fn fill(text: &str, client: &ClientProfile) -> String {
+pub(crate) fn fill(text: &str, client: &ClientProfile) -> String {
     fill_with(text, |placeholder| name(placeholder, client))
 }
 
 /// Returns the name of a client for a placeholder.
-pub fn name(placeholder: char, client: &ClientProfile) -> Option<&str> {
+pub(crate) fn name(placeholder: char, client: &ClientProfile) -> Option<&str> {
     match placeholder {
         'u' => client.username.as_deref(),
         'c' => Some(&client.client_id),
@@ -36,7 +36,7 @@ fn fill_with<'a>(text: &str, name: impl Fn(char) -> Option<&'a str>) -> String {
 
 /// Returns whether a filter that a client may use covers a topic or a filter. Unlike those of other rules, its placeholders may be
 /// a part of a level, as in `dev-%c/#`. Names with wildcards or of several levels get nothing by them.
-pub fn allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
+pub(crate) fn allows(filter: &str, topic: &str, client: &ClientProfile) -> bool {
     let client = client.as_subject();
     let is_part = |level: &str| {
         (level.contains("%u") || level.contains("%c")) && !["%u", "%c", "%cida", "%cna"].contains(&level)

@@ -16,7 +16,7 @@ use crate::methods;
 const PAUSE: Duration = Duration::from_secs(5);
 
 /// A back end whose settings name files. It looks at them when it is asked.
-pub struct Reloading {
+pub(crate) struct Reloading {
     name: &'static str,
     /// A copy, as shards read it and must not wait for the lock.
     time_limit: Duration,

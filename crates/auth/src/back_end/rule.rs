@@ -13,12 +13,12 @@ use crate::restriction::Restriction;
 ///
 /// # Errors
 /// A rule has no sense. As it may deny the operation, the others do not count either.
-pub fn rules(list: &[Value]) -> Result<Rules, String> {
+pub(crate) fn rules(list: &[Value]) -> Result<Rules, String> {
     list.iter().map(rule).collect::<Result<_, _>>().map(Rules)
 }
 
 /// Reads rules and asks them.
-pub fn decide(
+pub(crate) fn decide(
     list: &[Value],
     client: &ClientProfile,
     operation: Operation,
@@ -29,7 +29,7 @@ pub fn decide(
 }
 
 /// Reads the field `action`.
-pub fn operations(action: &Value) -> Result<Operations, String> {
+pub(crate) fn operations(action: &Value) -> Result<Operations, String> {
     match action.as_str() {
         Some("publish") => Ok(Operations::Publish),
         Some("subscribe") => Ok(Operations::Subscribe),

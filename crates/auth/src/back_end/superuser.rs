@@ -7,7 +7,7 @@ use connectors::Fault;
 /// Takes a query for superusers that the server refuses for "no", as 4.4 does: the shipped files have such queries, and many
 /// databases lack their columns.
 #[derive(Default)]
-pub struct SuperuserErrors {
+pub(crate) struct SuperuserErrors {
     has_warned: AtomicBool,
 }
 

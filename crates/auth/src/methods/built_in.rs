@@ -16,7 +16,7 @@ const STAND_IN: &str =
     "$argon2id$v=19$m=19456,t=2,p=1$c3RhbmRpbnN0YW5kaW4$AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA";
 
 /// The users that the cluster keeps.
-pub struct BuiltInUsers(Arc<RwLock<Lists>>);
+pub(crate) struct BuiltInUsers(Arc<RwLock<Lists>>);
 
 impl BuiltInUsers {
     pub fn new(lists: Arc<RwLock<Lists>>) -> BuiltInUsers {
@@ -42,7 +42,7 @@ impl Method for BuiltInUsers {
 }
 
 /// Compares the client's password with the hashes: one of them has to match.
-pub fn compare(hashes: Vec<String>, request: &LoginRequest<'_>) -> Work {
+pub(crate) fn compare(hashes: Vec<String>, request: &LoginRequest<'_>) -> Work {
     let hashes = pad(hashes, 1 + usize::from(request.username.is_some()));
     let password = request.password.unwrap_or_default().to_vec();
     Box::new(move |callback| {

@@ -25,7 +25,7 @@ const PLACEHOLDERS: [&str; 13] =
     ["%u", "%c", "%P", "%a", "%r", "%p", "%C", "%d", "%m", "%A", "%t", "%Q", "%R"];
 
 /// A web service that knows clients.
-pub struct WebService {
+pub(crate) struct WebService {
     login: Option<Endpoint>,
     superuser: Option<Endpoint>,
     acl: Option<Endpoint>,
@@ -53,47 +53,6 @@ impl WebService {
         })
     }
 
-    async fn ask_login(&self, facts: &Facts<'_>) -> Result<LoginAnswer, Fault> {
-        let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
-        let Some((status, body)) = endpoint.ask(facts).await? else {
-            return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
-        };
-        let denial = match status.as_u16() {
-            200 if body == "ignore" => return Ok(LoginAnswer::Unknown),
-            // Without its mountpoint the client would reach the topics of others.
-            200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
-                let why =
-                    format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
-                return Err(Fault::BadAnswer(why));
-            }
-            200 => {
-                let mountpoint = mountpoint(&body);
-                // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
-                if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
-                    tracing::warn!(
-                        url = endpoint.shown,
-                        mountpoint = mountpoint.as_deref(),
-                        "a mountpoint with wildcards is refused"
-                    );
-                    return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
-                }
-                let is_superuser = self.is_superuser(facts).await;
-                return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..Grant::default() }));
-            }
-            400 | 401 => Denial::BadUserNameOrPassword,
-            403 => Denial::NotAuthorized,
-            429 => Denial::Banned,
-            502 | 503 => return Err(endpoint.is_out_of_order(status)),
-            504 => Denial::ServerBusy,
-            // Not a fault of the service: a client with an odd name must not cause a pause.
-            _ => {
-                tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
-                Denial::ServerUnavailable
-            }
-        };
-        Ok(LoginAnswer::Deny(denial))
-    }
-
     /// Without an answer the client is none.
     async fn is_superuser(&self, facts: &Facts<'_>) -> bool {
         let Some(endpoint) = &self.superuser else { return false };
@@ -106,17 +65,6 @@ impl WebService {
                 );
                 false
             }
-        }
-    }
-
-    async fn ask_acl(&self, facts: &Facts<'_>) -> Result<Option<Verdict>, Fault> {
-        let Some(endpoint) = &self.acl else { return Ok(None) };
-        let Some((status, body)) = endpoint.ask(facts).await? else { return Ok(Some(Verdict::Deny)) };
-        match status.as_u16() {
-            200 if body == "ignore" => Ok(None),
-            200 => Ok(Some(Verdict::Allow)),
-            502..=504 => Err(endpoint.is_out_of_order(status)),
-            _ => Ok(Some(Verdict::Deny)),
         }
     }
 }
@@ -135,7 +83,47 @@ impl BackEnd for WebService {
         client: &'a ClientProfile,
         password: Option<&'a [u8]>,
     ) -> Answering<'a, LoginAnswer> {
-        Box::pin(async move { self.ask_login(&Facts { client, password, acl: None }).await })
+        Box::pin(async move {
+            let facts = &Facts { client, password, acl: None };
+            let Some(endpoint) = &self.login else { return Ok(LoginAnswer::Unknown) };
+            let Some((status, body)) = endpoint.ask(facts).await? else {
+                return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
+            };
+            let denial = match status.as_u16() {
+                200 if body == "ignore" => return Ok(LoginAnswer::Unknown),
+                // Without its mountpoint the client would reach the topics of others.
+                200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
+                    let why =
+                        format!("{} answered with more than {BODY_BYTES_MAX} bytes of JSON", endpoint.shown);
+                    return Err(Fault::BadAnswer(why));
+                }
+                200 => {
+                    let mountpoint = mountpoint(&body);
+                    // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
+                    if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
+                        tracing::warn!(
+                            url = endpoint.shown,
+                            mountpoint = mountpoint.as_deref(),
+                            "a mountpoint with wildcards is refused"
+                        );
+                        return Ok(LoginAnswer::Deny(Denial::NotAuthorized));
+                    }
+                    let is_superuser = self.is_superuser(facts).await;
+                    return Ok(LoginAnswer::Allow(Grant { is_superuser, mountpoint, ..Grant::default() }));
+                }
+                400 | 401 => Denial::BadUserNameOrPassword,
+                403 => Denial::NotAuthorized,
+                429 => Denial::Banned,
+                502 | 503 => return Err(endpoint.is_out_of_order(status)),
+                504 => Denial::ServerBusy,
+                // Not a fault of the service: a client with an odd name must not cause a pause.
+                _ => {
+                    tracing::warn!(url = endpoint.shown, %status, "a login is refused, as the answer is neither yes nor no");
+                    Denial::ServerUnavailable
+                }
+            };
+            Ok(LoginAnswer::Deny(denial))
+        })
     }
 
     fn has_acl(&self) -> bool {
@@ -149,7 +137,16 @@ impl BackEnd for WebService {
         topic: &'a str,
     ) -> Answering<'a, Option<Verdict>> {
         let facts = Facts { client, password: None, acl: Some((operation, topic)) };
-        Box::pin(async move { self.ask_acl(&facts).await })
+        Box::pin(async move {
+            let Some(endpoint) = &self.acl else { return Ok(None) };
+            let Some((status, body)) = endpoint.ask(&facts).await? else { return Ok(Some(Verdict::Deny)) };
+            match status.as_u16() {
+                200 if body == "ignore" => Ok(None),
+                200 => Ok(Some(Verdict::Allow)),
+                502..=504 => Err(endpoint.is_out_of_order(status)),
+                _ => Ok(Some(Verdict::Deny)),
+            }
+        })
     }
 }
 

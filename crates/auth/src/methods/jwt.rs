@@ -27,7 +27,7 @@ const QUICK_SIGNATURE_BYTES: usize = 512;
 const ED25519_SIGNATURE_BYTES: usize = 64;
 
 /// Keys that vouch for tokens, and the claims that a token must have.
-pub struct Tokens {
+pub(crate) struct Tokens {
     settings: JwtBackEnd,
     /// Keys of `secret` and `pubkey`.
     fixed: Vec<Key>,

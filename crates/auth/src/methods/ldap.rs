@@ -20,7 +20,7 @@ const RULES: &str = "mqttAclRule";
 /// A filter that no entry matches.
 const NOTHING: &str = "(!(objectClass=*))";
 
-pub struct Ldap {
+pub(crate) struct Ldap {
     searches: Searches,
     limits: TimeLimits,
     /// `bind_as_user` is on.

@@ -19,7 +19,7 @@ const DOCUMENTS_MAX: i64 = 10_000;
 /// The fields of a document that is a rule of EMQX 5.
 const RULE_FIELDS: [&str; 6] = ["permission", "action", "topic", "topics", "qos", "retain"];
 
-pub struct Mongo {
+pub(crate) struct Mongo {
     settings: MongoBackEnd,
     mongo: Client,
     superuser_errors: SuperuserErrors,

@@ -15,7 +15,7 @@ use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_li
 use crate::method::Denial;
 use crate::restriction::Restriction;
 
-pub struct Redis {
+pub(crate) struct Redis {
     redis: Client,
     commands: RedisCommands,
     password_hash: PasswordHash,

@@ -19,7 +19,7 @@ use crate::method::Denial;
 use query::Query;
 
 /// The differences between the SQL plugins of 4.4.
-pub trait Dialect: Database {
+pub(crate) trait Dialect: Database {
     /// The name in `auth_order` and in the settings.
     const NAME: &'static str;
     /// Stands for the user name of a client without one.
@@ -45,7 +45,7 @@ impl Dialect for Postgresql {
 }
 
 /// Back end of a database.
-pub struct Sql<D: Dialect> {
+pub(crate) struct Sql<D: Dialect> {
     pool: Pool<D>,
     auth_query: Option<Query>,
     super_query: Option<Query>,

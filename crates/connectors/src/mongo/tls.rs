@@ -12,7 +12,7 @@ use net::tls::pem::certificates;
 use openssl::pkey::PKey;
 use rustix::fs::{MemfdFlags, memfd_create};
 
-pub struct DriverTls {
+pub(crate) struct DriverTls {
     options: TlsOptions,
     /// The driver wants the path of one file with certificate and key. This one is in memory, so that no copy of the key is on a disk.
     identity: Option<File>,

@@ -33,7 +33,7 @@ struct Greeting {
 }
 
 /// Connects and logs in.
-pub async fn open(server: &Server, account: &Account) -> Result<Box<dyn AsyncStream>, String> {
+pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn AsyncStream>, String> {
     let mut socket = server.connect().await?;
     let has_tls = server.tls.is_some();
     let (_, packet) = read_packet(&mut socket).await?.ok_or(OTHER_PROTOCOL)?;

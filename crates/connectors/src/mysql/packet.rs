@@ -3,10 +3,10 @@
 use crate::sql::Value;
 
 /// The rest of a packet. Its functions return `None` if the packet is too short.
-pub struct Packet<'a>(pub &'a [u8]);
+pub(crate) struct Packet<'a>(pub &'a [u8]);
 
 /// Definition of a column.
-pub struct Column {
+pub(crate) struct Column {
     pub name: String,
     kind: u8,
     is_unsigned: bool,
@@ -17,13 +17,13 @@ const UNSIGNED: u16 = 0x20;
 const MORE_RESULTS: u16 = 0x8;
 
 /// Returns a packet with its header.
-pub fn frame(number: u8, content: &[u8]) -> Vec<u8> {
+pub(crate) fn frame(number: u8, content: &[u8]) -> Vec<u8> {
     let [a, b, c, _] = (content.len() as u32).to_le_bytes();
     [&[a, b, c, number], content].concat()
 }
 
 /// Returns the code and the message of a packet that reports an error.
-pub fn error(packet: &[u8]) -> Option<(u16, String)> {
+pub(crate) fn error(packet: &[u8]) -> Option<(u16, String)> {
     let mut rest = Packet(packet.strip_prefix(&[0xff])?);
     let code = rest.u16()?;
     // `#`, and five characters of the SQL state.
@@ -32,12 +32,12 @@ pub fn error(packet: &[u8]) -> Option<(u16, String)> {
 }
 
 /// Returns whether a packet ends a list. Rows may begin with the same byte, but are longer.
-pub fn is_end(packet: &[u8]) -> bool {
+pub(crate) fn is_end(packet: &[u8]) -> bool {
     packet.first() == Some(&0xfe) && packet.len() < 9
 }
 
 /// Returns whether another result follows the one that this EOF or OK packet ends.
-pub fn has_more_results(packet: &[u8]) -> Option<bool> {
+pub(crate) fn has_more_results(packet: &[u8]) -> Option<bool> {
     let mut rest = Packet(packet.get(1..)?);
     if is_end(packet) {
         let _warnings = rest.u16()?;
@@ -48,7 +48,7 @@ pub fn has_more_results(packet: &[u8]) -> Option<bool> {
 }
 
 /// Appends bytes with their length.
-pub fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
+pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     match bytes.len() {
         length @ 0..=250 => out.push(length as u8),
         length @ 251..=0xffff => {

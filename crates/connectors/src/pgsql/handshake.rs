@@ -13,7 +13,7 @@ use crate::server::Server;
 use crate::sql::Account;
 
 /// Connects and logs in.
-pub async fn open(server: &Server, account: &Account) -> Result<Wire, Trouble> {
+pub(crate) async fn open(server: &Server, account: &Account) -> Result<Wire, Trouble> {
     let mut socket = server.connect().await.map_err(Trouble::Broken)?;
     if server.tls.is_some() {
         let mut request = BytesMut::new();

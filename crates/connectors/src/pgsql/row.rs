@@ -17,7 +17,7 @@ const NUMERIC: Oid = 1700;
 const VOID: Oid = 2278;
 
 /// Returns the values of a row whose columns have these types; `None`: it is malformed.
-pub fn values(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
+pub(crate) fn values(row: &DataRowBody, types: &[Oid]) -> Option<Vec<Value>> {
     let mut ranges = row.ranges();
     let next = |kind: &Oid| match ranges.next().ok()?? {
         Some(range) => value(*kind, row.buffer().get(range)?),

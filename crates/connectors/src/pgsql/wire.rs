@@ -12,7 +12,7 @@ use crate::sql::ROW_BYTES_MAX;
 
 const READ_BYTES: usize = 4 << 10;
 
-pub struct Wire {
+pub(crate) struct Wire {
     stream: Box<dyn AsyncStream>,
     input: BytesMut,
     /// Messages that are sent before the next one is read.
@@ -20,7 +20,7 @@ pub struct Wire {
 }
 
 /// Reason why an exchange has failed.
-pub enum Trouble {
+pub(crate) enum Trouble {
     /// An error of the server, with its SQLSTATE.
     Server {
         code: String,

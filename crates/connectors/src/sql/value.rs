@@ -15,7 +15,7 @@ pub enum Value {
 }
 
 impl Value {
-    pub fn of_bytes(bytes: Vec<u8>) -> Value {
+    pub(crate) fn of_bytes(bytes: Vec<u8>) -> Value {
         String::from_utf8(bytes).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text)
     }
 

@@ -30,7 +30,7 @@ impl ServerCertificate {
         let is_own = |it: &X509| it.public_key().is_ok_and(|public| public.public_eq(&key));
         let Some(at) = chain.iter().position(is_own) else {
             let cause = format!("it is not the key of {}", certfile.display());
-            return Err(TlsError::File { path: keyfile.to_owned(), cause });
+            return Err(TlsError::file(keyfile, cause));
         };
         if at > 0 {
             // The file has another order: build the chain from the listener's certificate on.
@@ -41,7 +41,7 @@ impl ServerCertificate {
         let usage = chain[0].key_usage();
         if key.id() == Id::EC && usage.is_some_and(|usage| !usage.contains(X509KeyUsage::DIGITAL_SIGNATURE)) {
             let cause = "its keyUsage has no digitalSignature, which TLS needs of such a key".to_owned();
-            return Err(TlsError::File { path: certfile.to_owned(), cause });
+            return Err(TlsError::file(certfile, cause));
         }
         complete(&mut chain, authorities);
         Ok(ServerCertificate { chain, key })
@@ -74,7 +74,7 @@ pub(super) fn complete(chain: &mut Vec<X509>, authorities: &[X509]) {
 /// Reads the certificates of a file. There must be at least one.
 pub fn chain(path: &Path) -> Result<Vec<X509>, TlsError> {
     let text = read_pem(path)?;
-    let wrong = |cause: String| TlsError::File { path: path.to_owned(), cause };
+    let wrong = |cause: String| TlsError::file(path, cause);
     let chain = X509::stack_from_pem(text.as_bytes()).map_err(|why| wrong(reason(&why)))?;
     if chain.is_empty() {
         return Err(wrong("it holds no certificate".into()));
@@ -103,13 +103,13 @@ fn key(path: &Path, password: Option<&str>) -> Result<PKey<Private>, TlsError> {
             (false, _) if !text.contains("PRIVATE KEY-----") => "it holds no private key".to_owned(),
             (false, _) => reason(&why),
         };
-        TlsError::File { path: path.to_owned(), cause }
+        TlsError::file(path, cause)
     })
 }
 
 /// Reads a PEM file.
 fn read_pem(path: &Path) -> Result<String, TlsError> {
-    let wrong = |cause: String| TlsError::File { path: path.to_owned(), cause };
+    let wrong = |cause: String| TlsError::file(path, cause);
     let bytes = std::fs::read(path).map_err(|why| wrong(why.to_string()))?;
     // Comments between the PEM blocks may have any encoding.
     Ok(text_file::decode(&bytes, None).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))

@@ -24,7 +24,7 @@ fn checked(outcome: impl Into<c_long>) -> Result<(), ErrorStack> {
 }
 
 /// Sets the signature schemes that clients may use: their names in RFC 8446 §4.2.3, separated by colons.
-pub fn set_client_signatures(context: &mut SslContextBuilder, names: &str) -> Result<(), ErrorStack> {
+pub(super) fn set_client_signatures(context: &mut SslContextBuilder, names: &str) -> Result<(), ErrorStack> {
     let names = CString::new(names).unwrap_or_default();
     let names = names.as_ptr().cast_mut().cast();
     // SAFETY: the library only reads the names, up to their NUL.
@@ -32,7 +32,7 @@ pub fn set_client_signatures(context: &mut SslContextBuilder, names: &str) -> Re
 }
 
 /// Appends to the chain of the certificate that was set last. Each key type has a chain of its own.
-pub fn add_to_chain(context: &mut SslContextBuilder, certificate: &X509Ref) -> Result<(), ErrorStack> {
+pub(super) fn add_to_chain(context: &mut SslContextBuilder, certificate: &X509Ref) -> Result<(), ErrorStack> {
     // SAFETY: both live through the call; with the argument 1 the context counts a reference of its own.
     checked(unsafe {
         sys::SSL_CTX_ctrl(context.as_ptr(), sys::SSL_CTRL_CHAIN_CERT, 1, certificate.as_ptr().cast())
@@ -40,25 +40,25 @@ pub fn add_to_chain(context: &mut SslContextBuilder, certificate: &X509Ref) -> R
 }
 
 /// Adds a revocation list to a certificate store.
-pub fn add_revocation_list(store: &mut X509StoreBuilderRef, list: &X509Crl) -> Result<(), ErrorStack> {
+pub(super) fn add_revocation_list(store: &mut X509StoreBuilderRef, list: &X509Crl) -> Result<(), ErrorStack> {
     // SAFETY: both live through the call; the store counts a reference of its own.
     checked(unsafe { X509_STORE_add_crl(store.as_ptr(), list.as_ptr()) })
 }
 
 /// Returns whether a revocation list has version 1 or 2. The parser takes any.
-pub fn has_known_version(list: &X509Crl) -> bool {
+pub(super) fn has_known_version(list: &X509Crl) -> bool {
     // SAFETY: only reads a field.
     matches!(unsafe { X509_CRL_get_version(list.as_ptr()) }, 0 | 1)
 }
 
 /// Wraps one of the codes `X509_V_ERR_…`.
-pub fn verify_result(code: c_int) -> X509VerifyResult {
+pub(super) fn verify_result(code: c_int) -> X509VerifyResult {
     // SAFETY: since OpenSSL 1.1 the text of any code is a constant.
     unsafe { X509VerifyResult::from_raw(code) }
 }
 
 /// Returns another reference to the same store.
-pub fn share(store: &X509StoreRef) -> X509Store {
+pub(super) fn share(store: &X509StoreRef) -> X509Store {
     // SAFETY: the reference that is added here is released when the result is dropped.
     unsafe {
         X509_STORE_up_ref(store.as_ptr());
@@ -67,7 +67,7 @@ pub fn share(store: &X509StoreRef) -> X509Store {
 }
 
 /// Returns whether a certificate is valid for a host, by its alternative names, or by its common name if it has none.
-pub fn is_for_host(certificate: &X509Ref, host: &str) -> bool {
+pub(super) fn is_for_host(certificate: &X509Ref, host: &str) -> bool {
     let (name, length) = (host.as_ptr().cast(), host.len());
     // SAFETY: the name comes with its length, which is not the 0 that stands for a C string. The matching name is not requested.
     length > 0
@@ -75,7 +75,7 @@ pub fn is_for_host(certificate: &X509Ref, host: &str) -> bool {
 }
 
 /// Returns a time as the type that can be compared.
-pub fn comparable(time: &Asn1GeneralizedTimeRef) -> &Asn1TimeRef {
+pub(super) fn comparable(time: &Asn1GeneralizedTimeRef) -> &Asn1TimeRef {
     // SAFETY: both are an ASN1_STRING, and a GeneralizedTime is one of the two forms of an ASN1_TIME.
     unsafe { Asn1TimeRef::from_ptr(time.as_ptr().cast()) }
 }

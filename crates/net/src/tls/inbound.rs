@@ -121,7 +121,7 @@ impl InboundTls {
     }
 
     /// Reads like [`crate::wire::Wire::read_within`]. Returns 0 if the client has ended the stream.
-    pub fn read_within(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
+    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_reads_max: usize) -> io::Result<usize> {
         if !self.unread.is_empty() {
             let count = buffer.len().min(self.unread.len());
             buffer[..count].copy_from_slice(&self.unread[..count]);

@@ -47,7 +47,7 @@ impl LinkTls {
     }
 
     /// Reads like [`crate::wire::Wire::read_within`].
-    pub fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
+    pub(crate) fn read_within(&mut self, buffer: &mut [u8], empty_records_max: usize) -> io::Result<usize> {
         for _ in 0..empty_records_max {
             match self.tls.reader().read(buffer) {
                 Ok(n) => return Ok(n),

@@ -88,7 +88,7 @@ impl Staple {
     }
 
     /// Returns the response if it is about this certificate and has not expired.
-    pub fn response_for(&self, certificate: &X509Ref) -> Option<Vec<u8>> {
+    pub(crate) fn response_for(&self, certificate: &X509Ref) -> Option<Vec<u8>> {
         let response = self.response.lock();
         let fits = |it: &&OcspResponse| it.certificate == *certificate && SystemTime::now() < it.expires_at;
         response.as_ref().filter(fits).map(|it| it.der.clone())

@@ -53,7 +53,7 @@ pub(super) fn roots(path: &Path) -> Result<RootCertStore, TlsError> {
     }
     if roots.is_empty() {
         let cause = unusable.pop().unwrap_or_else(|| "it holds no certificate".into());
-        return Err(TlsError::File { path: path.to_owned(), cause });
+        return Err(TlsError::file(path, cause));
     }
     if let Some(cause) = unusable.first()
         && LOGGED.lock().insert(path.to_owned())

@@ -39,7 +39,7 @@ impl Keys {
             }
             let wrong = |cause: &str| {
                 let cause = format!("line {}: {cause}", at + 1);
-                Err(TlsError::File { path: path.to_owned(), cause })
+                Err(TlsError::file(path, cause))
             };
             match line.split_once(delimiter) {
                 // A comment. Lines with a delimiter are keys, as an identity may begin with `#`.
@@ -56,7 +56,7 @@ impl Keys {
     }
 
     /// Copies the key of an identity into `buffer` and returns its length; 0 if there is none.
-    pub fn key(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
+    pub(crate) fn key(&self, identity: &[u8], buffer: &mut [u8]) -> usize {
         let Some(key) = self.0.get(identity) else { return 0 };
         let Some(buffer) = buffer.get_mut(..key.len()) else { return 0 };
         buffer.copy_from_slice(key);

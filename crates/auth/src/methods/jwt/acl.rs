@@ -5,7 +5,7 @@ use broker::access::rules::{ClientMatcher, Conditions, Operations, Rule, Rules, 
 use serde_json::Value;
 
 /// Reads a claim. One that has no sense allows nothing.
-pub fn rules(claim: &Value) -> Rules {
+pub(crate) fn rules(claim: &Value) -> Rules {
     if let Value::Array(list) = claim {
         return crate::back_end::rule::rules(list).unwrap_or_default();
     }

@@ -12,7 +12,7 @@ use super::keys::{Key, of_public_key, of_secret};
 ///
 /// # Errors
 /// The reason why it vouches for no token. It has no key material in it.
-pub fn keys(entry: &Value) -> Result<Vec<Key>, String> {
+pub(crate) fn keys(entry: &Value) -> Result<Vec<Key>, String> {
     let text = |name: &str| entry[name].as_str().filter(|text| !text.is_empty());
     if let Some(purpose) = text("use").filter(|purpose| *purpose != "sig") {
         return Err(format!("its use is {purpose:?}, not \"sig\""));

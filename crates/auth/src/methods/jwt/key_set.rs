@@ -22,7 +22,7 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// Keys by their ids.
 type Keys = HashMap<String, Arc<[Key]>>;
 
-pub struct KeySet {
+pub(crate) struct KeySet {
     source: Arc<Source>,
     interval: Duration,
     /// The task that fetches the set at the interval, since the first request. It ends with this object.
@@ -30,7 +30,7 @@ pub struct KeySet {
 }
 
 /// Result of the search for a key.
-pub enum Lookup {
+pub(crate) enum Lookup {
     Found(Arc<[Key]>),
     /// The set has no such key.
     Unknown,

@@ -32,7 +32,7 @@ const RSA_BITS: RangeInclusive<u32> = 1024..=8192;
 const RSA_BITS_SAFE: u32 = 2048;
 
 /// A key for one algorithm. So a public key never serves as the secret of an HMAC.
-pub struct Key {
+pub(crate) struct Key {
     algorithm: &'static str,
     material: Material,
 }
@@ -83,7 +83,7 @@ fn rsa_verifier<'a>(key: &'a PKey<Public>, algorithm: &str) -> Result<Verifier<'
 }
 
 /// Returns the keys of a shared secret.
-pub fn of_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
+pub(crate) fn of_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
     SECRET_ALGORITHMS.into_iter().map(move |(algorithm, hash)| Key {
         algorithm,
         material: Material::Secret(Box::new(hmac::Key::new(hash, secret))),
@@ -94,7 +94,7 @@ pub fn of_secret(secret: &[u8]) -> impl Iterator<Item = Key> {
 ///
 /// # Errors
 /// The reason why the file cannot be used.
-pub fn read(path: &Path) -> Result<Vec<Key>, String> {
+pub(crate) fn read(path: &Path) -> Result<Vec<Key>, String> {
     let text = std::fs::read(path).map_err(|why| why.to_string())?;
     let rsa = || Rsa::public_key_from_pem_pkcs1(&text).and_then(PKey::from_rsa);
     let certificate = || X509::from_pem(&text)?.public_key();
@@ -114,7 +114,7 @@ pub fn read(path: &Path) -> Result<Vec<Key>, String> {
 ///
 /// # Errors
 /// No algorithm fits.
-pub fn of_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
+pub(crate) fn of_public_key(bytes: &[u8]) -> Result<Vec<Key>, String> {
     let rsa = match PKey::public_key_from_der(bytes) {
         Ok(key) if key.id() == Id::ED448 => {
             return Ok(vec![Key { algorithm: "EdDSA", material: Material::Ed448(key) }]);

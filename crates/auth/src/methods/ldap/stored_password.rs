@@ -17,7 +17,7 @@ type Hash = fn(&[u8], &[u8]) -> Vec<u8>;
 ///
 /// # Errors
 /// None fits, and one cannot be checked.
-pub async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<bool, Fault> {
+pub(crate) async fn any_matches(values: &[&[u8]], password: &[u8]) -> Result<bool, Fault> {
     let mut outcome = Ok(false);
     for stored in values {
         match matches(stored, password).await {

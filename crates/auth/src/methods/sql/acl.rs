@@ -8,7 +8,7 @@ use connectors::sql::Value;
 ///
 /// # Errors
 /// A row has no sense. As it may deny the operation, the others do not count either.
-pub fn rules(rows: &[Vec<Value>]) -> Result<Rules, String> {
+pub(crate) fn rules(rows: &[Vec<Value>]) -> Result<Rules, String> {
     rows.iter().rev().map(|row| rule(row)).collect::<Result<_, _>>().map(Rules)
 }
 

@@ -4,7 +4,7 @@ use crate::back_end::ClientProfile;
 
 /// A query for a database. The names of the client travel beside it, never in its text.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Query {
+pub(crate) struct Query {
     pub text: String,
     /// Letter of the placeholder for each parameter.
     parameters: Vec<char>,
