@@ -204,10 +204,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> usize {
         let Some(slot) = self.clients.at(conn) else { return 0 };
-        if self.wants(EventKind::Acknowledged)
-            && let Packet::Ack(ack) = packet
-        {
-            let unwatched = self.report_ack(slot, ack, &input.bytes[input.packet..], fx);
+        if self.wants(EventKind::Acknowledged) {
+            let unwatched = self.report_ack(slot, &packet, &input.bytes[input.packet..], fx);
             input.bytes = &input.bytes[..input.packet + unwatched];
         }
         self.stats.packets_received += 1;

@@ -40,6 +40,7 @@ impl Shard {
     }
 
     /// Answers a PUBLISH now, or at the end of its ticket if it has one.
+    #[inline]
     pub(super) fn answer_publish(
         &mut self,
         slot: u32,

@@ -42,7 +42,8 @@ impl Shard {
             published.properties.is_empty() && published.expiry.is_none() && !text.starts_with('$');
         let client = &self.clients[slot];
         let is_short = fx.pressure() >= Pressure::Shed || !fx.may_read();
-        if !is_plain || client.zone.has_routing_quota() || is_short {
+        let is_replaced = !std::ptr::eq(message.payload, published.payload);
+        if !is_plain || is_replaced || client.zone.has_routing_quota() || is_short {
             return None;
         }
         let is_answered = published.qos > QoS::AtMostOnce;

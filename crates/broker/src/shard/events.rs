@@ -1,7 +1,7 @@
 //! Drops, and the events that a shard builds only for observers. The hot path has one test for each, and the rest is out of line.
 
 use mqtt::MessageRef;
-use mqtt::packet::{Ack, AckKind};
+use mqtt::packet::{Ack, AckKind, Packet};
 
 use super::Shard;
 use crate::client::State;
@@ -201,7 +201,14 @@ impl Shard {
     /// acknowledgements that no observer wants.
     #[cold]
     #[inline(never)]
-    pub(super) fn report_ack(&self, slot: u32, ack: Ack<'_>, rest: &[u8], fx: &mut impl Effects) -> usize {
+    pub(super) fn report_ack(
+        &self,
+        slot: u32,
+        packet: &Packet<'_>,
+        rest: &[u8],
+        fx: &mut impl Effects,
+    ) -> usize {
+        let Packet::Ack(ack) = *packet else { return rest.len() };
         let client = &self.clients[slot];
         let (State::Connected { session, .. }, AckKind::Puback | AckKind::Pubrec) = (&client.state, ack.kind)
         else {

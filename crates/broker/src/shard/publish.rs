@@ -4,7 +4,7 @@
 use cluster::Stamp;
 use config::DenyAction;
 use mqtt::session::{AckTicket, EncodeCache, Published};
-use mqtt::{MessageRef, Now, QoS, Reason};
+use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::Origin;
 use super::dispatch::Recipients;
@@ -19,8 +19,6 @@ use crate::targets::{RouteCache, Targets};
 
 /// Messages that a consumer may publish in spite of a shortage before it has to acknowledge one.
 pub(super) const SPARED_MAX: u8 = 32;
-
-const INVALID_TOPIC: (DropReason, Reason) = (DropReason::InvalidTopic, Reason::TopicNameInvalid);
 
 /// A connection that has published in spite of a shortage of memory.
 pub(super) struct Spared {
@@ -59,7 +57,7 @@ impl Shard {
         slot: u32,
         conn: ConnId,
         published: &Published<'_>,
-        mut input: Input<'_>,
+        input: Input<'_>,
         now: Now,
         fx: &mut impl Effects,
     ) -> usize {
@@ -85,23 +83,27 @@ impl Shard {
                 &mounted
             }
         };
-        let mut message = published.message(topic, client_id.as_bytes(), fx.epoch());
-        // The mountpoint may make it longer than any packet can hold.
-        let mut refusal = (topic.len() > usize::from(u16::MAX)).then_some(INVALID_TOPIC);
-        let interception;
-        if self.wants(EventKind::Publishing) && refusal.is_none() {
-            std::hint::cold_path();
-            interception = fx.intercept(Profile(&self.clients[slot]), &message);
-            refusal = apply(&interception, &mut message, &mut input);
-        }
+        let original = published.message(topic, client_id.as_bytes(), fx.epoch());
         let mut used = 0;
-        if let Some((why, reason)) = refusal {
-            self.dropped(Some(slot), &message, why, fx);
-            self.answer_publish(slot, conn, published.ticket, reason, None, fx);
-        } else if self.is_delayed(message.topic) {
-            self.publish_later(slot, conn, published.ticket, &message, now, fx);
-        } else {
-            used = self.publish_now(slot, conn, published, &message, input, routes, now, fx);
+        'publish: {
+            let (replacement, replaced);
+            let mut message = &original;
+            if topic.len() > usize::from(u16::MAX) || self.wants(EventKind::Publishing) {
+                match self.intercept(slot, conn, published.ticket, &original, fx) {
+                    Interception::Pass => {}
+                    Interception::Refuse => break 'publish,
+                    Interception::Replace(other) => {
+                        replacement = other;
+                        replaced = stand_in(&replacement, &original);
+                        message = &replaced;
+                    }
+                }
+            }
+            if self.is_delayed(message.topic) {
+                self.publish_later(slot, conn, published.ticket, message, now, fx);
+            } else {
+                used = self.publish_now(slot, conn, published, message, input, routes, now, fx);
+            }
         }
         if !mounted.is_empty() {
             self.buffers.topic = mounted;
@@ -150,6 +152,35 @@ impl Shard {
         let client = &self.clients[slot];
         let (id, topic) = (client.id.clone(), [client.mount(), &published.topic].concat());
         self.dropped(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
+    }
+
+    /// Lets the observers change or refuse a message, and checks the resulting topic. Answers the client if it is refused.
+    #[cold]
+    #[inline(never)]
+    fn intercept(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> Interception {
+        // The mountpoint may make the topic longer than any packet can hold.
+        let is_valid = |topic: &str| (1..=usize::from(u16::MAX)).contains(&topic.len());
+        let outcome = is_valid(message.topic).then(|| fx.intercept(Profile(&self.clients[slot]), message));
+        let (why, reason) = match outcome {
+            Some(Interception::Pass) => return Interception::Pass,
+            Some(Interception::Replace(other))
+                if is_valid(other.view().topic) && !other.view().topic.contains(['+', '#', '\0']) =>
+            {
+                return Interception::Replace(other);
+            }
+            Some(Interception::Refuse) => (DropReason::Intercepted, Reason::ImplementationSpecific),
+            _ => (DropReason::InvalidTopic, Reason::TopicNameInvalid),
+        };
+        self.dropped(Some(slot), message, why, fx);
+        self.answer_publish(slot, conn, ack, reason, None, fx);
+        Interception::Refuse
     }
 
     /// Retains a message, gives it to its subscribers, and answers the client. Returns how many bytes behind the packet were
@@ -377,21 +408,9 @@ impl Shard {
     }
 }
 
-/// Changes a message as its interceptors want, or returns why it is refused.
-#[inline(always)]
-fn apply<'a>(
-    interception: &'a Interception,
-    message: &mut MessageRef<'a>,
-    input: &mut Input<'_>,
-) -> Option<(DropReason, Reason)> {
-    match interception {
-        Interception::Pass => None,
-        Interception::Refuse => Some((DropReason::Intercepted, Reason::ImplementationSpecific)),
-        Interception::Replace(other) => {
-            *message = MessageRef { qos: message.qos, publisher: message.publisher, ..other.view() };
-            // The packets behind it must not join it in a burst.
-            input.bytes = &input.bytes[..input.packet];
-            (message.topic.is_empty() || message.topic.contains(['+', '#', '\0'])).then_some(INVALID_TOPIC)
-        }
-    }
+/// The message of an interceptor, with the QoS and the publisher of the original.
+#[cold]
+#[inline(never)]
+fn stand_in<'a>(replacement: &'a Message, original: &MessageRef<'a>) -> MessageRef<'a> {
+    MessageRef { qos: original.qos, publisher: original.publisher, ..replacement.view() }
 }

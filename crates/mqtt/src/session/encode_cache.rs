@@ -49,6 +49,7 @@ impl EncodeCache {
     }
 
     /// Prepares the cache for another message.
+    #[inline]
     pub fn begin_message(&mut self) {
         self.message = None;
         self.scratch_header = 0;
