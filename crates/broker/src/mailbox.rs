@@ -125,8 +125,8 @@ impl Mailbox {
         Pushed::Displaced(oldest.message)
     }
 
-    /// Raises the limit for a message that another member of a shared group has left. Whole queues come at once then, which would
-    /// drop messages however fast the client is.
+    /// Raises the limit for a message that another member of a shared group has left. Whole queues come at once then, so the
+    /// usual limit would drop messages however fast the client is.
     pub(crate) fn allow_inherited(&mut self) {
         if let Some(contents) = &mut self.0 {
             contents.allowance = contents.allowance.saturating_add(1);

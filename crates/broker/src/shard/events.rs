@@ -51,7 +51,7 @@ impl Shard {
     }
 
     /// The same for any number of messages that are not at hand.
-    #[inline(never)]
+    #[inline(always)]
     pub(super) fn dropped_many(
         &mut self,
         slot: Option<u32>,

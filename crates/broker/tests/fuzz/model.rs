@@ -362,7 +362,7 @@ impl Model {
                 Some((to, _)) if self.is_far(id, to) => {
                     self.send_away(id, &delivery.message, Some(HOPS_MAX), vec![group]);
                 }
-                Some((to, options)) => self.deliver_shared(to, &group, &options, &delivery.message),
+                Some((to, options)) => self.inherit(to, &group, &options, &delivery.message),
                 None => {}
             }
         }

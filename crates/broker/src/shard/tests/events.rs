@@ -2,9 +2,15 @@ use mqtt::packet::{Packet, Publish};
 use mqtt::{Properties, Reason};
 
 use super::bursts::send;
-use super::harness::{Conn, Harness, PERSISTENT, V5, q};
+use super::harness::{Conn, ConnectOptions, Harness, PERSISTENT, V5, q};
 use crate::EventKind::{self, *};
 use crate::{DropReason, Scope, Selection, Selector};
+
+fn connect(harness: &mut Harness, at: usize, id: &str, options: ConnectOptions<'_>) -> Conn {
+    let client = harness.connect(at, id, options);
+    assert_eq!(harness.got(client), ["CONNACK success"]);
+    client
+}
 
 fn select(harness: &mut Harness, at: usize, kinds: &[EventKind], scope: Scope) {
     let machine = &mut harness.machines[at];
@@ -32,7 +38,7 @@ fn is_burst(harness: &mut Harness, from: Conn, topic: &str, qos: u8) -> bool {
 #[test]
 fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
     let mut harness = Harness::new(1, 1);
-    let [publisher, subscriber] = ["p", "s"].map(|id| harness.connect(0, id, V5));
+    let [publisher, subscriber] = ["p", "s"].map(|id| connect(&mut harness, 0, id, V5));
     harness.subscribe(subscriber, "#", 0);
     // The publisher has cached the targets of this topic before the observer comes.
     assert!(is_burst(&mut harness, publisher, "a/b", 0));
@@ -54,7 +60,7 @@ fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
 #[test]
 fn an_observer_of_one_client_leaves_bursts_on_for_other_clients() {
     let mut harness = Harness::new(1, 1);
-    let [publisher, watched, other] = ["p", "w", "o"].map(|id| harness.connect(0, id, V5));
+    let [publisher, watched, other] = ["p", "w", "o"].map(|id| connect(&mut harness, 0, id, V5));
     harness.subscribe(other, "t", 1);
     harness.subscribe(watched, "t", 1);
     select(&mut harness, 0, &[Published, Delivered, Acknowledged], Scope::Client("w".into()));
@@ -72,7 +78,7 @@ fn an_observer_of_one_client_leaves_bursts_on_for_other_clients() {
 #[test]
 fn each_message_of_a_burst_from_another_node_is_reported() {
     let mut harness = Harness::new(2, 1);
-    let (publisher, subscriber) = (harness.connect(0, "p", V5), harness.connect(1, "s", V5));
+    let (publisher, subscriber) = (connect(&mut harness, 0, "p", V5), connect(&mut harness, 1, "s", V5));
     harness.subscribe(subscriber, "t", 0);
     select(&mut harness, 1, &[Arrived, Delivered], Scope::Topics(vec!["t".into()]));
     assert!(is_burst(&mut harness, publisher, "t", 0));
@@ -83,7 +89,7 @@ fn each_message_of_a_burst_from_another_node_is_reported() {
 fn connections_and_subscriptions_are_reported() {
     let mut harness = Harness::new(1, 1);
     select(&mut harness, 0, &[Connected, Subscribed, Unsubscribed, Disconnected], Scope::All);
-    let client = harness.connect(0, "c", V5);
+    let client = connect(&mut harness, 0, "c", V5);
     harness.subscribe(client, "$share/g/t", 1);
     harness.unsubscribe(client, "$share/g/t");
     harness.unsubscribe(client, "unknown");
@@ -100,7 +106,8 @@ fn connections_and_subscriptions_are_reported() {
 fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
     let mut harness = Harness::new(1, 1);
     (harness.zone.max_mqueue_len, harness.zone.mqueue_store_qos0) = (Some(1), false);
-    let (publisher, subscriber) = (harness.connect(0, "p", V5), harness.connect(0, "s", PERSISTENT));
+    let (publisher, subscriber) =
+        (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
     harness.subscribe(subscriber, "t", 1);
     harness.lose(subscriber);
     select(&mut harness, 0, &[Queued, Dropped], Scope::All);

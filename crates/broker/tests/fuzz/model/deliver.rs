@@ -212,6 +212,7 @@ impl Model {
             for group in groups {
                 let members = self.members(&group);
                 match members.iter().find(|(id, _)| *id == to) {
+                    Some((id, options)) if left.is_some() => self.inherit(id, &group, options, &message),
                     Some((id, options)) => self.deliver_shared(id, &group, options, &message),
                     // The member has gone meanwhile: another one is picked.
                     None if !members.is_empty() && left != Some(0) => {
@@ -286,7 +287,20 @@ impl Model {
         (!members.is_empty()).then(|| members[choices.of(members.len())])
     }
 
-    pub(super) fn deliver_shared(
+    /// Delivers a message that another member has left. It does not count against the queue limit of a connected member.
+    pub(super) fn inherit(
+        &mut self,
+        id: &'static str,
+        group: &Filter,
+        options: &SubscribeOptions,
+        message: &Message,
+    ) {
+        let session = self.session(id);
+        session.queue.allowance += usize::from(session.line.is_some() && session.queue.len() > 0);
+        self.deliver_shared(id, group, options, message);
+    }
+
+    fn deliver_shared(
         &mut self,
         id: &'static str,
         group: &Filter,

@@ -9,6 +9,8 @@ pub(super) struct Queue {
     deliveries: Vec<(Rank, Delivery)>,
     /// The rank whose turn it is, and the messages that it may still send.
     turn: Option<(Rank, u32)>,
+    /// Messages by which the queue may exceed its limit, until it has been empty.
+    pub(super) allowance: usize,
 }
 
 /// The order of messages: the greatest rank first.
@@ -47,15 +49,21 @@ impl Queue {
 
     pub(super) fn has_capacity(&self, topic: &str, rules: &Rules) -> bool {
         let rank = Rank::of(topic, rules);
-        rules.queue_max == 0 || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < rules.queue_max
+        rules.queue_max == 0
+            || self.deliveries.iter().filter(|(of, _)| *of == rank).count() < rules.queue_max + self.allowance
     }
 
     /// Adds a message. If there is no capacity, the oldest one of the same priority is dropped.
     pub(super) fn push(&mut self, delivery: Delivery, rules: &Rules) {
+        if self.deliveries.is_empty() {
+            self.allowance = 0;
+        }
         let rank = Rank::of(&delivery.message.topic, rules);
         self.deliveries.push((rank, delivery));
         let same = |(of, _): &(Rank, Delivery)| *of == rank;
-        if rules.queue_max > 0 && self.deliveries.iter().filter(|l| same(l)).count() > rules.queue_max {
+        if rules.queue_max > 0
+            && self.deliveries.iter().filter(|l| same(l)).count() > rules.queue_max + self.allowance
+        {
             let oldest = self.deliveries.iter().position(same).expect("the new message has this priority");
             self.deliveries.remove(oldest);
         }
@@ -101,7 +109,7 @@ impl Queue {
 
     /// The queue is empty: the next message begins a new turn.
     pub(super) fn rest(&mut self) {
-        self.turn = None;
+        (self.turn, self.allowance) = (None, 0);
     }
 
     /// All messages, the highest priority first.
