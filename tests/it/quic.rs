@@ -537,18 +537,18 @@ fn an_incomplete_connect_takes_little_memory_over_quic() {
 
 #[test]
 fn a_refused_client_that_reads_nothing_is_released() {
-    let (node, authority, at) = node(&[]);
+    let (_node, authority, at) = node(&[]);
     let mut config = QuicClient::new(&authority.file, None);
     let mut transport = quinn::TransportConfig::default();
     transport.stream_receive_window(VarInt::from_u32(0));
     config.transport = Arc::new(transport);
-    let files = || std::fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap().count();
-    let before = files();
     let mut all: Vec<Quic> = (0..10).map(|_| config.open(at).expect("a connection")).collect();
     for client in &mut all {
         // This CONNECT is refused: it asks for a persistent session without a client id.
         client.write_all(&crate::wire::bytes("10 * 'MQTT' 04 00 003c ''")).unwrap();
     }
-    until("the node has served them", || files() >= before + 10);
-    until("nothing is left of them", || files() <= before);
+    for Quic { runtime, connection, .. } in &all {
+        let closed = runtime.block_on(async { tokio::time::timeout(LIMIT, connection.closed()).await });
+        assert!(matches!(closed, Ok(ConnectionError::ApplicationClosed(_))), "{closed:?}");
+    }
 }

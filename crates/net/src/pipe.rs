@@ -38,6 +38,7 @@ struct State {
     input: Vec<u8>,
     output: Vec<u8>,
     has_input_ended: bool,
+    has_output_ended: bool,
     /// One end was dropped.
     is_closed: bool,
     on_ready: Option<Box<dyn Fn() + Send>>,
@@ -74,7 +75,7 @@ impl ClientEnd {
     pub async fn receive(&self) -> Result<Vec<u8>, Closed> {
         self.until(|state| {
             if state.output.is_empty() {
-                return state.is_closed.then_some(Err(Closed));
+                return state.has_output_ended.then_some(Err(Closed));
             }
             if state.output.len() == OUTPUT_BYTES_MAX {
                 state.signal();
@@ -131,6 +132,12 @@ impl ServerEnd {
         state.has_input_ended
     }
 
+    /// Ends the output. The client can still send.
+    pub(crate) fn finish(&self) {
+        self.0.state.lock().has_output_ended = true;
+        self.0.changed.notify_waiters();
+    }
+
     #[inline(never)]
     pub(crate) fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
         let mut state = self.0.state.lock();
@@ -166,7 +173,8 @@ impl Drop for ServerEnd {
     fn drop(&mut self) {
         let mut state = self.0.state.lock();
         (state.is_closed, state.on_ready) = (true, None);
-        self.0.changed.notify_waiters();
+        drop(state);
+        self.finish();
     }
 }
 
@@ -200,6 +208,8 @@ mod tests {
         assert_eq!(poll(sending), Poll::Ready(Ok(())));
         client.finish();
         assert!(server.rearm());
+        server.finish();
+        assert_eq!(poll(pin!(client.receive())), Poll::Ready(Err(Closed)));
         assert_eq!([server.read(&mut buffer).ok(), server.read(&mut buffer).ok()], [Some(3), Some(0)]);
     }
 

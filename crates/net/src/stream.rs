@@ -183,8 +183,10 @@ impl Stream {
     /// Ends the stream in the protocols of the layers: TLS close_notify, WebSocket close. The socket is closed when the stream is
     /// dropped.
     pub fn finish(&mut self) {
-        if let Stream::Web(web) = self {
-            web.finish();
+        match self {
+            Stream::Web(web) => web.finish(),
+            Stream::Pipe(pipe) => pipe.finish(),
+            Stream::AwaitingProxy(_) | Stream::Wire(_) => {}
         }
         if let Some(wire) = self.wire() {
             wire.finish();
