@@ -12,6 +12,7 @@ use crate::metrics::{Metrics, exposition};
 
 /// Shortest pause between two pushes, also if the settings have a shorter one.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
+const ANSWER_BYTES_MAX: usize = 4 << 10;
 
 /// Pushes to the gateway of the settings in force, for as long as it is polled.
 pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
@@ -46,7 +47,11 @@ async fn push(node: &str, metrics: &Metrics, gateway: &PushGateway) {
         timer.tick().await;
         let text = exposition(&metrics.all().await);
         let sent = client.post(&url).header("content-type", "text/plain").body(text).send().await;
-        let fault = sent.and_then(http::Response::successful).err();
+        let fault = match sent.and_then(http::Response::successful) {
+            // The connection is used again only if the body was read.
+            Ok(answer) => answer.body_prefix(ANSWER_BYTES_MAX).await.err(),
+            Err(why) => Some(why),
+        };
         let is_new = fault.is_some() != std::mem::replace(&mut has_failed, fault.is_some());
         match fault {
             Some(why) if is_new => {

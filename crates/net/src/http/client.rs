@@ -21,10 +21,7 @@ use crate::tls::outbound::OutboundTls;
 /// Time limit for a whole request with DNS, TCP and TLS, unless the request sets another. A lost DNS query is repeated after 5 s.
 const REQUEST_LIMIT: Duration = Duration::from_secs(10);
 const REDIRECTS_MAX: usize = 3;
-/// Headers that a redirect does not take to another origin.
-const CREDENTIALS: [&str; 5] =
-    ["authorization", "cookie", "cookie2", "proxy-authorization", "www-authenticate"];
-/// Headers that a redirect drops together with the body.
+/// Headers that a redirect keeps or drops together with the body.
 const OF_BODY: [&str; 4] = ["content-type", "content-length", "content-encoding", "transfer-encoding"];
 
 type Message = hyper::Request<Full<Bytes>>;
@@ -162,15 +159,11 @@ fn redirect(url: &Url, response: &Response, message: &mut Message) -> Option<Url
         *message.method_mut() = Method::GET;
         *message.body_mut() = Full::default();
     }
-    let headers = message.headers_mut();
-    let credentials = CREDENTIALS.iter().filter(|_| next.origin() != url.origin());
-    for name in OF_BODY.iter().filter(|_| becomes_get).chain(credentials).chain(&["referer"]) {
-        headers.remove(*name);
-    }
-    if (url.scheme(), next.scheme()) != ("https", "http") {
-        let referer = format!("{}://{}", url.scheme(), &url[Position::BeforeHost..Position::AfterQuery]);
-        headers.insert(header::REFERER, referer.parse().ok()?);
-    }
+    // Any other header may be a secret of its origin.
+    let stays =
+        |name: &str| if OF_BODY.contains(&name) { !becomes_get } else { next.origin() == url.origin() };
+    let kept = message.headers().iter().filter(|(name, _)| stays(name.as_str()));
+    *message.headers_mut() = kept.map(|(name, value)| (name.clone(), value.clone())).collect();
     Some(next)
 }
 

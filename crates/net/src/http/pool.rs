@@ -168,5 +168,5 @@ impl Response {
 
 /// Returns the innermost cause, which is the most specific one.
 pub fn explain(error: &dyn Error) -> String {
-    error.source().map_or_else(|| error.to_string(), |cause| explain(cause))
+    error.source().map_or_else(|| error.to_string(), explain)
 }

@@ -124,3 +124,13 @@ async fn the_limits_include_the_body() {
     let long = client.get(&format!("{url}/long")).timeout(Duration::MAX).send().await.unwrap();
     assert_eq!(long.body(1 << 20).await, Err("the answer is longer than 1 MB".into()));
 }
+
+#[tokio::test]
+async fn a_redirect_takes_no_header_or_query_to_another_origin() {
+    let ((client, url), other) = (start().await, server().await);
+    for (to, is_same) in [(&url, true), (&other, false)] {
+        let echo =
+            text(client.get(&format!("{url}/307?{to}/echo")).header("x-api-key", "secret")).await.unwrap();
+        assert_eq!([echo.contains("secret"), echo.contains("/307?")], [is_same, false], "{echo}");
+    }
+}

@@ -60,10 +60,16 @@ impl KeySet {
     pub fn new(url: &Secret, interval: Duration, timeout: Duration) -> Result<KeySet, String> {
         let text = url.reveal();
         let client = Client::new(text, &ClientTls::default());
-        let (shown, _) = config::value::without_login(text);
+        // The query may hold a key. An `@` behind a `?` may belong to the query or end a password, so no part is safe to show.
+        let (address, query) = text.split_once('?').unwrap_or((text, ""));
+        let shown = if query.contains('@') {
+            "auth.jwt.jwks".to_owned()
+        } else {
+            config::value::without_login(address).0
+        };
         let source = Source {
             url: url.clone(),
-            shown: shown.split('?').next().unwrap_or_default().to_owned(),
+            shown,
             client: client.map_err(|why| format!("auth.jwt.jwks: {why}"))?,
             timeout,
             problems: Mutex::default(),
