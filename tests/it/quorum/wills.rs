@@ -95,3 +95,14 @@ fn a_node_that_returns_in_time_keeps_its_clients_and_their_wills() {
     assert!(wills.message_within(QUIET).is_none());
     client.ping();
 }
+
+#[test]
+fn an_offline_session_gets_the_events_of_clients() {
+    let mut nodes = quorum(1);
+    let topic = format!("$SYS/brokers/{}/clients/device/connected", nodes[0].name);
+    absent(&nodes[0], "archive", &topic, 1);
+    // No shard has the filter after a restart.
+    nodes[0].stop();
+    let _device = nodes[0].start().client("device");
+    assert_eq!(topics(&mut resumed(&nodes[0], "archive"), 1), [topic]);
+}

@@ -52,7 +52,10 @@ impl Control {
                 self.fx.syncs.shards_after_delivery.push((shard, ticket));
             }
             Note::LogRoutes { changes, ticket } => {
-                changes.into_iter().for_each(|change| self.fx.interest.change(change));
+                for change in changes {
+                    self.fx.sys_filters.change_replicated(&change);
+                    self.fx.interest.change(change);
+                }
                 self.fx.interest.answer_when_seen(shard, ticket);
             }
             Note::LanesFlushed(flush) => self.lanes_flushed(flush),
