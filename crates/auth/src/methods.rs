@@ -1,4 +1,5 @@
-//! The methods of authentication and ACL. A new one is a file that implements [`BackEnd`], and a row in `open`.
+//! The methods of authentication and ACL. A new one is a file that implements [`BackEnd`], and a row in `open`. Its settings
+//! are a file and a row in `config/src/settings/back_ends/`.
 
 pub(crate) mod built_in;
 mod http;

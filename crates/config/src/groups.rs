@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use crate::settings::back_ends::{BackEnds, http, jwt, ldap, mongo, redis, sql};
+use crate::settings::back_ends::BackEnds;
+use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
     access, alarms, bridges, broker, cluster, gateways, listener, log, management, modules, monitoring, node,
     retainer, zone,
@@ -23,15 +24,14 @@ pub(crate) struct Group {
 
 /// Groups in the order of the reference page. The groups with the name `core` are together the keys of `etc/emqx.conf`.
 pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
-    let [zones, listeners, sql, management] =
-        [zone::rows(), listener::rows(), sql::rows(), management::rows()]
-            .map(|rows| rows.into_iter().flat_map(expand).collect::<Vec<_>>());
+    let [zones, listeners, management] = [zone::rows(), listener::rows(), management::rows()]
+        .map(|rows| rows.into_iter().flat_map(expand).collect::<Vec<_>>());
     let (users, access) = access::rows().into_iter().partition(|row| row.key.starts_with("auth."));
     let access = [BackEnds::rows(), access, under(&zones, &["allow_", "acl_"])].concat();
     let broker =
         [modules::rows(), broker::rows(), alarms::rows(), monitoring::CORE_TELEMETRY.to_vec()].concat();
     let sockets = under(&listeners, &["listener.tcp.", "listener.ssl.", "crl_", "listener.quic."]);
-    let groups = [
+    let core = [
         ("core", "Cluster", cluster::rows()),
         ("core", "Node", [node::rows(), under(&listeners, &["node."])].concat()),
         ("core", "Log", log::rows()),
@@ -42,14 +42,14 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
         ("core", "Listeners for WebSocket", under(&listeners, &["listener.ws.", "listener.wss."])),
         ("core", "Broker", broker),
         ("core", "OpenTelemetry", monitoring::OpenTelemetry::rows()),
-        ("emqx_auth_http", "Authentication by HTTP", http::rows()),
-        ("emqx_auth_jwt", "Authentication by JWT", jwt::rows()),
-        ("emqx_auth_ldap", "Authentication by LDAP", ldap::LdapBackEnd::rows()),
-        ("emqx_auth_mnesia", "Built-in users", users),
-        ("emqx_auth_mongo", "Authentication by MongoDB", mongo::rows()),
-        ("emqx_auth_mysql", "Authentication by MySQL", under(&sql, &["auth.mysql."])),
-        ("emqx_auth_pgsql", "Authentication by PostgreSQL", under(&sql, &["auth.pgsql."])),
-        ("emqx_auth_redis", "Authentication by Redis", redis::rows()),
+    ];
+    let mut methods = vec![("emqx_auth_mnesia", "Built-in users", users)];
+    for back_end in BACK_ENDS {
+        let rows: Vec<_> = (back_end.rows)().into_iter().flat_map(expand).collect();
+        methods.push((back_end.plugin, back_end.title, under(&rows, &[&format!("auth.{}.", back_end.name)])));
+    }
+    methods.sort_by_key(|(plugin, ..)| *plugin);
+    let others = [
         ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
         ("emqx_exhook", "Hook servers", later(bridges::EXHOOK, "hook servers are not there yet")),
         ("emqx_rule_engine", "Rules", later(bridges::RULE_ENGINE, "rules are not there yet")),
@@ -66,7 +66,11 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
         ("emqx_management", "HTTP API", under(&management, &["management."])),
         ("emqx_dashboard", "Dashboard", under(&management, &["dashboard."])),
     ];
-    groups.into_iter().map(|(name, title, rows)| Group { name, title, rows }).collect()
+    core.into_iter()
+        .chain(methods)
+        .chain(others)
+        .map(|(name, title, rows)| Group { name, title, rows })
+        .collect()
 });
 
 /// Returns a row for each key that a row declares. The new texts live as long as [`GROUPS`].

@@ -42,7 +42,8 @@ pub use settings::back_ends::mongo::{MongoBackEnd, MongoQuery, MongoSelector, Mo
 pub use settings::back_ends::redis::{RedisBackEnd, RedisCommands, RedisServers};
 pub use settings::back_ends::server::{BackEndTls, ServerAddress};
 pub use settings::back_ends::sql::SqlBackEnd;
-pub use settings::back_ends::{BackEndSettings, BackEndSource, BackEnds, ShippedLine};
+pub use settings::back_ends::table::{BACK_ENDS, BackEndSettings};
+pub use settings::back_ends::{BackEndSource, BackEnds, ShippedLine};
 pub use settings::broker::{Broker, SharedStrategy};
 pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,

@@ -1,11 +1,15 @@
 //! The plugins and modules of EMQ X 4.4 that FlockMQ has.
 
+use std::sync::LazyLock;
+
+use config::BACK_ENDS;
 use config::Section::{self, Prefix};
 
 use super::handle::ModuleList;
 use super::{Change, Plugins, Prepared, access, features};
 
 /// A plugin or a module.
+#[derive(Clone, Copy)]
 pub struct Plugin {
     pub name: &'static str,
     pub description: &'static str,
@@ -19,16 +23,17 @@ pub struct Plugin {
 /// The first phase of a load, unload or reload. It changes nothing.
 type Prepare = for<'a> fn(&'a Plugins, &'a Change) -> Prepared<'a>;
 
+/// All plugins, then all modules, each by name.
+pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
+    let back_ends = BACK_ENDS.iter().map(|row| plugin(row.plugin, "auth", row.description, access::back_end));
+    let mut all: Vec<Plugin> = back_ends.chain(OTHERS.iter().copied()).collect();
+    all.sort_by_key(|plugin| (plugin.kind.is_none(), plugin.name));
+    all
+});
+
 #[rustfmt::skip]
-pub static ROWS: &[Plugin] = &[
-    plugin("emqx_auth_http", "auth", "Authentication and ACL by a web service", access::back_end),
-    plugin("emqx_auth_jwt", "auth", "Authentication and ACL by JSON Web Tokens", access::back_end),
-    plugin("emqx_auth_ldap", "auth", "Authentication and ACL from LDAP", access::back_end),
+const OTHERS: &[Plugin] = &[
     plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::built_in),
-    plugin("emqx_auth_mongo", "auth", "Authentication and ACL from MongoDB", access::back_end),
-    plugin("emqx_auth_mysql", "auth", "Authentication and ACL from MySQL", access::back_end),
-    plugin("emqx_auth_pgsql", "auth", "Authentication and ACL from PostgreSQL", access::back_end),
-    plugin("emqx_auth_redis", "auth", "Authentication and ACL from Redis", access::back_end),
     plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
     plugin("emqx_management", "feature", "HTTP API for applications", features::management),
     plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::reads_live_settings),

@@ -7,15 +7,11 @@ pub(crate) mod mongo;
 pub(crate) mod redis;
 pub(crate) mod server;
 pub(crate) mod sql;
+pub(crate) mod table;
 
 use std::path::PathBuf;
 
-use self::http::HttpBackEnd;
-use self::jwt::JwtBackEnd;
-use self::ldap::LdapBackEnd;
-use self::mongo::MongoBackEnd;
-use self::redis::RedisBackEnd;
-use self::sql::SqlBackEnd;
+use self::table::{BACK_ENDS, BackEndRow, BackEndSettings};
 use super::sources::{source_name, source_words};
 use super::zone::Zones;
 use crate::problem::{Origin, Problems};
@@ -40,31 +36,6 @@ settings! {
         all: Vec<BackEndSource> = plugins.listed_on().filter_map(|plugin| BackEndSource::new(reader, plugin)).collect();
     }
 }
-
-/// Settings of one back end.
-#[derive(Debug, Clone)]
-pub enum BackEndSettings {
-    Http(Box<HttpBackEnd>),
-    Jwt(JwtBackEnd),
-    Ldap(LdapBackEnd),
-    Mongo(Box<MongoBackEnd>),
-    Mysql(Box<SqlBackEnd>),
-    Pgsql(Box<SqlBackEnd>),
-    Redis(RedisBackEnd),
-}
-
-type ReadSettings = fn(&Reader) -> BackEndSettings;
-
-/// The plugin of each back end, with the function that reads its settings.
-const READERS: &[(&str, ReadSettings)] = &[
-    ("emqx_auth_http", |reader| BackEndSettings::Http(HttpBackEnd::read(reader).into())),
-    ("emqx_auth_jwt", |reader| BackEndSettings::Jwt(JwtBackEnd::read(reader))),
-    ("emqx_auth_ldap", |reader| BackEndSettings::Ldap(LdapBackEnd::read(reader))),
-    ("emqx_auth_mongo", |reader| BackEndSettings::Mongo(MongoBackEnd::read(reader).into())),
-    ("emqx_auth_mysql", |reader| BackEndSettings::Mysql(sql::mysql(reader).into())),
-    ("emqx_auth_pgsql", |reader| BackEndSettings::Pgsql(sql::pgsql(reader).into())),
-    ("emqx_auth_redis", |reader| BackEndSettings::Redis(RedisBackEnd::read(reader))),
-];
 
 /// The setting that makes each back end a source of ACL rules. The shipped files have a line for it.
 const ACL_KEYS: &[&str] = &[
@@ -92,19 +63,18 @@ pub struct BackEndSource {
     root: PathBuf,
     /// The lines of this back end.
     values: Values,
-    read: ReadSettings,
+    read: fn(&Reader) -> BackEndSettings,
 }
 
 impl BackEndSource {
     /// Checks the settings of a plugin; `None` if it is no back end.
     fn new(reader: &Reader, plugin: &str) -> Option<BackEndSource> {
-        let &(plugin, read) = READERS.iter().find(|(name, _)| *name == plugin)?;
+        let &BackEndRow { name, read, .. } = BACK_ENDS.iter().find(|row| row.plugin == plugin)?;
         reader.findings.borrow_mut().files.clear();
         read(reader);
         let mut files = reader.findings.borrow().files.clone();
         files.sort();
         files.dedup();
-        let name = plugin.trim_start_matches("emqx_auth_");
         let prefix = format!("auth.{name}.");
         let mut values = reader.values.clone();
         values.entries.retain(|key, _| key.starts_with(&prefix));
@@ -146,7 +116,7 @@ const BUILT_IN: &str = "mnesia";
 
 /// Returns whether a plugin is a back end that this version has.
 pub(super) fn is_back_end(plugin: &str) -> bool {
-    READERS.iter().any(|(name, _)| *name == plugin)
+    BACK_ENDS.iter().any(|row| row.plugin == plugin)
 }
 
 pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones) -> BackEnds {

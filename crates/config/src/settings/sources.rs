@@ -1,8 +1,14 @@
 //! The names of the sources of authentication and ACL.
 
+use super::back_ends::table::BACK_ENDS;
+
 /// The sources of authentication and ACL, by the names of 4.4: `mnesia` stands for the built-in users and ACL, `file` for `acl_file`.
-pub(crate) const SOURCES: &[&str] =
-    &["http", "jwt", "ldap", "mnesia", "mongo", "mysql", "pgsql", "redis", "file"];
+pub(crate) fn known_sources() -> Vec<&'static str> {
+    let mut all: Vec<_> = BACK_ENDS.iter().map(|row| row.name).chain(["mnesia"]).collect();
+    all.sort_unstable();
+    all.push("file");
+    all
+}
 
 /// Other words for sources in the settings, and in the names of old plugins.
 const ALIASES: &[(&str, &str)] = &[
@@ -16,7 +22,7 @@ const ALIASES: &[(&str, &str)] = &[
 /// Returns the usual name of a source.
 pub(crate) fn source_name(word: &str) -> Option<&'static str> {
     let word = ALIASES.iter().find(|(alias, _)| *alias == word).map_or(word, |(_, usual)| usual);
-    SOURCES.iter().find(|name| **name == word).copied()
+    known_sources().into_iter().find(|name| *name == word)
 }
 
 /// Splits a list of sources at commas and blanks. `none` stands for an empty list.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use super::sources::{SOURCES, source_name, source_words};
+use super::sources::{known_sources, source_name, source_words};
 use crate::reader::{
     Reader, Setting, bytes, choice, duration, flag, nonzero, number, optional, rate, string,
 };
@@ -284,7 +284,7 @@ fn sources(text: &str) -> Result<Vec<String>, String> {
     let name = |word: &str| {
         source_name(word)
             .map(str::to_owned)
-            .ok_or_else(|| format!("it names {word:?}: known are {}", SOURCES.join(", ")))
+            .ok_or_else(|| format!("it names {word:?}: known are {}", known_sources().join(", ")))
     };
     source_words(text).map(name).collect()
 }
