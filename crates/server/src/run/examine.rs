@@ -50,7 +50,7 @@ fn login_order(settings: &Settings) -> Option<String> {
     };
     (!all.is_empty()).then(|| {
         format!(
-            "Logins are checked by {}, rights by {}. auth.on_error is {after_errors}.",
+            "Authentication is by {}, the ACL by {}. auth.on_error is {after_errors}.",
             auth_order.join(", "),
             acl_order.join(", ")
         )
