@@ -26,6 +26,8 @@ macro_rules! events {
             $($(#[$about])+ $name,)*
         }
 
+        const _: () = assert!([$(EventKind::$name),*].len() <= 32, "a selector has one bit for each kind");
+
         impl Event<'_> {
             /// The kind by which observers select it.
             pub fn kind(&self) -> EventKind {

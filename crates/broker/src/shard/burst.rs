@@ -55,7 +55,8 @@ impl Shard {
         }
         let topic = message.topic;
         self.look_up(targets, topic, fx);
-        if targets.is_observed && self.is_watched(Some(slot), Some(message)) {
+        // An observed client may get these messages on any node, and they would all have the same time.
+        if targets.is_observed {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);

@@ -58,14 +58,14 @@ fn an_observer_of_one_topic_leaves_bursts_on_for_other_topics() {
 }
 
 #[test]
-fn an_observer_of_one_client_leaves_bursts_on_for_other_clients() {
+fn an_observer_of_one_client_gets_its_messages_one_by_one_and_no_others() {
     let mut harness = Harness::new(1, 1);
     let [publisher, watched, other] = ["p", "w", "o"].map(|id| connect(&mut harness, 0, id, V5));
     harness.subscribe(other, "t", 1);
     harness.subscribe(watched, "t", 1);
     select(&mut harness, 0, &[Published, Delivered, Acknowledged], Scope::Client("w".into()));
     for qos in [0, 1] {
-        assert!(is_burst(&mut harness, publisher, "t", qos));
+        assert!(!is_burst(&mut harness, publisher, "t", qos));
         assert_eq!(selected(&mut harness, 0), ["Delivered w 1", "Delivered w 2"]);
     }
     let pubacks = [0x40, 2, 0, 1, 0x40, 2, 0, 2];
