@@ -10,15 +10,19 @@ trap 'rc=$?; umount -l "$disk"; set +e; (exit $rc); end_lab' EXIT
 start s1
 retain s1 kept/before before
 
-dd if=/dev/zero of="$disk/fill" bs=1M 2>/dev/null && fail "the disk has no end"
 # This payload does not fit into the free part of the last page of the last record file.
 meanwhile=$(printf 'meanwhile%.0s' {1..2000})
-on s1 mosquitto_pub -h "$(mqtt_host)" -t kept/meanwhile -q 1 -r -m "$meanwhile" &
-waits=$!
-complains() { grep -rq "cannot write records" "$DIR/s1/log" || { echo "no complaint in the log"; return 1; }; }
-until_ok 10 complains
-arrives s1 s1
-kill -0 $waits || fail "a retained message was acknowledged that is on no disk"
+logged() { (($(grep -rh "$2" "$DIR/s1/log" | wc -l) >= $1)) || { echo "not $1 times in the log: $2"; return 1; }; }
+# A node that has just started may free some space by itself. Then the disk is filled again.
+for round in 1 2 3; do
+	dd if=/dev/zero bs=1M >>"$disk/fill" 2>/dev/null && fail "the disk has no end"
+	on s1 mosquitto_pub -h "$(mqtt_host)" -t kept/meanwhile -q 1 -r -m "$meanwhile" &
+	waits=$!
+	until_ok 10 logged $round "cannot write records"
+	arrives s1 s1
+	! kill -0 $waits 2>/dev/null || break
+	((round < 3)) && until_ok 5 logged $round "records are written again" || fail "a retained message was acknowledged that is on no disk"
+done
 
 rm "$disk/fill"
 wait $waits || fail "the retained message was never acknowledged"
