@@ -43,7 +43,7 @@ function readCrate(directory) {
 function parse(file, text) {
   /** @type {Module} */
   const module = { file, paths: [], names: new Map() };
-  const source = text.replace(/^#\[cfg\(test\)\]\n.*mod \w+ \{[^]*?^\}/gm, "").replace(/^\s*\/\/.*/gm, "");
+  const source = text.replace(/^#\[cfg\(test\)\]\n.*mod \w+ \{[\s\S]*?^\}/gm, "").replace(/^\s*\/\/.*/gm, "");
   const declaration = /^\s*(pub\S* )?use ([^;]+);/gm;
   const code = source.replace(declaration, "");
   const words = new Set(code.match(/\w+/g));
@@ -102,7 +102,7 @@ function cycles(imports) {
   const reached = new Map(files.map((file) => [file, new Set([file])]));
   // The iteration of a set includes the items that are added meanwhile.
   for (const set of reached.values()) {
-    for (const file of set) imports.get(file)?.forEach((next) => set.add(next));
+    for (const file of set) for (const next of imports.get(file) ?? []) set.add(next);
   }
   return files
     .map((file) => files.filter((other) => reached.get(file)?.has(other) && reached.get(other)?.has(file)))
