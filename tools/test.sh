@@ -109,7 +109,7 @@ scripts() { # FOLDER NAME...
 	[[ ${all[*]} != *stories/upgrade.sh* ]] || released 9598d99
 	[[ ${all[*]} != *lab/chaos* && $folder != stories ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
 	# Hosts of the lab have separate networks, and their tests mostly wait, so several can run at once.
-	[[ $folder == clients ]] || n=${SCRIPTS:-3}
+	[[ $folder == clients ]] || n=${SCRIPTS:-2}
 	run_parallel $n "${all[@]}"
 }
 

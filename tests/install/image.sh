@@ -56,6 +56,8 @@ container bad-setting s3 '{"environment": {"EMQX_LISTENER__TCP__EXTERNAL": "nowh
 ends bad-setting 1 listener.tcp.external
 container moved s3 '{"user": "0", "volumes": ["of-root:/opt/emqx/data", "emqx.conf:/opt/emqx/etc/emqx.conf:ro"]}'
 for name in plain any-user moved; do until_ok 20 healthy $name || fail "$name is not healthy: $(cat "$DIR/$name/said")"; done
+# The health check passes while a new node still waits for a cluster that knows its name.
+for name in plain any-user moved; do until_ok 20 said $name "is running now!" || fail "$name does not serve"; done
 says "Node 'broker@$($NET addr s1)'" inside plain emqx_ctl status
 says "uid=1000(emqx)" inside plain sh -c id
 says 1884 inside moved emqx_ctl listeners

@@ -48,7 +48,8 @@ fn alarms_of_all_nodes_are_listed_and_their_history_survives_a_restart() {
     let [first, second] = &mut nodes[..] else { panic!("two nodes") };
     let of_first = format!("/api/v4/nodes/{}/alarms", first.name);
     let mut watcher = first.client("watcher");
-    watcher.subscribe("$SYS/brokers/+/alarms/#", 0);
+    // The second node may have an alarm of its own when it wakes up.
+    watcher.subscribe(&format!("$SYS/brokers/{}/alarms/#", first.name), 0);
     second.signal("STOP");
     let down = format!("node_down/{}", second.name);
     until("the alarms are active", || names(&data(first, "GET", &of_first, "")) == [&down, "partition"]);

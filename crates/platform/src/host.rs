@@ -163,6 +163,9 @@ mod tests {
 
     #[test]
     fn code_that_was_given_up_is_there_again_when_it_is_called() {
+        // The test program is small beside the C library, whose pages stay.
+        static CONSTANTS: [u8; 4 << 20] = [1; 4 << 20];
+        std::hint::black_box(&CONSTANTS);
         advise_code(libc::MADV_POPULATE_READ);
         let before = memory().0;
         release_code();
