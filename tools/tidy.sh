@@ -15,18 +15,21 @@ cluster:
 consensus:
 store:
 broker: mqtt cluster consensus config
+rules: mqtt
+pipeline: mqtt
 platform: mqtt cluster store config
 net: config platform
-connectors: config platform net
+connectors: mqtt config platform net
 auth: cluster broker store config platform net connectors
 discovery: cluster config platform net
 emqx4: mqtt config auth
 node: mqtt cluster consensus broker store config platform net auth discovery
 observe: mqtt cluster broker store config platform net auth node
+integration: mqtt cluster broker rules pipeline store config platform net connectors auth node
 dashboard:
-admin: mqtt cluster broker config platform net auth discovery emqx4 dashboard node observe
-server: mqtt cluster consensus broker store config platform net auth discovery emqx4 node observe admin
-sim: mqtt cluster consensus broker
+admin: mqtt cluster broker config platform net auth discovery emqx4 dashboard node observe rules integration
+server: mqtt cluster consensus broker store config platform net auth discovery emqx4 node observe admin integration
+sim: mqtt cluster consensus broker pipeline
 bench: mqtt cluster broker store config platform server
 '
 for dir in crates/*/; do
@@ -39,13 +42,13 @@ for dir in crates/*/; do
 		[[ " ${row#*:} " == *" $u "* ]] || fault "crate $crate uses $u; allowed:${row#*:}"
 	done
 done
-for crate in mqtt cluster consensus broker store config sim; do
+for crate in mqtt cluster consensus broker rules pipeline store config sim; do
 	! $CARGO tree --locked -p "flockmq-$crate" -e normal --prefix none 2>/dev/null | grep -q '^tokio v' ||
 		fault "crate $crate reaches tokio"
 done
 
 # Pure crates use no clock, sockets, threads, files or unsafe code. A socket address is plain data. config reads files.
-for crate in mqtt cluster consensus broker config; do
+for crate in mqtt cluster consensus broker rules pipeline config; do
 	files='|fs'
 	[[ $crate == config ]] && files=
 	grep -q '^#!\[forbid(unsafe_code)\]' crates/$crate/src/lib.rs || fault "crates/$crate/src/lib.rs lacks #![forbid(unsafe_code)]"

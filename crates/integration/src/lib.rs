@@ -1,0 +1,1 @@
+//! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).

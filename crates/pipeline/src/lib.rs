@@ -1,0 +1,3 @@
+//! The machine that buffers, batches and repeats the records for a sink.
+
+#![forbid(unsafe_code)]
