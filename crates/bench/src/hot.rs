@@ -210,7 +210,7 @@ impl Node {
             client_id: id.to_owned(),
             assigned: false,
             peer: SocketAddr::from(([127, 0, 0, 1], 5000)),
-            listener: Arc::new("mqtt:tcp:external".into()),
+            listener: broker::Endpoint::named("mqtt:tcp:external"),
             zone: Arc::new(zone),
             grant: None,
             proof: None,

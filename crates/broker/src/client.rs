@@ -60,7 +60,7 @@ pub(crate) struct Info {
     pub(crate) version: Version,
     pub(crate) is_bridge: bool,
     pub(crate) peer: Address,
-    pub(crate) listener: Arc<String>,
+    pub(crate) listener: Arc<Endpoint>,
     pub(crate) clean_start: bool,
     /// The session began with a clean start: an older session on another node is discarded, not merged.
     pub(crate) discards_older: bool,
@@ -72,6 +72,22 @@ pub(crate) struct Info {
     pub(crate) counts: Counts,
     /// CONNACK, SUBACK, UNSUBACK, PINGRESP and DISCONNECT packets sent. Not among the counts, where it would take 8 bytes.
     pub(crate) answers: u32,
+}
+
+/// The node's side of a connection. The clients of a listener share it.
+#[derive(Debug)]
+pub struct Endpoint {
+    /// The listener, such as `mqtt:tcp:external`.
+    pub id: String,
+    /// The address of the listener. It may be a wildcard, unless an observer has selected [`crate::Event::Connecting`].
+    pub address: SocketAddr,
+}
+
+impl Endpoint {
+    /// A listener whose address is unknown.
+    pub fn named(id: &str) -> Arc<Endpoint> {
+        Arc::new(Endpoint { id: id.to_owned(), address: ([0; 4], 0).into() })
+    }
 }
 
 /// Names that many clients do not have.

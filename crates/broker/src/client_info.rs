@@ -119,7 +119,7 @@ impl Client {
             proto_name: info.version.name(),
             proto_ver: info.version.level(),
             peer: info.peer.into(),
-            listener: info.listener.to_string(),
+            listener: info.listener.id.clone(),
             zone: zone.name.clone(),
             mountpoint: self.mount().to_owned(),
             grant: self.names.as_ref().and_then(|names| names.grant.clone()),

@@ -90,6 +90,8 @@ reasons! {
     NotAuthorized [packets_publish_auth_error] = "", "refused, as the ACL denies them";
     Intercepted [messages_dropped] = "", "refused by an interceptor";
     WillNotAuthorized [messages_dropped] = "", "dropped, as the ACL denies a will";
+    Duplicate [] = "", "of QoS 2 dropped, as their packet identifier is in use";
+    ReceiveMaximum [] = "", "refused, as a publisher has too many without an answer or a PUBREL (max_awaiting_rel)";
     NotReleased [messages_dropped_await_pubrel_timeout] = "", "of QoS 2 given up, as their PUBREL has not come in time";
 }
 

@@ -186,8 +186,8 @@ pub trait Effects {
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool;
 
-    /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, from
-    /// [`Event::Subscribed`] on.
+    /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, except
+    /// refusals, `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
     fn event(&mut self, event: Event<'_>);
 
     /// Reports [`Event::Publishing`], and returns the answer of the observers.

@@ -1,14 +1,17 @@
 //! Every event of a shard, declared once (ADR 0037). An event borrows its parts, so an observer copies only what it keeps.
 
-use std::fmt;
+use std::net::SocketAddr;
 
-use mqtt::packet::Ack;
-use mqtt::{Message, MessageRef, Reason, Version};
+use config::Zone;
+use mqtt::packet::{Ack, Connect, Disconnect, RetainHandling, SubscribeFilter};
+use mqtt::session::DeliveryOptions;
+use mqtt::{Message, MessageRef, Properties, Reason, Version};
 
-use crate::access::{Operation, Subject};
-use crate::client::Client;
-use crate::client_info::{ClientIdentity, ClientInfo};
+use crate::access::{Operation, Verdict};
+use crate::client_info::ClientIdentity;
 use crate::drops::DropReason;
+use crate::pending_conn::expiry_secs;
+pub use crate::profile::Profile;
 use crate::subscription::Options;
 
 /// Declares [`Event`] and [`EventKind`].
@@ -38,20 +41,30 @@ macro_rules! events {
 }
 
 events! {
-    /// A client was accepted.
-    Connected { client: Profile<'a> }
-    /// A client was refused.
-    Refused { client: ClientIdentity<'a>, reason: Reason }
-    /// The connection of an accepted client has ended.
-    Disconnected { client: Profile<'a>, cause: Cause }
+    /// A CONNECT has come, and is not authenticated yet. The driver reports it.
+    Connecting { request: &'a ConnectRequest<'a> }
+    /// A session has begun, goes on, or has ended. It comes before `Connected`, and after `Disconnected`.
+    Session { client: Profile<'a>, change: SessionChange }
+    /// A client was accepted. The properties are those of its CONNECT.
+    Connected { client: Profile<'a>, properties: Properties<'a> }
+    /// A CONNECT was answered: after `Connected`, or with a refusal.
+    Connack { request: &'a ConnectRequest<'a>, reason: Reason }
+    /// The connection of an accepted client has ended, by this packet of the client if there is one.
+    Disconnected { client: Profile<'a>, cause: Cause, packet: Option<Disconnect<'a>> }
+    /// The ACL was asked about a PUBLISH, or about a filter of a SUBSCRIBE. The topic has neither mountpoint nor group.
+    AclChecked { client: Profile<'a>, operation: Operation, topic: &'a str, verdict: Verdict, is_cached: bool }
     /// The ACL does not allow a client to publish to a topic, or to subscribe a filter. The topic has no mountpoint.
     Denied { client: Profile<'a>, operation: Operation, topic: &'a str }
     /// An exclusive subscription has ended: after a network split another client turned out to have it since earlier.
     ExclusiveLost { client: Profile<'a>, filter: &'a str }
+    /// A SUBSCRIBE has come. These of its filters are allowed; they have their group and no mountpoint.
+    Subscribing { client: Profile<'a>, filters: &'a [SubscribeFilter<'a>], properties: Properties<'a> }
     /// A subscription was made or changed. The filter has its group and its mountpoint.
-    Subscribed { client: Profile<'a>, filter: &'a str, options: Options }
-    /// A subscription has ended before its session.
-    Unsubscribed { client: Profile<'a>, filter: &'a str }
+    Subscribed { client: Profile<'a>, filter: &'a str, options: Options, request: SubscribedBy<'a> }
+    /// An UNSUBSCRIBE has come. The filters have their group and no mountpoint.
+    Unsubscribing { client: Profile<'a>, filters: &'a [&'a str], properties: Properties<'a> }
+    /// A subscription has ended before its session. The properties are those of the UNSUBSCRIBE.
+    Unsubscribed { client: Profile<'a>, filter: &'a str, options: Options, properties: Properties<'a> }
 
     // The driver reports these three, also for connections that were not accepted. An unknown client id is empty.
     /// Whole packets have come from a client.
@@ -64,8 +77,8 @@ events! {
     // All events from here on are about messages.
     /// The ACL has allowed the message of a client. An observer may still change or refuse it, see [`Interception`].
     Publishing { client: Profile<'a>, message: &'a MessageRef<'a> }
-    /// A message was accepted from a client, or from the node itself.
-    Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool }
+    /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
+    Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool, is_dup: bool }
     /// A message was accepted, and will be published later.
     Delayed { message: &'a MessageRef<'a> }
     /// A message has come from another node.
@@ -76,37 +89,44 @@ events! {
     Forwarded { message: &'a MessageRef<'a>, to: NextHop }
     /// A message waits for a subscriber.
     Queued { client: ClientIdentity<'a>, message: &'a MessageRef<'a> }
-    /// A message was sent to a subscriber with this QoS.
-    Delivered { client: ClientIdentity<'a>, message: &'a MessageRef<'a>, qos: u8 }
+    /// A message was sent to a subscriber for the first time, or again after a reconnect.
+    Delivered { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentAs }
     /// A subscriber has answered a message with PUBACK or PUBREC.
-    Acknowledged { client: ClientIdentity<'a>, message: &'a MessageRef<'a>, ack: Ack<'a> }
+    Acknowledged { client: Profile<'a>, message: &'a MessageRef<'a>, sent: SentAs, ack: Ack<'a> }
     /// Messages were dropped or refused. The reason tells whether `client` is their subscriber or their publisher. `message` is
     /// missing if they were dropped in bulk or are not in memory. `peer` is the node that was to get them.
     Dropped { client: Option<Profile<'a>>, message: Option<&'a MessageRef<'a>>, peer: Option<u64>, reason: DropReason, count: u64 }
+    /// A replicated session has dropped a message that `Dropped` has only counted. It is read from the disk for this event.
+    DroppedOnDisk { client: Profile<'a>, message: &'a MessageRef<'a>, reason: DropReason }
 }
 
 impl<'a> Event<'a> {
     /// The client and the message by which observers select it.
     pub fn about(&self) -> (Option<ClientIdentity<'a>>, Option<&'a MessageRef<'a>>) {
         match *self {
-            Self::Connected { client }
+            Self::Connecting { request } | Self::Connack { request, .. } => (Some(request.client), None),
+            Self::Session { client, .. }
+            | Self::Connected { client, .. }
+            | Self::AclChecked { client, .. }
+            | Self::Subscribing { client, .. }
+            | Self::Unsubscribing { client, .. }
             | Self::Disconnected { client, .. }
             | Self::Denied { client, .. }
             | Self::ExclusiveLost { client, .. }
             | Self::Subscribed { client, .. }
             | Self::Unsubscribed { client, .. } => (Some(client.identity()), None),
-            Self::Refused { client, .. }
-            | Self::PacketsReceived { client, .. }
+            Self::PacketsReceived { client, .. }
             | Self::PacketsSent { client, .. }
             | Self::Closed { client, .. } => (Some(client), None),
             Self::Delayed { message }
             | Self::Arrived { message, .. }
             | Self::Matched { message, .. }
             | Self::Forwarded { message, .. } => (None, Some(message)),
-            Self::Queued { client, message }
-            | Self::Delivered { client, message, .. }
-            | Self::Acknowledged { client, message, .. } => (Some(client), Some(message)),
-            Self::Publishing { client, message } => (Some(client.identity()), Some(message)),
+            Self::Queued { client, message } => (Some(client), Some(message)),
+            Self::Delivered { client, message, .. }
+            | Self::Acknowledged { client, message, .. }
+            | Self::DroppedOnDisk { client, message, .. }
+            | Self::Publishing { client, message } => (Some(client.identity()), Some(message)),
             Self::Published { client, message, .. } => (client.map(Profile::identity), Some(message)),
             Self::Dropped { client, message, .. } => (client.map(Profile::identity), message),
         }
@@ -121,6 +141,86 @@ pub enum Interception {
     Replace(Message),
     /// The message is dropped. A client of MQTT 5.0 gets reason code 0x83.
     Refuse,
+}
+
+/// A CONNECT without its password and its will, with the names that count.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectRequest<'a> {
+    pub client: ClientIdentity<'a>,
+    /// See [`crate::Endpoint::address`].
+    pub local: SocketAddr,
+    pub version: Version,
+    pub clean_start: bool,
+    /// Seconds, as the client has asked.
+    pub keepalive: u16,
+    /// Seconds that the session will outlive the connection.
+    pub expiry: u32,
+    pub properties: Properties<'a>,
+}
+
+impl<'a> ConnectRequest<'a> {
+    /// The request of a client in a zone.
+    pub fn new(
+        connect: &Connect<'a>,
+        peer: SocketAddr,
+        local: SocketAddr,
+        zone: &Zone,
+    ) -> ConnectRequest<'a> {
+        let Connect { client_id, username, version, clean_start, keep_alive, properties, .. } = *connect;
+        let (client, expiry) = (ClientIdentity { client_id, username, peer }, expiry_secs(connect, zone));
+        ConnectRequest { client, local, version, clean_start, keepalive: keep_alive, expiry, properties }
+    }
+}
+
+/// A step in the life of a session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionChange {
+    Created,
+    /// A newer connection takes the session. The client of the event is the older one.
+    TakenOver,
+    Resumed,
+    /// It ends, as its client begins a new one.
+    Discarded,
+    /// It ends for another reason: `expired`, or a word of [`Cause`].
+    Terminated(&'static str),
+}
+
+impl SessionChange {
+    pub(crate) const EXPIRED: SessionChange = SessionChange::Terminated("expired");
+
+    /// The end of a session together with its connection.
+    pub(crate) fn ended_by(cause: Cause, packet: Option<Disconnect<'_>>) -> SessionChange {
+        match cause {
+            Cause::TakenOver => SessionChange::TakenOver,
+            Cause::Discarded => SessionChange::Discarded,
+            _ => SessionChange::Terminated(cause.word_with(packet)),
+        }
+    }
+}
+
+/// The parts of a SUBSCRIBE that a subscription does not keep.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SubscribedBy<'a> {
+    /// The session had no subscription to the filter.
+    pub is_new: bool,
+    pub retain_handling: RetainHandling,
+    pub properties: Properties<'a>,
+}
+
+/// The fields of a PUBLISH that depend on its subscriber.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct SentAs {
+    pub qos: u8,
+    pub retain: bool,
+    pub is_dup: bool,
+    pub subscription_id: Option<u32>,
+}
+
+impl From<DeliveryOptions<'_>> for SentAs {
+    fn from(options: DeliveryOptions<'_>) -> SentAs {
+        let subscription_id = options.subscription_ids.first().copied();
+        SentAs { qos: options.qos as u8, retain: options.retain, is_dup: false, subscription_id }
+    }
 }
 
 /// The receiver of a forwarded message.
@@ -181,36 +281,10 @@ impl Cause {
             Cause::Adopted => "session_replicated",
         }
     }
-}
 
-/// The client of an event. The facts for lists are only put together on request.
-#[derive(Clone, Copy)]
-pub struct Profile<'a>(pub(crate) &'a Client);
-
-impl<'a> Profile<'a> {
-    /// The client id.
-    pub fn id(self) -> &'a str {
-        &self.0.id
-    }
-
-    /// Names and address of the client.
-    pub fn identity(self) -> ClientIdentity<'a> {
-        self.0.identity()
-    }
-
-    /// The client as ACL rules see it; `None` if its zone has no access control.
-    pub fn subject(self) -> Option<Subject<'a>> {
-        self.0.zone.enable_acl.then(|| self.0.subject())
-    }
-
-    /// The client as lists show it.
-    pub fn info(self) -> ClientInfo {
-        self.0.listed()
-    }
-}
-
-impl fmt::Debug for Profile<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.id.fmt(f)
+    /// The same, but a DISCONNECT with a reason code gives the name of that code.
+    pub fn word_with(self, packet: Option<Disconnect<'_>>) -> &'static str {
+        let reason = packet.map(|packet| packet.reason).filter(|reason| *reason != Reason::Success);
+        reason.map_or(self.word(), Reason::name)
     }
 }

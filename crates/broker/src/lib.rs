@@ -24,6 +24,7 @@ mod parcel;
 mod pending;
 mod pending_conn;
 mod permissions;
+mod profile;
 mod publication_marks;
 pub mod registry;
 pub mod replicated;
@@ -42,7 +43,7 @@ mod targets;
 mod tickets;
 mod timers;
 
-pub use client::ConnId;
+pub use client::{ConnId, Endpoint};
 pub use client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
 pub use cluster::Stamp;
 pub use config::{SessionDurability, Zone};
@@ -50,11 +51,15 @@ pub use counts::{DroppedOut, Messages};
 pub use delayed::target as delayed_target;
 pub use drops::{DropReason, Drops, Tally};
 pub use effects::{Effects, Extent, InterestChange, Passing, Pressure, Ticket, Wait};
-pub use event::{Cause, Event, EventKind, Interception, NextHop, Profile};
+pub use event::{
+    Cause, ConnectRequest, Event, EventKind, Interception, NextHop, Profile, SentAs, SessionChange,
+    SubscribedBy,
+};
 pub use frame::{has_picks as frame_has_picks, is_regrouped as frame_is_regrouped, message as frame_message};
 pub use migration::handoff_client_id;
 pub use parcel::Parcel;
 pub use pending_conn::{ConnInfo, acceptable, fill_mountpoint};
+pub use profile::OwnedProfile;
 pub use selection::{Scope, Selection, Selector};
 pub use session_log::{LogEntry, StoredSession, StoredSessions};
 pub use settings::Settings;

@@ -45,6 +45,8 @@ pub(crate) struct ExclusiveFilter {
     pub(crate) filter: Arc<str>,
     pub(crate) options: Options,
     pub(crate) retain_handling: RetainHandling,
+    /// Those of the SUBSCRIBE, if an observer wants them.
+    pub(crate) properties: Box<[u8]>,
 }
 
 /// The open requests of a shard.

@@ -7,12 +7,12 @@ use cluster::Stamp;
 use config::Zone;
 use mqtt::message::is_forwarded;
 use mqtt::packet::{Connect, OwnedConnect};
-use mqtt::session::{self, ClientCapabilities, Inflight, OutputBuffer, Session, Welcome};
+use mqtt::session::{self, Inflight, OutputBuffer, Session, Welcome};
 use mqtt::topic::has_wildcard;
 use mqtt::{Epoch, MessageRef, Now, Properties, Property, Reason};
 
 use crate::access::{Grant, Verdict};
-use crate::client::{ConnId, Info, NEVER, Names, Will};
+use crate::client::{ConnId, Endpoint, Info, NEVER, Names, Will};
 use crate::counts::Counts;
 
 /// Facts about a connection that the driver knows when its CONNECT has come.
@@ -25,8 +25,8 @@ pub struct ConnInfo {
     pub assigned: bool,
     /// The client's address.
     pub peer: std::net::SocketAddr,
-    /// `mqtt:tcp:external`.
-    pub listener: Arc<String>,
+    /// The listener that has accepted it.
+    pub listener: Arc<Endpoint>,
     /// The rules of the listener.
     pub zone: Arc<Zone>,
     /// Facts that came with the login.
@@ -78,6 +78,17 @@ pub fn fill_mountpoint(mount: &str, client_id: &str, username: Option<&str>) -> 
     parts.collect::<Vec<_>>().join(client_id)
 }
 
+/// Seconds that a session outlives its connection. In 3.x the zone sets them for all sessions that are not clean.
+pub(crate) fn expiry_secs(connect: &Connect<'_>, zone: &Zone) -> u32 {
+    if connect.version.is_v5() {
+        return connect.session_expiry().unwrap_or(0);
+    }
+    if connect.clean_start {
+        return 0;
+    }
+    u32::try_from(zone.session_expiry_interval.as_secs()).unwrap_or(NEVER)
+}
+
 impl PendingConn {
     pub(crate) fn new(conn: ConnId, connect: &Connect<'_>, info: ConnInfo) -> PendingConn {
         let kept = OwnedConnect::new(&Connect { client_id: "", password: None, ..*connect });
@@ -99,9 +110,9 @@ impl PendingConn {
         }
     }
 
-    /// The form in which a refusal reaches this client.
-    pub(crate) fn capabilities(&self) -> ClientCapabilities {
-        ClientCapabilities::from(&self.packet())
+    /// The CONNECT without client id and password.
+    pub(crate) fn connect(&self) -> Connect<'_> {
+        self.connect.view()
     }
 
     pub(crate) fn inflight_max(&self) -> u16 {
@@ -130,15 +141,8 @@ impl PendingConn {
         session.connack(&self.packet(), &self.info.zone, welcome, out);
     }
 
-    /// Seconds that the session outlives the connection. In 3.x the zone sets them for all sessions that are not clean.
     pub(crate) fn expiry_secs(&self) -> u32 {
-        if self.connect.view().version.is_v5() {
-            return self.packet().session_expiry().unwrap_or(0);
-        }
-        if self.clean_start {
-            return 0;
-        }
-        u32::try_from(self.info.zone.session_expiry_interval.as_secs()).unwrap_or(NEVER)
+        expiry_secs(&self.connect.view(), &self.info.zone)
     }
 
     pub(crate) fn names(&self) -> Option<Names> {

@@ -91,6 +91,24 @@ impl Permissions {
         verdict
     }
 
+    /// Caches a verdict that holds for all topics, only so that observers can tell the first check of a topic from later ones.
+    /// Returns whether the cache had it.
+    pub(crate) fn cache_general(
+        &self,
+        client: &mut Client,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+    ) -> bool {
+        let (Some(verdict), Some(rules)) = (client.verdicts.to(operation), self.cache) else { return false };
+        let cache = client.acl_cache.get_or_insert_default();
+        let is_known = cache.find(operation, topic, now).is_some();
+        if !is_known {
+            cache.insert(operation, topic, verdict, rules, now);
+        }
+        is_known
+    }
+
     /// Forgets what earlier rules have said about a client.
     #[inline]
     pub(crate) fn refresh(&self, client: &mut Client) {

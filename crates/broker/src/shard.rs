@@ -123,6 +123,7 @@ pub struct Shard {
     drops: Drops,
     window_stalls: u64,
     buffers: Buffers,
+    source: events::Source,
 }
 
 /// Buffers that are reused, so that a message costs no allocation.
@@ -170,6 +171,7 @@ impl Shard {
             drops: Drops::default(),
             window_stalls: 0,
             buffers: Buffers::default(),
+            source: events::Source::default(),
             settings,
             rng,
         }
@@ -213,7 +215,7 @@ impl Shard {
         client.info.counts.packets_in += 1;
         let State::Connected { session, .. } = &mut client.state else { return 0 };
         let out = fx.out(conn);
-        let (mut cause, mut used) = (None, 0);
+        let mut used = 0;
         match packet {
             Packet::Publish(publish) => {
                 self.stats.packets_publish_received += 1;
@@ -223,12 +225,13 @@ impl Shard {
                     if client.is_stored && published.qos == QoS::ExactlyOnce {
                         self.clients.note_stored_change(slot, true);
                     }
+                    self.source.is_dup = published.dup;
                     used = self.publish_from(slot, conn, &published, input, now, fx);
                     if is_first {
                         self.clients.arm(slot);
                     }
-                } else if out.closing().is_none() {
-                    self.stats.packets_publish_inuse += 1;
+                } else {
+                    self.not_received(slot, conn, publish, fx);
                 }
             }
             Packet::Ack(ack) if client.is_replicated => {
@@ -275,35 +278,28 @@ impl Shard {
                     Some(Request::Unsubscribe(packet)) => self.unsubscribe_from(slot, conn, &packet, now, fx),
                     Some(Request::Disconnect { will, session_expiry }) => {
                         self.prepare_disconnect(slot, will, session_expiry, fx);
-                        cause = Some(Cause::Normal);
+                        self.end_by_client(slot, conn, packet, now, fx);
                     }
                     Some(Request::Publish(_) | Request::Acked | Request::Missed) | None => {}
                 }
             }
         }
-        self.end_if_closing(slot, conn, cause, now, fx);
+        self.end_if_closing(slot, conn, now, fx);
         used
     }
 
     /// Ends a connection if the protocol state has closed its output.
     #[inline(always)]
-    fn end_if_closing(
-        &mut self,
-        slot: u32,
-        conn: ConnId,
-        cause: Option<Cause>,
-        now: Now,
-        fx: &mut impl Effects,
-    ) {
+    fn end_if_closing(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         // An immediate answer may have ended the connection, and its session too.
         if self.clients.at(conn) != Some(slot) {
             return;
         }
         if let Some(close) = fx.out(conn).closing() {
-            let cause = cause.unwrap_or(match close {
+            let cause = match close {
                 Close::ByClient => Cause::Normal,
                 Close::ByServer(reason) => Cause::Refused(reason),
-            });
+            };
             self.end_connection(slot, cause, now, fx);
         }
     }
@@ -354,7 +350,7 @@ impl Shard {
                 if let Some(conn) = self.clients.still_connected(slot, serial) {
                     self.resume_reading(slot, conn, fx);
                     self.answer_subscribe(slot, conn, packet_id, &codes, fx);
-                    self.end_if_closing(slot, conn, None, now, fx);
+                    self.end_if_closing(slot, conn, now, fx);
                 }
             }
             Some(Pending::Settle { slot, request }) => self.announce_settled(slot, request, fx),

@@ -28,6 +28,8 @@ pub struct Listener {
     pub protocol: Protocol,
     /// As in the settings.
     pub address: ListenAddress,
+    /// Id and address for its clients.
+    pub endpoint: Arc<broker::Endpoint>,
     pub backlog: u32,
     pub acceptors: u64,
     /// Access rules by address. The first that matches counts.

@@ -247,8 +247,9 @@ fn describe(event: &Event<'_>) -> Option<ReportedStep> {
             NextHop::AbsentPeer(key) => of_peer("queued", key, "it waits for {}, which is out of reach"),
         },
         Event::Queued { .. } => step("queued", client, format!("it waits until {name} can take it")),
-        Event::Delivered { qos, .. } => {
-            step("delivered", client, format!("it was sent to {name} with QoS {qos}"))
+        Event::Delivered { sent, .. } => {
+            let again = if sent.is_dup { " again" } else { "" };
+            step("delivered", client, format!("it was sent{again} to {name} with QoS {}", sent.qos))
         }
         Event::Acknowledged { ack, .. } if ack.reason.is_error() => {
             step("acknowledged", client, format!("{name} has refused it: {}", ack.reason.name()))
@@ -329,7 +330,7 @@ pub fn now_us() -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tests::{self, client, published, report, unwanted};
+    use crate::tests::{self, client, delivered, profile, published, report, unwanted};
 
     fn message(topic: &'static str, publisher: &'static str, created: u64) -> MessageRef<'static> {
         MessageRef {
@@ -366,7 +367,7 @@ mod tests {
 
         let (mut tracer, by_client) = start(Scope::Client("c".into()), u64::MAX);
         report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "p", 1) });
-        report(&mut tracer, Event::Delivered { client: client("c"), message: &message("b", "p", 1), qos: 1 });
+        report(&mut tracer, delivered(&profile("c"), &message("b", "p", 1)));
         report(&mut tracer, Event::Queued { client: client("d"), message: &message("b", "c", 1) });
         assert_eq!(collected(&by_client, 2), [["queued"], ["delivered"]]);
     }

@@ -50,8 +50,10 @@ impl Observer for SlowRanking {
 
     fn event(&mut self, event: &Event<'_>, now: Epoch) {
         match *event {
-            Event::Delivered { client, message, qos } => self.delivered(client.client_id, message, qos, now),
-            Event::Acknowledged { client, message, .. } => self.completed(client.client_id, message, now),
+            Event::Delivered { client, message, sent } if !sent.is_dup => {
+                self.delivered(client.id(), message, sent.qos, now)
+            }
+            Event::Acknowledged { client, message, .. } => self.completed(client.id(), message, now),
             _ => {}
         }
     }

@@ -1,6 +1,6 @@
 //! Events for the tests of observers.
 
-use broker::{ClientIdentity, DropReason, Event, Selection};
+use broker::{ClientIdentity, DropReason, Event, OwnedProfile, Selection};
 use mqtt::{Epoch, MessageRef, Properties, QoS};
 use node::Observer;
 
@@ -16,8 +16,16 @@ pub fn client(client_id: &str) -> ClientIdentity<'_> {
     ClientIdentity { client_id, username: None, peer: ([127, 0, 0, 1], 5000).into() }
 }
 
+pub fn profile(client_id: &str) -> OwnedProfile {
+    OwnedProfile::new(client(client_id), mqtt::Version::V5, "")
+}
+
+pub fn delivered<'a>(client: &'a OwnedProfile, message: &'a MessageRef<'a>) -> Event<'a> {
+    Event::Delivered { client: client.view(), message, sent: Default::default() }
+}
+
 pub fn published<'a>(message: &'a MessageRef<'a>) -> Event<'a> {
-    Event::Published { client: None, message, is_retained: false }
+    Event::Published { client: None, message, is_retained: false, is_dup: false }
 }
 
 pub fn unwanted<'a>(message: &'a MessageRef<'a>) -> Event<'a> {

@@ -39,7 +39,7 @@ impl Observer for TopicCounter {
         let Some(counts) = self.0.get_mut(message.topic) else { return };
         match *event {
             Event::Published { .. } | Event::Delayed { .. } => counts[message.qos as usize] += 1,
-            Event::Delivered { qos, .. } => counts[SENT + usize::from(qos).min(2)] += 1,
+            Event::Delivered { sent, .. } if !sent.is_dup => counts[SENT + usize::from(sent.qos).min(2)] += 1,
             Event::Dropped { reason: DropReason::NoSubscribers, .. } => counts[DROPPED] += 1,
             Event::Dropped { reason: DropReason::MemoryShort | DropReason::Quota, .. } => {
                 counts[message.qos as usize] += 1;
@@ -56,7 +56,7 @@ mod tests {
     use mqtt::QoS;
 
     use super::*;
-    use crate::tests::{client, message, published, report, unwanted};
+    use crate::tests::{delivered, message, profile, published, report, unwanted};
 
     #[test]
     fn only_measured_topics_count_and_they_keep_their_counts() {
@@ -65,7 +65,7 @@ mod tests {
         assert!(!report(&mut counter, published(&message("c", QoS::AtMostOnce, 1_000))));
         let measured = &message("b", QoS::AtLeastOnce, 1_000);
         assert!(report(&mut counter, published(measured)));
-        report(&mut counter, Event::Delivered { client: client("s"), message: measured, qos: 0 });
+        report(&mut counter, delivered(&profile("s"), measured));
         report(&mut counter, unwanted(&message("b", QoS::AtMostOnce, 1_000)));
         let expected = [0, 1, 0, 1, 0, 0, 1];
         assert_eq!(counter.counts(), [("a".to_owned(), [0; 7]), ("b".to_owned(), expected)].into());

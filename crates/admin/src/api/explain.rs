@@ -202,7 +202,7 @@ fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step
         client_id: client_id.clone(),
         assigned: attempt.clientid.is_none(),
         peer: address(attempt),
-        listener: Arc::default(),
+        listener: broker::Endpoint::named(""),
         zone: zone.clone(),
         grant: None,
         proof: None,

@@ -8,7 +8,10 @@ use mqtt::Message;
 use super::id_filter::IdFilter;
 use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
-use crate::Cause;
+use crate::{Cause, DropReason, OwnedProfile, SessionChange};
+
+/// Dropped messages that wait to be read for observers, at most. Further ones are only counted.
+pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
 
 /// The notices of one turn for one shard, in the order of the Raft log.
 #[derive(Debug)]
@@ -40,6 +43,8 @@ pub(crate) enum Notice {
     Expired(u64),
     /// For the metrics of the node.
     Count(Counted),
+    /// For the observers.
+    Event(OwnedProfile, Box<SessionEvent>),
     /// The next delivery comes from a member of a shared group that has gone.
     Inherits(Address),
     /// The connection has lost its session.
@@ -48,6 +53,8 @@ pub(crate) enum Notice {
     Will {
         message: Message,
         is_in_charge: bool,
+        /// For the observers of that shard.
+        owner: Option<OwnedProfile>,
     },
     Errand(Box<(Errand, Delivery)>),
     /// The work queue of this group has messages. One shard of the cluster also ends it if the group has no members.
@@ -70,7 +77,15 @@ pub(crate) enum Counted {
     Terminated,
 }
 
-/// The reason why a shard has to find a member of a shared group for a message.
+/// An event of a session that no shard has.
+#[derive(Debug)]
+pub(crate) enum SessionEvent {
+    Changed(SessionChange),
+    Subscribed { subscription: Subscription, is_new: bool },
+    Unsubscribed(Subscription),
+}
+
+/// The reason why a shard has to read a message: mostly to find a member of a shared group for it.
 #[derive(Debug)]
 pub(crate) enum Errand {
     /// The group has no replicated member that takes it. It may move on so many times.
@@ -81,6 +96,8 @@ pub(crate) enum Errand {
     Stray,
     /// The same of this absent client, which has left the group. It keeps such messages unless the group has a member.
     Left(Arc<str>),
+    /// The session of this client has dropped it, and an observer wants to see it.
+    Dropped(OwnedProfile, DropReason),
 }
 
 /// The messages that a connection has not got yet.

@@ -226,7 +226,7 @@ impl Contents {
 
     /// Drops the oldest messages of a backlog that is above its limits, to free capacity for so many new ones and their bytes. Messages
     /// that were inherited or imported may exceed the limits. Returns the number of dropped ones.
-    pub fn free_capacity(&mut self, count: u64, bytes: u64) -> u64 {
+    pub fn free_capacity(&mut self, count: u64, bytes: u64, mut dropped: impl FnMut(Item)) -> u64 {
         let Contents { backlog, limits, .. } = self;
         let most = |limit: u64, now: u64, new| {
             if limit == 0 { u64::MAX } else { limit.max(now.saturating_sub(new)) }
@@ -234,7 +234,7 @@ impl Contents {
         let (before, count_max, bytes_max) =
             (backlog.len, most(limits.count, backlog.len, count), most(limits.bytes, backlog.bytes, bytes));
         while !limits.refuses && backlog.len > 1 && (backlog.len > count_max || backlog.bytes > bytes_max) {
-            backlog.pop();
+            backlog.pop().into_iter().for_each(&mut dropped);
         }
         before - backlog.len
     }
@@ -345,7 +345,7 @@ mod tests {
             push(&mut queue, 1, 0, 10);
             assert_eq!(handed(&mut queue, Flow::Unlimited), [1, 2, 3]);
             push(&mut queue, 5, 1, 10);
-            assert_eq!([queue.free_capacity(1, 10), queue.free_capacity(4, 40)], [1, 2]);
+            assert_eq!([queue.free_capacity(1, 10, drop), queue.free_capacity(4, 40, drop)], [1, 2]);
             assert!(queue.iter(0).map(|item| item.position).eq([0, 1, 6, 7]));
         }
     }

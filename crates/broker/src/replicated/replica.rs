@@ -163,6 +163,11 @@ impl Replica {
         self.group.set_nodes(nodes.iter().copied(), now);
     }
 
+    /// Reports the events of this selection from now on.
+    pub fn select(&mut self, selection: &crate::Selection) {
+        self.group.machine_mut().wanted = selection.into();
+    }
+
     /// Sets whether a member runs a version without the Raft log. None can be founded then, so clients need not wait for it.
     pub fn set_old_member(&mut self, has_old_member: bool) {
         self.has_old_member = has_old_member;

@@ -3,6 +3,7 @@
 
 mod adoption;
 pub(super) mod delayed;
+mod events;
 mod groups;
 mod messages;
 mod presence;
@@ -93,6 +94,7 @@ pub struct Sessions {
     /// Sessions of this node's connections whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
     pub(super) loans: Loans,
+    pub(super) wanted: events::Wanted,
     work: Work,
     /// Behind lost entries sessions may get other slots than their handles say. These are the new ones, by attachment.
     slots_after_gap: Option<BTreeMap<u64, u32>>,
@@ -130,6 +132,7 @@ impl Sessions {
             notices: (0..shards).map(|_| Vec::new()).collect(),
             backlogs: BTreeSet::new(),
             loans: Loans::default(),
+            wanted: events::Wanted::default(),
             work: Work::default(),
             slots_after_gap: None,
             new_blobs: Vec::new(),
@@ -178,6 +181,9 @@ impl Sessions {
                 let is_absent =
                     |slot: &u32| !self.table[*slot].is_attached() && self.table[*slot].attached_in <= seen;
                 if let Some(slot) = self.table.find(id).filter(is_absent) {
+                    if self.at.own == Some(from) {
+                        self.report_absent(slot, &change);
+                    }
                     self.change(slot, change, others.whole);
                 }
             }
@@ -438,6 +444,7 @@ impl Machine for Sessions {
             notices: std::mem::take(&mut self.notices),
             dropped: self.dropped,
             loans: self.loans,
+            wanted: self.wanted,
             ..sessions
         };
     }

@@ -10,7 +10,7 @@ use mqtt::session::{Entry, Inflight};
 use mqtt::{Message, Version};
 
 use super::record::*;
-use crate::client::{Client, Info, Names, State};
+use crate::client::{Client, Endpoint, Info, Names, State};
 use crate::counts::Counts;
 use crate::frame::{Publication, Reader, put_bytes, put_text};
 use crate::mailbox::{QueuedMessage, Replay};
@@ -57,7 +57,7 @@ impl Client {
             version: header.version,
             is_bridge: header.is_bridge,
             peer: header.peer.into(),
-            listener: Arc::new(header.listener.clone()),
+            listener: Endpoint::named(&header.listener),
             clean_start: header.clean_start,
             discards_older: header.discards_older,
             keepalive: 0,
@@ -90,7 +90,7 @@ pub(super) fn encode_header(client: &Client, out: &mut Vec<u8>) {
     out.push(flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum());
     out.push(info.version.level());
     put_text(out, &SocketAddr::from(info.peer).to_string());
-    put_text(out, &info.listener);
+    put_text(out, &info.listener.id);
     put_text(out, &client.zone.name);
     if let Some(username) = username {
         put_text(out, username);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use mqtt::{Now, Packet};
+use mqtt::{Now, Packet, Properties};
 
 use super::{Shard, check_filter};
 use crate::access::{Access, Answer, Operation, Stage, Verdict, Verdicts};
@@ -10,6 +10,7 @@ use crate::client::{ConnId, State};
 use crate::delayed;
 use crate::drops::DropReason;
 use crate::effects::Effects;
+use crate::event::{Event, EventKind, Profile};
 use crate::routes::Member;
 use crate::subscription::Subscription;
 
@@ -27,6 +28,51 @@ impl Shard {
             Verdict::Allow if self.is_delayed(topic) => self.may_publish_later(slot, operation, topic, now),
             verdict => verdict,
         }
+    }
+
+    /// Checks the topic of a PUBLISH or a filter of a SUBSCRIBE, and tells the observers.
+    #[inline(always)]
+    pub(super) fn authorize(
+        &mut self,
+        slot: u32,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Verdict {
+        if self.wants(EventKind::AclChecked) {
+            return self.authorize_observed(slot, operation, topic, now, fx);
+        }
+        self.verdict(slot, operation, topic, now)
+    }
+
+    #[inline(always)]
+    fn verdict(&mut self, slot: u32, operation: Operation, topic: &str, now: Now) -> Verdict {
+        match operation {
+            Operation::Publish { .. } => self.may_publish(slot, operation, topic, now),
+            Operation::Subscribe { .. } => self.may(slot, operation, topic, now),
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn authorize_observed(
+        &mut self,
+        slot: u32,
+        operation: Operation,
+        topic: &str,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> Verdict {
+        let hits = self.stats.client_acl_cache_hit;
+        let verdict = self.verdict(slot, operation, topic, now);
+        let client = &mut self.clients[slot];
+        if client.zone.enable_acl && !client.subject().grant.is_some_and(|grant| grant.is_superuser) {
+            let is_cached = self.stats.client_acl_cache_hit > hits
+                || self.permissions.cache_general(client, operation, topic, now);
+            fx.event(Event::AclChecked { client: Profile(client), operation, topic, verdict, is_cached });
+        }
+        verdict
     }
 
     #[cold]
@@ -146,7 +192,7 @@ impl Shard {
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
             if !self.still_may_subscribe(slot, operation, &filter, now) {
-                self.end_subscription(slot, key, fx);
+                self.end_subscription(slot, key, Properties::NONE, fx);
                 if let Some(attachment) = self.outbox.attachment(slot) {
                     attachment.has_lost_permission = true;
                 }

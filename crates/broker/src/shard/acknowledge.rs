@@ -85,7 +85,7 @@ impl Shard {
                 fx.hold_back(conn, Passing::Messages);
             }
         }
-        self.end_if_closing(slot, conn, None, now, fx);
+        self.end_if_closing(slot, conn, now, fx);
     }
 
     /// Refuses a message for which there is no capacity. Before 5.0 a PUBLISH cannot be refused: the connection ends, and the client

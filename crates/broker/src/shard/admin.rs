@@ -11,7 +11,7 @@ use crate::access::CachedAnswer;
 use crate::client::{Client, ConnId, State};
 use crate::client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
 use crate::effects::Effects;
-use crate::event::Cause;
+use crate::event::{Cause, SessionChange};
 use crate::pending_conn::{ConnInfo, WaitingConn};
 use crate::routes::{GroupCount, shared};
 
@@ -181,7 +181,7 @@ impl Shard {
         };
         self.dismiss(slot, reason, cause, now, fx);
         if let Some(slot) = self.clients.find(client_id) {
-            self.end_session(slot, now, fx);
+            self.end_session(slot, SessionChange::Terminated(cause.word()), now, fx);
         }
         true
     }
@@ -220,6 +220,7 @@ impl Shard {
         }
         // The Raft log must not keep wills that have been published or dropped.
         self.outbox.hurry();
+        let end = SessionChange::Terminated(Cause::Stopping.word());
         for slot in slots {
             if self.clients.get(slot).is_some_and(|client| !client.is_stored) {
                 self.report_abandoned(slot, fx);
@@ -229,8 +230,9 @@ impl Shard {
             match client.state {
                 State::Disconnected(_) if client.is_stored => self.give_back_to_peers(slot, fx),
                 State::Disconnected(_) if is_member || client.will.is_some() => {
-                    self.end_session(slot, now, fx)
+                    self.end_session(slot, end, now, fx)
                 }
+                State::Disconnected(_) if client.arriving.is_none() => self.report_session(slot, end, fx),
                 State::Disconnected(_) => self.return_unsent(slot, fx),
                 State::Leaving(_) if !client.is_stored => self.finish_leaving(slot, now, fx),
                 _ => {}
@@ -244,7 +246,7 @@ impl Shard {
             self.stop_client(slot, now, fx);
             if self.clients.contains(slot) {
                 self.report_abandoned(slot, fx);
-                self.end_session(slot, now, fx);
+                self.end_session(slot, SessionChange::Terminated(Cause::Stopping.word()), now, fx);
             }
         }
     }

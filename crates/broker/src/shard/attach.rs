@@ -42,7 +42,7 @@ impl Client {
             keepalive: info.keepalive,
             connected_at: info.connected_at,
             peer: info.peer.into(),
-            listener: &info.listener,
+            listener: &info.listener.id,
             zone: &zone.name,
             username: self.username(),
             mount: self.mount(),

@@ -12,6 +12,7 @@ use crate::access::Operation;
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
+use crate::event::EventKind;
 use crate::frame::{self, Frame, Head, Publication, Reach};
 use crate::routes::Destination;
 use crate::subscription::Target;
@@ -56,7 +57,7 @@ impl Shard {
         let topic = message.topic;
         self.look_up(targets, topic, fx);
         // An observed client may get these messages on any node, and they would all have the same time.
-        if targets.is_observed {
+        if targets.is_observed || self.wants(EventKind::AclChecked) {
             return None;
         }
         let mut count_max = DELIVERIES_MAX / (targets.own.len() + targets.groups.len()).max(1);

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use cluster::Stamp;
 use mqtt::packet::Connect;
-use mqtt::session::{ClientCapabilities, Inflight, refuse};
+use mqtt::session::{Inflight, refuse};
 use mqtt::{Now, Reason};
 
 use super::Shard;
+use super::events::report_connack;
 use crate::client::{Client, ConnId, Info, State};
-use crate::client_info::ClientIdentity;
 use crate::effects::{Effects, Pressure};
-use crate::event::{Cause, Event, Profile};
+use crate::event::{Cause, Event, EventKind, Profile, SessionChange};
 use crate::pending_conn::{ConnInfo, PendingConn, WaitingConn, acceptable};
 use crate::timers;
 
@@ -27,10 +27,10 @@ impl Shard {
     ) {
         self.count_connect();
         if let Err(reason) = acceptable(connect, &info) {
-            return self.refuse(conn, connect.into(), &info, reason, fx);
+            return self.refuse(conn, connect, &info, reason, fx);
         }
         if fx.pressure() >= Pressure::Admission && !self.may_have_queue(&info.client_id) {
-            return self.refuse(conn, connect.into(), &info, Reason::ServerBusy, fx);
+            return self.refuse(conn, connect, &info, Reason::ServerBusy, fx);
         }
         let pending = PendingConn::new(conn, connect, info);
         match self.clients.find(&pending.info.client_id) {
@@ -142,6 +142,7 @@ impl Shard {
     /// Resumes a session that this node has kept.
     fn resume_session(&mut self, slot: u32, pending: PendingConn, now: Now, fx: &mut impl Effects) {
         self.renew_claim(slot, fx);
+        self.report_session(slot, SessionChange::TakenOver, fx);
         let client = &mut self.clients[slot];
         let inflight = match &mut client.state {
             State::Disconnected(kept) => std::mem::take(&mut kept.inflight),
@@ -226,34 +227,49 @@ impl Shard {
         self.clients.connected += 1;
         self.note_will(slot);
         self.count_accepted(pending);
-        fx.event(Event::Connected { client: Profile(&self.clients[slot]) });
+        self.report_connected(slot, pending, is_present, fx);
         self.pump(slot, fx);
         self.clients[slot].armed = timers::NEVER;
         self.clients.arm(slot);
         // The CONNACK may be larger than the client accepts.
-        self.end_if_closing(slot, conn, None, now, fx);
+        self.end_if_closing(slot, conn, now, fx);
+    }
+
+    fn report_connected(&self, slot: u32, pending: &PendingConn, is_present: bool, fx: &mut impl Effects) {
+        self.report_session(
+            slot,
+            if is_present { SessionChange::Resumed } else { SessionChange::Created },
+            fx,
+        );
+        let connect = pending.connect();
+        fx.event(Event::Connected { client: Profile(&self.clients[slot]), properties: connect.properties });
+        if self.wants(EventKind::Connack) {
+            report_connack(&connect, &pending.info, Reason::Success, fx);
+        }
+        if self.wants(EventKind::Delivered) {
+            self.report_repeated(slot, usize::MAX, fx);
+        }
     }
 
     /// Refuses a connection that has waited for its session.
     pub(super) fn refuse_waiting(&mut self, waiting: WaitingConn, reason: Reason, fx: &mut impl Effects) {
         let pending = waiting.pending;
         self.clients.unbind(pending.conn);
-        self.refuse(pending.conn, pending.capabilities(), &pending.info, reason, fx);
+        self.refuse(pending.conn, &pending.connect(), &pending.info, reason, fx);
     }
 
     fn refuse(
         &mut self,
         conn: ConnId,
-        capabilities: ClientCapabilities,
+        connect: &Connect<'_>,
         info: &ConnInfo,
         reason: Reason,
         fx: &mut impl Effects,
     ) {
-        refuse(capabilities, reason, fx.out(conn));
+        refuse(connect, reason, fx.out(conn));
         self.count_refused();
         fx.close(conn, Cause::Refused(reason));
-        let client = ClientIdentity { client_id: &info.client_id, username: None, peer: info.peer };
-        fx.event(Event::Refused { client, reason });
+        report_connack(connect, info, reason, fx);
     }
 
     fn count_connect(&mut self) {

@@ -172,7 +172,7 @@ impl Shard {
                             count_sent(&mut self.stats, options.qos);
                             client.info.counts.sent(options.qos);
                             if is_observed {
-                                self.report_delivered(slot, message, options.qos, fx);
+                                self.report_delivered(slot, message, options, fx);
                             }
                         } else {
                             self.not_sent(slot, message, outcome, fx);
@@ -348,7 +348,7 @@ impl Shard {
             self.store_before_output(slot, fx);
         }
         if self.wants(EventKind::Delivered) {
-            self.report_delivered(slot, &message, options.qos, fx);
+            self.report_delivered(slot, &message, options, fx);
         }
     }
 

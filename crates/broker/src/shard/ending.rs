@@ -1,5 +1,6 @@
 //! The end of connections and sessions, the will, and timeouts.
 
+use mqtt::packet::{Disconnect, Packet};
 use mqtt::{MessageRef, Now, Reason};
 
 use super::Shard;
@@ -7,7 +8,8 @@ use super::replicate::forget_unlogged;
 use crate::client::{Client, ConnId, Disconnected, LeavingStep, State, Will};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::{Cause, Event, Profile};
+use crate::event::{Cause, Event, EventKind, Profile, SessionChange};
+use crate::profile::OwnedProfile;
 use crate::replicated::request::Change;
 
 impl Shard {
@@ -73,7 +75,22 @@ impl Shard {
     pub(super) fn end_connection(&mut self, slot: u32, cause: Cause, now: Now, fx: &mut impl Effects) {
         if let State::Connected { conn, .. } = self.clients[slot].state {
             fx.close(conn, cause);
-            self.disconnected(slot, conn, cause, now, fx);
+            self.disconnected(slot, conn, cause, None, now, fx);
+        }
+    }
+
+    /// Ends a connection by the DISCONNECT of its client.
+    pub(super) fn end_by_client(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        packet: Packet<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        if let Packet::Disconnect(packet) = packet {
+            fx.close(conn, Cause::Normal);
+            self.disconnected(slot, conn, Cause::Normal, Some(packet), now, fx);
         }
     }
 
@@ -81,7 +98,7 @@ impl Shard {
     pub(super) fn lose_connection(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
         let client = &mut self.clients[slot];
         if client.is_connected() {
-            return self.disconnected(slot, conn, Cause::Lost, now, fx);
+            return self.disconnected(slot, conn, Cause::Lost, None, now, fx);
         }
         if let Some(waiting) = client.waiting_mut() {
             *waiting = None;
@@ -90,7 +107,15 @@ impl Shard {
     }
 
     /// The session has no connection any more: it is kept or ends.
-    fn disconnected(&mut self, slot: u32, conn: ConnId, cause: Cause, now: Now, fx: &mut impl Effects) {
+    fn disconnected(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        cause: Cause,
+        packet: Option<Disconnect<'_>>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         self.clients.unbind(conn);
         self.clients.connected -= 1;
         self.stats.client_disconnected += 1;
@@ -99,10 +124,15 @@ impl Shard {
         let client = &mut self.clients[slot];
         let kept = Disconnected::since(now, client.expiry, client.will.as_deref());
         client.info.disconnected_at = fx.epoch().0;
-        fx.event(Event::Disconnected { client: Profile(client), cause });
+        fx.event(Event::Disconnected { client: Profile(client), cause, packet });
+        let end = SessionChange::ended_by(cause, packet);
         if client.is_replicated {
             if cause == Cause::Kicked {
                 client.expiry = 0;
+            }
+            // The Raft log does not know the cause, so it reports only sessions that have outlived their connections.
+            if client.expiry == 0 {
+                self.report_session(slot, end, fx);
             }
             return self.detach(slot, now, fx);
         }
@@ -121,7 +151,7 @@ impl Shard {
             self.give_back_left_groups(slot, fx);
         }
         self.clients.note_change(slot);
-        self.expire_disconnected(slot, now, fx);
+        self.expire_disconnected(slot, end, now, fx);
         self.clients.arm(slot);
     }
 
@@ -138,7 +168,7 @@ impl Shard {
             self.dropped_with_session(slot, DropReason::ForceShutdown, fx);
             self.dismiss(slot, Reason::QuotaExceeded, Cause::Overfull, now, fx);
             if self.clients.contains(slot) {
-                self.end_session(slot, now, fx);
+                self.end_session(slot, SessionChange::Terminated(Cause::Overfull.word()), now, fx);
             }
             return;
         }
@@ -161,7 +191,7 @@ impl Shard {
                     self.end_connection(slot, Cause::KeepAlive, now, fx);
                 }
             }
-            State::Disconnected(_) => self.expire_disconnected(slot, now, fx),
+            State::Disconnected(_) => self.expire_disconnected(slot, SessionChange::EXPIRED, now, fx),
             State::Fetching(fetching) if fetching.give_up_at <= now => self.give_up_fetching(slot, fx),
             State::Leaving(leaving) => match leaving.step {
                 LeavingStep::Given { give_up_at: at } if at <= now => self.give_up_settling(slot, now, fx),
@@ -187,37 +217,44 @@ impl Shard {
     }
 
     /// Publishes the will of a session without connection, and ends the session, if that is due.
-    fn expire_disconnected(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    fn expire_disconnected(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
         let State::Disconnected(kept) = &mut self.clients[slot].state else { return };
         if kept.will_at.is_some_and(|at| at <= now) {
             kept.will_at = None;
             let may_publish = self.may_publish_will(slot, now, fx);
             let will = self.clients[slot].will.take();
             if let Some(will) = will.filter(|_| may_publish) {
-                self.publish_will(&will, fx);
+                self.publish_will(&will, self.observed_owner(&will, &self.clients[slot]), fx);
             }
         }
         let State::Disconnected(kept) = &self.clients[slot].state else { return };
         if kept.ends_at.is_some_and(|at| at <= now) {
-            self.end_session(slot, now, fx);
+            self.end_session(slot, end, now, fx);
         }
     }
 
     /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
-    fn publish_will(&mut self, will: &Will, fx: &mut impl Effects) {
+    fn publish_will(&mut self, will: &Will, owner: Option<OwnedProfile>, fx: &mut impl Effects) {
         let message = MessageRef { created: fx.epoch(), ..will.message.view() };
+        self.source.will_of = owner;
         self.publish_local(&message, fx);
+        self.source.will_of = None;
+    }
+
+    /// A copy of a client for the events of its will, if an observer may want them.
+    fn observed_owner(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
+        self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::of(client))
     }
 
     /// Ends a session as its client wants a new one, or has a newer one.
     pub(super) fn discard_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
         self.stats.session_discarded += 1;
-        self.end_session(slot, now, fx);
+        self.end_session(slot, SessionChange::Discarded, now, fx);
     }
 
     /// Ends a session without connection, and its subscriptions. Its will is published if that has not been done, and messages
     /// of shared groups that the client has not acknowledged go to other members.
-    pub(super) fn end_session(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    pub(super) fn end_session(&mut self, slot: u32, end: SessionChange, now: Now, fx: &mut impl Effects) {
         if self.clients[slot].is_connected() {
             return;
         }
@@ -225,17 +262,20 @@ impl Shard {
         let client = &self.clients[slot];
         let group_messages = if client.is_here() { client.group_messages() } else { Vec::new() };
         let may_publish_will = self.may_publish_will(slot, now, fx);
-        let client = self.remove_client(slot, fx);
+        let mut client = self.remove_client(slot, fx);
         self.claim(&client.id, None, fx);
         if self.registry.end_older_later(&client.id, client.stamp) {
             self.report_ended(&client, fx);
         }
         self.stats.session_terminated += 1;
-        if let Some(arriving) = client.arriving {
+        if let Some(arriving) = client.arriving.take() {
             arriving.abandon(&client.id, client.stamp, fx);
         }
-        if let Some(will) = client.will.filter(|_| may_publish_will) {
-            self.publish_will(&will, fx);
+        if let Some(will) = client.will.as_ref().filter(|_| may_publish_will) {
+            self.publish_will(will, self.observed_owner(will, &client), fx);
+        }
+        if self.wants(EventKind::Session) && client.is_here() {
+            fx.event(Event::Session { client: Profile(&client), change: end });
         }
         for queued in &group_messages {
             self.give_back_to_group(queued, fx);

@@ -1,20 +1,44 @@
 //! Drops, and the events that a shard builds only for observers. The hot path has one test for each, and the rest is out of line.
 
-use mqtt::MessageRef;
-use mqtt::packet::{Ack, AckKind, Packet};
+use mqtt::packet::{Ack, AckKind, Connect, Packet, Publish};
+use mqtt::session::Close;
+use mqtt::{MessageRef, Properties, Reason};
 
 use super::Shard;
-use crate::client::State;
+use super::deliver::delivery;
+use crate::client::{ConnId, State};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Effects;
-use crate::event::{Event, EventKind, NextHop, Profile};
+use crate::event::{ConnectRequest, Event, EventKind, NextHop, Profile, SentAs, SessionChange, SubscribedBy};
+use crate::pending_conn::ConnInfo;
+use crate::profile::OwnedProfile;
+use crate::replicated::notice::SessionEvent;
 use crate::routes::Destination;
 use crate::selection::Selection;
+use crate::subscription::Options;
 
 /// Filters of one message that are reported, at most.
 const FILTERS_MAX: usize = 20;
 /// Acknowledgements that are examined for observers in advance, at most.
 const ACKS_MAX: usize = 64;
+
+/// Facts about the message that is being published, which only its events need.
+#[derive(Default)]
+pub(super) struct Source {
+    /// The DUP flag of the last PUBLISH.
+    pub(super) is_dup: bool,
+    /// The client, if the message is its will.
+    pub(super) will_of: Option<OwnedProfile>,
+}
+
+impl Source {
+    fn client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
+        self.will_of
+            .as_ref()
+            .map(OwnedProfile::view)
+            .filter(|client| client.id().as_bytes() == message.publisher)
+    }
+}
 
 impl Shard {
     /// Reports the events of this selection from now on.
@@ -36,6 +60,41 @@ impl Shard {
 
     fn profile(&self, slot: Option<u32>) -> Option<Profile<'_>> {
         self.clients.get(slot?).map(Profile)
+    }
+
+    #[inline]
+    pub(super) fn report_session(&self, slot: u32, change: SessionChange, fx: &mut impl Effects) {
+        if self.wants(EventKind::Session) {
+            fx.event(Event::Session { client: Profile(&self.clients[slot]), change });
+        }
+    }
+
+    /// Counts and reports a PUBLISH that the protocol state has not passed on.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn not_received(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        publish: Publish<'_>,
+        fx: &mut impl Effects,
+    ) {
+        let reason = match fx.out(conn).closing() {
+            None => DropReason::Duplicate,
+            Some(Close::ByServer(Reason::ReceiveMaximumExceeded)) => DropReason::ReceiveMaximum,
+            Some(_) => return,
+        };
+        self.stats.packets_publish_inuse += u64::from(reason == DropReason::Duplicate);
+        if self.wants(EventKind::Dropped)
+            && let Some(topic) = &self.topic_of(conn, &publish)
+        {
+            let Publish { payload, properties, qos, retain, .. } = publish;
+            let id = self.clients[slot].id.clone();
+            let (created, publisher) = (fx.epoch(), id.as_bytes());
+            let message =
+                MessageRef { topic, payload, properties, qos, retain, created, expiry: None, publisher };
+            self.report_drop(Some(slot), Some(&message), 1, reason, fx);
+        }
     }
 
     /// Counts and reports a message of a client, or for it, that is dropped or refused.
@@ -102,6 +161,7 @@ impl Shard {
             self.drops.add(name.unwrap_or_default(), reason, count);
         }
         if self.wants(EventKind::Dropped) {
+            let client = client.or_else(|| self.source.client_of(message?));
             fx.event(Event::Dropped { client, message, peer: None, reason, count });
         }
     }
@@ -149,7 +209,9 @@ impl Shard {
         is_retained: bool,
         fx: &mut impl Effects,
     ) {
-        fx.event(Event::Published { client: self.profile(from), message, is_retained });
+        let client = self.profile(from).or_else(|| self.source.client_of(message));
+        let is_dup = from.is_some() && self.source.is_dup;
+        fx.event(Event::Published { client, message, is_retained, is_dup });
         self.report_matches(message, fx);
     }
 
@@ -191,10 +253,25 @@ impl Shard {
         &self,
         slot: u32,
         message: &MessageRef<'_>,
-        qos: u8,
+        options: Options,
         fx: &mut impl Effects,
     ) {
-        fx.event(Event::Delivered { client: self.clients[slot].identity(), message, qos });
+        let sent = delivery(options, &[options.identifier], 0).into();
+        fx.event(Event::Delivered { client: Profile(&self.clients[slot]), message, sent });
+    }
+
+    /// Reports the messages that are sent again after a reconnect: the last `count` ones of the window.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn report_repeated(&self, slot: u32, count: usize, fx: &mut impl Effects) {
+        let client = &self.clients[slot];
+        let State::Connected { session, .. } = &client.state else { return };
+        for entry in session.entries().skip(session.inflight().saturating_sub(count)) {
+            if let Some(message) = entry.message() {
+                let sent = SentAs { is_dup: true, ..entry.options().into() };
+                fx.event(Event::Delivered { client: Profile(client), message: &message.view(), sent });
+            }
+        }
     }
 
     /// Reports an acknowledgement before the session takes it. Returns how many bytes of `rest` may be handled with it: the
@@ -215,15 +292,44 @@ impl Shard {
             return rest.len();
         };
         let watched = |ack: &Ack<'_>| {
-            Some(session.unacknowledged(ack.packet_id)?.view())
-                .filter(|message| self.is_watched(Some(slot), Some(message)))
+            let entry = session.unacknowledged(ack.packet_id)?;
+            let message = entry.message()?.view();
+            self.is_watched(Some(slot), Some(&message)).then(|| (message, entry.options().into()))
         };
-        if let Some(message) = &watched(&ack) {
-            fx.event(Event::Acknowledged { client: client.identity(), message, ack });
+        if let Some((message, sent)) = watched(&ack) {
+            fx.event(Event::Acknowledged { client: Profile(client), message: &message, sent, ack });
         }
         let further = rest.chunks(Ack::PLAIN_BYTES).take(ACKS_MAX).map_while(Ack::plain);
         further.take_while(|next| watched(next).is_none()).count() * Ack::PLAIN_BYTES
     }
+}
+
+#[cold]
+#[inline(never)]
+pub(super) fn report_connack(connect: &Connect<'_>, info: &ConnInfo, reason: Reason, fx: &mut impl Effects) {
+    let connect = Connect { client_id: &info.client_id, ..*connect };
+    let request = &ConnectRequest::new(&connect, info.peer, info.listener.address, &info.zone);
+    fx.event(Event::Connack { request, reason });
+}
+
+/// Reports an event of a replicated session that no shard has.
+#[cold]
+pub(super) fn report_of_log(client: Profile<'_>, event: &SessionEvent, fx: &mut impl Effects) {
+    fx.event(match event {
+        SessionEvent::Changed(change) => Event::Session { client, change: *change },
+        SessionEvent::Subscribed { subscription, is_new } => Event::Subscribed {
+            client,
+            filter: &subscription.filter,
+            options: Options::unpack(subscription.options),
+            request: SubscribedBy { is_new: *is_new, ..SubscribedBy::default() },
+        },
+        SessionEvent::Unsubscribed(ended) => Event::Unsubscribed {
+            client,
+            filter: &ended.filter,
+            options: Options::unpack(ended.options),
+            properties: Properties::NONE,
+        },
+    });
 }
 
 /// Reports the destinations of a message that are outside this node. `hop` tells whether they can be reached.

@@ -3,12 +3,12 @@
 
 use std::sync::Arc;
 
-use mqtt::{Now, Reason};
+use mqtt::{Now, Properties, Reason};
 
 use super::Shard;
 use super::subscribe::is_owed_retained;
 use crate::effects::{Effects, Ticket};
-use crate::event::{Event, Profile};
+use crate::event::{Event, Profile, SubscribedBy};
 use crate::pending::{ExclusiveSubscribe, Pending};
 
 impl Shard {
@@ -69,7 +69,10 @@ impl Shard {
             let client = &mut self.clients[slot];
             let added = self.subscriptions.add(slot, client, None, &wanted.filter, wanted.options, fx);
             self.subscriptions.hold_exclusive(slot, &wanted.filter, ticket);
-            self.subscribed(slot, None, &wanted.filter, wanted.options, fx);
+            let (retain_handling, properties) =
+                (wanted.retain_handling, Properties::trusted(&wanted.properties));
+            let request = SubscribedBy { is_new: added.is_new, retain_handling, properties };
+            self.subscribed(slot, None, &wanted.filter, wanted.options, request, fx);
             self.clients.note_change(slot);
             answer.is_announced |= added.is_announced;
             if is_owed_retained(wanted.retain_handling, added) {
@@ -83,7 +86,7 @@ impl Shard {
         } else {
             self.resume_reading(slot, conn, fx);
             self.answer_subscribe(slot, conn, answer.packet_id, &answer.codes, fx);
-            self.end_if_closing(slot, conn, None, now, fx);
+            self.end_if_closing(slot, conn, now, fx);
         }
     }
 
@@ -91,7 +94,7 @@ impl Shard {
     /// which this node did not know.
     pub fn exclusive_ended(&mut self, ticket: Ticket, filter: &str, fx: &mut impl Effects) {
         let Some((slot, key)) = self.subscriptions.lose_exclusive(filter, ticket) else { return };
-        self.end_subscription(slot, key, fx);
+        self.end_subscription(slot, key, Properties::NONE, fx);
         fx.event(Event::ExclusiveLost { client: Profile(&self.clients[slot]), filter });
         self.clients.note_change(slot);
     }

@@ -9,11 +9,13 @@ use super::deliver::{OUTPUT_HIGH_BYTES, delivery};
 use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
+use crate::event::EventKind;
 use crate::frame::Publication;
 use crate::mailbox::QueuedMessage;
+use crate::profile::OwnedProfile;
 use crate::replicated::feed::{Feed, Reader, complete, first_missing};
 use crate::replicated::item::{Delivery, Item};
-use crate::replicated::notice::Backlog;
+use crate::replicated::notice::{Backlog, Errand};
 use crate::replicated::queue::{packet_id, position_of};
 use crate::replicated::request::{Change, Extension};
 use crate::subscription::{Options, Subscription};
@@ -133,6 +135,10 @@ impl Shard {
         let has_begun = item.position < feed.tried_until || (is_repeated && item.qos() == 2);
         if item.expires_at() <= fx.epoch().0 && !has_begun {
             self.dropped_many(Some(slot), 1, DropReason::Expired, fx);
+            if self.wants(EventKind::DroppedOnDisk) {
+                let errand = Errand::Dropped(OwnedProfile::of(&self.clients[slot]), DropReason::Expired);
+                self.queue_errand(errand, item.into());
+            }
             self.skip_logged(slot, &item);
             return feed.unread.pop_front().is_some();
         }
@@ -169,6 +175,8 @@ impl Shard {
         );
         if options.qos == 0 || !session.repeat(entry, fx.epoch(), fx.out(*conn)) {
             self.skip_logged(slot, &item);
+        } else if self.wants(EventKind::Delivered) {
+            self.report_repeated(slot, 1, fx);
         }
     }
 

@@ -31,7 +31,7 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Arriving, ArrivingStep, Client, Fetching, Leaving, LeavingStep, SessionRequest, State};
 use crate::effects::{Effects, Extent};
-use crate::event::Cause;
+use crate::event::{Cause, SessionChange};
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
 use crate::pending::Pending;
@@ -261,6 +261,7 @@ impl Shard {
                 };
                 self.clients[slot].state = State::Leaving(Box::new(leaving));
                 self.stats.session_takeovered += 1;
+                self.report_session(slot, SessionChange::TakenOver, fx);
                 self.give(slot, request, fx);
                 self.clients.arm(slot);
             }

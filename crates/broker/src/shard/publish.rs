@@ -124,7 +124,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Result<(), DropReason> {
         let operation = Operation::Publish { qos: published.qos, retain: published.retain };
-        if self.may_publish(slot, operation, &published.topic, now) == Verdict::Deny {
+        if self.authorize(slot, operation, &published.topic, now, fx) == Verdict::Deny {
             let client = Profile(&self.clients[slot]);
             fx.event(Event::Denied { client, operation, topic: &published.topic });
             self.deny_publish(slot, conn, published.ticket, fx);

@@ -7,6 +7,7 @@ use mqtt::session::{AckTicket, Burst, Request, Session};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::Origin;
+use super::events::report_of_log;
 use super::publish::SPARED_MAX;
 use super::{Shard, count_ack};
 use crate::client::{Client, State};
@@ -72,7 +73,12 @@ impl Shard {
                         self.dismiss(to.slot, reason, cause, now, fx);
                     }
                 }
-                Notice::Will { message, is_in_charge } => self.deliver_will(&message, is_in_charge, fx),
+                Notice::Will { message, is_in_charge, owner } => {
+                    self.source.will_of = owner;
+                    self.deliver_will(&message, is_in_charge, fx);
+                    self.source.will_of = None;
+                }
+                Notice::Event(client, event) => report_of_log(client.view(), &event, fx),
                 Notice::Backlog(to, backlog) => self.note_backlog(to.slot, to.serial, backlog),
                 Notice::Fetched(number, contents) => self.fetched(number, contents, fx),
                 Notice::Refusing(filter, refuses) => {
@@ -487,6 +493,9 @@ impl Shard {
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {
             self.report_published(None, &message, is_retained, fx);
+        }
+        if is_in_charge && targets.is_empty() {
+            self.dropped(None, &message, DropReason::NoSubscribers, fx);
         }
         let origin =
             Origin { publication: Publication::default(), from: None, is_observed: targets.is_observed };

@@ -4,21 +4,43 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use config::{DenyAction, Zone};
-use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, Unsubscribe};
+use mqtt::packet::{RetainHandling, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe};
 use mqtt::topic::{ParsedFilter, has_wildcard};
-use mqtt::{Now, QoS, Reason, Version};
+use mqtt::{Now, Properties, QoS, Reason, Version};
 
 use super::Shard;
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, State};
 use crate::effects::{Effects, Extent, Passing, Pressure};
-use crate::event::{Event, EventKind, Profile};
+use crate::event::{Event, EventKind, Profile, SubscribedBy};
 use crate::groups::shared_key;
 use crate::pending::{ExclusiveFilter, ExclusiveSubscribe, Pending};
 use crate::replicated::outbox::Then;
 use crate::replicated::request::Change;
 use crate::subscription::Options;
 use crate::subscriptions::Added;
+
+/// The events of a SUBSCRIBE. They wait until all its filters are checked, as the first event names all allowed ones.
+#[derive(Default)]
+struct SubscribeEvents<'a> {
+    allowed: Vec<(String, SubscriptionOptions)>,
+    made: Vec<(String, Options, SubscribedBy<'a>)>,
+}
+
+impl SubscribeEvents<'_> {
+    #[cold]
+    fn report(self, client: Profile<'_>, properties: Properties<'_>, fx: &mut impl Effects) {
+        let filters: Vec<_> = self
+            .allowed
+            .iter()
+            .map(|(filter, options)| SubscribeFilter { filter, options: *options })
+            .collect();
+        fx.event(Event::Subscribing { client, filters: &filters, properties });
+        for (filter, options, request) in self.made {
+            fx.event(Event::Subscribed { client, filter: &filter, options, request });
+        }
+    }
+}
 
 impl Shard {
     pub(super) fn subscribe_from(
@@ -34,12 +56,17 @@ impl Shard {
         let (packet_id, serial) = (packet.packet_id, client.serial);
         let (codes, is_announced, wanted) = (Vec::new(), false, Vec::new());
         let mut answer = ExclusiveSubscribe { slot, serial, packet_id, codes, is_announced, wanted };
+        let is_observed = self.wants(EventKind::Subscribing) || self.wants(EventKind::Subscribed);
+        let mut events = is_observed.then(SubscribeEvents::default);
         for wanted in packet.filters() {
-            let code = self.subscribe_filter(packet, &wanted, &mut answer, now, fx);
+            let code = self.subscribe_filter(packet, &wanted, &mut answer, &mut events, now, fx);
             answer.codes.push(code.unwrap_or_else(|reason| {
                 self.stats.packets_subscribe_error += 1;
                 reason.code()
             }));
+        }
+        if let Some(events) = events {
+            events.report(Profile(&self.clients[slot]), packet.properties, fx);
         }
         self.clients.note_awaited_change(slot);
         let is_denied = answer.codes.contains(&Reason::NotAuthorized.code());
@@ -63,22 +90,26 @@ impl Shard {
 
     /// Subscribes one filter of a SUBSCRIBE, or notes in `answer` that it is to be asked for exclusively. Returns its reason
     /// code.
-    fn subscribe_filter(
+    fn subscribe_filter<'a>(
         &mut self,
-        packet: &Subscribe<'_>,
+        packet: &Subscribe<'a>,
         wanted: &SubscribeFilter<'_>,
         answer: &mut ExclusiveSubscribe,
+        events: &mut Option<SubscribeEvents<'a>>,
         now: Now,
         fx: &mut impl Effects,
     ) -> Result<u8, Reason> {
         let slot = answer.slot;
-        let allowed = self.may_subscribe(slot, wanted, answer.wanted.len(), now);
+        let allowed = self.may_subscribe(slot, wanted, answer.wanted.len(), now, fx);
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
             let operation = Operation::Subscribe { qos: wanted.options.qos };
             fx.event(Event::Denied { client, operation, topic: wanted.filter });
         }
         let subscribed = allowed?;
+        if let Some(events) = events {
+            events.allowed.push((key_of(subscribed), wanted.options));
+        }
         if fx.pressure() >= Pressure::Refuse && !self.has_subscribed(slot, subscribed) {
             self.stats.overload_refused += 1;
             return Err(Reason::QuotaExceeded);
@@ -92,7 +123,9 @@ impl Shard {
             match (subscribed, held) {
                 (ParsedFilter::Exclusive(_), None) => {
                     let (at, filter) = (answer.codes.len(), Arc::from(filter));
-                    answer.wanted.push(ExclusiveFilter { at, filter, options, retain_handling });
+                    let properties =
+                        events.as_ref().map(|_| packet.properties.raw().into()).unwrap_or_default();
+                    answer.wanted.push(ExclusiveFilter { at, filter, options, retain_handling, properties });
                     return Ok(options.qos);
                 }
                 // A session has one subscription to a filter. The last SUBSCRIBE decides whether it is exclusive.
@@ -103,7 +136,12 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         answer.is_announced |= added.is_announced;
-        self.subscribed(slot, group.as_deref(), &filter, options, fx);
+        self.spread_subscription(slot, group.as_deref(), &filter, fx);
+        if let Some(events) = events {
+            let request =
+                SubscribedBy { is_new: added.is_new, retain_handling, properties: packet.properties };
+            events.made.push((with_group(group.as_deref(), &filter), options, request));
+        }
         if group.is_none() && is_owed_retained(retain_handling, added) {
             self.owe_retained(slot, &filter, options);
         }
@@ -117,15 +155,20 @@ impl Shard {
         group: Option<&str>,
         filter: &str,
         options: Options,
+        request: SubscribedBy<'_>,
         fx: &mut impl Effects,
     ) {
+        self.spread_subscription(slot, group, filter, fx);
+        if self.wants(EventKind::Subscribed) {
+            let filter = &with_group(group, filter);
+            fx.event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options, request });
+        }
+    }
+
+    /// The same without the observers.
+    fn spread_subscription(&mut self, slot: u32, group: Option<&str>, filter: &str, fx: &mut impl Effects) {
         self.log_subscription(slot, group, filter);
         self.report_subscribed(slot, group, filter, fx);
-        if self.wants(EventKind::Subscribed) {
-            let key = group.map(|group| shared_key(group, filter));
-            let filter = key.as_deref().unwrap_or(filter);
-            fx.event(Event::Subscribed { client: Profile(&self.clients[slot]), filter, options });
-        }
     }
 
     pub(super) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
@@ -175,9 +218,12 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.stats.client_unsubscribe += 1;
+        if self.wants(EventKind::Unsubscribing) {
+            self.report_unsubscribing(slot, packet, fx);
+        }
         let mut codes = Vec::new();
         for text in packet.filters() {
-            let is_ended = self.unsubscribe(slot, text, fx);
+            let is_ended = self.unsubscribe(slot, text, packet.properties, fx);
             codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
         }
         if !self.clients[slot].is_replicated {
@@ -186,6 +232,15 @@ impl Shard {
         fx.pause(conn);
         self.pending.add_suback(self.clients[slot].serial);
         self.answer_after_log(slot, Then::Unsuback { id: packet.packet_id, codes }, now, fx);
+    }
+
+    #[cold]
+    fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
+        let keys: Vec<_> =
+            packet.filters().filter_map(|text| ParsedFilter::parse(text, None)).map(key_of).collect();
+        let filters: Vec<_> = keys.iter().map(String::as_str).collect();
+        let client = Profile(&self.clients[slot]);
+        fx.event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
     }
 
     pub(super) fn answer_unsubscribe(
@@ -204,16 +259,28 @@ impl Shard {
     }
 
     /// Ends a subscription whose filter is written as the client wrote it. Returns false if there is none.
-    fn unsubscribe(&mut self, slot: u32, text: &str, fx: &mut impl Effects) -> bool {
+    fn unsubscribe(
+        &mut self,
+        slot: u32,
+        text: &str,
+        properties: Properties<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
         let Some(subscribed) = ParsedFilter::parse(text, None) else { return false };
         let (group, filter) = self.mounted(slot, subscribed);
         let Some(key) = self.subscriptions.key(group.as_deref(), &filter) else { return false };
         self.clients.note_awaited_change(slot);
-        self.end_subscription(slot, key, fx)
+        self.end_subscription(slot, key, properties, fx)
     }
 
     /// Returns false if the session has no subscription with this key.
-    pub(super) fn end_subscription(&mut self, slot: u32, key: u64, fx: &mut impl Effects) -> bool {
+    pub(super) fn end_subscription(
+        &mut self,
+        slot: u32,
+        key: u64,
+        properties: Properties<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
         let client = &mut self.clients[slot];
         if client.is_replicated
             && let Some(ended) = client.subscription(key)
@@ -226,6 +293,8 @@ impl Shard {
             fx.event(Event::Unsubscribed {
                 client: Profile(client),
                 filter: &self.subscriptions.text(ended),
+                options: ended.options(),
+                properties,
             });
         }
         let is_shared = client.subscription(key).is_some_and(|ended| ended.group().is_some());
@@ -244,6 +313,7 @@ impl Shard {
         wanted: &SubscribeFilter<'a>,
         asked: usize,
         now: Now,
+        fx: &mut impl Effects,
     ) -> Result<ParsedFilter<'a>, Reason> {
         let client = &self.clients[slot];
         let zone = &client.zone;
@@ -255,7 +325,7 @@ impl Shard {
             return Err(Reason::QuotaExceeded);
         }
         let operation = Operation::Subscribe { qos: wanted.options.qos };
-        if self.may(slot, operation, subscribed.filter(), now) == Verdict::Deny {
+        if self.authorize(slot, operation, subscribed.filter(), now, fx) == Verdict::Deny {
             self.stats.packets_subscribe_auth_error += 1;
             return Err(Reason::NotAuthorized);
         }
@@ -314,7 +384,8 @@ impl Shard {
         let client = &mut self.clients[slot];
         let added = self.subscriptions.add(slot, client, group.as_deref(), &filter, options, fx);
         self.clients.note_change(slot);
-        self.subscribed(slot, group.as_deref(), &filter, options, fx);
+        let request = SubscribedBy { is_new: added.is_new, ..SubscribedBy::default() };
+        self.subscribed(slot, group.as_deref(), &filter, options, request, fx);
         if group.is_none() && added.is_new {
             self.owe_retained(slot, &filter, options);
             self.replay(slot, fx);
@@ -324,7 +395,7 @@ impl Shard {
 
     /// Unsubscribes a filter for a client, by an operator. Returns false if there is no such client or subscription.
     pub fn unsubscribe_for(&mut self, client: &str, text: &str, fx: &mut impl Effects) -> bool {
-        self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, fx))
+        self.clients.find(client).is_some_and(|slot| self.unsubscribe(slot, text, Properties::NONE, fx))
     }
 
     /// Filters of persistent sessions with QoS 1 or 2, shared ones included, sorted. For a driver that has to restore its tables.
@@ -336,6 +407,16 @@ impl Shard {
         filters.dedup();
         filters
     }
+}
+
+/// A filter as events name it: with its group, and without `$exclusive/`.
+fn key_of(parsed: ParsedFilter<'_>) -> String {
+    let group = if let ParsedFilter::Shared { group, .. } = parsed { Some(group) } else { None };
+    with_group(group, parsed.filter())
+}
+
+fn with_group(group: Option<&str>, filter: &str) -> String {
+    group.map_or_else(|| filter.to_owned(), |group| shared_key(group, filter))
 }
 
 /// Checks a filter against the rules of a zone. Does not check the permissions of the client.

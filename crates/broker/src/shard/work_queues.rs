@@ -4,31 +4,40 @@ use super::Shard;
 use super::deliver::granted;
 use crate::drops::DropReason;
 use crate::effects::{Effects, Pressure};
+use crate::event::Event;
 use crate::frame::HOPS_MAX;
 use crate::mailbox::QueuedMessage;
 use crate::replicated::feed::Reader;
 use crate::replicated::item::Delivery;
-use crate::replicated::notice::Errand;
+use crate::replicated::notice::{Errand, UNREAD_DROPS_MAX};
 use crate::replicated::request::{Change, Extension, Request};
 use crate::routes::shared;
 use crate::subscription::Target;
 
 impl Shard {
     pub(super) fn take_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
+        if self.outbox.fetches.errands.is_empty() && next.missing().is_none() {
+            return self.run_errand(errand, next, fx);
+        }
+        self.queue_errand(errand, next);
+        self.start_fetches();
+    }
+
+    /// Lets an errand wait for the next read of the disk.
+    pub(super) fn queue_errand(&mut self, errand: Errand, next: Delivery) {
         let fetches = &mut self.outbox.fetches;
         if fetches.errands.is_empty() {
-            if next.missing().is_none() {
-                return self.run_errand(errand, next, fx);
-            }
             fetches.waiting.push_back(Reader::Errands);
         }
-        fetches.errands.push_back((errand, next));
-        self.start_fetches();
+        if fetches.errands.len() < UNREAD_DROPS_MAX || !matches!(errand, Errand::Dropped(..)) {
+            fetches.errands.push_back((errand, next));
+        }
     }
 
     pub(super) fn run_errand(&mut self, errand: Errand, next: Delivery, fx: &mut impl Effects) {
         let Some(queued) = next.into_queued() else {
-            return self.dropped_for_group("", 1, DropReason::Damaged, fx);
+            let count = usize::from(!matches!(errand, Errand::Dropped(..)));
+            return self.dropped_for_group("", count, DropReason::Damaged, fx);
         };
         match errand {
             Errand::Orphan { key, hops } => self.give_to_another(&key, &queued.message, hops, fx),
@@ -46,6 +55,11 @@ impl Shard {
                 }
                 None => self.give_to_another(&key, &queued.message, HOPS_MAX, fx),
             },
+            Errand::Dropped(client, reason) => fx.event(Event::DroppedOnDisk {
+                client: client.view(),
+                message: &queued.message.view(),
+                reason,
+            }),
             Errand::Stray => _ = self.give_back_to_group(&queued, fx),
             Errand::Left(id) => {
                 if let Some(key) = self.group_key(&queued, fx) {
@@ -58,8 +72,9 @@ impl Shard {
     /// Asks for messages of a work queue if a member without a replicated session has sent all that it had.
     pub(super) fn take_work(&mut self, key: &str, fx: &impl Effects) {
         let (last, next) = (self.outbox.last_yield, self.outbox.next_batch());
-        let is_idle =
-            self.outbox.fetches.errands.is_empty() && (last == next || self.outbox.is_confirmed(last));
+        let has_work =
+            self.outbox.fetches.errands.iter().any(|(errand, _)| !matches!(errand, Errand::Dropped(..)));
+        let is_idle = !has_work && (last == next || self.outbox.is_confirmed(last));
         if is_idle && fx.pressure() == Pressure::None && matches!(self.idlest_member(key), Some((.., 0))) {
             self.outbox.extension(&Extension::Yield(key, self.subscriptions.destination.number()));
             self.outbox.last_yield = next;

@@ -241,7 +241,7 @@ impl Real {
             client_id: id.to_owned(),
             assigned: false,
             peer: SocketAddr::from(([127, 0, 0, 1], 5000)),
-            listener: Arc::new("mqtt:tcp:external".into()),
+            listener: broker::Endpoint::named("mqtt:tcp:external"),
             zone: self.zones[at].clone(),
             grant: None,
             proof: None,

@@ -33,7 +33,7 @@ use crate::codec::{PACKET_BYTES_MAX, Properties, Property};
 use crate::packet::{
     Ack, AckKind, Connect, Disconnect, Packet, Publish, Suback, Subscribe, Unsuback, Unsubscribe,
 };
-use crate::{Epoch, Message, MessageRef, Now, QoS, Reason, Version, topic};
+use crate::{Epoch, MessageRef, Now, QoS, Reason, Version, topic};
 use ack_queue::AckQueue;
 use incoming::{Incoming, Rejection};
 use outgoing::{AckOutcome, Outgoing};
@@ -265,9 +265,9 @@ impl Session {
         self.outgoing.set_mountpoint(mountpoint);
     }
 
-    /// Returns a message that the client has not acknowledged.
-    pub fn unacknowledged(&self, packet_id: u16) -> Option<&Message> {
-        self.outgoing.message(packet_id)
+    /// Returns the entry of the window with that packet identifier.
+    pub fn unacknowledged(&self, packet_id: u16) -> Option<&Entry> {
+        self.outgoing.entry(packet_id)
     }
 
     /// Replaces the keep-alive of the client, in seconds; 0 switches it off.

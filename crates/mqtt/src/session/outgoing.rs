@@ -326,10 +326,9 @@ impl Outgoing {
         }
     }
 
-    /// Returns the message with that packet identifier. After a PUBREC there is none.
-    pub(super) fn message(&self, id: u16) -> Option<&Message> {
+    pub(super) fn entry(&self, id: u16) -> Option<&Entry> {
         let window = self.window.as_ref()?;
-        window.entries[window.find(id)?].message.as_ref()
+        window.entries.get(window.find(id)?)
     }
 
     pub(super) fn has_capacity(&self) -> bool {

@@ -43,6 +43,12 @@ pub(super) fn listener(
         id: from.full_name().into(),
         protocol: from.protocol,
         address: from.address.clone(),
+        endpoint: match from.address {
+            config::ListenAddress::Socket(address) => {
+                Arc::new(broker::Endpoint { id: from.full_name(), address })
+            }
+            config::ListenAddress::Path(_) => broker::Endpoint::named(&from.full_name()),
+        },
         backlog: from.backlog,
         acceptors: shards as u64,
         access: from.access.clone(),

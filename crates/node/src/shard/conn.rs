@@ -71,6 +71,17 @@ pub enum FlushOutcome {
 }
 
 impl Conn {
+    /// The address to which the client has connected. It takes a system call if the listener has a wildcard address.
+    pub fn local_address(&mut self) -> std::net::SocketAddr {
+        let bound = self.listener.endpoint.address;
+        match self.stream.socket() {
+            Some(net::socket::Socket::Tcp(tcp)) if bound.ip().is_unspecified() => {
+                tcp.local_addr().unwrap_or(bound)
+            }
+            _ => bound,
+        }
+    }
+
     /// Keeps more bytes of an incomplete packet. Before the login the allocation never exceeds the limit for a CONNECT.
     pub fn keep(&mut self, bytes: &[u8]) {
         let needed = self.partial.len() + bytes.len();

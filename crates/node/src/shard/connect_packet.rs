@@ -121,7 +121,7 @@ pub fn admit(
         assigned: connect.client_id.is_empty(),
         client_id: std::mem::take(&mut login.client_id),
         peer,
-        listener: listener.id.clone(),
+        listener: listener.endpoint.clone(),
         zone: listener.zone.clone(),
         grant,
         proof: login.proof.take(),

@@ -504,15 +504,17 @@ impl Effects for ShardEffects {
     fn event(&mut self, event: Event<'_>) {
         self.observers.notify(&event, self.epoch);
         match event {
-            Event::Connected { client } => {
+            Event::Connected { client, .. } => {
                 self.denials.forget(client.id());
                 self.remember(client.id(), What::Connected, client.identity().peer);
             }
-            Event::Disconnected { client, cause } => {
+            Event::Disconnected { client, cause, .. } => {
                 disconnects::client_ended(&client.identity(), cause, self.bad_packet.take());
                 self.remember(client.id(), What::Disconnected(cause), client.identity().peer);
             }
-            Event::Refused { client, reason } => {
+            Event::Connack { request: &broker::ConnectRequest { client, .. }, reason }
+                if reason.is_error() =>
+            {
                 self.traffic.turned_away += u64::from(reason == mqtt::Reason::ServerBusy);
                 self.remember(client.client_id, What::Refused(reason), client.peer);
                 disconnects::client_refused(&client, reason);

@@ -27,8 +27,8 @@ impl Observer for Presence {
     fn event(&mut self, event: &Event<'_>, _: Epoch) {
         let (client, cause) = match *event {
             _ if !self.0.shared.is_sys_wanted.load(Ordering::Relaxed) => return,
-            Event::Connected { client } => (client, None),
-            Event::Disconnected { client, cause } => (client, Some(cause)),
+            Event::Connected { client, .. } => (client, None),
+            Event::Disconnected { client, cause, .. } => (client, Some(cause)),
             _ => return,
         };
         let settings = self.0.settings();

@@ -83,12 +83,12 @@ impl Process {
         match Packet::decode(socket.version, &frame).expect("their packets are sound") {
             Packet::Connect(connect) => {
                 let (peer, zone) = (([127, 0, 0, 1], 1).into(), Arc::clone(&self.zone));
-                let (assigned, listener, grant, proof, will_verdict) = Default::default();
+                let (assigned, grant, proof, will_verdict) = Default::default();
                 let info = ConnInfo {
                     client_id: connect.client_id.into(),
                     assigned,
                     peer,
-                    listener,
+                    listener: broker::Endpoint::named(""),
                     zone,
                     grant,
                     proof,

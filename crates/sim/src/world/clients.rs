@@ -1,7 +1,5 @@
 //! Connections between clients and nodes, from both ends.
 
-use std::sync::Arc;
-
 use broker::ConnInfo;
 use mqtt::Packet;
 use mqtt::session::OutputBuffer;
@@ -124,7 +122,7 @@ impl World {
             client_id: id.to_owned(),
             assigned: false,
             peer: std::net::SocketAddr::from(([127, 0, 0, 1], 1)),
-            listener: Arc::new("mqtt:tcp:external".into()),
+            listener: broker::Endpoint::named("mqtt:tcp:external"),
             zone,
             grant: None,
             proof: None,

@@ -230,7 +230,7 @@ impl Sessions {
         }
     }
 
-    fn send_errand(&mut self, shard: u16, errand: Errand, delivery: Delivery) {
+    pub(super) fn send_errand(&mut self, shard: u16, errand: Errand, delivery: Delivery) {
         self.loans.add(&delivery.item);
         self.tell(shard, Notice::Errand(Box::new((errand, delivery))));
     }

@@ -9,7 +9,6 @@ use mqtt::{Epoch, Message, MessageRef};
 use smallvec::SmallVec;
 
 use super::Sessions;
-use crate::Options;
 use crate::frame::{self, Reach};
 use crate::groups::{Pick, shared_key};
 use crate::replicated::item::{Arrival, Item, Stored};
@@ -20,6 +19,7 @@ use crate::replicated::run::Requests;
 use crate::replicated::session::{Parting, Presence, Session};
 use crate::routes::shared;
 use crate::subscription::Target;
+use crate::{Options, OwnedProfile};
 
 /// Messages of a run that are queued together, at most.
 const RUN_MAX: usize = 64;
@@ -92,7 +92,7 @@ impl Sessions {
     }
 
     /// Every node tells its own subscribers in memory, so they get the will once whichever node dies.
-    pub(super) fn publish_will(&mut self, will: &Message) {
+    pub(super) fn publish_will(&mut self, will: &Message, mut owner: Option<OwnedProfile>) {
         let message = MessageRef { created: Epoch(self.at.unix), ..will.view() }.to_message();
         let Ok(encoded) = EncodedMessage::check(message.as_bytes()) else { return };
         let arrival =
@@ -112,7 +112,7 @@ impl Sessions {
         }
         for (shard, notices) in self.notices.iter_mut().enumerate().filter(|_| self.at.own.is_some()) {
             let is_in_charge = self.at.is_author && shard == 0;
-            notices.push(Notice::Will { message: message.clone(), is_in_charge });
+            notices.push(Notice::Will { message: message.clone(), is_in_charge, owner: owner.take() });
         }
     }
 

@@ -3,12 +3,12 @@
 use consensus::NodeKey;
 
 use super::Sessions;
-use crate::Cause;
 use crate::replicated::lazy::Lazy;
 use crate::replicated::notice::{Answer, Attached, Counted, Notice};
 use crate::replicated::pace::Pace;
 use crate::replicated::request::{Attach, Handle, Terms};
 use crate::replicated::session::{Parting, Presence, Session};
+use crate::{Cause, SessionChange};
 
 /// No entry has more.
 const ATTACHES_PER_ENTRY: u64 = 1 << 20;
@@ -42,7 +42,8 @@ impl Sessions {
             return Answer::AskAgain;
         }
         let cause = if clean_start { Cause::Discarded } else { Cause::TakenOver };
-        let kept = known.filter(|slot| self.vacate(*slot, cause));
+        let shard = (self.at.own == Some(node)).then_some(address.shard);
+        let kept = known.filter(|slot| self.vacate(*slot, cause, shard));
         if kept.is_none() && !creates {
             return Answer::NoSession;
         }
@@ -85,14 +86,18 @@ impl Sessions {
         }))
     }
 
-    /// Makes a session ready for a new connection. Returns false if it has ended.
-    fn vacate(&mut self, slot: u32, cause: Cause) -> bool {
+    /// Makes a session ready for a new connection, which has a `shard` if it is on this node. Returns false if the session has ended.
+    fn vacate(&mut self, slot: u32, cause: Cause, shard: Option<u16>) -> bool {
         if self.table[slot].is_attached() {
             self.displace(slot, cause, Parting::Disconnected);
         } else {
             self.expire_session(slot);
         }
-        let Some(session) = self.table.pages.get(slot) else { return false };
+        if self.table.pages.get(slot).is_none() {
+            return false;
+        }
+        self.report_change(shard, slot, SessionChange::ended_by(cause, None));
+        let session = &self.table[slot];
         if cause == Cause::Discarded || session.rules.expiry == 0 {
             self.count(session.node, Counted::Discarded);
             self.end(slot);
@@ -139,6 +144,7 @@ impl Sessions {
     pub(super) fn expire_session(&mut self, slot: u32) {
         let session = &self.table[slot];
         if session.ends_at().is_some_and(|at| at <= self.at.time) {
+            self.report_change(self.reporter(), slot, SessionChange::EXPIRED);
             self.end(slot);
         } else if session.will_at().is_some_and(|at| at <= self.at.time) {
             self.fire_will(slot);
@@ -153,7 +159,7 @@ impl Sessions {
 
     fn fire_will(&mut self, slot: u32) {
         if let Some(will) = self.update(slot, |session| session.will.take()) {
-            self.publish_will(&will.message.0);
+            self.publish_will(&will.message.0, self.will_owner(&self.table[slot]));
         }
     }
 
@@ -161,7 +167,7 @@ impl Sessions {
         let session = self.remove(slot);
         self.count(session.node, Counted::Terminated);
         if let Some(will) = &session.will {
-            self.publish_will(&will.message.0);
+            self.publish_will(&will.message.0, self.will_owner(&session));
         }
         self.give_back(&session);
     }

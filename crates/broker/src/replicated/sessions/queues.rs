@@ -69,6 +69,7 @@ impl Fill {
 impl Sessions {
     /// Changes the queue of a session. Then its connection gets what it may have, and the rest is cut to the limits.
     pub(super) fn change_queue<R>(&mut self, slot: u32, change: impl FnOnce(&mut Editor<'_>) -> R) -> R {
+        let mut reported = self.reports_drops().then(Vec::new);
         let (is_current, session) = (self.has_current_rules(), &mut self.table[slot]);
         let (is_attached, time) = (session.is_attached(), self.at.time);
         let flow_of = |queue: &Queue| match (is_attached, is_current) {
@@ -98,7 +99,9 @@ impl Sessions {
         }
         let dropped = match u64::from(session.rules.queue_max) {
             _ if queue.backlog.len == 0 => 0,
-            _ if is_current => queue.free_capacity(count, bytes),
+            _ if is_current => {
+                queue.free_capacity(count, bytes, |item| reported.iter_mut().for_each(|all| all.push(item)))
+            }
             0 => 0,
             max => (max..queue.backlog.len).filter_map(|_| queue.backlog.pop()).count() as u64,
         };
@@ -111,6 +114,9 @@ impl Sessions {
         }
         session.dropped = session.dropped.saturating_add(dropped as u32);
         self.account(&Owner::Session(slot), before, after, dropped);
+        if let Some(items) = reported {
+            self.report_drops(slot, items, DropReason::QueueFull);
+        }
         result
     }
 
@@ -127,7 +133,7 @@ impl Sessions {
         queue.next = 0;
         let mut editor = Editor { queue: &mut queue, flow: Flow::Stopped, to: None, published: (0, 0) };
         let (result, (count, bytes)) = (change(&mut editor), editor.published);
-        let (dropped, after) = (queue.free_capacity(count, bytes), Fill::of(&queue));
+        let (dropped, after) = (queue.free_capacity(count, bytes, drop), Fill::of(&queue));
         if queue.len() > 0 {
             self.work_queues.insert(Arc::clone(&key), queue);
         }

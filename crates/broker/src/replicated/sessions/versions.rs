@@ -70,6 +70,7 @@ impl Sessions {
                 drop(self.take_work_queue(key))
             }
             Extension::Expire(slot) if self.table.pages.get(slot).is_some() => {
+                self.report_expired(slot);
                 self.count_expired(|all| {
                     all.change_queue(slot, |editor| editor.queue.backlog.remove_expired(unix))
                 });

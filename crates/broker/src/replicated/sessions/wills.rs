@@ -193,7 +193,7 @@ impl Sessions {
             let Some(copy) = due.and_then(|(_, id)| self.wills.remove(&id)) else { break };
             let last = self.wills.published.entry(copy.node).or_default();
             *last = copy.stamp.max(*last);
-            self.publish_will(&copy.message.0);
+            self.publish_will(&copy.message.0, None);
         }
     }
 }

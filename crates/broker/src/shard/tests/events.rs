@@ -99,7 +99,7 @@ fn connections_and_subscriptions_are_reported() {
         ["Connected c -", "Subscribed c -", "Unsubscribed c -", "Disconnected c -"]
     );
     let events = &harness.machines[0].driver.events;
-    assert!(events[1..3].iter().all(|event| event.contains(r#"filter: "$share/g/t""#)), "{events:?}");
+    assert!(events[2..4].iter().all(|event| event.contains(r#"filter: "$share/g/t""#)), "{events:?}");
 }
 
 #[test]

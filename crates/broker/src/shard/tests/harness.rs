@@ -753,7 +753,7 @@ impl Harness {
             client_id: id.to_owned(),
             assigned: false,
             peer: SocketAddr::from(([127, 0, 0, 1], 5000)),
-            listener: Arc::new("mqtt:tcp:external".into()),
+            listener: crate::Endpoint::named("mqtt:tcp:external"),
             zone: Arc::new(self.zone.clone()),
             grant: None,
             proof: None,

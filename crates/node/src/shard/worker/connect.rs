@@ -1,7 +1,7 @@
 //! Connections from their first byte of MQTT until the login of their client.
 
 use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
-use broker::{ClientIdentity, ConnInfo, Event};
+use broker::{ConnInfo, Endpoint, EventKind};
 use mqtt::session::ClientCapabilities;
 
 use super::super::authentication;
@@ -44,6 +44,7 @@ impl Worker {
             Err(reason) => {
                 disconnects::refused_before_login(pending.peer, &listener.id, bytes, reason);
                 self.report_connect(at, bytes, None);
+                self.report_unusable(at, bytes, reason);
                 self.close_refused(at, reason, now);
                 None
             }
@@ -72,6 +73,9 @@ impl Worker {
 
     /// Takes a queued login to its next wait, or to its end.
     pub(super) fn advance_login(&mut self, at: u32, now: Now) {
+        if self.effects.observers.selection.has(EventKind::Connecting) {
+            self.report_connecting(at);
+        }
         // The slot may belong to another connection by now.
         let Some(Conn { phase: Phase::Pending(pending), listener, .. }) = self.conns.get_mut(at as usize)
         else {
@@ -103,7 +107,7 @@ impl Worker {
         &mut self,
         at: u32,
         login: &Login,
-        info: ConnInfo,
+        mut info: ConnInfo,
         profile: Option<Arc<ClientProfile>>,
         now: Now,
     ) {
@@ -115,11 +119,15 @@ impl Worker {
         {
             self.ban_flapping(&info.client_id, policy);
             self.effects.remember(&info.client_id, What::Refused(Reason::Banned), info.peer);
-            return self.refuse(at, login, Reason::Banned, now);
+            return self.refuse(at, login, &info.client_id, Reason::Banned, now);
         }
         for kind in conn.listener.weak_tls.due(conn.stream.weaknesses(), self.effects.epoch.0) {
             let (clientid, peer) = (&*info.client_id, info.peer);
             tracing::warn!(clientid, %peer, kind, "a client's TLS is out of date");
+        }
+        if self.effects.observers.selection.has(EventKind::Connecting) {
+            info.listener =
+                Arc::new(Endpoint { id: info.listener.id.clone(), address: conn.local_address() });
         }
         conn.phase = Phase::Open;
         conn.stream.logged_in();
@@ -157,7 +165,7 @@ impl Worker {
         let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) else { return };
         let (client_id, username) = (&login.client_id, login.packet().username.unwrap_or("undefined"));
         self.report_login(at, login, client_id);
-        self.refuse(at, login, reason, now);
+        self.refuse(at, login, client_id, reason, now);
         self.shard.was_denied(reason);
         self.effects.remember(client_id, What::Refused(reason), peer);
         if matches!(reason, Reason::BadUserNameOrPassword | Reason::NotAuthorized) {
@@ -186,7 +194,7 @@ impl Worker {
             pending.deadline = now.plus(limit);
         } else {
             disconnects::ended_before_login(peer, &listener.id, "too many passwords wait to be compared");
-            self.refuse(at, &login, Reason::ServerBusy, now);
+            self.refuse(at, &login, &login.client_id, Reason::ServerBusy, now);
         }
     }
 
@@ -212,12 +220,9 @@ impl Worker {
         }
     }
 
-    fn refuse(&mut self, at: u32, login: &Login, reason: Reason, now: Now) {
-        if let Some(peer) = self.conns[at as usize].pending().map(|pending| pending.peer) {
-            let client =
-                ClientIdentity { client_id: &login.client_id, username: login.packet().username, peer };
-            self.effects.observers.notify(&Event::Refused { client, reason }, self.effects.epoch);
-        }
+    /// Answers with a refusal. The client id may have moved out of `login`.
+    fn refuse(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
+        self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.packet() }, reason);
         refuse(&login.packet(), reason, self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }

@@ -1,13 +1,15 @@
-//! Changes of observers, and the events that only the driver knows: packets and closed sockets.
+//! Changes of observers, and the events that only the driver knows: logins, packets and closed sockets.
 
 use std::net::SocketAddr;
 
-use broker::{ClientIdentity, ConnId, Event, EventKind};
-use mqtt::Version;
+use broker::{ClientIdentity, ConnId, ConnectRequest, Event, EventKind};
 use mqtt::packet::{Connect, kind};
+use mqtt::{Reason, Version};
 
 use super::Worker;
+use crate::shard::conn::{Conn, Phase};
 use crate::shard::observers::ObserverTask;
+use crate::shard::pending::Step;
 
 impl Worker {
     pub(super) fn run_observer_task(&mut self, task: ObserverTask) {
@@ -53,6 +55,56 @@ impl Worker {
         observers.notify(&event, self.effects.epoch);
     }
 
+    /// Reports a queued login before its first step on its home shard, which reports all later events of the client.
+    #[cold]
+    pub(super) fn report_connecting(&mut self, at: u32) {
+        let Some(conn) = self.conns.get_mut(at as usize) else { return };
+        let local = conn.local_address();
+        if let Phase::Pending(pending) = &conn.phase
+            && let Step::Queued(login) = &pending.step
+            && login.home == self.number
+            && login.proof.is_none()
+            && login.answer.is_none()
+        {
+            let connect = Connect { client_id: &login.client_id, ..login.packet() };
+            let request = &ConnectRequest::new(&connect, pending.peer, local, &conn.listener.zone);
+            self.effects.observers.notify(&Event::Connecting { request }, self.effects.epoch);
+        }
+    }
+
+    /// Reports the refusal of a pending connection.
+    pub(super) fn report_refused(&mut self, at: u32, connect: &Connect<'_>, reason: Reason) {
+        if self.effects.observers.selection.has(EventKind::Connack)
+            && let Some(request) = &request_of(&mut self.conns[at as usize], connect)
+        {
+            self.effects.observers.notify(&Event::Connack { request, reason }, self.effects.epoch);
+        }
+    }
+
+    /// Reports a first packet that was answered with a refusal before it became a login. If it cannot be decoded, the client has no names.
+    pub(super) fn report_unusable(&mut self, at: u32, bytes: &[u8], reason: Reason) {
+        if self.effects.outs[at as usize].out.is_empty() {
+            return;
+        }
+        let frame = mqtt::frame_of(Version::V31, bytes, usize::MAX).ok().flatten();
+        let connect = frame.and_then(|frame| Connect::decode(frame.body).ok()).unwrap_or(Connect {
+            // Before 5.0 only an unknown version is answered.
+            version: if reason == Reason::UnsupportedProtocolVersion { Version::V311 } else { Version::V5 },
+            clean_start: true,
+            keep_alive: 0,
+            client_id: "",
+            username: None,
+            password: None,
+            will: None,
+            properties: mqtt::Properties::NONE,
+            bridge: false,
+        });
+        if let Some(request) = &request_of(&mut self.conns[at as usize], &connect) {
+            self.effects.observers.notify(&Event::Connecting { request }, self.effects.epoch);
+        }
+        self.report_refused(at, &connect, reason);
+    }
+
     /// Reports whole packets of a client.
     #[cold]
     pub(super) fn report_received(&mut self, at: u32, version: Version, bytes: &[u8]) {
@@ -96,4 +148,9 @@ impl Worker {
 
 fn identity(client_id: &str, peer: SocketAddr) -> ClientIdentity<'_> {
     ClientIdentity { client_id, username: None, peer }
+}
+
+fn request_of<'a>(conn: &mut Conn, connect: &Connect<'a>) -> Option<ConnectRequest<'a>> {
+    let peer = conn.pending()?.peer;
+    Some(ConnectRequest::new(connect, peer, conn.local_address(), &conn.listener.zone))
 }

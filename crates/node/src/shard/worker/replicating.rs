@@ -105,6 +105,7 @@ impl Worker {
         }
         host.look_around(&self.shared.memory);
         let Some((replica, _)) = &mut host.running else { return };
+        replica.select(&self.effects.observers.selection);
         for (from, frame) in frames {
             replica.receive(NodeKey::of(from.0), &frame, at);
         }

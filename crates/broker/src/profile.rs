@@ -1,0 +1,117 @@
+//! Clients as observers see them.
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::{Arc, LazyLock};
+
+use config::Zone;
+use mqtt::Version;
+
+use crate::access::Subject;
+use crate::client::{Client, Endpoint, Info, Names, State};
+use crate::client_info::{ClientIdentity, ClientInfo};
+use crate::counts::Counts;
+
+/// The client of an event. The facts for lists are only put together on request.
+#[derive(Clone, Copy)]
+pub struct Profile<'a>(pub(crate) &'a Client);
+
+impl<'a> Profile<'a> {
+    /// The client id.
+    pub fn id(self) -> &'a str {
+        &self.0.id
+    }
+
+    /// Names and address of the client.
+    pub fn identity(self) -> ClientIdentity<'a> {
+        self.0.identity()
+    }
+
+    /// The client as ACL rules see it; `None` if its zone has no access control.
+    pub fn subject(self) -> Option<Subject<'a>> {
+        self.0.zone.enable_acl.then(|| self.0.subject())
+    }
+
+    /// See [`Endpoint::address`].
+    pub fn local(self) -> SocketAddr {
+        self.0.info.listener.address
+    }
+
+    /// The protocol version of its latest connection.
+    pub fn version(self) -> Version {
+        self.0.info.version
+    }
+
+    /// The prefix of its topics; mostly empty.
+    pub fn mountpoint(self) -> &'a str {
+        self.0.mount()
+    }
+
+    /// The client as lists show it.
+    pub fn info(self) -> ClientInfo {
+        self.0.listed()
+    }
+}
+
+impl fmt::Debug for Profile<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.id.fmt(f)
+    }
+}
+
+/// The [`Profile`] of a client that no shard has: its session has ended, or is only in the Raft log.
+pub struct OwnedProfile(pub(crate) Box<Client>);
+
+impl OwnedProfile {
+    /// A client of which no more is known. It has the default zone.
+    pub fn new(identity: ClientIdentity<'_>, version: Version, mountpoint: &str) -> OwnedProfile {
+        static ZONE: LazyLock<Arc<Zone>> = LazyLock::new(Arc::default);
+        let info = Info {
+            version,
+            is_bridge: false,
+            peer: identity.peer.into(),
+            listener: Endpoint::named(""),
+            clean_start: false,
+            discards_older: false,
+            keepalive: 0,
+            created_at: 0,
+            connected_at: 0,
+            disconnected_at: 0,
+            counts: Counts::default(),
+            answers: 0,
+        };
+        let names = Names {
+            username: identity.username.map(Into::into),
+            mount: Some(mountpoint.into()),
+            grant: None,
+        };
+        OwnedProfile::of_parts(identity.client_id.into(), ZONE.clone(), info, Some(Box::new(names)))
+    }
+
+    /// Copies names and facts of a client, but not its session.
+    #[cold]
+    pub(crate) fn of(client: &Client) -> OwnedProfile {
+        OwnedProfile::of_parts(
+            client.id.clone(),
+            client.zone.clone(),
+            (*client.info).clone(),
+            client.names.clone(),
+        )
+    }
+
+    fn of_parts(id: Arc<str>, zone: Arc<Zone>, info: Info, names: Option<Box<Names>>) -> OwnedProfile {
+        let bare = Client::bare(id, Default::default(), zone, State::Disconnected(Box::default()), info);
+        OwnedProfile(Box::new(Client { names, ..bare }))
+    }
+
+    /// Borrows it for an event.
+    pub fn view(&self) -> Profile<'_> {
+        Profile(&self.0)
+    }
+}
+
+impl fmt::Debug for OwnedProfile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.view().fmt(f)
+    }
+}
