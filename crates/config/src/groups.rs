@@ -7,7 +7,7 @@ use crate::settings::back_ends::BackEnds;
 use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
     access, alarms, bridges, broker, cluster, gateways, listener, log, management, modules, monitoring, node,
-    retainer, zone,
+    retainer, rule_engine, zone,
 };
 use crate::table::{Effect, Row, split_words};
 
@@ -52,7 +52,7 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
     let others = [
         ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
         ("emqx_exhook", "Hook servers", later(bridges::EXHOOK, "hook servers are not there yet")),
-        ("emqx_rule_engine", "Rules", later(bridges::RULE_ENGINE, "rules are not there yet")),
+        ("emqx_rule_engine", "Rules", rule_engine::RuleEngine::rows()),
         ("emqx_web_hook", "Web hooks", later(bridges::WEB_HOOK, "web hooks are not there yet")),
         ("emqx_prometheus", "Prometheus", monitoring::prometheus_rows()),
         ("emqx_telemetry", "Usage data", monitoring::TELEMETRY.to_vec()),

@@ -16,6 +16,7 @@ pub(crate) mod modules;
 pub(crate) mod monitoring;
 pub(crate) mod node;
 pub(crate) mod retainer;
+pub(crate) mod rule_engine;
 pub(crate) mod sources;
 pub(crate) mod tls;
 pub(crate) mod zone;
@@ -38,6 +39,7 @@ use self::modules::Modules;
 use self::monitoring::OpenTelemetry;
 use self::node::{Backups, Node, port_offset};
 use self::retainer::Retainer;
+use self::rule_engine::RuleEngine;
 use self::tls::RevocationPace;
 use self::zone::Zone;
 use crate::environment::Environment;
@@ -75,6 +77,8 @@ pub struct Settings {
     pub retainer: Retainer,
     /// `module.*`, and the lists of modules and plugins.
     pub modules: Modules,
+    /// `rule_engine.*`.
+    pub rule_engine: RuleEngine,
     /// `opentelemetry.*`; `None`: nothing is sent.
     pub opentelemetry: Option<OpenTelemetry>,
     /// `alarm.*`.
@@ -90,7 +94,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads all topics. The caller adds the files and the warnings.
+    /// Reads all topics. The caller adds the files and further warnings.
     pub(crate) fn read(reader: &Reader, environment: &Environment, running: Option<&Modules>) -> Settings {
         let zones = zone::zones(reader, listener::zone_names(reader.values));
         let mut listeners = listener::listeners(reader, &zones);
@@ -101,13 +105,14 @@ impl Settings {
         Settings {
             root: reader.root.to_owned(),
             files: Vec::new(),
-            warnings: Vec::new(),
+            warnings: rule_engine::warnings(reader.values),
             node: Node::read(reader, reader.values.text("cluster.proto_dist"), environment.epmd()),
             cluster: Cluster::read(reader),
             log: Log::read(reader),
             backups: Some(Backups::read(reader)).filter(|backups| !backups.interval.is_zero()),
             revocation: RevocationPace::read(reader),
             broker: Broker::read(reader),
+            rule_engine: RuleEngine::read(reader),
             access: Access::read(reader),
             back_ends: back_ends::back_ends(reader, &modules.plugins, &zones),
             alarms: Alarms::read(reader),

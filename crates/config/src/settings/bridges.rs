@@ -53,12 +53,6 @@ pub(crate) const EXHOOK: &[Row] = rows! {
     "exhook.server.$name.socket_options.sndbuf": ByteSize;
 };
 
-/// `etc/plugins/emqx_rule_engine.conf`.
-pub(crate) const RULE_ENGINE: &[Row] = rows! {
-    "rule_engine.ignore_sys_message": Flag = "on";
-    "rule_engine.events.$name": Text = "off, qos1";
-};
-
 /// `etc/plugins/emqx_web_hook.conf`.
 pub(crate) const WEB_HOOK: &[Row] = rows! {
     "web.hook.url": Text;

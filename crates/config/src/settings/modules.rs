@@ -107,6 +107,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_prometheus",
     "emqx_psk_file",
     "emqx_retainer",
+    "emqx_rule_engine",
 ];
 
 /// As in the container image of 4.4, a variable adds the names in `forced` to the list.

@@ -1,0 +1,71 @@
+//! `etc/plugins/emqx_rule_engine.conf`. The rules themselves are data of the cluster, and no settings.
+
+use crate::reader::{Setting, flag};
+use crate::table::settings;
+use crate::values::Values;
+
+/// The events that can be published.
+const EVENTS: [&str; 7] = [
+    "client_connected",
+    "client_disconnected",
+    "session_subscribed",
+    "session_unsubscribed",
+    "message_delivered",
+    "message_acked",
+    "message_dropped",
+];
+
+settings! {
+    /// `rule_engine.*`.
+    #[derive(Debug, Clone, PartialEq, Eq)]
+    pub struct RuleEngine(reader) {
+        /// Rules skip the messages of the broker under `$SYS`, even if they name these topics.
+        ignore_sys_message: bool = flag, ["rule_engine.ignore_sys_message": Flag = "on"];
+        /// With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names:
+        /// client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked,
+        /// message_dropped.
+        events: Vec<(String, u8)> = published, ["rule_engine.events.$name": Text = "off, qos1"];
+    }
+}
+
+/// The names of the events that are on, each with its QoS.
+fn published(setting: &Setting) -> Vec<(String, u8)> {
+    let event = |name: &str| Some((name.to_owned(), qos(name, setting.with(name).text()?).ok()??));
+    EVENTS.into_iter().filter_map(event).collect()
+}
+
+/// An invalid line is only a warning, because releases without rules start with it.
+pub(crate) fn warnings(values: &Values) -> Vec<String> {
+    let warning = |name: &str| {
+        let key = format!("rule_engine.events.{name}");
+        qos(name, values.text(&key)?).err().map(|why| format!("{key} has no effect: {why}"))
+    };
+    values.words_under("rule_engine.events").into_iter().filter_map(warning).collect()
+}
+
+/// Reads the line of an event; `None` if it is off.
+fn qos(name: &str, text: &str) -> Result<Option<u8>, String> {
+    match text.split(',').map(str::trim).collect::<Vec<_>>()[..] {
+        ["off", ..] => Ok(None),
+        _ if !EVENTS.contains(&name) => Err(format!("the events are {}", EVENTS.join(", "))),
+        ["on", "qos0"] => Ok(Some(0)),
+        ["on"] | ["on", "qos1"] => Ok(Some(1)),
+        ["on", "qos2"] => Ok(Some(2)),
+        _ => Err("write `off`, `on`, or `on, qos0` to `on, qos2`".to_owned()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_off_or_has_a_qos() {
+        for (text, expected) in
+            [("off, qos1", None), ("on", Some(1)), ("on,qos0", Some(0)), ("on , qos2", Some(2))]
+        {
+            assert_eq!(qos("message_acked", text), Ok(expected));
+        }
+        assert!(qos("message_acked", "on, qos3").is_err() && qos("sunrise", "on").is_err());
+    }
+}
