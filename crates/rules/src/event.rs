@@ -1,0 +1,193 @@
+//! The events that rules select, and their columns.
+
+use crate::value::Value;
+
+/// One event. A rule asks only for the columns that it names.
+pub trait Columns<'a> {
+    fn event(&self) -> EventType;
+    /// Returns `Missing` for a column that the event lacks. Repeated calls must give the same value.
+    fn column(&self, column: Column) -> Value<'a>;
+}
+
+macro_rules! events {
+    ($($variant:ident = $name:literal, $topic:literal, $title:expr, [$en:literal, $zh:literal], [$($column:ident)*], $sql:literal;)*) => {
+        /// The kinds of events that `FROM` can name.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum EventType {
+            $(#[doc = $en] $variant,)*
+        }
+
+        impl EventType {
+            /// All events. The position of each is its discriminant.
+            pub const ALL: [EventType; [$($name),*].len()] = [$(EventType::$variant),*];
+
+            /// The value of the column `event`.
+            pub fn name(self) -> &'static str {
+                [$($name),*][self as usize]
+            }
+
+            /// The name in `FROM`.
+            pub fn topic(self) -> &'static str {
+                [$($topic),*][self as usize]
+            }
+
+            /// The title in English and Chinese.
+            pub fn title(self) -> [&'static str; 2] {
+                [$($title),*][self as usize]
+            }
+
+            /// The description in English and Chinese.
+            pub fn description(self) -> [&'static str; 2] {
+                [$([$en, $zh]),*][self as usize]
+            }
+
+            /// A statement to begin with.
+            pub fn sql_example(self) -> &'static str {
+                [$($sql),*][self as usize]
+            }
+
+            /// Tells in constant time whether a real event has a column.
+            #[inline]
+            pub fn has(self, column: Column) -> bool {
+                const SHARED: u64 = 1 << Column::Event as u32 | 1 << Column::Timestamp as u32 | 1 << Column::Node as u32;
+                const BITS: &[u64] = &[$(SHARED $(| 1 << Column::$column as u32)*),*];
+                BITS[self as usize] & (1 << column as u32) != 0
+            }
+
+            /// The columns of a real event.
+            pub const fn columns(self) -> &'static [Column] {
+                match self {
+                    $(EventType::$variant => &[Column::Event, $(Column::$column,)* Column::Timestamp, Column::Node],)*
+                }
+            }
+        }
+    };
+}
+
+events! {
+    MessagePublish = "message.publish", "$events/message_publish", ["Message published", "消息发布"],
+        ["A message is published.", "有消息被发布。"],
+        [Id ClientId Username Payload PeerHost Topic Qos Flags Headers PublishReceivedAt PubProps],
+        r#"SELECT clientid, payload.msg AS msg FROM "t/#" WHERE is_str(msg)"#;
+    MessageDelivered = "message.delivered", "$events/message_delivered", ["Message delivered", "消息已投递"],
+        ["A message is sent to a subscriber.", "消息已发送给订阅者。"],
+        [Id FromClientId FromUsername ClientId Username Payload PeerHost Topic Qos Flags Headers PublishReceivedAt PubProps],
+        r#"SELECT from_clientid, clientid, topic FROM "$events/message_delivered""#;
+    MessageAcked = "message.acked", "$events/message_acked", ["Message acknowledged", "消息已确认"],
+        ["A subscriber acknowledges a message.", "订阅者确认收到消息。"],
+        [Id FromClientId FromUsername ClientId Username Payload PeerHost Topic Qos Flags Headers PublishReceivedAt PubProps PubackProps],
+        r#"SELECT id, clientid, topic FROM "$events/message_acked""#;
+    MessageDropped = "message.dropped", "$events/message_dropped", ["Message dropped", "消息被丢弃"],
+        ["A message reaches no session, for example because its topic has no subscriber.", "消息未到达任何会话，例如主题无人订阅。"],
+        [Id Reason ClientId Username Payload PeerHost Topic Qos Flags Headers PublishReceivedAt PubProps],
+        r#"SELECT clientid, topic, reason FROM "$events/message_dropped""#;
+    DeliveryDropped = "delivery.dropped", "$events/delivery_dropped", ["Delivery dropped", "投递被丢弃"],
+        ["One subscriber misses a message, for example because its queue is full.", "某个订阅者未收到消息，例如其队列已满。"],
+        [Id Reason FromClientId FromUsername ClientId Username Payload PeerHost Topic Qos Flags Headers PublishReceivedAt PubProps],
+        r#"SELECT clientid, topic, reason FROM "$events/delivery_dropped""#;
+    ClientConnected = "client.connected", "$events/client_connected", ["Client connected", "客户端已连接"],
+        ["A client is accepted.", "客户端连接成功。"],
+        [ClientId Username Mountpoint PeerName SockName ProtoName ProtoVer Keepalive CleanStart ReceiveMaximum ExpiryInterval IsBridge ConnectedAt ConnProps],
+        r#"SELECT clientid, peername, connected_at FROM "$events/client_connected""#;
+    ClientDisconnected = "client.disconnected", "$events/client_disconnected", ["Client disconnected", "客户端已断开"],
+        ["The connection of a client ends.", "客户端的连接已结束。"],
+        [Reason ClientId Username PeerName SockName ProtoName ProtoVer DisconnectedAt DisconnProps],
+        r#"SELECT clientid, reason, disconnected_at FROM "$events/client_disconnected""#;
+    ClientConnack = "client.connack", "$events/client_connack", ["Connection answered", "连接已应答"],
+        ["A client is accepted or refused with CONNACK.", "服务器以 CONNACK 接受或拒绝客户端。"],
+        [ReasonCode ClientId Username PeerName SockName ProtoName ProtoVer Keepalive CleanStart ExpiryInterval ConnProps],
+        r#"SELECT clientid, peername, reason_code FROM "$events/client_connack""#;
+    SessionSubscribed = "session.subscribed", "$events/session_subscribed", ["Subscribed", "已订阅"],
+        ["A session subscribes to a filter.", "会话订阅了一个主题。"],
+        [ClientId Username PeerHost Topic Qos SubProps],
+        r#"SELECT clientid, topic, qos FROM "$events/session_subscribed""#;
+    SessionUnsubscribed = "session.unsubscribed", "$events/session_unsubscribed", ["Unsubscribed", "已取消订阅"],
+        ["A session ends a subscription.", "会话取消了一个订阅。"],
+        [ClientId Username PeerHost Topic Qos UnsubProps],
+        r#"SELECT clientid, topic FROM "$events/session_unsubscribed""#;
+    ClientCheckAclComplete = "client.check_acl_complete", "$events/client_check_acl_complete", ["Authorization checked", "授权检查完成"],
+        ["A client is allowed or denied to publish or subscribe.", "客户端的发布或订阅被允许或拒绝。"],
+        [ClientId Username PeerHost Topic Action IsCache Result],
+        r#"SELECT clientid, action, topic, result FROM "$events/client_check_acl_complete""#;
+}
+
+impl EventType {
+    /// Returns the event that a topic of `FROM` names. Any other topic is a filter for published messages.
+    pub fn of_topic(topic: &str) -> EventType {
+        EventType::ALL.into_iter().find(|event| event.topic() == topic).unwrap_or(EventType::MessagePublish)
+    }
+}
+
+macro_rules! columns {
+    ($($variant:ident = $name:literal, $description:literal;)*) => {
+        /// A column of at least one event.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Column {
+            $(#[doc = $description] $variant,)*
+        }
+
+        impl Column {
+            /// All columns, sorted by name.
+            pub const ALL: [Column; [$($name),*].len()] = [$(Column::$variant),*];
+
+            /// The name in a statement.
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Column::$variant => $name,)*
+                }
+            }
+
+            #[cfg(test)]
+            pub(crate) fn description(self) -> &'static str {
+                [$($description),*][self as usize]
+            }
+        }
+    };
+}
+
+columns! {
+    Action = "action", "`publish` or `subscribe`";
+    CleanStart = "clean_start", "whether the client asked for a new session";
+    ClientId = "clientid", "the client id; for a delivery, that of the receiver";
+    ConnProps = "conn_props", "the properties of CONNECT";
+    ConnectedAt = "connected_at", "the start of the connection, in milliseconds since 1970";
+    DisconnProps = "disconn_props", "the properties of DISCONNECT";
+    DisconnectedAt = "disconnected_at", "the end of the connection, in milliseconds since 1970";
+    Event = "event", "the name of the event, such as `message.publish`";
+    ExpiryInterval = "expiry_interval", "the session expiry interval, in seconds";
+    Flags = "flags", "an object of booleans, such as `retain` and `dup`";
+    FromClientId = "from_clientid", "the client id of the publisher";
+    FromUsername = "from_username", "the user name of the publisher";
+    Headers = "headers", "an object with the publisher's `username`, `peerhost`, `protocol`, `proto_ver` and `properties`";
+    Id = "id", "the id of the message: 32 hexadecimal digits";
+    IsBridge = "is_bridge", "whether the client connected in bridge mode";
+    IsCache = "is_cache", "whether the result came from the ACL cache";
+    Keepalive = "keepalive", "the keep-alive, in seconds";
+    Mountpoint = "mountpoint", "the prefix of the client's topics; missing if there is none";
+    Node = "node", "the name of the node";
+    Payload = "payload", "the bytes of the message";
+    PeerHost = "peerhost", "the IP address of the client";
+    PeerName = "peername", "the IP address and port of the client";
+    ProtoName = "proto_name", "`MQTT` or `MQIsdp`";
+    ProtoVer = "proto_ver", "3, 4 or 5";
+    PubProps = "pub_props", "the properties of PUBLISH";
+    PubackProps = "puback_props", "the properties of the acknowledgement";
+    PublishReceivedAt = "publish_received_at", "the arrival of the message, in milliseconds since 1970";
+    Qos = "qos", "0, 1 or 2";
+    Reason = "reason", "the cause of a drop or disconnection, such as `queue_full` or `keepalive_timeout`";
+    ReasonCode = "reason_code", "the answer to CONNECT, such as `success` or `not_authorized`";
+    ReceiveMaximum = "receive_maximum", "the number of messages that may be in flight to the client";
+    Result = "result", "`allow` or `deny`";
+    SockName = "sockname", "the IP address and port that the client connected to";
+    SubProps = "sub_props", "the properties of SUBSCRIBE";
+    Timestamp = "timestamp", "the time of the event, in milliseconds since 1970";
+    Topic = "topic", "the topic or filter, with the mount point and after rewriting";
+    UnsubProps = "unsub_props", "the properties of UNSUBSCRIBE";
+    Username = "username", "the user name; missing if there is none";
+}
+
+impl Column {
+    pub(crate) fn named(name: &str) -> Option<Column> {
+        Column::ALL.into_iter().find(|column| column.name() == name)
+    }
+}

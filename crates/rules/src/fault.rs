@@ -1,0 +1,79 @@
+//! The errors of a run, and the limits that end one.
+
+use std::fmt;
+
+/// Maximum nesting of arrays and objects. It bounds every recursion over a value.
+pub(crate) const DEPTH_MAX: usize = 128;
+/// Steps of one run: operators, visited elements, and moves of a regular expression.
+pub(crate) const STEPS_MAX: usize = 10_000_000;
+/// Bytes of all values that one run reads or makes.
+pub(crate) const BYTES_MAX: usize = 64 << 20;
+/// Both limits grow by this number for each byte of the payload, so that a rule can forward any message.
+pub(crate) const PAYLOAD_FACTOR: usize = 8;
+
+/// An error while a rule runs. The rule has no result for that event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Fault(Box<str>);
+
+impl Fault {
+    #[cold]
+    pub(crate) fn new(cause: impl Into<Box<str>>) -> Fault {
+        Fault(cause.into())
+    }
+
+    /// Puts the name of a clause or function before the cause.
+    #[cold]
+    pub(crate) fn within(self, place: &str) -> Fault {
+        Fault::new(format!("{place}: {self}"))
+    }
+
+    #[cold]
+    pub(crate) fn too_deep() -> Fault {
+        Fault::new(format!("a value is nested deeper than {DEPTH_MAX} levels"))
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Fault {}
+
+/// The steps and bytes that a run has left. Freed memory is not given back, so the bytes also bound the time for copying.
+pub(crate) struct Budget {
+    steps: usize,
+    bytes: usize,
+}
+
+impl Budget {
+    pub(crate) fn new(payload_bytes: usize) -> Budget {
+        let extra = payload_bytes * PAYLOAD_FACTOR;
+        Budget { steps: STEPS_MAX + extra, bytes: BYTES_MAX + extra }
+    }
+
+    #[inline]
+    pub(crate) fn spend_steps(&mut self, steps: usize) -> Result<(), Fault> {
+        self.steps =
+            self.steps.checked_sub(steps).ok_or_else(|| Fault::new("the limit of steps is exceeded"))?;
+        Ok(())
+    }
+
+    #[inline]
+    pub(crate) fn spend_bytes(&mut self, bytes: usize) -> Result<(), Fault> {
+        self.check_bytes(bytes)?;
+        self.bytes -= bytes;
+        Ok(())
+    }
+
+    /// Fails if a value of this size could not be paid for. It is called before the value is allocated.
+    #[inline]
+    pub(crate) fn check_bytes(&self, bytes: usize) -> Result<(), Fault> {
+        if bytes > self.bytes { Err(Fault::new("the limit of memory is exceeded")) } else { Ok(()) }
+    }
+
+    pub(crate) fn bytes_left(&self) -> usize {
+        self.bytes
+    }
+}

@@ -1,0 +1,106 @@
+//! Reading JSON without building a tree. One pass validates a text and notes the positions of its values.
+//!
+//! A rule then converts only the values that it names. Integers keep all their digits, and texts without escapes are borrowed.
+
+mod scan;
+
+pub(crate) use scan::{JsonError, Tape};
+use scan::{Node, unescape};
+
+use crate::fault::{Budget, Fault};
+use crate::value::{Text, VALUE_BYTES, Value, number};
+
+/// Converts a whole text.
+pub(crate) fn parse<'t>(text: &'t [u8], budget: &mut Budget) -> Result<Value<'t>, Fault> {
+    budget.spend_steps(text.len() / SCANNED_BYTES_PER_STEP)?;
+    let mut tape = Tape::default();
+    tape.scan(text)?;
+    Json::root(text, &tape).to_value(budget)
+}
+
+pub(crate) const SCANNED_BYTES_PER_STEP: usize = 4;
+
+pub(crate) fn is_valid(text: &[u8]) -> bool {
+    Tape::default().scan(text).is_ok()
+}
+
+/// One value in a scanned text.
+#[derive(Clone, Copy)]
+pub(crate) struct Json<'t, 'n> {
+    text: &'t [u8],
+    /// The node of the value, and then those of its descendants.
+    nodes: &'n [Node],
+}
+
+impl<'t, 'n> Json<'t, 'n> {
+    /// The tape must have scanned this text without an error.
+    pub(crate) fn root(text: &'t [u8], tape: &'n Tape) -> Self {
+        Json { text, nodes: tape.nodes() }
+    }
+
+    pub(crate) fn is_text(self) -> bool {
+        self.first_byte() == b'"'
+    }
+
+    /// Finds a member of an object. The last of several equal keys counts.
+    #[inline]
+    pub(crate) fn member(self, key: &[u8], budget: &mut Budget) -> Result<Option<Self>, Fault> {
+        let (mut found, mut steps) = (None, 0);
+        if self.first_byte() == b'{' {
+            for child in self.children() {
+                let node = &child.nodes[0];
+                steps += if node.key_has_escapes { node.key().len() } else { 1 };
+                if (node.key().len() == key.len() || node.key_has_escapes) && *child.key() == *key {
+                    found = Some(child);
+                }
+            }
+        }
+        budget.spend_steps(steps)?;
+        Ok(found)
+    }
+
+    /// Returns the elements of an array, and nothing for any other value.
+    pub(crate) fn elements(self) -> impl Iterator<Item = Self> {
+        self.children().take_while(move |_| self.first_byte() == b'[')
+    }
+
+    /// Converts the value. The caller pays for the result.
+    #[inline]
+    pub(crate) fn to_value(self, budget: &Budget) -> Result<Value<'t>, Fault> {
+        budget.check_bytes(self.nodes.len() * VALUE_BYTES)?;
+        self.convert()
+    }
+
+    fn convert(self) -> Result<Value<'t>, Fault> {
+        Ok(match &self.text[self.nodes[0].value()] {
+            [b'"', inside @ .., _] if inside.contains(&b'\\') => unescape(inside).into(),
+            [b'"', inside @ .., _] => inside.into(),
+            [b't', ..] => Value::Bool(true),
+            [b'f', ..] => Value::Bool(false),
+            [b'n', ..] => Value::Null,
+            [b'[', ..] => Value::Array(self.children().map(Json::convert).collect::<Result<_, _>>()?),
+            [b'{', ..] => Value::Object(
+                self.children().map(|it| Ok((it.key(), it.convert()?))).collect::<Result<_, Fault>>()?,
+            ),
+            digits => return number::parse_literal(digits),
+        })
+    }
+
+    fn first_byte(self) -> u8 {
+        self.text[self.nodes[0].value().start]
+    }
+
+    #[inline]
+    fn key(self) -> Text<'t> {
+        let key = &self.text[self.nodes[0].key()];
+        if self.nodes[0].key_has_escapes { unescape(key).into() } else { key.into() }
+    }
+
+    fn children(self) -> impl Iterator<Item = Self> {
+        let mut rest = &self.nodes[1..];
+        std::iter::from_fn(move || {
+            let descendants = rest.first()?.descendants as usize;
+            Some(Json { text: self.text, nodes: rest.split_off(..descendants + 1)? })
+        })
+    }
+}

@@ -1,0 +1,274 @@
+//! The templates of actions: text with placeholders such as `${payload.t}`.
+//!
+//! A template is parsed once, for its place in a request. A value is escaped for that place or refused, so the text of a
+//! device never changes the structure around it. A value is not searched for placeholders.
+
+use crate::fault::{BYTES_MAX, Budget, Fault};
+use crate::json::{self, Json, Tape};
+use crate::path::{self, Step};
+use crate::value::Value;
+use crate::value::print::{append, write_escaped, write_quoted};
+
+/// Headers that decide where a request goes or where it ends.
+const FRAMING_HEADERS: [&str; 10] = [
+    "host",
+    "content-length",
+    "transfer-encoding",
+    "connection",
+    "keep-alive",
+    "proxy-connection",
+    "upgrade",
+    "te",
+    "trailer",
+    "expect",
+];
+
+/// The place of a template.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Escape {
+    /// Values are written as they are.
+    Plain,
+    /// A body or payload. A template that is JSON gives JSON, an empty one gives the whole result, and any other is plain.
+    Body,
+    /// The path and query of a URL. Values are percent-encoded, except for the slashes of `${topic}`. Dot segments are refused.
+    UrlPath,
+    /// The result must be a token, and must not frame the request.
+    HeaderName,
+    /// Control characters are refused.
+    HeaderValue,
+    /// The result must be an MQTT topic name. It begins with `$` only if the template does.
+    Topic,
+}
+
+/// A parsed template.
+#[derive(Clone, Debug)]
+pub struct Template {
+    placeholders: Vec<Placeholder>,
+    /// The text behind the last placeholder.
+    end: String,
+    escape: Escape,
+}
+
+#[derive(Clone, Debug)]
+struct Placeholder {
+    /// The text since the previous placeholder.
+    before: String,
+    path: Vec<Step<'static>>,
+    encoding: Encoding,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Encoding {
+    Plain,
+    /// Percent-encoding. Letters, digits and these characters stay.
+    Percent(&'static [u8]),
+    InJsonString,
+    JsonKey,
+    JsonValue,
+    /// A part of a number, as in `${seconds}000`.
+    InJsonNumber,
+}
+
+impl Template {
+    /// Parses a template. It fails if the constant text is wrong for the place.
+    pub fn new(text: &str, escape: Escape) -> Result<Template, String> {
+        let constant =
+            |text: &str| if escape == Escape::UrlPath { encode_url_constant(text) } else { text.to_owned() };
+        let (mut placeholders, mut rest) = (Vec::new(), text);
+        while let Some((before, name, after)) = split_placeholder(rest) {
+            let encoding = match (escape, name) {
+                (Escape::UrlPath, "topic") => Encoding::Percent(b"-._~:@/"),
+                (Escape::UrlPath, _) => Encoding::Percent(b"-._~:@"),
+                _ => Encoding::Plain,
+            };
+            placeholders.push(Placeholder {
+                before: constant(before),
+                path: Step::keys(name.as_bytes()).collect(),
+                encoding,
+            });
+            rest = after;
+        }
+        let mut template = Template { placeholders, end: constant(rest), escape };
+        if escape == Escape::Body {
+            template.detect_json();
+        }
+        let sample: String =
+            template.placeholders.iter().flat_map(|it| [&it.before, "0"]).chain([&*template.end]).collect();
+        template.check(sample.as_bytes())?;
+        Ok(template)
+    }
+
+    /// Appends the text for a result. After an error `out` is as it was.
+    pub fn render(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+        if self.placeholders.is_empty() {
+            match self.escape {
+                Escape::Body if self.end.is_empty() => result.write_json(out),
+                _ => out.extend_from_slice(self.end.as_bytes()),
+            }
+            return Ok(());
+        }
+        let start = out.len();
+        let filled = self.fill(result, out).map_err(|fault| fault.to_string());
+        filled.and_then(|()| Ok(self.check(&out[start..])?)).inspect_err(|_| out.truncate(start))
+    }
+
+    fn fill(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
+        let mut budget = Budget::new(0);
+        let (start, mut longest) = (out.len(), 0);
+        // Successive placeholders in the same text, usually the payload, share one scan.
+        let (mut tape, mut scanned, mut is_json) = (Tape::default(), &[][..], false);
+        for placeholder in &self.placeholders {
+            out.extend_from_slice(placeholder.before.as_bytes());
+            let at = out.len();
+            match path::descend(result, &placeholder.path) {
+                (Value::Text(text), rest @ [_, ..]) => {
+                    if !std::ptr::eq(scanned, &**text) {
+                        (scanned, is_json) = (text, path::scan(&mut tape, text, &mut budget)?);
+                    }
+                    let value =
+                        is_json.then(|| path::get_in_json(Json::root(text, &tape), rest, &mut budget));
+                    placeholder.encoding.write(&value.transpose()?.into(), out);
+                }
+                (value, _) => placeholder.encoding.write(value, out),
+            }
+            // One value is exempt, so that a payload of any size can be forwarded.
+            longest = longest.max(out.len() - at);
+            if out.len() - start - longest > BYTES_MAX {
+                return Err(Fault::new(format!("the template gives more than {BYTES_MAX} bytes")));
+            }
+        }
+        out.extend_from_slice(self.end.as_bytes());
+        Ok(())
+    }
+
+    /// Checks a whole text, because harmless parts can combine to a harmful one.
+    fn check(&self, text: &[u8]) -> Result<(), &'static str> {
+        match self.escape {
+            Escape::Body if self.has_number_parts() && !json::is_valid(text) => {
+                Err("a value does not fit into a number of the JSON template")
+            }
+            Escape::UrlPath if has_dot_segment(text) => Err("the path has a segment \".\" or \"..\""),
+            Escape::HeaderName if text.is_empty() || !text.iter().all(is_token) => {
+                Err("a header name is not a token")
+            }
+            Escape::HeaderName if is_framing(text) => Err("a header that frames the request cannot be set"),
+            Escape::HeaderValue if text.iter().any(|byte| byte.is_ascii_control() && *byte != b'\t') => {
+                Err("a header value has a control character")
+            }
+            Escape::Topic if !is_topic(text) => {
+                Err("the topic is empty, too long or not UTF-8, or has a wildcard or a control character")
+            }
+            Escape::Topic
+                if text.starts_with(b"$")
+                    && self.placeholders.first().is_some_and(|it| it.before.is_empty()) =>
+            {
+                Err("a value would begin the topic with \"$\"")
+            }
+            _ => Ok(()),
+        }
+    }
+
+    fn has_number_parts(&self) -> bool {
+        self.placeholders.iter().any(|it| it.encoding == Encoding::InJsonNumber)
+    }
+
+    /// Chooses the encodings for JSON if the template is an object, array or string when it is filled with samples.
+    fn detect_json(&mut self) {
+        let (mut sample, mut encodings) = (String::new(), Vec::new());
+        let (mut in_string, mut is_escaped) = (false, false);
+        let in_number = |it: char| it.is_ascii_digit() || "+-.eE".contains(it);
+        for (index, placeholder) in self.placeholders.iter().enumerate() {
+            for byte in placeholder.before.bytes() {
+                in_string ^= byte == b'"' && !is_escaped;
+                is_escaped = byte == b'\\' && !is_escaped;
+            }
+            sample += &placeholder.before;
+            let after = self.placeholders.get(index + 1).map_or(&self.end, |next| &next.before);
+            let (encoding, value) = if in_string {
+                (Encoding::InJsonString, "x")
+            } else if after.trim_start().starts_with(':') {
+                (Encoding::JsonKey, "\"x\"")
+            } else if sample.ends_with(in_number) || after.is_empty() || after.starts_with(in_number) {
+                (Encoding::InJsonNumber, "1")
+            } else {
+                (Encoding::JsonValue, "1")
+            };
+            sample += value;
+            encodings.push(encoding);
+        }
+        sample += &self.end;
+        if sample.trim_start().starts_with(['{', '[', '"']) && json::is_valid(sample.as_bytes()) {
+            self.placeholders.iter_mut().zip(encodings).for_each(|(it, encoding)| it.encoding = encoding);
+        }
+    }
+}
+
+impl Encoding {
+    fn write(self, value: &Value, out: &mut Vec<u8>) {
+        match (self, value) {
+            (Encoding::Plain, _) | (Encoding::JsonValue, Value::Float(_)) => value.write_text(out),
+            (Encoding::Percent(kept), _) => write_percent(&value.to_text(), kept, out),
+            (Encoding::InJsonString, _) => write_escaped(&value.to_text(), out),
+            (Encoding::JsonKey, Value::Text(text)) if text.starts_with(b"\"") && json::is_valid(text) => {
+                out.extend_from_slice(text)
+            }
+            (Encoding::JsonKey, _) => write_quoted(&value.to_text(), out),
+            (Encoding::JsonValue, Value::Text(text)) if json::is_valid(text) => out.extend_from_slice(text),
+            (Encoding::JsonValue, _) => value.write_json(out),
+            // Punctuation becomes a percent sign, which the check of the whole text refuses.
+            (Encoding::InJsonNumber, _) => write_percent(&value.to_text(), b"+-.", out),
+        }
+    }
+}
+
+/// Returns the text before the first placeholder, its name, and the text behind it. A placeholder ends on its line.
+fn split_placeholder(text: &str) -> Option<(&str, &str, &str)> {
+    let mut from = 0;
+    loop {
+        let start = from + text[from..].find("${")?;
+        from = start + text[start..].find(['}', '\n'])?;
+        if let Some(after) = text[from..].strip_prefix('}') {
+            return Some((&text[..start], &text[start + 2..from], after));
+        }
+    }
+}
+
+fn write_percent(text: &[u8], kept: &[u8], out: &mut Vec<u8>) {
+    for byte in text {
+        if byte.is_ascii_alphanumeric() || kept.contains(byte) {
+            out.push(*byte);
+        } else {
+            append(out, format_args!("%{byte:02X}"));
+        }
+    }
+}
+
+/// Encodes only the characters that a request line cannot have.
+fn encode_url_constant(text: &str) -> String {
+    let mut out = Vec::new();
+    write_percent(text.as_bytes(), b"-._~:@/?!$&'()*+,;=%[]", &mut out);
+    out.into_iter().map(char::from).collect()
+}
+
+/// Some servers decode a path before they resolve it, so encoded dots count too.
+fn has_dot_segment(target: &[u8]) -> bool {
+    let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
+    let forms = [".", "..", "%2e", ".%2e", "%2e.", "%2e%2e"];
+    path.split(|byte| *byte == b'/')
+        .any(|segment| forms.iter().any(|form| segment.eq_ignore_ascii_case(form.as_bytes())))
+}
+
+fn is_token(byte: &u8) -> bool {
+    byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(byte)
+}
+
+fn is_framing(name: &[u8]) -> bool {
+    let normal = name.iter().map(|byte| if *byte == b'_' { b'-' } else { byte.to_ascii_lowercase() });
+    FRAMING_HEADERS.iter().any(|header| normal.clone().eq(header.bytes()))
+}
+
+/// Receivers may close the connection because of a control character.
+fn is_topic(text: &[u8]) -> bool {
+    str::from_utf8(text)
+        .is_ok_and(|it| mqtt::topic::valid_name(it, None) && !mqtt::topic::has_discouraged_characters(it))
+}
