@@ -1,1 +1,3 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
+
+pub mod events;

@@ -129,3 +129,111 @@ fn a_drop_reaches_the_counters_the_tally_and_the_observers() {
     let tallies: Vec<_> = drops.iter().map(|(reason, tally)| (reason, tally.worst())).collect();
     assert_eq!(tallies, [(DropReason::QueueFull, vec![("s", 1)])]);
 }
+
+#[test]
+fn a_session_that_moves_is_taken_over_on_one_node_and_resumed_on_the_other() {
+    let mut harness = Harness::new(2, 1);
+    (0..2).for_each(|at| select(&mut harness, at, &[Session, Connack, Disconnected], Scope::All));
+    harness.connect(0, "c", PERSISTENT);
+    harness.connect(1, "c", PERSISTENT);
+    harness.wait(1_000);
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["Created c -", "success c -", "Disconnected c -", "TakenOver c -"]
+    );
+    assert_eq!(selected(&mut harness, 1), ["Resumed c -", "success c -"]);
+
+    let last = harness.connect(0, "c", ConnectOptions { expiry: 1, ..V5 });
+    harness.lose(last);
+    harness.wait(2_000);
+    assert_eq!(selected(&mut harness, 1), ["Disconnected c -", "Discarded c -"]);
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["Created c -", "success c -", "Disconnected c -", r#"Terminated("expired") c -"#]
+    );
+}
+
+#[test]
+fn a_will_has_its_client_and_comes_before_the_end_of_the_session() {
+    let mut harness = Harness::new(1, 1);
+    let [first, second] = ["a", "b"].map(|id| {
+        let delay = if id == "a" { 0 } else { 60 };
+        connect(&mut harness, 0, id, ConnectOptions { will: Some(("w", "bye", delay)), expiry: delay, ..V5 })
+    });
+    select(&mut harness, 0, &[Session, Published, Dropped], Scope::All);
+    harness.disconnect(first, Reason::DisconnectWithWill);
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["Published a bye", "NoSubscribers a bye", r#"Terminated("disconnect_with_will_message") a -"#]
+    );
+    harness.lose(second);
+    harness.connect(0, "b", V5);
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["Published b bye", "NoSubscribers b bye", "Discarded b -", "Created b -"]
+    );
+}
+
+#[test]
+fn a_refusal_by_the_shard_is_a_connack_without_a_session() {
+    let mut harness = Harness::new(1, 1);
+    harness.zone.max_clientid_len = 3;
+    select(&mut harness, 0, &[Session, Connected, Connack], Scope::All);
+    harness.connect(0, "long", V5);
+    assert_eq!(selected(&mut harness, 0), ["client_identifier_not_valid long -"]);
+}
+
+#[test]
+fn each_acl_check_is_reported_before_its_request() {
+    let mut harness = Harness::new(1, 1);
+    harness.zone.enable_acl = true;
+    let client = connect(&mut harness, 0, "c", V5);
+    select(&mut harness, 0, &[AclChecked, Subscribing, Subscribed, Unsubscribing], Scope::All);
+    harness.subscribe(client, "s", 0);
+    harness.unsubscribe(client, "unknown");
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["AclChecked c -", "Subscribing c -", "Subscribed c -", "Unsubscribing c -"]
+    );
+    assert!(!is_burst(&mut harness, client, "t", 0));
+    assert_eq!(selected(&mut harness, 0), ["AclChecked c -", "Cached c -"]);
+}
+
+#[test]
+fn retained_shared_repeated_and_queued_messages_are_reported_when_they_are_sent() {
+    let mut harness = Harness::new(1, 1);
+    let (publisher, subscriber) =
+        (connect(&mut harness, 0, "p", V5), connect(&mut harness, 0, "s", PERSISTENT));
+    select(&mut harness, 0, &[Delivered], Scope::All);
+    harness.publish_only(publisher, "t", "retained", 1, true);
+    harness.settle();
+    harness.subscribe_with(
+        subscriber,
+        "t",
+        mqtt::packet::SubscriptionOptions { qos: q(1), ..Default::default() },
+        0,
+    );
+    harness.settle();
+    harness.got(subscriber);
+    harness.subscribe(subscriber, "$share/g/u", 0);
+    harness.publish(publisher, "u", "shared", 0);
+    harness.lose(subscriber);
+    harness.publish(publisher, "t", "queued", 1);
+    harness.connect(0, "s", PERSISTENT);
+    assert_eq!(
+        selected(&mut harness, 0),
+        ["Delivered s retained", "Delivered s shared", "Repeated s retained", "Delivered s queued"]
+    );
+}
+
+#[test]
+fn messages_of_qos_2_that_the_protocol_refuses_are_reported() {
+    let mut harness = Harness::new(1, 1);
+    harness.zone.max_awaiting_rel = Some(1);
+    let client = connect(&mut harness, 0, "c", V5);
+    select(&mut harness, 0, &[Dropped], Scope::All);
+    for (id, payload) in [(1, b'a'), (1, b'b'), (2, b'c')] {
+        harness.send(client, &[0x34, 7, 0, 1, b't', 0, id, 0, payload]);
+    }
+    assert_eq!(selected(&mut harness, 0), ["NoSubscribers c a", "Duplicate c b", "ReceiveMaximum c c"]);
+}

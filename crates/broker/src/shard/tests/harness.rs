@@ -202,6 +202,10 @@ impl Effects for Driver {
         for _ in self.selection.observers(event.kind(), client, message) {
             let what = match event {
                 Event::Dropped { reason, .. } => format!("{reason:?}"),
+                Event::Session { change, .. } => format!("{change:?}"),
+                Event::Connack { reason, .. } => reason.name().to_owned(),
+                Event::AclChecked { is_cached: true, .. } => "Cached".to_owned(),
+                Event::Delivered { sent, .. } if sent.is_dup => "Repeated".to_owned(),
                 _ => format!("{:?}", event.kind()),
             };
             let payload = message.map_or("-".into(), |message| String::from_utf8_lossy(message.payload));

@@ -1,0 +1,62 @@
+//! The events of the broker as EMQ X 4.4 shows them to rules, web hooks and hook servers.
+
+mod columns;
+pub(crate) mod properties;
+mod publishers;
+mod state;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use broker::{Event, EventKind};
+use rules::EventType;
+
+pub use columns::{EventColumns, publisher_id, without_group};
+pub use publishers::Publisher;
+pub use state::{EventState, message_drop_word};
+
+/// The kinds that an observer selects for the events of a type. [`event_type`] tells which of their events have it.
+pub fn kinds(event: EventType) -> &'static [EventKind] {
+    use EventKind::*;
+    match event {
+        EventType::MessagePublish => &[Published],
+        EventType::MessageDelivered => &[Delivered],
+        EventType::MessageAcked => &[Acknowledged],
+        EventType::MessageDropped => &[Dropped],
+        EventType::DeliveryDropped => &[Dropped, DroppedOnDisk],
+        // The node reads `sockname` from the socket only while `Connecting` is selected.
+        EventType::ClientConnected => &[Connecting, Connected],
+        EventType::ClientDisconnected => &[Connecting, Disconnected],
+        EventType::ClientConnack => &[Connecting, Connack],
+        EventType::SessionSubscribed => &[Subscribed],
+        EventType::SessionUnsubscribed => &[Unsubscribed],
+        EventType::ClientCheckAclComplete => &[AclChecked],
+    }
+}
+
+/// True if the events of a type are complete only when [`EventState::note`] gets all published messages.
+pub fn needs_publishers(event: EventType) -> bool {
+    matches!(event, EventType::MessageDelivered | EventType::MessageAcked | EventType::DeliveryDropped)
+}
+
+/// `None` if rules have no such event.
+pub fn event_type(event: &Event<'_>) -> Option<EventType> {
+    Some(match *event {
+        Event::Published { .. } => EventType::MessagePublish,
+        Event::Delivered { .. } => EventType::MessageDelivered,
+        Event::Acknowledged { .. } => EventType::MessageAcked,
+        Event::Dropped { message: Some(_), reason, .. } if message_drop_word(reason).is_some() => {
+            EventType::MessageDropped
+        }
+        Event::Dropped { client: Some(_), message: Some(_), reason, .. }
+        | Event::DroppedOnDisk { reason, .. } => {
+            columns::delivery_drop_word(reason).map(|_| EventType::DeliveryDropped)?
+        }
+        Event::Connected { .. } => EventType::ClientConnected,
+        Event::Disconnected { .. } => EventType::ClientDisconnected,
+        Event::Connack { .. } => EventType::ClientConnack,
+        Event::Subscribed { .. } => EventType::SessionSubscribed,
+        Event::Unsubscribed { .. } => EventType::SessionUnsubscribed,
+        Event::AclChecked { .. } => EventType::ClientCheckAclComplete,
+        _ => return None,
+    })
+}

@@ -1,0 +1,258 @@
+//! The columns of an event. Each is built when a rule reads it.
+
+use std::cell::OnceCell;
+use std::net::{IpAddr, SocketAddr};
+
+use broker::access::Verdict;
+use broker::{ConnectRequest, DropReason, Event, Profile, SentAs};
+use mqtt::{Epoch, MessageRef, Properties, Property};
+use rules::{Column, Columns, EventType, Value};
+
+use super::properties::{USER, USER_PAIRS, fields};
+use super::state::{EventState, message_drop_word};
+
+/// An event for rules. All rules share one, so that they see the same `id`.
+pub struct EventColumns<'a> {
+    event: &'a Event<'a>,
+    event_type: EventType,
+    now: Epoch,
+    state: &'a EventState,
+    id: OnceCell<String>,
+}
+
+impl<'a> Columns<'a> for EventColumns<'a> {
+    fn event(&self) -> EventType {
+        self.event_type
+    }
+
+    fn column(&self, column: Column) -> Value<'a> {
+        let (client, message) = self.event.about();
+        match (column, message) {
+            (Column::Payload, Some(message)) => message.payload.into(),
+            (Column::Topic, Some(message)) => message.topic.into(),
+            (Column::Event, _) => self.event_type.name().into(),
+            (Column::Timestamp, _) => self.now.0.into(),
+            (Column::Node, _) => self.state.node().into(),
+            (Column::ClientId, _) => {
+                client.map(|client| client.client_id).or_else(|| publisher_id(message?)).into()
+            }
+            (Column::Username, _) => client.and_then(|client| client.username).into(),
+            _ if !self.event_type.has(column) => Value::Missing,
+            (Column::PeerHost, _) => client.map(|client| host(client.peer.ip())).into(),
+            (Column::PeerName, _) => client.map(|client| address(client.peer)).into(),
+            (_, Some(message)) => self.of_message(message, column),
+            (_, None) => of_client(self.event, column),
+        }
+    }
+}
+
+impl<'a> EventColumns<'a> {
+    /// `event_type` is that of [`super::event_type`].
+    pub fn new(
+        event: &'a Event<'a>,
+        event_type: EventType,
+        now: Epoch,
+        state: &'a EventState,
+    ) -> EventColumns<'a> {
+        EventColumns { event, event_type, now, state, id: OnceCell::new() }
+    }
+
+    fn of_message(&self, message: &MessageRef<'a>, column: Column) -> Value<'a> {
+        match (column, *self.event) {
+            (Column::Id, _) => {
+                self.id.get_or_init(|| self.state.message_id(self.event, self.now)).clone().into()
+            }
+            (Column::Qos, _) => number(self.sent(message).qos),
+            (Column::Flags, _) => self.flags(message),
+            (Column::Headers, _) => self.headers(message),
+            (Column::PubProps, _) => Value::object(self.properties(message)),
+            (Column::PublishReceivedAt, _) => message.created.0.into(),
+            (Column::FromClientId, _) => publisher_id(message).into(),
+            (Column::FromUsername, _) => self
+                .state
+                .publisher(self.event)
+                .and_then(|it| it.username.as_deref().map(str::to_owned))
+                .into(),
+            (Column::PubackProps, Event::Acknowledged { ack, .. }) => object(ack.properties),
+            (Column::Reason, Event::Dropped { reason, .. } | Event::DroppedOnDisk { reason, .. }) => {
+                message_drop_word(reason).or(delivery_drop_word(reason)).into()
+            }
+            _ => Value::Missing,
+        }
+    }
+
+    /// The fields of the PUBLISH to the subscriber if there is one, or else of that from the publisher.
+    fn sent(&self, message: &MessageRef<'_>) -> SentAs {
+        let is_dup = match *self.event {
+            Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } => return sent,
+            Event::Published { is_dup, .. } => is_dup,
+            _ => false,
+        };
+        SentAs { qos: message.qos as u8, retain: message.retain, is_dup, subscription_id: None }
+    }
+
+    /// True for a message of the REST API, a rule, a bridge or `$SYS`.
+    fn is_of_node(&self) -> bool {
+        self.event.about().0.is_none()
+    }
+
+    fn flags(&self, message: &MessageRef<'_>) -> Value<'a> {
+        let sent = self.sent(message);
+        let mut flags = vec![("retain", sent.retain.into())];
+        flags.extend((!self.is_of_node()).then(|| ("dup", sent.is_dup.into())));
+        flags.extend(is_sys(message).then(|| ("sys", true.into())));
+        Value::object(flags)
+    }
+
+    fn properties(&self, message: &MessageRef<'a>) -> Vec<(&'a str, Value<'a>)> {
+        let is_delivery = self.event_type == EventType::MessageDelivered;
+        let expiry = if is_delivery { message.seconds_left(self.now) } else { message.expiry };
+        let added = [
+            expiry.map(Property::MessageExpiry),
+            self.sent(message).subscription_id.map(Property::SubscriptionId),
+        ];
+        let mut all = fields(message.properties.iter().chain(added.into_iter().flatten()));
+        // In 4.4 a message of the REST API always has user properties, if only an empty list.
+        if self.is_of_node() && !is_sys(message) && all.iter().all(|(name, _)| *name != USER) {
+            all.extend([(USER, object(Properties::NONE)), (USER_PAIRS, Value::array([]))]);
+        }
+        all
+    }
+
+    fn headers(&self, message: &MessageRef<'a>) -> Value<'a> {
+        // Here 4.4 has the user properties only as pairs.
+        let properties = self
+            .properties(message)
+            .into_iter()
+            .map(|(name, value)| (name, if name == USER { Value::array([]) } else { value }));
+        let mut headers = vec![("properties", Value::object(properties))];
+        if let Some(publisher) = self.state.publisher(self.event) {
+            headers.extend([
+                ("username", publisher.username.as_deref().map(str::to_owned).into()),
+                ("peerhost", host(publisher.peer).into()),
+                ("protocol", "mqtt".into()),
+                ("proto_ver", number(publisher.version.level())),
+            ]);
+        }
+        if let Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } = self.event
+            && sent.retain
+        {
+            headers.push(("retained", true.into()));
+        }
+        if let Event::Acknowledged { ack, .. } = self.event {
+            // The window does not keep the time of the delivery.
+            headers.extend([
+                ("puback_props", object(ack.properties)),
+                ("deliver_begin_at", message.created.0.into()),
+            ]);
+        }
+        Value::object(headers)
+    }
+}
+
+fn of_client<'a>(event: &Event<'a>, column: Column) -> Value<'a> {
+    match (*event, column) {
+        (Event::Connack { reason, .. }, Column::ReasonCode) => reason.name().into(),
+        (Event::Connack { request, .. }, _) => of_request(request, column),
+        (Event::Connected { properties, .. }, Column::ConnProps) => object(properties),
+        (Event::Disconnected { cause, packet, .. }, Column::Reason) => cause.word_with(packet).into(),
+        (Event::Disconnected { packet, .. }, Column::DisconnProps) => {
+            object(packet.map(|it| it.properties).unwrap_or_default())
+        }
+        (Event::Connected { client, .. } | Event::Disconnected { client, .. }, _) => {
+            of_connection(client, column)
+        }
+        (Event::Subscribed { filter, .. } | Event::Unsubscribed { filter, .. }, Column::Topic) => {
+            without_group(filter).into()
+        }
+        (Event::Subscribed { options, .. } | Event::Unsubscribed { options, .. }, Column::Qos) => {
+            number(options.qos)
+        }
+        (Event::Subscribed { request, .. }, Column::SubProps) => object(request.properties),
+        (Event::Unsubscribed { properties, .. }, Column::UnsubProps) => object(properties),
+        (Event::AclChecked { topic, .. }, Column::Topic) => topic.into(),
+        (Event::AclChecked { operation, .. }, Column::Action) => {
+            if operation.is_publish() { "publish" } else { "subscribe" }.into()
+        }
+        (Event::AclChecked { verdict, .. }, Column::Result) => {
+            if verdict == Verdict::Allow { "allow" } else { "deny" }.into()
+        }
+        (Event::AclChecked { is_cached, .. }, Column::IsCache) => is_cached.into(),
+        _ => Value::Missing,
+    }
+}
+
+fn of_request<'a>(request: &ConnectRequest<'a>, column: Column) -> Value<'a> {
+    match column {
+        Column::SockName => address(request.local).into(),
+        Column::ProtoName => request.version.name().into(),
+        Column::ProtoVer => number(request.version.level()),
+        Column::Keepalive => number(request.keepalive),
+        Column::CleanStart => request.clean_start.into(),
+        Column::ExpiryInterval => number(request.expiry),
+        Column::ConnProps => object(request.properties),
+        _ => Value::Missing,
+    }
+}
+
+fn of_connection(client: Profile<'_>, column: Column) -> Value<'_> {
+    match column {
+        Column::SockName => address(client.local()).into(),
+        Column::ProtoName => client.version().name().into(),
+        Column::ProtoVer => number(client.version().level()),
+        Column::Mountpoint => Some(client.mountpoint()).filter(|mount| !mount.is_empty()).into(),
+        Column::Keepalive => number(client.info().keepalive),
+        Column::CleanStart => client.info().clean_start.into(),
+        Column::ExpiryInterval => number(client.info().expiry_interval),
+        Column::ReceiveMaximum => number(client.info().inflight_max as u64),
+        Column::IsBridge => client.info().is_bridge.into(),
+        Column::ConnectedAt => client.info().connected_at.into(),
+        Column::DisconnectedAt => client.info().disconnected_at.into(),
+        _ => Value::Missing,
+    }
+}
+
+/// The reason of `delivery.dropped`; `None` if 4.4 has no such event for it.
+pub(super) fn delivery_drop_word(reason: DropReason) -> Option<&'static str> {
+    match reason {
+        DropReason::NoLocal => Some("no_local"),
+        DropReason::Expired => Some("expired"),
+        DropReason::Offline | DropReason::SlowReader => Some("qos0_msg"),
+        DropReason::QueueFull => Some("queue_full"),
+        _ => None,
+    }
+}
+
+/// The client id in a message. The REST API may publish without one.
+pub fn publisher_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
+    if is_sys(message) {
+        return Some("emqx_sys");
+    }
+    str::from_utf8(message.publisher).ok().filter(|id| !id.is_empty())
+}
+
+/// A filter without `$share/GROUP/` or `$queue/`.
+pub fn without_group(filter: &str) -> &str {
+    broker::routes::shared(filter).map_or(filter, |(_, filter)| filter)
+}
+
+fn is_sys(message: &MessageRef<'_>) -> bool {
+    message.publisher.is_empty() && message.topic.starts_with("$SYS/")
+}
+
+fn object(properties: Properties<'_>) -> Value<'_> {
+    Value::object(fields(properties.iter()))
+}
+
+fn number<'a>(value: impl Into<u64>) -> Value<'a> {
+    value.into().into()
+}
+
+fn host(ip: IpAddr) -> String {
+    ip.to_canonical().to_string()
+}
+
+/// As in 4.4, an address of IPv6 has no brackets.
+fn address(address: SocketAddr) -> String {
+    format!("{}:{}", address.ip().to_canonical(), address.port())
+}
