@@ -1,3 +1,21 @@
-//! The machine that buffers, batches and repeats the records for a sink.
+//! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039).
+//!
+//! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
 
 #![forbid(unsafe_code)]
+
+mod dead_letters;
+mod health;
+mod machine;
+mod options;
+mod record;
+mod stats;
+mod streams;
+#[cfg(test)]
+mod tests;
+
+pub use dead_letters::DeadLetter;
+pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
+pub use options::{Capacity, Options, Order, SinkLimits};
+pub use record::{Outcome, Record, Time, order_key};
+pub use stats::{DELAY_BOUNDS_MS, Stats};

@@ -9,6 +9,7 @@ mod names;
 mod rebuild;
 mod repair;
 pub mod segments;
+pub mod spool;
 mod tree;
 
 use std::fs::Permissions;

@@ -15,7 +15,7 @@ mod checkpoint;
 pub mod format_1;
 mod packed;
 mod reader;
-mod record;
+pub(crate) mod record;
 #[cfg(test)]
 mod tests;
 

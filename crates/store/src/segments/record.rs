@@ -5,7 +5,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 pub const HEADER_BYTES: usize = 20;
 
-pub(super) fn encode(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl AsRef<[u8]>]) {
+pub(crate) fn encode(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl AsRef<[u8]>]) {
     let (at, pieces) = (out.len(), record.iter().map(AsRef::as_ref));
     let length = pieces.clone().map(<[u8]>::len).sum::<usize>() as u32;
     for part in [&[0; 8][..], &number.to_be_bytes(), &length.to_be_bytes()].into_iter().chain(pieces) {
@@ -23,7 +23,7 @@ pub(super) fn header(bytes: &[u8]) -> Option<(u64, usize)> {
 
 /// The record at the beginning of `bytes`, if it is intact. The search behind damage must not compute a checksum at every byte, so
 /// its number has to be plausible.
-pub(super) fn parse(bytes: &[u8], salt: u64, is_plausible: impl Fn(u64) -> bool) -> Option<(u64, &[u8])> {
+pub(crate) fn parse(bytes: &[u8], salt: u64, is_plausible: impl Fn(u64) -> bool) -> Option<(u64, &[u8])> {
     let (number, length) = header(bytes).filter(|header| *header != (0, 0) && is_plausible(header.0))?;
     let (sum, checked) = bytes.get(..HEADER_BYTES + length)?.split_first_chunk()?;
     (xxh3_64_with_seed(checked, salt) == u64::from_be_bytes(*sum))

@@ -1,0 +1,58 @@
+//! The last records that a sink has rejected.
+
+use std::collections::VecDeque;
+
+use mqtt::Epoch;
+
+use crate::record::Record;
+
+const LETTERS_MAX: usize = 1_000;
+
+/// A rejected record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    /// Counts the dead letters of one pipeline, from 1.
+    pub id: u64,
+    pub time: Epoch,
+    pub error: String,
+    pub record: Record,
+}
+
+impl DeadLetter {
+    fn weight(&self) -> u64 {
+        self.record.weight() + self.error.len() as u64
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct DeadLetters {
+    /// The oldest is the first.
+    pub letters: VecDeque<DeadLetter>,
+    pub bytes: u64,
+    last_id: u64,
+}
+
+impl DeadLetters {
+    pub fn add(&mut self, record: Record, error: String, time: Epoch, bytes_max: u64) {
+        self.last_id += 1;
+        let letter = DeadLetter { id: self.last_id, time, error, record };
+        if letter.weight() <= bytes_max {
+            self.bytes += letter.weight();
+            self.letters.push_back(letter);
+            self.trim(bytes_max);
+        }
+    }
+
+    pub fn trim(&mut self, bytes_max: u64) {
+        while (self.letters.len() > LETTERS_MAX || self.bytes > bytes_max)
+            && let Some(oldest) = self.letters.pop_front()
+        {
+            self.bytes -= oldest.weight();
+        }
+    }
+
+    pub fn take(&mut self) -> Vec<DeadLetter> {
+        self.bytes = 0;
+        std::mem::take(&mut self.letters).into()
+    }
+}

@@ -1,0 +1,134 @@
+//! One file of a spool: records (`segments/record.rs`) with consecutive numbers.
+//!
+//! The name has the first number, the number behind the last, and the salt. The second is 0 until the file is complete and synced. So a
+//! start reads only the newest files, and the records of a damaged file can be counted.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Read, Seek, SeekFrom};
+use std::ops::Range;
+use std::os::unix::fs::{FileExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::files::{LenientFile, is_damage};
+use crate::segments::record::{self, HEADER_BYTES};
+
+const PREFIX: &str = "spool1-";
+
+#[derive(Default)]
+pub(super) struct Segment {
+    path: PathBuf,
+    pub numbers: Range<u64>,
+    salt: u64,
+    /// Bytes in the file, and the bytes behind them.
+    written: u64,
+    pub unwritten: Vec<u8>,
+    /// The offset behind the last record that was read.
+    read: u64,
+    /// It gets no more records. A process never appends to the file of an earlier one, whose end may be torn.
+    pub is_sealed: bool,
+    is_synced: bool,
+}
+
+impl Segment {
+    pub fn new(directory: &Path, first: u64, salt: u64) -> Segment {
+        Segment { path: directory.join(name(first, 0, salt)), numbers: first..first, salt, ..Segment::default() }
+    }
+
+    /// Returns `None` for a foreign file. A torn end counts as one damaged record.
+    pub fn open(path: PathBuf, damaged: &mut u64) -> io::Result<Option<Segment>> {
+        let Some([first, end, salt]) = parse_name(&path).filter(|_| path.is_file()) else { return Ok(None) };
+        let (written, numbers, is_synced) = (path.metadata()?.len(), first..end.max(first), end != 0);
+        let mut segment = Segment { path, numbers, salt, written, is_sealed: true, is_synced, ..Segment::default() };
+        if !is_synced {
+            let bytes = segment.unread_bytes()?;
+            let mut rest = &bytes[..];
+            while let Some((number, _)) = segment.next_record(&mut rest, segment.numbers.end..first.saturating_add(written)) {
+                segment.numbers.end = number + 1;
+            }
+            *damaged += u64::from(!rest.is_empty());
+            segment.read = 0;
+        }
+        Ok(Some(segment))
+    }
+
+    pub fn bytes(&self) -> u64 {
+        self.written + self.unwritten.len() as u64
+    }
+
+    pub fn append(&mut self, pieces: &[&[u8]]) {
+        record::encode(&mut self.unwritten, self.salt, self.numbers.end, pieces);
+        self.numbers.end += 1;
+    }
+
+    pub fn write(&mut self) -> io::Result<()> {
+        if !self.unwritten.is_empty() {
+            self.file()?.write_all_at(&self.unwritten, self.written)?;
+            (self.written, self.unwritten, self.is_synced) = (self.bytes(), Vec::new(), false);
+        }
+        Ok(())
+    }
+
+    pub fn sync(&mut self) -> io::Result<()> {
+        if self.is_synced || self.written == 0 {
+            return Ok(());
+        }
+        self.file()?.sync_data()?;
+        if self.is_sealed && self.unwritten.is_empty() {
+            let complete = self.path.with_file_name(name(self.numbers.start, self.numbers.end, self.salt));
+            fs::rename(&self.path, &complete)?;
+            self.path = complete;
+        }
+        self.is_synced = true;
+        Ok(())
+    }
+
+    fn file(&self) -> io::Result<File> {
+        File::options().write(true).create(true).truncate(false).mode(0o600).open(&self.path)
+    }
+
+    /// Returns the bytes behind the last record that was read. Lost bytes are zeros.
+    pub fn unread_bytes(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; self.written.saturating_sub(self.read) as usize];
+        if !bytes.is_empty() {
+            let read = LenientFile::open(&self.path).and_then(|mut file| {
+                file.seek(SeekFrom::Start(self.read))?;
+                file.read_exact(&mut bytes)
+            });
+            read.or_else(|error| if is_damage(&error) { Ok(()) } else { Err(error) })?;
+        }
+        bytes.extend_from_slice(&self.unwritten[self.read.saturating_sub(self.written) as usize..]);
+        Ok(bytes)
+    }
+
+    /// Takes the next intact record with one of these numbers from the unread bytes.
+    pub fn next_record<'a>(&mut self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
+        let bytes = *rest;
+        let parse = |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
+        let (at, (number, body)) = (0..bytes.len()).find_map(parse)?;
+        let length = at + HEADER_BYTES + body.len();
+        self.read += length as u64;
+        *rest = &bytes[length..];
+        Some((number, body))
+    }
+
+    pub fn remove(&self) -> io::Result<()> {
+        let removed = remove_file(&self.path);
+        // A directory that could not be written must not keep delivered records in memory.
+        if self.written == 0 { Ok(()) } else { removed }
+    }
+}
+
+fn name(first: u64, end: u64, salt: u64) -> String {
+    format!("{PREFIX}{first:016x}-{end:016x}-{salt:016x}")
+}
+
+fn parse_name(path: &Path) -> Option<[u64; 3]> {
+    let text = path.file_name()?.to_str()?;
+    let mut parts = text.strip_prefix(PREFIX)?.split('-').map(|part| u64::from_str_radix(part, 16).ok());
+    let (first, end, salt) = (parts.next()??, parts.next()??, parts.next()??);
+    (text == name(first, end, salt)).then_some([first, end, salt])
+}
+
+pub(super) fn remove_file(path: &Path) -> io::Result<()> {
+    fs::remove_file(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+}
