@@ -1,3 +1,5 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
 
 pub mod events;
+
+pub mod delivery;

@@ -47,7 +47,13 @@ pub(crate) struct Suspicion {
 
 impl Health {
     pub fn new(seed: u64) -> Health {
-        Health { history: History::default(), new_failures: 0, outage: None, failing_since: None, random: seed | 1 }
+        Health {
+            history: History::default(),
+            new_failures: 0,
+            outage: None,
+            failing_since: None,
+            random: seed | 1,
+        }
     }
 
     /// The wait after a number of failures in a row, with a jitter of a quarter.
@@ -66,7 +72,10 @@ impl Health {
 
     /// The earliest time for the next batch.
     pub fn allows_at(&self) -> Now {
-        self.outage.as_ref().filter(|outage| outage.batches_left == 0).map_or(Now(0), |outage| outage.next_round)
+        self.outage
+            .as_ref()
+            .filter(|outage| outage.batches_left == 0)
+            .map_or(Now(0), |outage| outage.next_round)
     }
 
     pub fn note_batch(&mut self, lanes: usize, now: Now) {

@@ -90,7 +90,8 @@ impl Pipeline {
 
     pub fn set_limits(&mut self, limits: SinkLimits) {
         self.limits.batch_max = limits.batch_max;
-        self.next_limits = Some(SinkLimits { lanes: limits.lanes.max(1), ..limits }).filter(|new| *new != self.limits);
+        self.next_limits =
+            Some(SinkLimits { lanes: limits.lanes.max(1), ..limits }).filter(|new| *new != self.limits);
     }
 
     /// Takes a record. Its number is higher than those of all records that the machine has.
@@ -135,7 +136,8 @@ impl Pipeline {
     }
 
     pub fn wake_at(&self, time: Time) -> Option<Now> {
-        let expiry = self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.streams.oldest()?.1, ttl_ms)));
+        let expiry =
+            self.options.ttl_ms.and_then(|ttl_ms| Some(time.when_aged(&self.streams.oldest()?.1, ttl_ms)));
         expiry.into_iter().chain(self.next_batch(time.now).map(|(due, _)| due)).min()
     }
 
@@ -148,7 +150,8 @@ impl Pipeline {
         if self.flights.len() >= self.limits.lanes || self.next_limits.is_some() {
             return None;
         }
-        let (mut fresh, mut retry) = (self.streams.fresh.first().copied(), self.streams.retrying.first().copied());
+        let (mut fresh, mut retry) =
+            (self.streams.fresh.first().copied(), self.streams.retrying.first().copied());
         if self.limits.order == Order::ByKey {
             if self.streams.fresh.len() >= self.batch_size() {
                 fresh = fresh.map(|(due, stream)| (due.min(now), stream));
@@ -179,7 +182,14 @@ impl Pipeline {
             is_retry
         });
         if order == Order::ByKey && !is_retry && !self.health.is_down() {
-            while self.streams.fresh.first().copied().and_then(|(_, id)| self.streams.edit(id, &mut take)).is_some() {}
+            while self
+                .streams
+                .fresh
+                .first()
+                .copied()
+                .and_then(|(_, id)| self.streams.edit(id, &mut take))
+                .is_some()
+            {}
         }
         let lane = match order {
             Order::ByLane => first as usize,
@@ -234,13 +244,24 @@ impl Pipeline {
             Outcome::Failed(cause) if attempt.size == 1 => {
                 stream.suspicion = self.health.judge(stream.suspicion, number);
                 self.widening = self.widening.max(stream.suspicion.strikes + 1);
-                if stream.suspicion.strikes < STRIKES_MAX { Outcome::Failed(cause) } else { Outcome::Rejected(cause) }
+                if stream.suspicion.strikes < STRIKES_MAX {
+                    Outcome::Failed(cause)
+                } else {
+                    Outcome::Rejected(cause)
+                }
             }
             other => other,
         }
     }
 
-    fn apply(&mut self, stream: &mut Stream, (number, record): (u64, Record), outcome: Outcome, attempt: Attempt, out: &mut Effects) {
+    fn apply(
+        &mut self,
+        stream: &mut Stream,
+        (number, record): (u64, Record),
+        outcome: Outcome,
+        attempt: Attempt,
+        out: &mut Effects,
+    ) {
         let time = attempt.time;
         match outcome {
             Outcome::Delivered => {
@@ -304,7 +325,12 @@ impl Pipeline {
         self.drop_while(|_, oldest| oldest.0 < number, cause, out);
     }
 
-    fn drop_while(&mut self, must_go: impl Fn(&Pipeline, &(u64, Record)) -> bool, cause: &'static str, out: &mut Effects) {
+    fn drop_while(
+        &mut self,
+        must_go: impl Fn(&Pipeline, &(u64, Record)) -> bool,
+        cause: &'static str,
+        out: &mut Effects,
+    ) {
         while self.streams.oldest().is_some_and(|oldest| must_go(self, oldest))
             && let Some((number, record)) = self.streams.pop_oldest()
         {
@@ -326,7 +352,8 @@ impl Pipeline {
 
     /// Removes the waiting records without an outcome, the oldest first. The driver keeps them elsewhere.
     pub fn take_waiting(&mut self) -> Vec<Record> {
-        let records: Vec<_> = std::iter::from_fn(|| self.streams.pop_oldest()).map(|(_, record)| record).collect();
+        let records: Vec<_> =
+            std::iter::from_fn(|| self.streams.pop_oldest()).map(|(_, record)| record).collect();
         self.count -= records.len() as u64;
         self.weight -= records.iter().map(Record::weight).sum::<u64>();
         records

@@ -69,7 +69,11 @@ impl Spool {
             end: segments.iter().map(|segment| segment.numbers.end).fold(read_to, u64::max),
             cursor: 0,
             read_to,
-            unfinished: segments.iter().flat_map(|segment| listed.range(segment.numbers.clone())).copied().collect(),
+            unfinished: segments
+                .iter()
+                .flat_map(|segment| listed.range(segment.numbers.clone()))
+                .copied()
+                .collect(),
             is_synced: segments.is_empty(),
             segments: segments.into(),
             damaged,
@@ -123,7 +127,11 @@ impl Spool {
         Ok(())
     }
 
-    fn read_segment(&mut self, index: usize, mut take: impl FnMut(u64, &[u8]) -> ControlFlow<()>) -> io::Result<ControlFlow<()>> {
+    fn read_segment(
+        &mut self,
+        index: usize,
+        mut take: impl FnMut(u64, &[u8]) -> ControlFlow<()>,
+    ) -> io::Result<ControlFlow<()>> {
         let Range { start, end } = self.segments[index].numbers;
         let bytes = self.segments[index].unread_bytes()?;
         let mut rest = &bytes[..];
@@ -215,7 +223,8 @@ impl Spool {
 
     /// The number of records that [`Spool::read`] has yet to give.
     pub fn unread(&self) -> u64 {
-        let new = |segment: &Segment| segment.numbers.end.saturating_sub(segment.numbers.start.max(self.read_to));
+        let new =
+            |segment: &Segment| segment.numbers.end.saturating_sub(segment.numbers.start.max(self.read_to));
         self.unfinished.range(self.cursor..).count() as u64 + self.segments.iter().map(new).sum::<u64>()
     }
 

@@ -31,18 +31,26 @@ pub(super) struct Segment {
 
 impl Segment {
     pub fn new(directory: &Path, first: u64, salt: u64) -> Segment {
-        Segment { path: directory.join(name(first, 0, salt)), numbers: first..first, salt, ..Segment::default() }
+        Segment {
+            path: directory.join(name(first, 0, salt)),
+            numbers: first..first,
+            salt,
+            ..Segment::default()
+        }
     }
 
     /// Returns `None` for a foreign file. A torn end counts as one damaged record.
     pub fn open(path: PathBuf, damaged: &mut u64) -> io::Result<Option<Segment>> {
         let Some([first, end, salt]) = parse_name(&path).filter(|_| path.is_file()) else { return Ok(None) };
         let (written, numbers, is_synced) = (path.metadata()?.len(), first..end.max(first), end != 0);
-        let mut segment = Segment { path, numbers, salt, written, is_sealed: true, is_synced, ..Segment::default() };
+        let mut segment =
+            Segment { path, numbers, salt, written, is_sealed: true, is_synced, ..Segment::default() };
         if !is_synced {
             let bytes = segment.unread_bytes()?;
             let mut rest = &bytes[..];
-            while let Some((number, _)) = segment.next_record(&mut rest, segment.numbers.end..first.saturating_add(written)) {
+            while let Some((number, _)) =
+                segment.next_record(&mut rest, segment.numbers.end..first.saturating_add(written))
+            {
                 segment.numbers.end = number + 1;
             }
             *damaged += u64::from(!rest.is_empty());
@@ -103,7 +111,8 @@ impl Segment {
     /// Takes the next intact record with one of these numbers from the unread bytes.
     pub fn next_record<'a>(&mut self, rest: &mut &'a [u8], numbers: Range<u64>) -> Option<(u64, &'a [u8])> {
         let bytes = *rest;
-        let parse = |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
+        let parse =
+            |at| Some((at, record::parse(&bytes[at..], self.salt, |number| numbers.contains(&number))?));
         let (at, (number, body)) = (0..bytes.len()).find_map(parse)?;
         let length = at + HEADER_BYTES + body.len();
         self.read += length as u64;
@@ -130,5 +139,6 @@ fn parse_name(path: &Path) -> Option<[u64; 3]> {
 }
 
 pub(super) fn remove_file(path: &Path) -> io::Result<()> {
-    fs::remove_file(path).or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
+    fs::remove_file(path)
+        .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }

@@ -1,0 +1,136 @@
+//! Delivery of records to other systems: the thread `sinks`, and on it one driver of a `pipeline::Pipeline` for each queue (ADR 0039).
+//!
+//! ```text
+//! any thread: Queue::push → inbox → driver ─────────────────→ machine → Sink::send
+//!                                     └→ disk buffer → window ─┘
+//! ```
+
+mod alarms;
+mod disk;
+mod driver;
+mod inbox;
+mod metrics;
+mod options;
+mod queue;
+mod sink;
+#[cfg(test)]
+mod tests;
+mod thread;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use node::Node;
+use parking_lot::Mutex;
+use tokio::task::JoinHandle;
+
+use alarms::{Alarms, SetAlarm};
+use driver::{CLOSE_MS, Driver};
+pub use futures_util::future::BoxFuture;
+pub use metrics::{Delays, QueueMetrics};
+use options::Setup;
+pub use options::{OnFailure, QueueOptions, Storage};
+pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, Order, Outcome, Record, SinkLimits, order_key};
+pub use queue::Queue;
+use queue::{Phase, Shared};
+pub use sink::Sink;
+use thread::SinksThread;
+pub(crate) use thread::pause_before_waiting;
+
+/// Time for the last sync of the disk buffers at a stop.
+const SYNC_LIMIT: Duration = Duration::from_secs(5);
+
+/// The queues of a node, and their thread. The thread starts at its first use.
+#[derive(Clone)]
+pub struct Delivery(Arc<Inner>);
+
+struct Inner {
+    /// The parent of the directories of [`Storage::Disk`].
+    buffers: PathBuf,
+    set_alarm: SetAlarm,
+    thread: OnceLock<SinksThread>,
+    /// The queues whose drivers have not ended.
+    queues: Arc<Mutex<Vec<Arc<Shared>>>>,
+}
+
+impl Delivery {
+    pub fn new(node: &Node) -> Delivery {
+        let control = node.control.clone();
+        let set_alarm: SetAlarm = Arc::new(move |name, facts| match facts {
+            Some((details, message)) => control.update_alarm(name, details, message),
+            None => control.deactivate(name),
+        });
+        Delivery::without_node(node.settings().node.data_dir.join("buffers"), set_alarm)
+    }
+
+    pub(crate) fn without_node(buffers: PathBuf, set_alarm: SetAlarm) -> Delivery {
+        Delivery(Arc::new(Inner { buffers, set_alarm, thread: OnceLock::new(), queues: Arc::default() }))
+    }
+
+    /// Runs a task on the thread `sinks`.
+    pub fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+        self.0.thread.get_or_init(SinksThread::start).runtime.spawn(task)
+    }
+
+    /// Opens a queue. If one of that name is open or closing, the new one takes over its records and metrics, and the old handles can no
+    /// longer change or close it. A directory that cannot be written is an alarm, not an error.
+    ///
+    /// # Errors
+    /// Another open queue has the same directory.
+    pub fn open(&self, name: &str, options: QueueOptions, sink: Arc<dyn Sink>) -> Result<Queue, String> {
+        let own_directory = self.0.buffers.join(options::directory_name(name));
+        let setup = Arc::new(Setup::new(options, sink, &own_directory));
+        let mut queues = self.0.queues.lock();
+        let has_directory =
+            |other: &Shared| setup.directory.is_some() && other.setup().directory == setup.directory;
+        let earlier: Vec<_> =
+            queues.iter().filter(|other| other.name == name || has_directory(other)).cloned().collect();
+        if let Some(other) = earlier.iter().find(|other| other.name != name && other.is_open()) {
+            return Err(format!("{name} and {} have the same directory for their buffers", other.name));
+        }
+        if let Some(queue) =
+            earlier.iter().filter(|other| other.name == name).find_map(|same| Queue::attach(same, &setup))
+        {
+            return Ok(queue);
+        }
+        let shared = Arc::new(Shared::new(name, own_directory, setup.clone()));
+        let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
+        queues.push(shared.clone());
+        let (queues, alarms) = (self.0.queues.clone(), Alarms::new(name, self.0.set_alarm.clone()));
+        self.spawn(async move {
+            for other in earlier {
+                other.ended().await;
+            }
+            Driver::new(shared.clone(), alarms).run().await;
+            queues.lock().retain(|other| !Arc::ptr_eq(other, &shared));
+            shared.has_ended.send_replace(true);
+        });
+        Ok(queue)
+    }
+
+    /// The names and metrics of the open queues.
+    pub fn queues(&self) -> Vec<(String, QueueMetrics)> {
+        let queues = self.0.queues.lock().clone();
+        queues
+            .iter()
+            .filter(|queue| queue.is_open())
+            .map(|queue| (queue.name.clone(), queue.metrics()))
+            .collect()
+    }
+
+    /// Closes all queues, and waits until they have sent or stored their records.
+    pub async fn stop(&self) {
+        let queues = self.0.queues.lock().clone();
+        queues.iter().for_each(|queue| queue.change(|state| state.phase = state.phase.max(Phase::Closing)));
+        let deadline = tokio::time::Instant::now() + Duration::from_millis(CLOSE_MS) + SYNC_LIMIT;
+        for queue in queues {
+            if tokio::time::timeout_at(deadline, queue.ended()).await.is_err() {
+                tracing::error!(
+                    buffer = queue.name,
+                    "A buffer has not closed in time, so its last records may be lost"
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The alarms and log lines of a queue. Their number depends on the time, not on the number of records.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use mqtt::Now;
+use serde_json::{Value, json};
+
+/// `buffer_high` begins and ends at these shares of the limit.
+const HIGH_PERCENT: u64 = 80;
+const LOW_PERCENT: u64 = 60;
+/// `buffer_dropping` ends so long after the last drop.
+const DROPPING_MS: u64 = 15_000;
+/// `receiver_failing` begins when all attempts have failed for so long.
+const FAILING_MS: u64 = 15_000;
+const LOG_EVERY_MS: u64 = 60_000;
+
+/// Activates or updates an alarm with its details and message, or deactivates it.
+pub(crate) type SetAlarm = Arc<dyn Fn(&str, Option<(Value, String)>) + Send + Sync>;
+
+/// The state of a queue at one time.
+#[derive(Clone, Default)]
+pub(super) struct Sample {
+    pub bytes: u64,
+    pub bytes_max: u64,
+    pub dropped: u64,
+    pub drop_cause: &'static str,
+    pub rejected: u64,
+    pub retried: u64,
+    pub failing_since: Option<Now>,
+    pub last_error: String,
+    pub disk_fault: Option<String>,
+}
+
+pub(super) struct Alarms {
+    name: String,
+    set_alarm: SetAlarm,
+    active: BTreeSet<&'static str>,
+    /// The drops at the last sample, and before the present alarm.
+    dropped: u64,
+    dropped_earlier: u64,
+    dropping_until: Now,
+    /// The rejections and retries that the log has reported.
+    logged: (u64, u64),
+    next_log: Now,
+}
+
+impl Alarms {
+    pub fn new(name: &str, set_alarm: SetAlarm) -> Alarms {
+        Alarms {
+            name: name.to_owned(),
+            set_alarm,
+            active: BTreeSet::new(),
+            dropped: 0,
+            dropped_earlier: 0,
+            dropping_until: Now(0),
+            logged: (0, 0),
+            next_log: Now(0),
+        }
+    }
+
+    pub fn update(&mut self, sample: &Sample, now: Now) {
+        let Sample { bytes, bytes_max, drop_cause, last_error, .. } = sample;
+        let name = self.name.clone();
+
+        let percent = bytes * 100 / bytes_max.max(&1);
+        let threshold = if self.active.contains("buffer_high") { LOW_PERCENT } else { HIGH_PERCENT };
+        let high = || {
+            (
+                json!({ "buffer": name, "used": bytes, "limit": bytes_max }),
+                format!("The buffer of {name} is {percent} % full"),
+            )
+        };
+        self.set("buffer_high", (percent >= threshold).then(high));
+
+        if now >= self.dropping_until {
+            self.dropped_earlier = self.dropped;
+        }
+        if sample.dropped > self.dropped {
+            (self.dropped, self.dropping_until) = (sample.dropped, now.plus(DROPPING_MS));
+        }
+        let count = self.dropped - self.dropped_earlier;
+        let dropping = || {
+            (
+                json!({ "buffer": name, "dropped": count, "reason": drop_cause }),
+                format!("{name} has dropped {count} records: {drop_cause}"),
+            )
+        };
+        self.set("buffer_dropping", (count > 0).then(dropping));
+
+        let failing = |_| {
+            (
+                json!({ "buffer": name, "error": last_error }),
+                format!("The receiver of {name} takes no records: {last_error}"),
+            )
+        };
+        self.set(
+            "receiver_failing",
+            sample.failing_since.filter(|since| now.since(*since) >= FAILING_MS).map(failing),
+        );
+
+        let fault = |error| {
+            (
+                json!({ "buffer": name, "error": error }),
+                format!("The buffer of {name} cannot use its disk: {error}"),
+            )
+        };
+        self.set("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
+        self.log(sample, now);
+    }
+
+    fn log(&mut self, sample: &Sample, now: Now) {
+        if sample.rejected < self.logged.0 || sample.retried < self.logged.1 {
+            // The metrics were reset.
+            self.logged = (0, 0);
+        }
+        let (rejected, retried) = (sample.rejected - self.logged.0, sample.retried - self.logged.1);
+        if rejected + retried > 0 && now >= self.next_log {
+            tracing::warn!(
+                buffer = self.name,
+                rejected,
+                retried,
+                error = sample.last_error,
+                "A receiver has not taken records"
+            );
+            (self.logged, self.next_log) = ((sample.rejected, sample.retried), now.plus(LOG_EVERY_MS));
+        }
+    }
+
+    fn set(&mut self, kind: &'static str, facts: Option<(Value, String)>) {
+        if self.active.remove(kind) || facts.is_some() {
+            self.active.extend(facts.is_some().then_some(kind));
+            (self.set_alarm)(&format!("{kind}/{}", self.name), facts);
+        }
+    }
+
+    pub fn is_any_active(&self) -> bool {
+        !self.active.is_empty()
+    }
+
+    pub fn end_all(&mut self) {
+        self.active.clone().into_iter().for_each(|kind| self.set(kind, None));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alarms_begin_and_end_with_their_conditions_and_do_not_flutter() {
+        let mut alarms = Alarms::new("q", Arc::new(|_, _| ()));
+        for (second, bytes, dropped, failing_since, expected) in [
+            (1, 79, 0, Some(Now(0)), &[][..]),
+            (2, 80, 0, Some(Now(0)), &["buffer_high"]),
+            (15, 99, 4, Some(Now(0)), &["buffer_dropping", "buffer_high", "receiver_failing"]),
+            (29, 70, 4, None, &["buffer_dropping", "buffer_high"]),
+            (30, 59, 4, None, &[]),
+        ] {
+            alarms.update(
+                &Sample { bytes, bytes_max: 100, dropped, failing_since, ..Sample::default() },
+                Now(second * 1_000),
+            );
+            assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "second {second}");
+        }
+    }
+}

@@ -1,0 +1,20 @@
+//! The interface to a system that takes records.
+
+use futures_util::future::BoxFuture;
+use pipeline::{Outcome, Record, SinkLimits};
+
+/// The connections of one resource. Its futures run on the thread `sinks`, and may be dropped at any time.
+pub trait Sink: Send + Sync {
+    /// Makes one attempt within a time limit of its own, and returns an outcome for each record. Queues that share the sink may use the
+    /// same lane at the same time.
+    fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>>;
+
+    /// Tests the connection, and changes nothing at the receiver.
+    fn check(&self) -> BoxFuture<'_, Result<(), String>>;
+
+    /// The driver asks before it forms batches.
+    fn limits(&self) -> SinkLimits;
+
+    /// The data of a record for people, without secrets: `{"target": TEXT, "payload": TEXT}`.
+    fn describe(&self, data: &[u8]) -> serde_json::Value;
+}
