@@ -17,11 +17,12 @@ upgrade() {
 	all_see "s1 s2 s3" "$whole"
 }
 device() { on "$1" mosquitto_sub -i device -c -q 1 -t t "${@:2}"; }
+waits_for_s3() { [[ $(ctl s1 durable status) == "No sessions are replicated yet; waiting for emqx@s3.emqx.io"* ]]; }
 is_replicated() { [[ $(ctl s2 durable status) == "1 replicated session with 2 messages"*"Voters: emqx@s1.emqx.io, emqx@s2.emqx.io, emqx@s3.emqx.io"* ]]; }
 
 upgrade s1
 upgrade s2
-says "No sessions are replicated yet; waiting for emqx@s3.emqx.io" ctl s1 durable status
+until_ok 30 waits_for_s3 || fail "the status does not name the old node alone: $(ctl s1 durable status)"
 device s1 -E
 on s3 mosquitto_pub -q 1 -t t -m from-old
 upgrade s3
