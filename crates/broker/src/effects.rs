@@ -190,6 +190,12 @@ pub trait Effects {
     /// refusals, `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
     fn event(&mut self, event: Event<'_>);
 
+    /// Takes the next *follow-up*: a message that an observer publishes because of an event. `cause` is the connection whose PUBLISH
+    /// is being handled.
+    fn follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {
+        None
+    }
+
     /// Reports [`Event::Publishing`], and returns the answer of the observers.
     fn intercept(&mut self, _client: Profile<'_>, _message: &MessageRef<'_>) -> Interception {
         Interception::Pass

@@ -79,6 +79,8 @@ events! {
     Publishing { client: Profile<'a>, message: &'a MessageRef<'a> }
     /// A message was accepted from a client, or from the node itself. A will has its client, unless that was lost with its node.
     Published { client: Option<Profile<'a>>, message: &'a MessageRef<'a>, is_retained: bool, is_dup: bool }
+    /// A rule has run for a published message. The driver reports this, in the words of the observer.
+    RuleRan { message: &'a MessageRef<'a>, text: &'a str }
     /// A message was accepted, and will be published later.
     Delayed { message: &'a MessageRef<'a> }
     /// A message has come from another node.
@@ -119,6 +121,7 @@ impl<'a> Event<'a> {
             | Self::PacketsSent { client, .. }
             | Self::Closed { client, .. } => (Some(client), None),
             Self::Delayed { message }
+            | Self::RuleRan { message, .. }
             | Self::Arrived { message, .. }
             | Self::Matched { message, .. }
             | Self::Forwarded { message, .. } => (None, Some(message)),

@@ -12,10 +12,7 @@ use crate::routes::{Member, Table};
 
 /// The events that one observer wants.
 #[derive(Clone)]
-pub struct Selector {
-    kinds: u32,
-    scope: Scope,
-}
+pub struct Selector(Vec<(u32, Scope)>);
 
 /// The messages or clients that an observer watches.
 #[derive(Clone)]
@@ -32,7 +29,14 @@ pub enum Scope {
 impl Selector {
     /// Selects the events of these kinds within a scope.
     pub fn new(kinds: &[EventKind], scope: Scope) -> Selector {
-        Selector { kinds: kinds.iter().fold(0, |all, kind| all | bit(*kind)), scope }
+        Selector(Vec::new()).and(kinds, scope)
+    }
+
+    /// Also selects these.
+    pub fn and(mut self, kinds: &[EventKind], scope: Scope) -> Selector {
+        let kinds = kinds.iter().fold(0, |all, kind| all | bit(*kind));
+        self.0.extend((kinds != 0).then_some((kinds, scope)));
+        self
     }
 }
 
@@ -60,7 +64,7 @@ struct Entry {
 
 impl Member for Entry {
     fn key(&self) -> u64 {
-        self.observer as u64
+        (self.observer as u64) << 32 | u64::from(self.kinds)
     }
 }
 
@@ -69,7 +73,8 @@ impl Selection {
     pub fn new<'a>(selectors: impl IntoIterator<Item = &'a Selector>) -> Selection {
         // Operators choose these filters, so the seed need not be secret.
         let (mut all, mut by_topic) = (Selection::default(), Table::new(0));
-        for (observer, Selector { kinds, scope }) in selectors.into_iter().enumerate() {
+        let parts = selectors.into_iter().enumerate().flat_map(|(at, all)| all.0.iter().map(move |part| (at, part)));
+        for (observer, (kinds, scope)) in parts {
             let entry = Entry { observer, kinds: *kinds };
             all.kinds |= kinds;
             match scope {

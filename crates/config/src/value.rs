@@ -165,7 +165,7 @@ pub(crate) fn float(text: &str) -> Result<f64, String> {
 }
 
 /// Parses a sum of numbers with units (`f`ortnight, `w`, `d`, `h`, `m`, `s`, `ms`). The result is rounded up to milliseconds.
-pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+pub fn duration(text: &str) -> Result<Duration, String> {
     let bad = || format!("Invalid duration value: {text}");
     let mut rest = text;
     let mut total_ms = 0.0_f64;
@@ -201,7 +201,7 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 /// Parses a number of bytes, or a number with `KB`, `MB` or `GB` (also `kb`, `mb`, `gb`). 1 KB is 1024 bytes.
-pub(crate) fn byte_size(text: &str) -> Result<u64, String> {
+pub fn byte_size(text: &str) -> Result<u64, String> {
     let units = [("KB", 10), ("kb", 10), ("MB", 20), ("mb", 20), ("GB", 30), ("gb", 30)];
     let unit = units.iter().find_map(|(unit, bits)| text.strip_suffix(unit).map(|digits| (digits, *bits)));
     let (digits, bits) = unit.unwrap_or((text, 0));

@@ -3,3 +3,6 @@
 pub mod events;
 
 pub mod delivery;
+pub mod definition;
+pub mod environment;
+pub mod form;

@@ -150,7 +150,7 @@ impl Observer for MessageTracer {
     fn selector(&self) -> Selector {
         use EventKind::*;
         let kinds =
-            [Published, Delayed, Arrived, Matched, Forwarded, Queued, Delivered, Acknowledged, Dropped];
+            [Published, RuleRan, Delayed, Arrived, Matched, Forwarded, Queued, Delivered, Acknowledged, Dropped];
         Selector::new(&kinds, self.scope.clone())
     }
 
@@ -236,6 +236,7 @@ fn describe(event: &Event<'_>) -> Option<ReportedStep> {
         Event::Published { is_retained: true, .. } => {
             step("retained", None, "it is retained for later subscribers")
         }
+        Event::RuleRan { text, .. } => step("rule", None, cut(text)),
         Event::Delayed { .. } => step("queued", None, "it waits for the time of its publication"),
         Event::Arrived { from, .. } => of_peer("received", from, &format!("{CAME_FROM}{{}}")),
         Event::Matched { filter, targets, .. } => {

@@ -23,7 +23,7 @@ pub struct TracedStep {
     pub at: f64,
     pub node: String,
     /// `received`, `allowed`, `denied`, `matched`, `forwarded`, `queued`, `delivered`, `acknowledged`, `dropped`, `expired`,
-    /// `retained` or `no_subscribers`.
+    /// `retained`, `rule` or `no_subscribers`.
     pub step: String,
     pub client: Option<String>,
     /// The step in words.

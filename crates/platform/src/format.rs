@@ -90,6 +90,11 @@ pub fn bare_time(ms: u64) -> String {
     format!("{year}-{}-{} {}:{}:{}", tm.tm_mon + 1, tm.tm_mday, tm.tm_hour, tm.tm_min, tm.tm_sec)
 }
 
+/// Returns the seconds by which local time is ahead of UTC at a time in seconds since 1970.
+pub fn utc_offset(seconds: i64) -> i64 {
+    to_local(seconds).tm_gmtoff
+}
+
 /// Converts seconds since 1970 to local time. The standard library does not know the time zone; the C library does.
 #[allow(unsafe_code, reason = "localtime_r has no safe counterpart")]
 fn to_local(seconds: libc::time_t) -> libc::tm {

@@ -47,6 +47,10 @@ impl Shard {
         self.look_up(targets, message.topic, fx);
         if targets.is_observed {
             self.report_published(from, message, retained.is_some(), fx);
+            // As in 4.4 these go out before the original. So its acknowledgement also waits for their quorum.
+            if from.is_some() && self.publish_follow_ups(from, fx) {
+                self.look_up(targets, message.topic, fx);
+            }
         }
         if self.settings.clears_unseen && message.retain && message.payload.is_empty() {
             *targets = Targets::default();

@@ -46,6 +46,21 @@ impl Shard {
         self.subscriptions.select(selection);
     }
 
+    /// Publishes the messages of [`Effects::follow_up`], and returns whether there were any. The driver passes no client.
+    #[inline(never)]
+    pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {
+        let cause = client.and_then(|slot| match self.clients[slot].state {
+            State::Connected { conn, .. } => Some(conn),
+            _ => None,
+        });
+        let mut has_published = false;
+        while let Some(message) = fx.follow_up(cause) {
+            self.publish_local(&message.view(), fx);
+            has_published = true;
+        }
+        has_published
+    }
+
     #[inline(always)]
     pub(super) fn wants(&self, kind: EventKind) -> bool {
         self.subscriptions.selection().has(kind)

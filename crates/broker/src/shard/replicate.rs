@@ -106,7 +106,10 @@ impl Shard {
     /// Publishes messages of the node itself. Returns the batch that brings some of them to the Raft log, if any.
     pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
         let staged = self.outbox.staged_count;
-        messages.iter().for_each(|message| self.publish_local(&message.view(), fx));
+        for message in messages {
+            self.publish_local(&message.view(), fx);
+            self.publish_follow_ups(None, fx);
+        }
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
     }
 

@@ -497,6 +497,16 @@ impl Effects for ShardEffects {
         self.shared.retained.read().matches(search, self.epoch, into)
     }
 
+    fn follow_up(&mut self, cause: Option<ConnId>) -> Option<Message> {
+        let message = self.observers.follow_up()?;
+        if let Some(conn) = cause.filter(|_| !self.lanes.have_capacity()) {
+            self.observers.follow_up_topics.entry(conn.0).or_default().push(message.view().topic.to_owned());
+        } else if self.lanes.have_capacity() {
+            self.observers.follow_up_topics.clear();
+        }
+        Some(message)
+    }
+
     fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {
         self.observers.intercept(client, message, self.epoch)
     }

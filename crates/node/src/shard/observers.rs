@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use broker::{ClientIdentity, Event, EventKind, Interception, Profile, Selection, Selector};
 use mqtt::session::OutputBuffer;
-use mqtt::{Epoch, MessageRef};
+use mqtt::{Epoch, Message, MessageRef};
 
 /// Largest difference between the time of a message and the clock, see [`Observer::needs_distinct_times`].
 const AHEAD_MS_MAX: u64 = 1_000;
@@ -23,6 +23,20 @@ pub trait Observer: Any + Send {
     fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>, now: Epoch) -> Interception {
         self.event(&Event::Publishing { client, message }, now);
         Interception::Pass
+    }
+
+    /// Takes the next message that it publishes because of an event. The events of that message come before the next call. The
+    /// observer must bound such chains.
+    fn follow_up(&mut self) -> Option<Message> {
+        None
+    }
+
+    /// Called at the end of a turn with events: the time to hand a batch to another thread.
+    fn end_turn(&mut self) {}
+
+    /// The texts of [`Event::RuleRan`] for its last event. Only a message trace asks.
+    fn rules_run(&self) -> Vec<String> {
+        Vec::new()
     }
 
     /// True if it tells equal messages apart by their times of creation. These are up to a second ahead of the clock then.
@@ -44,6 +58,11 @@ pub struct Observers {
     /// Some observer needs to see packets before the machine does, or before they are written.
     pub(super) watch_input: bool,
     pub(super) watch_output: bool,
+    /// Some observer has had an event in this turn, and since the last follow-up.
+    pub(super) has_events: bool,
+    pub(super) may_follow_up: bool,
+    /// The topics of the last follow-ups of each connection, while a lane is full. Back-pressure counts them as its own.
+    pub(super) follow_up_topics: BTreeMap<u32, Vec<String>>,
     /// The time of the last message, while times have to be distinct.
     last_time: Option<u64>,
     /// Clients whose [`Event::Closed`] is wanted, by connection. The machine knows a client only while it is connected.
@@ -71,9 +90,31 @@ impl Observers {
     pub(super) fn notify(&mut self, event: &Event<'_>, now: Epoch) {
         if self.selection.has(event.kind()) {
             let (client, message) = event.about();
-            for at in self.selection.observers(event.kind(), client, message) {
-                self.list[at].1.event(event, now);
+            let selected = self.selection.observers(event.kind(), client, message);
+            for at in &selected {
+                self.list[*at].1.event(event, now);
+                (self.has_events, self.may_follow_up) = (true, true);
             }
+            if let Event::Published { message, .. } = event
+                && self.selection.has(EventKind::RuleRan)
+                && !self.selection.observers(EventKind::RuleRan, None, Some(message)).is_empty()
+            {
+                let texts: Vec<_> = selected.iter().flat_map(|at| self.list[*at].1.rules_run()).collect();
+                texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text }, now));
+            }
+        }
+    }
+
+    pub(super) fn follow_up(&mut self) -> Option<Message> {
+        let observers = self.may_follow_up.then_some(&mut self.list)?;
+        let next = observers.iter_mut().find_map(|(_, observer)| observer.follow_up());
+        self.may_follow_up = next.is_some();
+        next
+    }
+
+    pub(super) fn end_turn(&mut self) {
+        if std::mem::take(&mut self.has_events) {
+            self.list.iter_mut().for_each(|(_, observer)| observer.end_turn());
         }
     }
 

@@ -276,6 +276,9 @@ impl Worker {
         if now.since(self.last_sweep) >= SWEEP_MS {
             self.sweep(now);
         }
+        if self.effects.observers.may_follow_up {
+            self.shard.publish_follow_ups(None, &mut self.effects);
+        }
         self.replicate(now);
         self.store_sessions(now);
         self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
@@ -283,8 +286,9 @@ impl Worker {
         self.write_session_log();
         self.effects.latency.end_turn(self.shard.stats().messages_sent);
         self.effects.send_all(now);
+        self.effects.observers.end_turn();
         self.effects.interest = None;
-        more || !self.large_outputs.is_empty()
+        more || self.effects.observers.may_follow_up || !self.large_outputs.is_empty()
             || !self.effects.unstored.is_empty()
             || self.has_pending_conns()
             || (!self.read_queue.is_empty() && self.effects.may_read())

@@ -354,9 +354,11 @@ impl Worker {
     #[cold]
     fn awaits_lane(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return false };
-        let waits =
-            self.shard.topic_of(ConnId(at), &publish).is_some_and(|topic| self.meets_full_lane(&topic));
+        let follow_ups = self.effects.observers.follow_up_topics.remove(&at).unwrap_or_default();
+        let own = self.shard.topic_of(ConnId(at), &publish);
+        let waits = own.iter().chain(&follow_ups).any(|topic| self.meets_full_lane(topic));
         if waits {
+            self.effects.observers.follow_up_topics.extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
             self.conns[at as usize].input_deferred = true;
             self.pause_reads(at, now.plus(FULL_LANE_PAUSE_MS));
         }

@@ -13,7 +13,10 @@ use crate::shard::pending::Step;
 
 impl Worker {
     pub(super) fn run_observer_task(&mut self, task: ObserverTask) {
+        // The task may remove an observer that still holds messages or records.
+        self.shard.publish_follow_ups(None, &mut self.effects);
         let observers = &mut self.effects.observers;
+        observers.end_turn();
         task(observers);
         if !std::mem::take(&mut observers.has_changed) {
             return;

@@ -1,0 +1,94 @@
+//! All types of resources and actions. A sink has one row in each list.
+
+use crate::component::{ActionType, Behaviour, ResourceType};
+use crate::form::{Field, Kind};
+
+pub static RESOURCE_TYPES: &[&ResourceType] = &[];
+
+pub static ACTION_TYPES: &[&ActionType] = &[&DO_NOTHING, &INSPECT, &REPUBLISH];
+
+pub fn resource_type(name: &str) -> Result<&'static ResourceType, String> {
+    RESOURCE_TYPES.iter().copied().find(|row| row.name == name).ok_or_else(|| match name {
+        "bridge_rpc" => "bridge_rpc needs Erlang RPC, which FlockMQ does not speak: use bridge_mqtt with the MQTT address of the other broker".into(),
+        _ => unknown("resource type", name, RESOURCE_TYPES.iter().map(|row| row.name)),
+    })
+}
+
+pub fn action_type(name: &str) -> Result<&'static ActionType, String> {
+    let found = ACTION_TYPES.iter().copied().find(|row| row.name == name);
+    found.ok_or_else(|| unknown("action", name, ACTION_TYPES.iter().map(|row| row.name)))
+}
+
+fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
+    format!("there is no {what} {name:?}; there are {}", known.collect::<Vec<_>>().join(", "))
+}
+
+/// All parameters of an action, in the order of its form.
+pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
+    let (before, behind) = if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
+    before.iter().chain(action.fields).chain(behind)
+}
+
+const RESOURCE: &[Field] =
+    &[Field::new("$resource", Kind::Text, ["Resource", "资源"], ["The id of the resource.", "资源的 ID。"]).required()];
+
+/// The parameters of each action with a resource.
+#[rustfmt::skip]
+pub const BUFFER: &[Field] = &[
+    Field::new("buffer_mode", Kind::Choice(&["memory", "disk"]), ["Buffer", "缓冲区"],
+        ["Records on disk survive a restart. Empty: memory, or disk if the resource has `disk_cache`.",
+         "磁盘上的记录在重启后仍然保留。留空则使用内存；资源开启 `disk_cache` 时使用磁盘。"]).advanced(),
+    Field::new("max_buffer_bytes", Kind::Bytes, ["Buffer size", "缓冲区大小"],
+        ["The limit on each node. A full buffer drops its oldest records.", "每个节点的上限。缓冲区满时丢弃最早的记录。"]).default("256MB").advanced(),
+    Field::new("request_ttl", Kind::Duration, ["Time to live", "存活时间"],
+        ["A record fails after this time in the buffer; 0 is no limit. Empty: no limit, or 45s if the action has fallbacks.",
+         "记录在缓冲区中超过此时间即失败；0 表示不限。留空则不限；动作有备选动作时为 45s。"]).advanced(),
+    Field::new("order_key", Kind::Text, ["Order key", "顺序键"],
+        ["A template. Records with the same key keep their order. Empty: the client id.", "模板。键相同的记录保持顺序。留空则使用客户端 ID。"]).advanced(),
+    Field::new("enable_batch", Kind::Flag, ["Batches", "批量发送"],
+        ["Hands several records to the resource at once.", "一次向资源发送多条记录。"]).default("true").advanced(),
+    Field::new("batch_size", Kind::Number(1, 100_000), ["Batch size", "批量大小"],
+        ["The most records in a batch.", "一批最多包含的记录数。"]).default("100").advanced(),
+    Field::new("batch_time", Kind::Number(0, 3_600_000), ["Batch time", "批量时间"],
+        ["Milliseconds that a record may wait for others.", "一条记录等待其他记录的最长毫秒数。"]).default("10").advanced(),
+];
+
+#[rustfmt::skip]
+const REPUBLISH: ActionType = ActionType {
+    name: "republish",
+    category: "data_forward",
+    title: ["Republish", "重新发布"],
+    description: ["Publishes the result as a new message.", "将结果作为新消息发布。"],
+    fields: &[
+        Field::new("target_topic", Kind::Text, ["Topic", "主题"],
+            ["A template for the topic, without wildcards.", "主题模板，不能包含通配符。"]).default("repub/to/${clientid}").required(),
+        Field::new("target_qos", Kind::Suggested(r#"[0, 1, 2, "${qos}"]"#), ["QoS", "QoS"],
+            ["0, 1, 2 or a placeholder. -1 is the QoS of the original.", "0、1、2 或占位符。-1 表示沿用原消息的 QoS。"]).default("0").required(),
+        Field::new("target_retain", Kind::Suggested(r#"[true, false, "${flags.retain}"]"#), ["Retain", "保留"],
+            ["true, false or a placeholder.", "true、false 或占位符。"]).default("false"),
+        Field::new("payload_tmpl", Kind::LongText, ["Payload", "消息内容"],
+            ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default("${payload}"),
+    ],
+    behaviour: Behaviour::Republish,
+    ..DO_NOTHING
+};
+
+const INSPECT: ActionType = ActionType {
+    name: "inspect",
+    title: ["Inspect", "检查"],
+    description: ["Writes the result and its event to the log of the node.", "将结果及其事件写入节点日志。"],
+    behaviour: Behaviour::Inspect,
+    ..DO_NOTHING
+};
+
+const DO_NOTHING: ActionType = ActionType {
+    name: "do_nothing",
+    app: "emqx_rule_engine",
+    category: "debug",
+    for_events: "$any",
+    title: ["Do nothing", "空动作"],
+    description: ["Only counts the results.", "仅对结果计数。"],
+    resource_types: &[],
+    fields: &[],
+    behaviour: Behaviour::DoNothing,
+};

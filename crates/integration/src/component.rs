@@ -1,0 +1,68 @@
+//! The interface between the rule engine and a sink: a type of resource, and a type of action. `catalog.rs` lists them.
+
+use std::sync::Arc;
+
+use mqtt::MessageRef;
+use rules::Value;
+
+use crate::delivery::Sink;
+use crate::environment::Environment;
+use crate::form::{Field, Label, Params};
+
+pub struct ResourceType {
+    pub name: &'static str,
+    /// The plugin that has it in EMQ X 4.4. It need not be loaded.
+    pub provider: &'static str,
+    pub title: Label,
+    pub description: Label,
+    pub fields: &'static [Field],
+    pub open: Open,
+}
+
+/// Prepares the connections of a resource, without opening one. The parameters are complete.
+pub type Open = fn(config: &Params, &Environment) -> Result<Arc<dyn Sink>, String>;
+
+pub struct ActionType {
+    pub name: &'static str,
+    /// The plugin that has it in EMQ X 4.4. It need not be loaded.
+    pub app: &'static str,
+    /// `data_forward` or `debug`.
+    pub category: &'static str,
+    /// `$any` or `message.publish`.
+    pub for_events: &'static str,
+    pub title: Label,
+    pub description: Label,
+    pub resource_types: &'static [&'static str],
+    /// Without `$resource` and the fields of the buffer, see [`crate::catalog::fields_of`].
+    pub fields: &'static [Field],
+    pub behaviour: Behaviour,
+}
+
+#[derive(Clone, Copy)]
+pub enum Behaviour {
+    Republish,
+    Inspect,
+    DoNothing,
+    /// Sends records to its resource.
+    Send(Compile),
+}
+
+/// Compiles the templates of an action. The parameters are complete.
+pub type Compile = fn(params: &Params, resource: &Params, &Environment) -> Result<Box<dyn Encoder>, String>;
+
+/// Turns a result of a rule into the data of a record. It runs on the shard threads.
+pub trait Encoder: Send + Sync {
+    /// Appends the data to `out`, which is empty.
+    ///
+    /// # Errors
+    /// The value that cannot be written safely. The action has failed then.
+    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String>;
+}
+
+/// The event behind a result.
+#[derive(Clone, Copy, Default)]
+pub struct Origin<'a> {
+    pub client_id: &'a str,
+    /// Its payload is empty for a fallback that runs later: the result has all that the rule selected.
+    pub message: Option<MessageRef<'a>>,
+}

@@ -1,0 +1,118 @@
+//! Rules and resources as users define them, and as the cluster stores them.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::form::Params;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Rule {
+    pub id: String,
+    pub rawsql: String,
+    pub actions: Vec<Action>,
+    pub enabled: bool,
+    pub on_action_failed: OnActionFailed,
+    pub description: String,
+    /// Milliseconds since 1970.
+    pub created_at: u64,
+}
+
+/// Whether the later actions of a rule run after one has failed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "lowercase")]
+pub enum OnActionFailed {
+    #[default]
+    Continue,
+    Stop,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Action {
+    /// The buffer and the counters belong to this id. See [`Rule::name_actions`].
+    pub id: String,
+    /// The name of its type.
+    pub name: String,
+    pub params: Params,
+    pub fallbacks: Vec<Action>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Resource {
+    pub id: String,
+    #[serde(rename = "type")]
+    pub type_name: String,
+    pub config: Params,
+    pub description: String,
+    /// Milliseconds since 1970.
+    pub created_at: u64,
+}
+
+impl Rule {
+    /// All actions, each followed by its fallbacks.
+    pub fn all_actions(&self) -> impl Iterator<Item = &Action> {
+        let mut stack: Vec<_> = self.actions.iter().rev().collect();
+        std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
+    }
+
+    /// Gives an id to each action without one. After a change it inherits the id of an `earlier` action of the same type and
+    /// resource, so that the records which wait are not dropped.
+    pub fn name_actions(&mut self, earlier: Option<&Rule>) {
+        let is_free = |old: &&Action| self.all_actions().all(|new| new.id != old.id);
+        let mut free: Vec<_> = earlier.into_iter().flat_map(Rule::all_actions).filter(is_free).collect();
+        let tests: [fn(&Action, &Action) -> bool; 2] =
+            [|old, new| old.params == new.params, |old, new| old.resource() == new.resource()];
+        for is_heir in tests {
+            visit(&mut self.actions, &mut |new| {
+                let found = free.iter().position(|old| old.name == new.name && is_heir(old, new));
+                if let Some(at) = found.filter(|_| new.id.is_empty()) {
+                    new.id = free.remove(at).id.clone();
+                }
+            });
+        }
+        visit(&mut self.actions, &mut |new| {
+            if new.id.is_empty() {
+                new.id = format!("{}_{}", new.name, u64::from_ne_bytes(platform::random::bytes()) >> 1);
+            }
+        });
+    }
+}
+
+impl Action {
+    /// The id of its resource.
+    pub fn resource(&self) -> Option<&str> {
+        Some(self.params.text("$resource")).filter(|id| !id.is_empty())
+    }
+}
+
+/// Calls `change` for each action and fallback.
+pub fn visit(actions: &mut [Action], change: &mut impl FnMut(&mut Action)) {
+    for action in actions {
+        change(action);
+        visit(&mut action.fallbacks, change);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn rule(actions: &[(&str, &str)]) -> Rule {
+        let action = |(resource, path): &(&str, &str)| {
+            let params = serde_json::from_value(json!({"$resource": resource, "path": path})).unwrap();
+            Action { name: "web".into(), params, ..Action::default() }
+        };
+        Rule { actions: actions.iter().map(action).collect(), ..Rule::default() }
+    }
+
+    #[test]
+    fn a_changed_action_keeps_its_id_unless_its_resource_changes() {
+        let mut old = rule(&[("a", "/1"), ("a", "/2"), ("b", "/3")]);
+        old.name_actions(None);
+        let mut new = rule(&[("a", "/changed"), ("a", "/1"), ("c", "/3")]);
+        new.name_actions(Some(&old));
+        let origin = |new: &Action| old.actions.iter().position(|old| old.id == new.id);
+        assert_eq!(new.actions.iter().map(origin).collect::<Vec<_>>(), [Some(1), Some(0), None]);
+    }
+}

@@ -1,0 +1,68 @@
+//! The facts about its node that a sink needs, and the files of its TLS.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::PathBuf;
+
+use config::BackEndTls;
+use serde_json::Value;
+
+use crate::form::{Field, Kind, Params};
+
+/// The fields that [`Environment::tls`] reads.
+pub const CACERTFILE: Field = Field::new("cacertfile", Kind::File, ["CA certificate", "CA 证书"],
+    ["The authorities that the server's certificate is checked against. Empty: those of the system.", "用于校验服务器证书的 CA。留空则使用系统的 CA。"]).default("");
+pub const CERTFILE: Field = Field::new("certfile", Kind::File, ["Client certificate", "客户端证书"],
+    ["The certificate of this node, if the server asks for one.", "服务器要求客户端证书时，本节点出示的证书。"]).default("");
+pub const KEYFILE: Field = Field::new("keyfile", Kind::File, ["Client key", "客户端私钥"],
+    ["The private key of the client certificate.", "客户端证书的私钥。"]).default("");
+pub const VERIFY: Field = Field::new("verify", Kind::Flag, ["Verify the server", "校验服务器"],
+    ["Checks the certificate and the name of the server.", "校验服务器的证书和名称。"]).default("false");
+pub const SERVER_NAME: Field = Field::new("server_name_indication", Kind::Text, ["Server name (SNI)", "服务器名称 (SNI)"],
+    ["The name in the TLS handshake, or `disable`. Empty: the host of the address.", "TLS 握手中的名称，或 `disable`。留空则使用地址中的主机名。"]);
+
+/// Given to a resource or an action while it is opened. Uploaded files are on disk only as long as this value lives, so a sink reads
+/// them at once.
+pub struct Environment {
+    /// `Name@Host`.
+    pub node: String,
+    uploads: PathBuf,
+}
+
+impl Environment {
+    pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
+        let name = format!("uploads-{:016x}", u64::from_ne_bytes(platform::random::bytes()));
+        Environment { node: node.to_owned(), uploads: data_dir.join(name) }
+    }
+
+    /// Reads the fields of TLS.
+    pub fn tls(&self, config: &Params) -> Result<BackEndTls, String> {
+        let name = Some(config.text(SERVER_NAME.name).trim()).filter(|name| !name.is_empty());
+        Ok(BackEndTls {
+            cacertfile: self.file(config, CACERTFILE.name)?,
+            certfile: self.file(config, CERTFILE.name)?,
+            keyfile: self.file(config, KEYFILE.name)?,
+            verify: config.flag(VERIFY.name),
+            server_name_indication: name.map(str::to_owned),
+        })
+    }
+
+    /// Returns the path of a file field; `None` if the field is empty.
+    fn file(&self, config: &Params, name: &str) -> Result<Option<PathBuf>, String> {
+        let upload = config.0.get(name).and_then(|value| value.get("file")).and_then(Value::as_str);
+        let Some(content) = upload.filter(|content| !content.is_empty()) else {
+            return Ok(Some(config.text(name).trim()).filter(|path| !path.is_empty()).map(PathBuf::from));
+        };
+        let path = self.uploads.join(name);
+        let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.uploads);
+        made.and_then(|()| std::fs::write(&path, content)).map_err(|why| format!("{}: {why}", path.display()))?;
+        Ok(Some(path))
+    }
+}
+
+impl Drop for Environment {
+    fn drop(&mut self) {
+        // Most resources have no uploaded files, and so no directory.
+        let _ = std::fs::remove_dir_all(&self.uploads);
+    }
+}

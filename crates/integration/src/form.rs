@@ -1,0 +1,251 @@
+//! The parameters of actions and resources. A [`Field`] declares one once: for its check, the forms of the dashboard and the reference.
+
+use std::time::Duration;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+/// A text in English and in Chinese.
+pub type Label = [&'static str; 2];
+
+/// One parameter.
+#[derive(Clone, Copy, Debug)]
+pub struct Field {
+    pub name: &'static str,
+    pub kind: Kind,
+    pub title: Label,
+    pub description: Label,
+    /// As it is typed into a form: `5s`, `8`, `true`; JSON for an object. For a required field it is only a suggestion.
+    pub default: Option<&'static str>,
+    pub is_required: bool,
+    /// EMQ X 4.4 does not have it. Its default is not stored, and forms fold it away.
+    pub is_advanced: bool,
+}
+
+/// The values that a field takes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    Text,
+    /// A text of several lines.
+    LongText,
+    Password,
+    /// A whole number with its smallest and largest value.
+    Number(u64, u64),
+    Flag,
+    /// A time with its unit, or a number of milliseconds.
+    Duration,
+    /// A size with its unit, or a number of bytes.
+    Bytes,
+    Choice(&'static [&'static str]),
+    /// A number, flag or text that its action checks. The suggestions are a JSON array.
+    Suggested(&'static str),
+    /// Names with texts.
+    Object,
+    /// A path, or `{"file": CONTENT, "filename": NAME}`.
+    File,
+}
+
+impl Field {
+    pub const fn new(name: &'static str, kind: Kind, title: Label, description: Label) -> Field {
+        Field { name, kind, title, description, default: None, is_required: false, is_advanced: false }
+    }
+
+    pub const fn default(self, default: &'static str) -> Field {
+        Field { default: Some(default), ..self }
+    }
+
+    pub const fn required(self) -> Field {
+        Field { is_required: true, ..self }
+    }
+
+    pub const fn advanced(self) -> Field {
+        Field { is_advanced: true, ..self }
+    }
+
+    /// The default in its JSON type.
+    pub fn default_value(&self) -> Option<Value> {
+        let text = self.default?;
+        match self.kind {
+            Kind::Number(..) | Kind::Flag | Kind::Suggested(_) | Kind::Object => text.parse().ok(),
+            _ => Some(text.into()),
+        }
+    }
+
+    /// Returns the value in its JSON type. Forms send numbers and flags as texts too. An error never quotes the value, which may be
+    /// a secret.
+    fn check(&self, value: &Value) -> Result<Value, String> {
+        let (text, same) = (scalar(value), |is_valid: bool| is_valid.then(|| value.clone()));
+        let text = text.as_deref();
+        let (checked, expected) = match self.kind {
+            Kind::Text | Kind::LongText | Kind::Password => (text.map(Value::from), "a text".to_owned()),
+            Kind::Number(min, max) => {
+                let number = text.and_then(|text| text.trim().parse::<u64>().ok());
+                let number = number.filter(|number| (min..=max).contains(number));
+                (number.map(Value::from), format!("a whole number from {min} to {max}"))
+            }
+            Kind::Flag => (text.and_then(flag).map(Value::from), "true or false".into()),
+            Kind::Duration => (same(text.and_then(duration).is_some()), "a time such as 5s, up to a year".into()),
+            Kind::Bytes => (same(text.and_then(bytes).is_some()), "a size such as 256MB".into()),
+            Kind::Choice(words) => {
+                let word = words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
+                (word.map(|word| Value::from(*word)), format!("one of {}", words.join(", ")))
+            }
+            Kind::Suggested(examples) => (same(text.is_some()), format!("a value as in {examples}")),
+            Kind::Object => {
+                let pair = |(name, value): (&String, &Value)| Some((name.clone(), Value::from(scalar(value)?)));
+                // Erlang writes an empty object as an empty array.
+                let empty = value.as_array().filter(|items| items.is_empty()).map(|_| Map::new());
+                let pairs = value.as_object().and_then(|pairs| pairs.iter().map(pair).collect());
+                (pairs.or(empty).map(Value::Object), "an object of texts".into())
+            }
+            Kind::File => {
+                let is_upload = value.is_object() && value.get("file").is_none_or(Value::is_string);
+                (same(value.is_string() || is_upload), "a path, or an object with file and filename".into())
+            }
+        };
+        checked.ok_or_else(|| format!("{} must be {expected}", self.name))
+    }
+}
+
+/// The `params` of an action, or the `config` of a resource. After [`Params::complete`] the readers cannot fail; a missing value is
+/// empty, zero or false. Unknown names are kept, as in 4.4.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+pub struct Params(pub Map<String, Value>);
+
+impl Params {
+    /// Checks the values, and adds the defaults that are stored.
+    ///
+    /// # Errors
+    /// The first field that is missing or wrong.
+    pub fn check<'a>(&mut self, fields: impl IntoIterator<Item = &'a Field>) -> Result<(), String> {
+        for field in fields {
+            let takes_empty = matches!(field.kind, Kind::Text | Kind::LongText | Kind::Password | Kind::File);
+            let given = self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
+            let value = match given {
+                Some(value) => Some(field.check(value)?),
+                None if field.is_required => return Err(format!("{} is missing", field.name)),
+                None => field.default_value().filter(|_| !field.is_advanced),
+            };
+            match value {
+                Some(value) => self.0.insert(field.name.into(), value),
+                None => self.0.shift_remove(field.name),
+            };
+        }
+        Ok(())
+    }
+
+    /// Returns a checked copy with all defaults.
+    pub fn complete<'a>(&self, fields: impl IntoIterator<Item = &'a Field>) -> Result<Params, String> {
+        let mut all = self.clone();
+        fields.into_iter().try_for_each(|field| all.check([&Field { is_advanced: false, ..*field }]))?;
+        Ok(all)
+    }
+
+    pub fn text(&self, name: &str) -> &str {
+        self.0.get(name).and_then(Value::as_str).unwrap_or_default()
+    }
+
+    /// A number, flag or text, as text.
+    pub fn scalar(&self, name: &str) -> String {
+        self.0.get(name).and_then(scalar).unwrap_or_default()
+    }
+
+    pub fn number(&self, name: &str) -> u64 {
+        self.0.get(name).and_then(Value::as_u64).unwrap_or_default()
+    }
+
+    pub fn flag(&self, name: &str) -> bool {
+        flag(&self.scalar(name)).unwrap_or_default()
+    }
+
+    pub fn duration(&self, name: &str) -> Duration {
+        duration(&self.scalar(name)).unwrap_or_default()
+    }
+
+    pub fn bytes(&self, name: &str) -> u64 {
+        bytes(&self.scalar(name)).unwrap_or_default()
+    }
+
+    pub fn pairs(&self, name: &str) -> impl Iterator<Item = (&str, &str)> {
+        let pairs = self.0.get(name).and_then(Value::as_object).into_iter().flatten();
+        pairs.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
+    }
+}
+
+/// Shows only the names, as values may be secrets.
+impl std::fmt::Debug for Params {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
+        _ => None,
+    }
+}
+
+fn flag(text: &str) -> Option<bool> {
+    match text.trim() {
+        "true" | "on" => Some(true),
+        "false" | "off" => Some(false),
+        _ => None,
+    }
+}
+
+fn duration(text: &str) -> Option<Duration> {
+    let time = text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
+    time.ok().filter(|time| time.as_secs() <= 366 * 86_400)
+}
+
+fn bytes(text: &str) -> Option<u64> {
+    config::value::byte_size(text.trim()).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const fn field(name: &'static str, kind: Kind) -> Field {
+        Field::new(name, kind, ["", ""], ["", ""])
+    }
+
+    const FIELDS: &[Field] = &[
+        field("url", Kind::Text).required(),
+        field("pool", Kind::Number(1, 9)).default("8"),
+        field("tls", Kind::Flag),
+        field("wait", Kind::Duration).default("5s"),
+        field("method", Kind::Choice(&["GET", "PUT"])),
+        field("size", Kind::Bytes).default("1KB").advanced(),
+        field("password", Kind::Password),
+    ];
+
+    fn checked(value: Value) -> Result<Params, String> {
+        let mut params: Params = serde_json::from_value(value).unwrap();
+        params.check(FIELDS).map(|()| params)
+    }
+
+    #[test]
+    fn values_as_forms_send_them_get_their_types_and_defaults() {
+        let params = checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1})).unwrap();
+        assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1}));
+        assert_eq!(params.complete(FIELDS).unwrap().bytes("size"), 1024);
+    }
+
+    #[test]
+    fn an_error_names_the_field_and_not_its_value() {
+        for (value, error) in [
+            (json!({"url": null}), "url is missing"),
+            (json!({"url": "u", "pool": 0}), "pool must be a whole number from 1 to 9"),
+            (json!({"url": "u", "wait": "soon"}), "wait must be a time such as 5s, up to a year"),
+            (json!({"url": "u", "password": ["secret"]}), "password must be a text"),
+        ] {
+            assert_eq!(checked(value).unwrap_err(), error);
+        }
+    }
+}
