@@ -41,6 +41,7 @@ impl Service {
     pub fn start(
         node: &Arc<Node>,
         metrics: Arc<Metrics>,
+        integration: Arc<integration::Integration>,
         discovery: Arc<DiscoveryHandle>,
     ) -> Result<Service, StartError> {
         let settings = node.settings();
@@ -54,6 +55,7 @@ impl Service {
             node: node.clone(),
             publisher: node.publisher(),
             metrics,
+            integration,
             discovery,
             accounts: Accounts::new(node.clone()),
             dashboard_sessions: Default::default(),

@@ -23,6 +23,7 @@ pub struct Admin {
     pub node: Arc<Node>,
     pub publisher: node::Publisher,
     pub metrics: Arc<Metrics>,
+    pub integration: Arc<integration::Integration>,
     pub discovery: Arc<DiscoveryHandle>,
     pub accounts: Accounts,
     pub dashboard_sessions: Mutex<Sessions>,

@@ -73,7 +73,8 @@ impl Selection {
     pub fn new<'a>(selectors: impl IntoIterator<Item = &'a Selector>) -> Selection {
         // Operators choose these filters, so the seed need not be secret.
         let (mut all, mut by_topic) = (Selection::default(), Table::new(0));
-        let parts = selectors.into_iter().enumerate().flat_map(|(at, all)| all.0.iter().map(move |part| (at, part)));
+        let parts =
+            selectors.into_iter().enumerate().flat_map(|(at, all)| all.0.iter().map(move |part| (at, part)));
         for (observer, (kinds, scope)) in parts {
             let entry = Entry { observer, kinds: *kinds };
             all.kinds |= kinds;

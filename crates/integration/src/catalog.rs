@@ -25,12 +25,14 @@ fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) ->
 
 /// All parameters of an action, in the order of its form.
 pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
-    let (before, behind) = if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
+    let (before, behind) =
+        if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
     before.iter().chain(action.fields).chain(behind)
 }
 
 const RESOURCE: &[Field] =
-    &[Field::new("$resource", Kind::Text, ["Resource", "资源"], ["The id of the resource.", "资源的 ID。"]).required()];
+    &[Field::new("$resource", Kind::Text, ["Resource", "资源"], ["The id of the resource.", "资源的 ID。"])
+        .required()];
 
 /// The parameters of each action with a resource.
 #[rustfmt::skip]

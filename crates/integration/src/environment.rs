@@ -10,16 +10,49 @@ use serde_json::Value;
 use crate::form::{Field, Kind, Params};
 
 /// The fields that [`Environment::tls`] reads.
-pub const CACERTFILE: Field = Field::new("cacertfile", Kind::File, ["CA certificate", "CA 证书"],
-    ["The authorities that the server's certificate is checked against. Empty: those of the system.", "用于校验服务器证书的 CA。留空则使用系统的 CA。"]).default("");
-pub const CERTFILE: Field = Field::new("certfile", Kind::File, ["Client certificate", "客户端证书"],
-    ["The certificate of this node, if the server asks for one.", "服务器要求客户端证书时，本节点出示的证书。"]).default("");
-pub const KEYFILE: Field = Field::new("keyfile", Kind::File, ["Client key", "客户端私钥"],
-    ["The private key of the client certificate.", "客户端证书的私钥。"]).default("");
-pub const VERIFY: Field = Field::new("verify", Kind::Flag, ["Verify the server", "校验服务器"],
-    ["Checks the certificate and the name of the server.", "校验服务器的证书和名称。"]).default("false");
-pub const SERVER_NAME: Field = Field::new("server_name_indication", Kind::Text, ["Server name (SNI)", "服务器名称 (SNI)"],
-    ["The name in the TLS handshake, or `disable`. Empty: the host of the address.", "TLS 握手中的名称，或 `disable`。留空则使用地址中的主机名。"]);
+pub const CACERTFILE: Field = Field::new(
+    "cacertfile",
+    Kind::File,
+    ["CA certificate", "CA 证书"],
+    [
+        "The authorities that the server's certificate is checked against. Empty: those of the system.",
+        "用于校验服务器证书的 CA。留空则使用系统的 CA。",
+    ],
+)
+.default("");
+pub const CERTFILE: Field = Field::new(
+    "certfile",
+    Kind::File,
+    ["Client certificate", "客户端证书"],
+    [
+        "The certificate of this node, if the server asks for one.",
+        "服务器要求客户端证书时，本节点出示的证书。",
+    ],
+)
+.default("");
+pub const KEYFILE: Field = Field::new(
+    "keyfile",
+    Kind::File,
+    ["Client key", "客户端私钥"],
+    ["The private key of the client certificate.", "客户端证书的私钥。"],
+)
+.default("");
+pub const VERIFY: Field = Field::new(
+    "verify",
+    Kind::Flag,
+    ["Verify the server", "校验服务器"],
+    ["Checks the certificate and the name of the server.", "校验服务器的证书和名称。"],
+)
+.default("false");
+pub const SERVER_NAME: Field = Field::new(
+    "server_name_indication",
+    Kind::Text,
+    ["Server name (SNI)", "服务器名称 (SNI)"],
+    [
+        "The name in the TLS handshake, or `disable`. Empty: the host of the address.",
+        "TLS 握手中的名称，或 `disable`。留空则使用地址中的主机名。",
+    ],
+);
 
 /// Given to a resource or an action while it is opened. Uploaded files are on disk only as long as this value lives, so a sink reads
 /// them at once.
@@ -55,7 +88,8 @@ impl Environment {
         };
         let path = self.uploads.join(name);
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&self.uploads);
-        made.and_then(|()| std::fs::write(&path, content)).map_err(|why| format!("{}: {why}", path.display()))?;
+        made.and_then(|()| std::fs::write(&path, content))
+            .map_err(|why| format!("{}: {why}", path.display()))?;
         Ok(Some(path))
     }
 }

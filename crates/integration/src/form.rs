@@ -85,15 +85,19 @@ impl Field {
                 (number.map(Value::from), format!("a whole number from {min} to {max}"))
             }
             Kind::Flag => (text.and_then(flag).map(Value::from), "true or false".into()),
-            Kind::Duration => (same(text.and_then(duration).is_some()), "a time such as 5s, up to a year".into()),
+            Kind::Duration => {
+                (same(text.and_then(duration).is_some()), "a time such as 5s, up to a year".into())
+            }
             Kind::Bytes => (same(text.and_then(bytes).is_some()), "a size such as 256MB".into()),
             Kind::Choice(words) => {
-                let word = words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
+                let word =
+                    words.iter().find(|word| text.is_some_and(|text| word.eq_ignore_ascii_case(text.trim())));
                 (word.map(|word| Value::from(*word)), format!("one of {}", words.join(", ")))
             }
             Kind::Suggested(examples) => (same(text.is_some()), format!("a value as in {examples}")),
             Kind::Object => {
-                let pair = |(name, value): (&String, &Value)| Some((name.clone(), Value::from(scalar(value)?)));
+                let pair =
+                    |(name, value): (&String, &Value)| Some((name.clone(), Value::from(scalar(value)?)));
                 // Erlang writes an empty object as an empty array.
                 let empty = value.as_array().filter(|items| items.is_empty()).map(|_| Map::new());
                 let pairs = value.as_object().and_then(|pairs| pairs.iter().map(pair).collect());
@@ -121,7 +125,8 @@ impl Params {
     pub fn check<'a>(&mut self, fields: impl IntoIterator<Item = &'a Field>) -> Result<(), String> {
         for field in fields {
             let takes_empty = matches!(field.kind, Kind::Text | Kind::LongText | Kind::Password | Kind::File);
-            let given = self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
+            let given =
+                self.0.get(field.name).filter(|value| !value.is_null() && (takes_empty || *value != ""));
             let value = match given {
                 Some(value) => Some(field.check(value)?),
                 None if field.is_required => return Err(format!("{} is missing", field.name)),
@@ -197,7 +202,8 @@ fn flag(text: &str) -> Option<bool> {
 }
 
 fn duration(text: &str) -> Option<Duration> {
-    let time = text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
+    let time =
+        text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
     time.ok().filter(|time| time.as_secs() <= 366 * 86_400)
 }
 
@@ -232,8 +238,13 @@ mod tests {
 
     #[test]
     fn values_as_forms_send_them_get_their_types_and_defaults() {
-        let params = checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1})).unwrap();
-        assert_eq!(json!(params), json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1}));
+        let params =
+            checked(json!({"url": "u", "pool": " 2", "tls": "true", "wait": "", "method": "put", "x": 1}))
+                .unwrap();
+        assert_eq!(
+            json!(params),
+            json!({"url": "u", "pool": 2, "tls": true, "wait": "5s", "method": "PUT", "x": 1})
+        );
         assert_eq!(params.complete(FIELDS).unwrap().bytes("size"), 1024);
     }
 

@@ -2,7 +2,12 @@
 
 pub mod events;
 
-pub mod delivery;
+pub mod catalog;
+pub mod component;
 pub mod definition;
+pub mod delivery;
 pub mod environment;
 pub mod form;
+mod service;
+
+pub use service::Integration;

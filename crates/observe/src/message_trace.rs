@@ -149,8 +149,18 @@ pub struct MessageTracer {
 impl Observer for MessageTracer {
     fn selector(&self) -> Selector {
         use EventKind::*;
-        let kinds =
-            [Published, RuleRan, Delayed, Arrived, Matched, Forwarded, Queued, Delivered, Acknowledged, Dropped];
+        let kinds = [
+            Published,
+            RuleRan,
+            Delayed,
+            Arrived,
+            Matched,
+            Forwarded,
+            Queued,
+            Delivered,
+            Acknowledged,
+            Dropped,
+        ];
         Selector::new(&kinds, self.scope.clone())
     }
 

@@ -24,6 +24,7 @@ use crate::stop;
 use auth::Authorizer;
 use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
+use integration::Integration;
 use net::tls;
 use net::tls::ocsp;
 use node::control;
@@ -84,6 +85,7 @@ struct RunningNode {
     disk: DiskThread,
     control: StoppableTask,
     admin: admin::Service,
+    integration: Arc<Integration>,
     accepting_peers: task::JoinHandle<()>,
     discovering: Option<DiscoveryTask>,
     /// Tasks that may be cut off at any point.
@@ -119,7 +121,8 @@ impl RunningNode {
         let node =
             Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
         let metrics = Arc::new(Metrics::new(node.clone()));
-        let admin = admin::Service::start(&node, metrics.clone(), discovery.clone())?;
+        let integration = Integration::start(&node).map_err(StartError)?;
+        let admin = admin::Service::start(&node, metrics.clone(), integration.clone(), discovery.clone())?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
             // epmd frees the name when this connection ends: so it stays open until the process ends.
@@ -151,6 +154,7 @@ impl RunningNode {
             disk,
             control,
             admin,
+            integration,
             accepting_peers,
             discovering,
             background,
@@ -268,6 +272,8 @@ impl RunningNode {
 
         stop::waits_for("clients to take their last messages");
         self.node.drain().await;
+        stop::waits_for("rules, web hooks and bridges to send their last records");
+        self.integration.stop().await;
         let has_heirs = self.node.shared.delayed.has_copies
             && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
         if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {

@@ -288,7 +288,8 @@ impl Worker {
         self.effects.send_all(now);
         self.effects.observers.end_turn();
         self.effects.interest = None;
-        more || self.effects.observers.may_follow_up || !self.large_outputs.is_empty()
+        more || self.effects.observers.may_follow_up
+            || !self.large_outputs.is_empty()
             || !self.effects.unstored.is_empty()
             || self.has_pending_conns()
             || (!self.read_queue.is_empty() && self.effects.may_read())

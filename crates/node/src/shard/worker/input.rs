@@ -358,7 +358,10 @@ impl Worker {
         let own = self.shard.topic_of(ConnId(at), &publish);
         let waits = own.iter().chain(&follow_ups).any(|topic| self.meets_full_lane(topic));
         if waits {
-            self.effects.observers.follow_up_topics.extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
+            self.effects
+                .observers
+                .follow_up_topics
+                .extend((!follow_ups.is_empty()).then_some((at, follow_ups)));
             self.conns[at as usize].input_deferred = true;
             self.pause_reads(at, now.plus(FULL_LANE_PAUSE_MS));
         }
