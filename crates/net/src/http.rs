@@ -1,8 +1,11 @@
 //! The HTTP/1.1 client. It uses no proxy.
 //!
 //! A [`Pool`] sends requests to one server as they are. A [`Client`] adds URLs, redirects and a time limit.
+//! [`pipelined`] is for many requests of which only the status matters.
 
 mod client;
+mod framing;
+pub mod pipelined;
 mod pool;
 #[cfg(test)]
 mod tests;

@@ -13,17 +13,18 @@ use parking_lot::Mutex;
 use platform::background::in_steps;
 use rustls::pki_types::ServerName;
 use socket2::{SockRef, TcpKeepalive};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
-use crate::dial;
+use crate::dial::{self, AsyncStream};
 use crate::tls::outbound::OutboundTls;
 
 /// The usual limit for the body of a response.
 pub const BODY_BYTES_MAX: usize = 8 << 20;
 /// Most headers of a response.
-const HEADERS_MAX: usize = 1_000;
+pub(super) const HEADERS_MAX: usize = 1_000;
 /// Idle time after which a connection is not used again.
-const IDLE_MAX: Duration = Duration::from_secs(90);
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(90);
 /// Interval of TCP keep-alive. A long response, such as a watch of Kubernetes, ends if the host is gone for two intervals.
 const KEEPALIVE: Duration = Duration::from_secs(15);
 pub(super) const TIMED_OUT: &str = "no answer in time";
@@ -72,20 +73,29 @@ impl Pool {
 
     /// Opens a connection, see [`dial::connect`].
     pub async fn connect(&self, first_address: usize) -> Result<Connection, ConnectError> {
-        let tcp = dial::connect(&self.host, self.port, first_address).await.map_err(ConnectError::Tcp)?;
-        // A connection also works without these options.
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
-        let _ = SockRef::from(&tcp).set_tcp_keepalive(&keepalive);
-        let _ = SockRef::from(&tcp).set_tcp_user_timeout(Some(2 * KEEPALIVE));
-        let stream = match &self.tls {
-            Some((tls, name)) => tls.connect(name.clone(), tcp).await.map_err(ConnectError::Tls)?,
-            None => Box::new(tcp),
-        };
+        let stream = self.secure(self.dial(first_address).await?).await?;
         let opened = Builder::new().max_headers(HEADERS_MAX).handshake(TokioIo::new(stream)).await;
         let (sender, driver) = opened.map_err(|why| ConnectError::Tcp(why.to_string()))?;
         // This task ends when `sender` is dropped or the server closes the connection. An error also ends the request.
         tokio::spawn(in_steps(driver));
         Ok(Connection { sender, idle: self.idle.clone() })
+    }
+
+    pub(super) async fn dial(&self, first_address: usize) -> Result<TcpStream, ConnectError> {
+        let tcp = dial::connect(&self.host, self.port, first_address).await.map_err(ConnectError::Tcp)?;
+        // A connection also works without these options.
+        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE).with_retries(3);
+        let _ = SockRef::from(&tcp).set_tcp_keepalive(&keepalive);
+        let _ = SockRef::from(&tcp).set_tcp_user_timeout(Some(2 * KEEPALIVE));
+        Ok(tcp)
+    }
+
+    /// Adds TLS if the server has it.
+    pub(super) async fn secure(&self, tcp: TcpStream) -> Result<Box<dyn AsyncStream>, ConnectError> {
+        match &self.tls {
+            Some((tls, name)) => tls.connect(name.clone(), tcp).await.map_err(ConnectError::Tls),
+            None => Ok(Box::new(tcp)),
+        }
     }
 }
 

@@ -1,0 +1,71 @@
+//! The number of requests that a connection gets at once.
+//!
+//! A server works on them one after the other. So the depth grows while it answers quickly, and falls to 1 for a slow one, which then gets
+//! its requests on different connections.
+
+use std::time::{Duration, Instant};
+
+const REQUESTS_MAX: usize = 256;
+/// The time that a request should wait behind others at most.
+const WAIT_MAX: Duration = Duration::from_millis(20);
+/// Time without pipelining after a broken exchange: if the server has pipelined before, and if not.
+const SHORT_SUSPENSION: Duration = Duration::from_secs(10);
+const LONG_SUSPENSION: Duration = Duration::from_secs(3_600);
+
+pub(super) struct Depth {
+    pub requests: usize,
+    /// The server has taken pipelined requests since the last suspension.
+    pub is_proven: bool,
+    suspended_until: Option<Instant>,
+    /// The shortest one of any connection.
+    round_trip: Duration,
+}
+
+impl Default for Depth {
+    fn default() -> Depth {
+        Depth { requests: 1, is_proven: false, suspended_until: None, round_trip: Duration::MAX }
+    }
+}
+
+impl Depth {
+    /// Learns from an exchange of `count` requests that has left its connection open.
+    pub fn adapt(&mut self, count: usize, began: Instant, now: Instant, round_trip: Duration) {
+        self.round_trip = self.round_trip.min(round_trip);
+        if self.suspended_until.is_some_and(|until| now < until) {
+            return;
+        }
+        let work = (now - began).saturating_sub(self.round_trip);
+        let fitting = (WAIT_MAX.as_micros() * count as u128 / work.as_micros().max(1)) as usize;
+        let wanted = if work > WAIT_MAX { fitting } else { fitting.min(2 * count).max(self.requests) };
+        self.requests = wanted.clamp(1, if self.is_proven { REQUESTS_MAX } else { 2 });
+    }
+
+    pub fn suspend(&mut self, now: Instant) {
+        if self.suspended_until.is_none_or(|until| now >= until) {
+            self.suspended_until = Some(now + if self.is_proven { SHORT_SUSPENSION } else { LONG_SUSPENSION });
+        }
+        (self.requests, self.is_proven) = (1, false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_depth_follows_the_speed_of_the_server_and_not_its_distance() {
+        let (start, round_trip) = (Instant::now(), Duration::from_millis(70));
+        let mut depth = Depth { is_proven: true, ..Depth::default() };
+        let settle = |depth: &mut Depth, began: Instant, micros_each: u64| {
+            for _ in 0..10 {
+                let work = Duration::from_micros(micros_each * depth.requests as u64);
+                depth.adapt(depth.requests, began, began + round_trip + work, round_trip);
+            }
+            depth.requests
+        };
+        assert_eq!([10, 100_000, 1_000].map(|micros| settle(&mut depth, start, micros)), [256, 1, 20]);
+        depth.suspend(start);
+        depth.suspend(start);
+        assert_eq!([start, start + SHORT_SUSPENSION].map(|began| settle(&mut depth, began, 10)), [1, 2]);
+    }
+}
