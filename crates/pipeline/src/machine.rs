@@ -30,8 +30,8 @@ pub struct Pipeline {
     /// Number and weight of the records that wait or are in flight.
     count: u64,
     weight: u64,
-    /// Sixteenths by which a window is widened, see [`Pipeline::room`].
-    widening: u32,
+    /// Bytes that even a full window takes, see [`Pipeline::room`].
+    extra_room: u64,
     health: Health,
     dead: DeadLetters,
     pub stats: Stats,
@@ -72,7 +72,7 @@ impl Pipeline {
             flights: BTreeMap::new(),
             count: 0,
             weight: 0,
-            widening: 0,
+            extra_room: 0,
             health: Health::new(seed),
             dead: DeadLetters::default(),
             stats: Stats::default(),
@@ -96,6 +96,7 @@ impl Pipeline {
 
     /// Takes a record. Its number is higher than those of all records that the machine has.
     pub fn push(&mut self, number: u64, record: Record, time: Time, out: &mut Effects) {
+        self.extra_room = self.extra_room.saturating_sub(Pipeline::room_for(&record));
         self.count += 1;
         self.weight += record.weight();
         if matches!(self.options.capacity, Capacity::Buffer(max) if record.weight() + STREAM_BYTES > max) {
@@ -228,9 +229,6 @@ impl Pipeline {
             });
         }
         self.streams = streams;
-        if self.bytes() < self.options.capacity.bytes() / 2 {
-            self.widening = 0;
-        }
         self.make_room(out);
     }
 
@@ -243,7 +241,7 @@ impl Pipeline {
             Outcome::BatchRejected(cause) if attempt.size == 1 => Outcome::Rejected(cause),
             Outcome::Failed(cause) if attempt.size == 1 => {
                 stream.suspicion = self.health.judge(stream.suspicion, number);
-                self.widening = self.widening.max(stream.suspicion.strikes + 1);
+                self.extra_room = if self.health.is_down() { 0 } else { self.options.capacity.bytes() / 16 };
                 if stream.suspicion.strikes < STRIKES_MAX {
                     Outcome::Failed(cause)
                 } else {
@@ -375,10 +373,10 @@ impl Pipeline {
     }
 
     /// Free bytes of a window. The records behind a bad one may fill it, while only other keys can show that the receiver works. So
-    /// each strike widens the window by a sixteenth.
+    /// each of its failures admits another sixteenth, up to three windows in all.
     pub fn room(&self) -> u64 {
         let bytes = self.options.capacity.bytes();
-        bytes.saturating_add(bytes / 16 * u64::from(self.widening)).saturating_sub(self.bytes())
+        (self.bytes() + self.extra_room).clamp(bytes, bytes.saturating_mul(3)).saturating_sub(self.bytes())
     }
 
     /// The most room that a record takes.

@@ -2,7 +2,8 @@
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
 //! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
 //! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts, from 17196646400 on
-//! with operator stories, and from 17448304640 on with two nodes that may go on alone.
+//! with operator stories, and from 17448304640 on with two nodes that may go on alone. Seeds from 34359738368 on are those of the
+//! pipeline of a sink.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -30,6 +31,12 @@ fn main() -> ExitCode {
     }
     let count = seeds.unwrap_or(if seed.is_some() { 1 } else { 200 });
     let first: u64 = seed.unwrap_or(0);
+    if first >= sim::DELIVERY {
+        return delivery(first..first.saturating_add(count), chaos);
+    }
+    if seed.is_none() && delivery(sim::DELIVERY..sim::DELIVERY + 10 * count, chaos) != ExitCode::SUCCESS {
+        return ExitCode::FAILURE;
+    }
     if first >= sim::QUORUM {
         return quorum(first..first.saturating_add(count), chaos);
     }
@@ -60,6 +67,17 @@ fn main() -> ExitCode {
         "{count} seeds from {first} on hold, {more} from each of {:?} on",
         [sim::EXCLUSIVE, sim::STORED, sim::OPERATIONS]
     );
+    ExitCode::SUCCESS
+}
+
+/// Runs seeds of the pipeline of a sink, up to the first that fails.
+fn delivery(seeds: std::ops::Range<u64>, chaos: u64) -> ExitCode {
+    let fails = |seed: &u64| std::panic::catch_unwind(|| sim::delivery::run(*seed, chaos)).is_err();
+    if let Some(seed) = seeds.clone().find(fails) {
+        println!("repeat with: make sim SEED={seed}");
+        return ExitCode::FAILURE;
+    }
+    println!("{} seeds from {} on hold", seeds.end - seeds.start, seeds.start);
     ExitCode::SUCCESS
 }
 

@@ -9,6 +9,7 @@
 pub mod check;
 pub mod client;
 pub mod control;
+pub mod delivery;
 pub mod faults;
 pub mod network;
 pub mod operations;
@@ -27,7 +28,7 @@ use cluster::{Command, Outcome};
 use rand::RngExt;
 
 use oracle::Counts;
-pub use seeds::{EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED};
+pub use seeds::{DELIVERY, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED};
 use world::{Event, World};
 
 /// Default length of the chaos phase, in milliseconds of simulated time.
