@@ -9,5 +9,6 @@ pub mod delivery;
 pub mod environment;
 pub mod form;
 mod service;
+pub mod sinks;
 
 pub use service::Integration;

@@ -4,7 +4,13 @@ use mqtt::{Epoch, Now};
 
 use crate::*;
 
-const OPTIONS: Options = Options { batch_size: 8, batch_ms: 10, capacity: Capacity::Buffer(1 << 30), ttl_ms: None, keeps_dead_letters: true };
+const OPTIONS: Options = Options {
+    batch_size: 8,
+    batch_ms: 10,
+    capacity: Capacity::Buffer(1 << 30),
+    ttl_ms: None,
+    keeps_dead_letters: true,
+};
 
 struct Rig {
     machine: Pipeline,
@@ -25,7 +31,12 @@ impl Rig {
 
     fn push(&mut self, key: u64, data: &str) {
         self.pushed += 1;
-        self.machine.push(self.pushed, Record::new(key, Epoch(self.now), data.as_bytes()), self.time(), &mut self.out);
+        self.machine.push(
+            self.pushed,
+            Record::new(key, Epoch(self.now), data.as_bytes()),
+            self.time(),
+            &mut self.out,
+        );
     }
 
     /// Runs for some milliseconds with a sink that answers at once. Returns the data of each batch.
@@ -35,7 +46,8 @@ impl Rig {
             self.now = self.now.max(at.0);
             self.machine.advance(self.time(), &mut self.out);
             for batch in std::mem::take(&mut self.out.batches) {
-                let text: String = batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
+                let text: String =
+                    batch.records.iter().map(|record| str::from_utf8(&record.data).unwrap()).collect();
                 let outcomes = vec![answer(&text); batch.records.len()];
                 self.machine.complete(batch, outcomes, self.time(), &mut self.out);
                 sent.push(text);
@@ -67,7 +79,9 @@ fn a_batch_leaves_by_its_size_its_bytes_or_its_time() {
 #[test]
 fn a_batch_by_key_has_one_record_of_each_key() {
     let mut rig = Rig::new(Order::ByKey, OPTIONS);
-    [(1, "a"), (1, "b"), (2, "X"), (1, "c"), (2, "Y")].into_iter().for_each(|(key, data)| rig.push(key, data));
+    [(1, "a"), (1, "b"), (2, "X"), (1, "c"), (2, "Y")]
+        .into_iter()
+        .for_each(|(key, data)| rig.push(key, data));
     assert_eq!(rig.run(10, accept), ["aX", "bY", "c"]);
 }
 
@@ -75,7 +89,9 @@ fn a_batch_by_key_has_one_record_of_each_key() {
 fn a_rejected_batch_is_halved_until_the_bad_record_is_alone() {
     let mut rig = Rig::new(Order::ByLane, OPTIONS);
     "a ! c d e f g h".split(' ').for_each(|data| rig.push(1, data));
-    let sent = rig.run(10, |batch| if batch.contains('!') { Outcome::BatchRejected("23505".into()) } else { Outcome::Delivered });
+    let sent = rig.run(10, |batch| {
+        if batch.contains('!') { Outcome::BatchRejected("23505".into()) } else { Outcome::Delivered }
+    });
     assert_eq!(sent[..4], ["a!cdefgh", "a!cd", "a!", "a"]);
     assert_eq!((rig.machine.stats.delivered, &*rig.machine.dead_letters()[0].record.data), (7, &b"!"[..]));
     assert_eq!(rig.out.finished, Vec::from_iter(1..=8));
@@ -136,7 +152,10 @@ fn dead_letters_are_limited_by_number_and_by_their_share_of_the_memory() {
             rig.run(10, |_| Outcome::Rejected("400".into()));
         }
         assert!(rig.machine.bytes() > 9_000);
-        assert_eq!(Vec::from_iter(rig.machine.take_dead_letters().iter().map(|it| it.id)), Vec::from_iter(1_101 - kept..=1_100));
+        assert_eq!(
+            Vec::from_iter(rig.machine.take_dead_letters().iter().map(|it| it.id)),
+            Vec::from_iter(1_101 - kept..=1_100)
+        );
         assert_eq!(rig.machine.bytes(), 0);
     }
 }

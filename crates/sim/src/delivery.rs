@@ -54,8 +54,16 @@ pub fn run(seed: u64, chaos: u64) -> Counts {
     // Traffic goes on for a while, because only the success of other records exposes a bad one.
     let (earlier, deadline) = (run.oracle.created(), run.now + RECOVERY);
     while run.oracle.first_open().is_some() || run.machine.queued() > 0 {
-        assert!(run.now < deadline, "record {:?} never ends, with {:?} and {:?}", run.oracle.first_open(), run.options, run.limits);
-        if run.oracle.first_open().is_none_or(|first| first >= earlier) && run.machine.failing_since().is_none() {
+        assert!(
+            run.now < deadline,
+            "record {:?} never ends, with {:?} and {:?}",
+            run.oracle.first_open(),
+            run.options,
+            run.limits
+        );
+        if run.oracle.first_open().is_none_or(|first| first >= earlier)
+            && run.machine.failing_since().is_none()
+        {
             run.publish_at = run.publish_at.max(run.now + 1_000);
         }
         run.step();
@@ -77,7 +85,8 @@ impl Run {
             ttl_ms: pick(&mut rng, [None, None, Some(8_000)]),
             keeps_dead_letters: false,
         };
-        let limits = SinkLimits { lanes: 8, batch_max: 100, order: pick(&mut rng, [Order::ByKey, Order::ByLane]) };
+        let limits =
+            SinkLimits { lanes: 8, batch_max: 100, order: pick(&mut rng, [Order::ByKey, Order::ByLane]) };
         let keys = pick(&mut rng, [1, 3, 40, 5_000]);
         Run {
             now: 0,
@@ -103,11 +112,17 @@ impl Run {
 
     /// Goes to the next event.
     fn step(&mut self) {
-        let (wake_at, answer_at) = (self.machine.wake_at(self.time()), self.attempts.keys().next().map(|key| key.0));
+        let (wake_at, answer_at) =
+            (self.machine.wake_at(self.time()), self.attempts.keys().next().map(|key| key.0));
         assert!(wake_at.is_none_or(|at| at.0 > self.now), "the machine has left work that is due");
-        self.now = [wake_at.map(|at| at.0), answer_at, self.fault_at].into_iter().flatten().fold(self.publish_at, u64::min);
+        self.now = [wake_at.map(|at| at.0), answer_at, self.fault_at]
+            .into_iter()
+            .flatten()
+            .fold(self.publish_at, u64::min);
         let time = self.time();
-        if answer_at == Some(self.now) && let Some((_, (batch, outcomes))) = self.attempts.pop_first() {
+        if answer_at == Some(self.now)
+            && let Some((_, (batch, outcomes))) = self.attempts.pop_first()
+        {
             self.machine.complete(batch, outcomes, time, &mut self.effects);
         } else if self.fault_at == Some(self.now) {
             self.fault();
@@ -115,7 +130,9 @@ impl Run {
             self.publish();
         }
         if let Some(disk) = &mut self.disk {
-            while self.machine.room() > 0 && let Some((number, record)) = disk.read() {
+            while self.machine.room() > 0
+                && let Some((number, record)) = disk.read()
+            {
                 self.machine.push(number, record, time, &mut self.effects);
             }
         }
@@ -144,8 +161,14 @@ impl Run {
             disk.finish(finished, self.now);
         }
         for batch in batches {
-            assert!(batch.records.len() <= self.options.batch_size.min(self.limits.batch_max), "a batch is too large");
-            assert!(batch.lane < self.limits.lanes && self.attempts.keys().all(|key| key.1 != batch.lane), "a lane is not free");
+            assert!(
+                batch.records.len() <= self.options.batch_size.min(self.limits.batch_max),
+                "a batch is too large"
+            );
+            assert!(
+                batch.lane < self.limits.lanes && self.attempts.keys().all(|key| key.1 != batch.lane),
+                "a lane is not free"
+            );
             let (took, outcomes) = self.receiver.attempt(&batch.records, &mut self.rng, &mut self.oracle);
             self.attempts.insert((self.now + took, batch.lane), (batch, outcomes));
         }

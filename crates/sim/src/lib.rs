@@ -28,7 +28,9 @@ use cluster::{Command, Outcome};
 use rand::RngExt;
 
 use oracle::Counts;
-pub use seeds::{DELIVERY, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED};
+pub use seeds::{
+    DELIVERY, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED,
+};
 use world::{Event, World};
 
 /// Default length of the chaos phase, in milliseconds of simulated time.

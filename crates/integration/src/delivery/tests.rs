@@ -56,7 +56,8 @@ impl Rig {
     fn new() -> Rig {
         let (directory, alarms) = (tempfile::tempdir().unwrap(), Arc::<Mutex<BTreeSet<_>>>::default());
         let seen = alarms.clone();
-        let set_alarm: SetAlarm = Arc::new(move |name, facts| _ = seen.lock().insert((name.to_owned(), facts.is_some())));
+        let set_alarm: SetAlarm =
+            Arc::new(move |name, facts| _ = seen.lock().insert((name.to_owned(), facts.is_some())));
         Rig { delivery: Delivery::without_node(directory.path().into(), set_alarm), alarms, directory }
     }
 
@@ -92,7 +93,11 @@ fn until(holds: impl Fn() -> bool) {
 }
 
 fn push(queue: &Queue, numbers: Range<u32>) {
-    queue.push_all(&mut numbers.map(|number| Record::new(1, Clock::epoch(), &number.to_be_bytes().repeat(500))).collect());
+    queue.push_all(
+        &mut numbers
+            .map(|number| Record::new(1, Clock::epoch(), &number.to_be_bytes().repeat(500)))
+            .collect(),
+    );
 }
 
 fn number(record: &Record) -> u32 {
@@ -119,7 +124,10 @@ fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
         let working = sink(Some(Outcome::Delivered));
         queue.reconfigure(options, working.clone());
         until(|| queue.metrics().queued == 0);
-        assert_eq!([failed.lock().clone(), working.received.lock().clone()].concat(), Vec::from_iter(0..1_000));
+        assert_eq!(
+            [failed.lock().clone(), working.received.lock().clone()].concat(),
+            Vec::from_iter(0..1_000)
+        );
         rig.until_alarm("buffer_high/q", false);
     }
 }
@@ -202,7 +210,10 @@ fn deleting_counts_all_records_and_removes_the_files_while_the_sink_hangs() {
 #[tokio::test]
 async fn a_stop_sends_the_records_that_wait_for_their_batch() {
     let (rig, working) = (Rig::new(), sink(Some(Outcome::Delivered)));
-    let queue = rig.open(&QueueOptions { batch_time: Duration::from_secs(3_600), ..QueueOptions::default() }, working.clone());
+    let queue = rig.open(
+        &QueueOptions { batch_time: Duration::from_secs(3_600), ..QueueOptions::default() },
+        working.clone(),
+    );
     push(&queue, 0..3);
     rig.delivery.stop().await;
     rig.until_ended();

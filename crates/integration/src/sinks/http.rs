@@ -85,7 +85,9 @@ impl HttpSink {
         let _permit = self.permits.acquire().await;
         let requests = &requests[..requests.len().min(self.limits().batch_max)];
         // Only a connection that has stayed open after an answer gets several requests.
-        if requests.len() > 1 && let Some(connection) = self.take_idle() {
+        if requests.len() > 1
+            && let Some(connection) = self.take_idle()
+        {
             return self.send_pipelined(connection, requests).await;
         }
         vec![self.send_alone(&requests[0]).await]
@@ -98,7 +100,9 @@ impl HttpSink {
         for (answer, request) in answers.iter().zip(requests) {
             let mut outcome = classify(answer.status);
             // A server that cannot pipeline may take good requests for a malformed one.
-            if matches!(outcome, Outcome::Rejected(_)) && (!is_proven || (answer.status == 400 && answer.is_last)) {
+            if matches!(outcome, Outcome::Rejected(_))
+                && (!is_proven || (answer.status == 400 && answer.is_last))
+            {
                 outcome = self.send_alone(request).await;
                 if outcome == Outcome::Delivered {
                     self.depth.lock().suspend(Instant::now());
@@ -132,7 +136,11 @@ impl HttpSink {
         }
     }
 
-    async fn exchange(&self, mut connection: Connection, requests: &[Request<'_>]) -> (Vec<Answer>, Result<(), Break>) {
+    async fn exchange(
+        &self,
+        mut connection: Connection,
+        requests: &[Request<'_>],
+    ) -> (Vec<Answer>, Result<(), Break>) {
         let (bytes, count) = (self.base.encode(requests), requests.len());
         let on_wait = |missing| {
             if missing >= PAUSE_FROM {
@@ -158,7 +166,8 @@ impl HttpSink {
 
     fn take_idle(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        std::iter::from_fn(|| idle.pop()).find_map(|mut connection| connection.is_reusable().then_some(connection))
+        std::iter::from_fn(|| idle.pop())
+            .find_map(|mut connection| connection.is_reusable().then_some(connection))
     }
 
     async fn connect(&self) -> Result<Connection, String> {

@@ -36,11 +36,13 @@ impl Part {
             Part::Chunk(left) if left > all => (bytes.len(), Part::Chunk(left - all)),
             Part::Body(left) => (left as usize, Part::Head),
             Part::Chunk(left) => (left as usize, Part::ChunkSize),
-            Part::ChunkSize => match httparse::parse_chunk_size(bytes).map_err(|_| "a chunk has no valid size")? {
-                Status::Partial => (0, Part::ChunkSize),
-                Status::Complete((length, 0)) => (length, Part::Trailer),
-                Status::Complete((length, size)) => (length, Part::Chunk(size.saturating_add(2))),
-            },
+            Part::ChunkSize => {
+                match httparse::parse_chunk_size(bytes).map_err(|_| "a chunk has no valid size")? {
+                    Status::Partial => (0, Part::ChunkSize),
+                    Status::Complete((length, 0)) => (length, Part::Trailer),
+                    Status::Complete((length, size)) => (length, Part::Chunk(size.saturating_add(2))),
+                }
+            }
             Part::Trailer => match bytes.iter().position(|byte| *byte == b'\n') {
                 None => (0, Part::Trailer),
                 Some(end) => (end + 1, if end <= 1 { Part::Head } else { Part::Trailer }),
@@ -53,12 +55,15 @@ impl Part {
 }
 
 fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'static str> {
-    let (mut headers, mut response) = ([const { MaybeUninit::uninit() }; HEADERS_MAX], httparse::Response::new(&mut []));
+    let (mut headers, mut response) =
+        ([const { MaybeUninit::uninit() }; HEADERS_MAX], httparse::Response::new(&mut []));
     let parsed = ParserConfig::default()
         .allow_obsolete_multiline_headers_in_responses(true)
         .allow_spaces_after_header_name_in_responses(true)
         .parse_response_with_uninit_headers(&mut response, bytes, &mut headers);
-    let Status::Complete(length) = parsed.map_err(|_| "it is not HTTP/1")? else { return Ok((0, Part::Head)) };
+    let Status::Complete(length) = parsed.map_err(|_| "it is not HTTP/1")? else {
+        return Ok((0, Part::Head));
+    };
     let words = |name: &'static str| {
         let headers = response.headers.iter().filter(move |header| header.name.eq_ignore_ascii_case(name));
         headers.flat_map(|header| header.value.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
@@ -79,7 +84,8 @@ fn head(bytes: &[u8], answers: &mut Vec<Answer>) -> Result<(usize, Part), &'stat
         }
     };
     let says = |word: &[u8]| words("connection").any(|it| it.eq_ignore_ascii_case(word));
-    let is_last = body == Part::UntilClose || says(b"close") || (response.version == Some(0) && !says(b"keep-alive"));
+    let is_last =
+        body == Part::UntilClose || says(b"close") || (response.version == Some(0) && !says(b"keep-alive"));
     answers.push(Answer { status, is_last });
     Ok((length, body))
 }
@@ -107,14 +113,20 @@ mod tests {
             HTTP/1.0 201 X\r\nconnection: Keep-Alive\r\ncontent-length: 0\r\n\r\n\
             HTTP/1.1 503 X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
         for piece in 1..text.len() {
-            assert_eq!(parse(text, piece).unwrap(), [(204, false), (200, false), (422, false), (201, false), (503, true)]);
+            assert_eq!(
+                parse(text, piece).unwrap(),
+                [(204, false), (200, false), (422, false), (201, false), (503, true)]
+            );
         }
     }
 
     #[test]
     fn a_response_without_a_clear_end_is_the_last() {
         for headers in ["", "content-length: x\r\n", "content-length: 0\r\ncontent-length: 2\r\n"] {
-            assert_eq!(parse(&format!("HTTP/1.1 200 OK\r\n{headers}\r\nHTTP/1.1 204 X\r\n\r\n"), 9).unwrap(), [(200, true)]);
+            assert_eq!(
+                parse(&format!("HTTP/1.1 200 OK\r\n{headers}\r\nHTTP/1.1 204 X\r\n\r\n"), 9).unwrap(),
+                [(200, true)]
+            );
         }
         assert_eq!(parse("220 mail ready\r\n", 9), Err("it is not HTTP/1"));
     }

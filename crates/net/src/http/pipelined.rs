@@ -46,7 +46,8 @@ impl Endpoint {
             return Err("the URL must begin with http:// or https://".into());
         }
         let url = Url::parse(url).map_err(|why| format!("the URL is not valid: {why}"))?;
-        let origin = Uri::try_from(url.origin().ascii_serialization()).map_err(|_| "the URL has no valid host")?;
+        let origin =
+            Uri::try_from(url.origin().ascii_serialization()).map_err(|_| "the URL has no valid host")?;
         Ok(Endpoint {
             host: url[Position::BeforeHost..Position::AfterPort].to_owned(),
             path: url.path().to_owned(),
@@ -63,7 +64,14 @@ impl Endpoint {
         let socket = SockRef::from(&tcp).try_clone().map_err(|why| ConnectError::Tcp(why.to_string()))?;
         let round_trip = began.elapsed();
         let stream = self.pool.secure(tcp).await?;
-        Ok(Connection { stream, socket, round_trip, input: vec![0; INPUT_BYTES], filled: 0, idle_since: None })
+        Ok(Connection {
+            stream,
+            socket,
+            round_trip,
+            input: vec![0; INPUT_BYTES],
+            filled: 0,
+            idle_since: None,
+        })
     }
 }
 
@@ -100,7 +108,8 @@ pub enum Break {
 impl Connection {
     /// True if the last exchange has left the connection open, and the server has neither closed it nor sent anything since.
     pub fn is_reusable(&mut self) -> bool {
-        self.idle_since.is_some_and(|since| since.elapsed() < IDLE_MAX) && self.poll_input(&mut Context::from_waker(Waker::noop())).is_pending()
+        self.idle_since.is_some_and(|since| since.elapsed() < IDLE_MAX)
+            && self.poll_input(&mut Context::from_waker(Waker::noop())).is_pending()
     }
 
     /// Sends requests, and puts their answers into the empty list. Fewer answers come if one is the last, or with an error.
@@ -122,7 +131,9 @@ impl Connection {
                 other => other?,
             }
             let mut used = 0;
-            while let length @ 1.. = part.advance(&self.input[used..self.filled], answers).map_err(Break::Invalid)? {
+            while let length @ 1.. =
+                part.advance(&self.input[used..self.filled], answers).map_err(Break::Invalid)?
+            {
                 used += length;
                 if part == Part::Head && (answers.len() == requests.count || is_closing(answers)) {
                     let is_clean = used == self.filled && output == Output::Done && !is_closing(answers);
@@ -133,7 +144,8 @@ impl Connection {
             self.input.copy_within(used..self.filled, 0);
             self.filled -= used;
             if answers.len() > known {
-                deadline = Instant::now() + if is_closing(answers) { LAST_BODY_LIMIT } else { requests.limit };
+                deadline =
+                    Instant::now() + if is_closing(answers) { LAST_BODY_LIMIT } else { requests.limit };
             }
             // A server with Nagle's algorithm holds back the rest until this part is acknowledged, which Linux delays by 40 ms.
             let _ = self.socket.set_tcp_quickack(true);
@@ -145,9 +157,14 @@ impl Connection {
         if free.remaining() == 0 {
             return Poll::Ready(Err(Break::Invalid("its head is too long")));
         }
-        ready!(Pin::new(&mut self.stream).poll_read(context, &mut free)).map_err(|why| Break::Closed(why.to_string()))?;
+        ready!(Pin::new(&mut self.stream).poll_read(context, &mut free))
+            .map_err(|why| Break::Closed(why.to_string()))?;
         self.filled += free.filled().len();
-        Poll::Ready(if free.filled().is_empty() { Err(Break::Closed("the connection was closed".into())) } else { Ok(()) })
+        Poll::Ready(if free.filled().is_empty() {
+            Err(Break::Closed("the connection was closed".into()))
+        } else {
+            Ok(())
+        })
     }
 }
 

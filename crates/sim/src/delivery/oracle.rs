@@ -121,13 +121,20 @@ impl Oracle {
         };
         assert!(machine.bytes() <= limit, "{} bytes exceed {capacity:?}", machine.bytes());
         self.healthy_since.take_if(|_| machine.queued() == 0);
-        assert!(self.healthy_since.is_none_or(|since| now - since <= PROGRESS_WITHIN), "no batch since the receiver is back, at {now}");
+        assert!(
+            self.healthy_since.is_none_or(|since| now - since <= PROGRESS_WITHIN),
+            "no batch since the receiver is back, at {now}"
+        );
     }
 
     /// Compares the counters of a machine at its end with its effects.
     pub fn check_stats(&mut self, stats: &Stats) {
-        let [finished, rejected, dropped] = [&mut self.finished, &mut self.rejected, &mut self.dropped].map(std::mem::take);
-        assert_eq!((stats.delivered, stats.rejected, stats.dropped), (finished - rejected - dropped, rejected, dropped));
+        let [finished, rejected, dropped] =
+            [&mut self.finished, &mut self.rejected, &mut self.dropped].map(std::mem::take);
+        assert_eq!(
+            (stats.delivered, stats.rejected, stats.dropped),
+            (finished - rejected - dropped, rejected, dropped)
+        );
     }
 }
 

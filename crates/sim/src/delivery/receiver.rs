@@ -24,7 +24,8 @@ pub(super) enum Condition {
 }
 
 impl Condition {
-    pub const FAULTS: [Condition; 5] = [Self::Slow, Self::Unreachable, Self::Broken, Self::Flapping, Self::Hanging];
+    pub const FAULTS: [Condition; 5] =
+        [Self::Slow, Self::Unreachable, Self::Broken, Self::Flapping, Self::Hanging];
 }
 
 pub(super) struct Receiver {
@@ -40,7 +41,8 @@ impl Receiver {
             Order::ByLane => vec![self.take(batch, rng, oracle); batch.len()],
             Order::ByKey => {
                 // The server may close the connection after any answer.
-                let answered = if rng.random_bool(0.1) { rng.random_range(1..=batch.len()) } else { batch.len() };
+                let answered =
+                    if rng.random_bool(0.1) { rng.random_range(1..=batch.len()) } else { batch.len() };
                 batch[..answered].chunks(1).map(|one| self.take(one, rng, oracle)).collect()
             }
         };

@@ -22,7 +22,9 @@ fn read(spool: &mut Spool, count: usize) -> Vec<u8> {
 }
 
 fn files(directory: &Path) -> Vec<PathBuf> {
-    Vec::from_iter(fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>())
+    Vec::from_iter(
+        fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect::<BTreeSet<_>>(),
+    )
 }
 
 #[test]
@@ -55,7 +57,12 @@ fn a_file_that_is_torn_anywhere_keeps_its_whole_records() {
         append(&mut spool, 0..3);
         spool.write().unwrap();
         drop(spool);
-        File::options().write(true).open(&files(directory.path())[0]).unwrap().set_len(length as u64).unwrap();
+        File::options()
+            .write(true)
+            .open(&files(directory.path())[0])
+            .unwrap()
+            .set_len(length as u64)
+            .unwrap();
         let mut spool = Spool::open(directory.path(), 1 << 20, 6).unwrap();
         append(&mut spool, 9..10);
         assert_eq!(read(&mut spool, 99), Vec::from_iter((0..(length / RECORD_BYTES) as u8).chain([9])));
@@ -112,7 +119,8 @@ fn records_that_a_full_disk_refuses_are_readable_and_are_written_later() {
 #[test]
 fn foreign_files_are_left_alone() {
     let directory = tempfile::tempdir().unwrap();
-    let foreign = ["0000000001.replaylog", "COMMIT", "spool1-0-1-2", "spool2-position"].map(|name| directory.path().join(name));
+    let foreign = ["0000000001.replaylog", "COMMIT", "spool1-0-1-2", "spool2-position"]
+        .map(|name| directory.path().join(name));
     foreign.iter().for_each(|path| fs::write(path, "theirs").unwrap());
     let mut spool = open(directory.path());
     append(&mut spool, 0..1);

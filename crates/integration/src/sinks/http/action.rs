@@ -82,8 +82,10 @@ enum Name {
 }
 
 fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
-    let template = |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
-    let (mut constant, mut headers, mut taken_names) = (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
+    let template =
+        |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
+    let (mut constant, mut headers, mut taken_names) =
+        (Vec::new(), Vec::new(), vec!["authorization".to_owned()]);
     // The dashboard of 4.4 stores an empty row of its form.
     for (name, value) in params.pairs("headers").filter(|pair| *pair != ("", "")) {
         let value_template = template("headers", value, Escape::HeaderValue)?;
@@ -100,7 +102,8 @@ fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<d
             constant.push((name, value));
         }
     }
-    let mut head = Head::new(params.text("method"), constant.iter().map(|(name, value)| (name.as_str(), *value)))?;
+    let mut head =
+        Head::new(params.text("method"), constant.iter().map(|(name, value)| (name.as_str(), *value)))?;
     for (name, _) in &headers {
         if let Name::Constant(name) = name {
             head.announce(name);
@@ -128,7 +131,11 @@ impl Templates {
         let mut bytes = Vec::new();
         template.render(result, &mut bytes)?;
         let name = normal_name(&String::from_utf8_lossy(&bytes));
-        if self.taken_names.contains(&name) { Err(format!("a value would set the header {name}")) } else { Ok(name) }
+        if self.taken_names.contains(&name) {
+            Err(format!("a value would set the header {name}"))
+        } else {
+            Ok(name)
+        }
     }
 }
 

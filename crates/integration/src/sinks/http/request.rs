@@ -15,7 +15,17 @@ const FORMAT: u8 = b'H';
 const HAS_HOST: u8 = 1;
 const HAS_AUTHORIZATION: u8 = 2;
 /// Headers that the sink decides. Settings for 4.4 may have them, so they are ignored and not refused.
-const IGNORED: [&str; 9] = ["connection", "content-length", "expect", "keep-alive", "proxy-connection", "te", "trailer", "transfer-encoding", "upgrade"];
+const IGNORED: [&str; 9] = [
+    "connection",
+    "content-length",
+    "expect",
+    "keep-alive",
+    "proxy-connection",
+    "te",
+    "trailer",
+    "transfer-encoding",
+    "upgrade",
+];
 
 /// The method and the constant headers of requests.
 #[derive(Clone)]
@@ -28,7 +38,10 @@ pub struct Head {
 impl Head {
     /// # Errors
     /// A header that a request cannot have.
-    pub fn new<'a>(method: &str, headers: impl IntoIterator<Item = (&'a str, &'a str)>) -> Result<Head, String> {
+    pub fn new<'a>(
+        method: &str,
+        headers: impl IntoIterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Head, String> {
         let mut head = Head { method: method.to_owned(), flags: 0, headers: Vec::new() };
         for (name, value) in headers {
             let name = name.to_ascii_lowercase();
@@ -61,7 +74,8 @@ impl Head {
     }
 
     pub(super) fn takes(&self, name: &[u8]) -> bool {
-        IGNORED.iter().all(|ignored| ignored.as_bytes() != name) && (self.has_body() || name != b"content-type")
+        IGNORED.iter().all(|ignored| ignored.as_bytes() != name)
+            && (self.has_body() || name != b"content-type")
     }
 
     /// Announces a header with a constant name, which the caller writes.
@@ -136,7 +150,10 @@ pub(super) struct Base {
 
 impl Base {
     pub fn new(endpoint: &Endpoint) -> Base {
-        let login = endpoint.login.as_ref().map(|(name, password)| BASE64_STANDARD.encode(format!("{name}:{password}")));
+        let login = endpoint
+            .login
+            .as_ref()
+            .map(|(name, password)| BASE64_STANDARD.encode(format!("{name}:{password}")));
         Base {
             path: endpoint.path.clone(),
             query: endpoint.query.clone(),
@@ -147,15 +164,32 @@ impl Base {
 
     /// Returns the bytes for the connection.
     pub fn encode(&self, requests: &[Request<'_>]) -> Vec<u8> {
-        let own = self.path.len() + self.query.as_ref().map_or(0, String::len) + self.host.len() + self.authorization.len() + "DELETE ? HTTP/1.1".len();
-        let mut out = Vec::with_capacity(requests.iter().map(|it| own + it.target.len() + it.rest.len()).sum());
+        let own = self.path.len()
+            + self.query.as_ref().map_or(0, String::len)
+            + self.host.len()
+            + self.authorization.len()
+            + "DELETE ? HTTP/1.1".len();
+        let mut out =
+            Vec::with_capacity(requests.iter().map(|it| own + it.target.len() + it.rest.len()).sum());
         for request in requests {
             append(&mut out, self.start(request));
             if let Some(query) = &self.query {
-                append(&mut out, [if request.target.contains(&b'?') { b"&" } else { b"?" }, query.as_bytes()]);
+                append(
+                    &mut out,
+                    [if request.target.contains(&b'?') { b"&" } else { b"?" }, query.as_bytes()],
+                );
             }
-            let unless = |flag: u8, header| if request.flags & flag == 0 { String::as_bytes(header) } else { b"" };
-            append(&mut out, [b" HTTP/1.1", unless(HAS_HOST, &self.host), unless(HAS_AUTHORIZATION, &self.authorization), request.rest]);
+            let unless =
+                |flag: u8, header| if request.flags & flag == 0 { String::as_bytes(header) } else { b"" };
+            append(
+                &mut out,
+                [
+                    b" HTTP/1.1",
+                    unless(HAS_HOST, &self.host),
+                    unless(HAS_AUTHORIZATION, &self.authorization),
+                    request.rest,
+                ],
+            );
         }
         out
     }

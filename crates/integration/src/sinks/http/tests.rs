@@ -16,7 +16,14 @@ use crate::form::Params;
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn sink(url: &str) -> Result<HttpSink, String> {
-    HttpSink::new(&HttpOptions { url: url.into(), tls: BackEndTls::default(), pool_size: 4, connect_timeout: LIMIT, request_timeout: LIMIT, is_pipelining: true })
+    HttpSink::new(&HttpOptions {
+        url: url.into(),
+        tls: BackEndTls::default(),
+        pool_size: 4,
+        connect_timeout: LIMIT,
+        request_timeout: LIMIT,
+        is_pipelining: true,
+    })
 }
 
 /// The data of the record for a result whose `x` has this value.
@@ -31,16 +38,29 @@ fn encode(params: Value, x: &str) -> Result<Vec<u8>, String> {
 #[test]
 fn a_request_joins_the_url_and_the_templates() {
     for (url, params, expected) in [
-        ("http://h", json!({}), r#"POST / HTTP/1.1|host: h|content-type: application/json|content-length: 11||{"x":"A/b"}"#),
-        ("http://u:p%40@[::1]:81/in/?k=1", json!({"method": "GET", "body": "no"}), "GET /in/?k=1 HTTP/1.1|host: [::1]:81|authorization: Basic dTpwQA==||"),
-        ("http://h/in/?k=1", json!({"method": "DELETE", "path": "/d//${x}?to=a//b"}), "DELETE /in/d/A%2Fb?to=a//b&k=1 HTTP/1.1|host: h||"),
+        (
+            "http://h",
+            json!({}),
+            r#"POST / HTTP/1.1|host: h|content-type: application/json|content-length: 11||{"x":"A/b"}"#,
+        ),
+        (
+            "http://u:p%40@[::1]:81/in/?k=1",
+            json!({"method": "GET", "body": "no"}),
+            "GET /in/?k=1 HTTP/1.1|host: [::1]:81|authorization: Basic dTpwQA==||",
+        ),
+        (
+            "http://h/in/?k=1",
+            json!({"method": "DELETE", "path": "/d//${x}?to=a//b"}),
+            "DELETE /in/d/A%2Fb?to=a//b&k=1 HTTP/1.1|host: h||",
+        ),
         (
             "http://u:p@h/in",
             json!({"method": "PUT", "path": "d/", "body": "${x}", "headers": {"Host": "v", "X_A_B": "1", "Connection": "close", "Authorization": "T ${x}"}}),
             "PUT /in/d HTTP/1.1|host: v|x-a_b: 1|authorization: T A/b|content-length: 3||A/b",
         ),
     ] {
-        let bytes = sink(url).unwrap().base.encode(&[Request::parse(&encode(params, "A/b").unwrap()).unwrap()]);
+        let bytes =
+            sink(url).unwrap().base.encode(&[Request::parse(&encode(params, "A/b").unwrap()).unwrap()]);
         assert_eq!(String::from_utf8(bytes).unwrap().replace("\r\n", "|"), expected);
     }
 }
@@ -62,8 +82,12 @@ fn errors_and_dead_letters_show_no_secret() {
     for url in ["u:secret@h", "ftp://u:secret@h", "http://u:secret@", "http://u:secret@h:99999", ""] {
         assert!(!sink(url).err().unwrap().contains("secret"));
     }
-    let data = encode(json!({"path": "d?key=secret", "headers": {"key": "secret"}, "body": "${x}"}), "1").unwrap();
-    assert_eq!(sink("http://u:secret@h/in?secret").unwrap().describe(&data), json!({"target": "POST /in/d", "payload": "1"}));
+    let data =
+        encode(json!({"path": "d?key=secret", "headers": {"key": "secret"}, "body": "${x}"}), "1").unwrap();
+    assert_eq!(
+        sink("http://u:secret@h/in?secret").unwrap().describe(&data),
+        json!({"target": "POST /in/d", "payload": "1"})
+    );
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -92,7 +116,12 @@ impl Server {
     async fn start(habit: Habit) -> (Arc<Server>, HttpSink) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let sink = sink(&format!("http://{}", listener.local_addr().unwrap())).unwrap();
-        let server = Arc::new(Server { habit, requests: AtomicUsize::new(1), accepted: Mutex::default(), barrier: Barrier::new(4) });
+        let server = Arc::new(Server {
+            habit,
+            requests: AtomicUsize::new(1),
+            accepted: Mutex::default(),
+            barrier: Barrier::new(4),
+        });
         let serving = server.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -112,13 +141,19 @@ impl Server {
             match self.habit {
                 Habit::RejectsPipelining if !stream.buffer().is_empty() => status = 400,
                 Habit::IgnoresPipelining => stream.consume(stream.buffer().len()),
-                Habit::FailsEvery(nth) if self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(nth) => status = 500,
+                Habit::FailsEvery(nth)
+                    if self.requests.fetch_add(1, Ordering::Relaxed).is_multiple_of(nth) =>
+                {
+                    status = 500
+                }
                 Habit::WaitsForAll => _ = self.barrier.wait().await,
                 _ => {}
             }
             self.accepted.lock().extend((status == 200).then_some(number));
-            let connection = if status == 400 || self.habit == Habit::Closes(answers) { "close" } else { "keep-alive" };
-            let answer = format!("HTTP/1.1 {status} X\r\nconnection: {connection}\r\ncontent-length: 2\r\n\r\nok");
+            let connection =
+                if status == 400 || self.habit == Habit::Closes(answers) { "close" } else { "keep-alive" };
+            let answer =
+                format!("HTTP/1.1 {status} X\r\nconnection: {connection}\r\ncontent-length: 2\r\n\r\nok");
             stream.write_all(answer.as_bytes()).await.ok()?;
             if connection == "close" || self.habit == Habit::ClosesSilently(answers) {
                 break;
@@ -140,7 +175,16 @@ fn record(key: u64, number: u64) -> Record {
 async fn each_kind_of_server_gets_each_record_once_and_in_the_order_of_its_key() {
     use Habit::*;
     let delivery = Delivery::without_node("unused".into(), Arc::new(|_, _| ()));
-    for habit in [Pipelines, Closes(1), Closes(13), ClosesSilently(1), ClosesSilently(13), RejectsPipelining, FailsEvery(37), WaitsForAll] {
+    for habit in [
+        Pipelines,
+        Closes(1),
+        Closes(13),
+        ClosesSilently(1),
+        ClosesSilently(13),
+        RejectsPipelining,
+        FailsEvery(37),
+        WaitsForAll,
+    ] {
         let (server, sink) = Server::start(habit).await;
         let (count, per_key) = if habit == WaitsForAll { (4, 1) } else { (200, 5) };
         let queue = delivery.open(&format!("{habit:?}"), QueueOptions::default(), Arc::new(sink)).unwrap();
@@ -168,7 +212,10 @@ async fn pipelining_ends_if_the_server_does_not_answer_all_requests() {
         } else {
             assert!(outcomes.iter().any(|outcome| matches!(outcome, Outcome::Retry(_))));
             sink.options.request_timeout = LIMIT;
-            assert_eq!((sink.send(0, &[record(2, 2)]).await, sink.limits().batch_max), (vec![Outcome::Delivered], 1));
+            assert_eq!(
+                (sink.send(0, &[record(2, 2)]).await, sink.limits().batch_max),
+                (vec![Outcome::Delivered], 1)
+            );
         }
     }
 }

@@ -1,0 +1,3 @@
+//! The systems that records go to. Each has a type of resource and a type of action, which `catalog.rs` lists.
+
+pub mod http;
