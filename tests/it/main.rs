@@ -63,6 +63,7 @@ mod rest_of_4_4;
 mod retained;
 mod returning;
 mod revocation;
+mod rewriting;
 mod scram;
 mod sessions;
 mod shipped_rights;

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use cluster::Stamp;
+use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef, Now};
 
@@ -12,6 +13,7 @@ use crate::drops::DropReason;
 use crate::event::{Cause, Event, Interception, Profile};
 use crate::holders::HolderChange;
 use crate::retained::Search;
+use crate::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::routes::{Destination, GroupCount, Interest};
 
 /// Identifies a wait of a shard: a request to its driver, or an entry of [`crate::Tickets`]. The driver returns it with the answer.
@@ -185,6 +187,21 @@ pub trait Effects {
 
     /// Searches retained messages, as [`crate::retained::Retained::matches`] does.
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool;
+
+    /// Asks the observers for the replacement of a topic or filter. The question has no effect, and may be repeated.
+    fn rewrite(&self, _original: Rewritable<'_>, _by: ClientNames<'_>) -> Rewritten {
+        Ok(None)
+    }
+
+    /// The subscriptions that observers make for a client that has connected.
+    fn subscriptions(&self, _client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        Vec::new()
+    }
+
+    /// True if a filter may have come from one of the two above, so that the ACL cannot judge it.
+    fn grants(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
+        false
+    }
 
     /// Reports an event. The shard may leave out those that [`crate::Shard::select`] has not asked for, except
     /// refusals, `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.

@@ -41,6 +41,7 @@ mod publish;
 mod regroup;
 mod replay;
 mod replicate;
+mod rewrite;
 mod snapshot;
 mod storing;
 mod subscribe;

@@ -56,6 +56,7 @@ pub use settings::modules::{Modules, SlowSubscriptions};
 pub use settings::monitoring::{OpenTelemetry, PushGateway};
 pub use settings::node::{Backups, MemoryLimit, Node, node_name, port_offset};
 pub use settings::retainer::Retainer;
+pub use settings::rewriting::{Rewriting, ServerSubscription};
 pub use settings::rule_engine::RuleEngine;
 pub use settings::tls::{
     CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers,

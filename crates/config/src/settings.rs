@@ -16,6 +16,7 @@ pub(crate) mod modules;
 pub(crate) mod monitoring;
 pub(crate) mod node;
 pub(crate) mod retainer;
+pub(crate) mod rewriting;
 pub(crate) mod rule_engine;
 pub(crate) mod sources;
 pub(crate) mod tls;

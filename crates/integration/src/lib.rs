@@ -1,6 +1,7 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
 
 pub mod events;
+pub mod rewriting;
 
 pub mod catalog;
 pub mod component;

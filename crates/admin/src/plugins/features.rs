@@ -36,6 +36,16 @@ pub(super) fn measuring<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -
     Ok(Box::pin(async { admin.measurements.apply() }))
 }
 
+pub(super) fn rewrite<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+    let observer = admin.integration.rewriter.prepare(&change.after.modules)?;
+    Ok(Box::pin(async { admin.integration.rewriter.apply(observer) }))
+}
+
+pub(super) fn subscription<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+    let observer = admin.integration.subscriber.prepare(&change.after.modules)?;
+    Ok(Box::pin(async { admin.integration.subscriber.apply(observer) }))
+}
+
 pub(super) fn traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
     Ok(Box::pin(cluster_traces::apply(admin)))
 }

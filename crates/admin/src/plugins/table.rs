@@ -42,7 +42,9 @@ const OTHERS: &[Plugin] = &[
     module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::acl_file),
     module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::delayed),
     module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::reads_live_settings),
+    module("emqx_mod_rewrite", "EMQ X Topic Rewrite Module", Prefix("module.rewrite."), features::rewrite),
     module("emqx_mod_slow_subs", "EMQ X Slow Subscribers Statistics Module", Prefix("module.slow_subs."), features::measuring),
+    module("emqx_mod_subscription", "EMQ X Subscription Module", Prefix("module.subscription."), features::subscription),
     module("emqx_mod_topic_metrics", "EMQ X Topic Metrics Module", Section::None, features::measuring),
     module("emqx_mod_trace", "EMQ X Trace Module", Section::None, features::traces),
 ];

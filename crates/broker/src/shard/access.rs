@@ -88,9 +88,11 @@ impl Shard {
         operation: Operation,
         filter: &str,
         now: Now,
+        fx: &impl Effects,
     ) -> bool {
         self.permissions.refresh(&mut self.clients[slot]);
         self.permissions.needs_back_end(&self.clients[slot], operation, filter, now)
+            || fx.grants(filter, Profile(&self.clients[slot]).into())
             || self.may(slot, operation, filter, now) == Verdict::Allow
     }
 
@@ -191,7 +193,7 @@ impl Shard {
         let each = |s: &Subscription| (s.key(), s.options().operation(), filter(s.filter));
         let all: Vec<_> = client.subscriptions().iter().map(each).collect();
         for (key, operation, filter) in all {
-            if !self.still_may_subscribe(slot, operation, &filter, now) {
+            if !self.still_may_subscribe(slot, operation, &filter, now, fx) {
                 self.end_subscription(slot, key, Properties::NONE, fx);
                 if let Some(attachment) = self.outbox.attachment(slot) {
                     attachment.has_lost_permission = true;

@@ -107,7 +107,7 @@ impl Shard {
 
     /// Step 2.
     pub(super) fn adopt(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (will, subscriptions) = (self.will_for_log(slot, now), self.subscriptions_for_log(slot));
+        let (will, subscriptions) = (self.will_for_log(slot, now, fx), self.subscriptions_for_log(slot));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let State::Adopting(adopting) = &client.state else { return };
         if self.outbox.is_full() || !fits_requests(client) {

@@ -14,6 +14,7 @@ use mqtt::{Now, Reason};
 use super::Shard;
 use crate::client::{Attaching, Client, SessionRequest, State};
 use crate::effects::{Effects, Pressure};
+use crate::event::Profile;
 use crate::pending_conn::{PendingConn, WaitingConn};
 use crate::replicated::notice::{Answer, Attached, Mode};
 use crate::replicated::outbox::{Attachment, Then, Unopened};
@@ -112,7 +113,7 @@ impl Shard {
         if self.outbox.is_full() {
             return self.give_up_attaching(slot, Reason::QuotaExceeded, fx);
         }
-        let (address, will) = (self.new_address(slot), self.will_for_log(slot, now));
+        let (address, will) = (self.new_address(slot), self.will_for_log(slot, now, fx));
         let (client, mut buffer) = (&self.clients[slot], Vec::new());
         let (clean_start, creates) = (client.info.clean_start, self.outbox.wants(client));
         self.outbox.request(&Request::Attach(Attach {
@@ -279,13 +280,15 @@ impl Shard {
     }
 
     /// The will of a client, if it may be published. The Raft log asks nobody when it is due.
-    pub(super) fn will_for_log(&mut self, slot: u32, now: Now) -> Option<Will> {
+    pub(super) fn will_for_log(&mut self, slot: u32, now: Now, fx: &impl Effects) -> Option<Will> {
         let will = self.clients[slot].will.clone().filter(|_| self.is_will_allowed(slot, now))?;
-        Some(Will { message: Body(will.message), delay: will.delay })
+        let new =
+            self.rewritten_message(Some(Profile(&self.clients[slot])), &will.message.view(), fx).ok()?;
+        Some(Will { message: Body(new.unwrap_or(will.message)), delay: will.delay })
     }
 
     /// Tells the Raft log of the wills that back ends have judged by now.
-    pub(super) fn log_judged_wills(&mut self, now: Now) {
+    pub(super) fn log_judged_wills(&mut self, now: Now, fx: &impl Effects) {
         for (slot, serial) in std::mem::take(&mut self.outbox.open_wills) {
             if self.outbox.attachment(slot).is_none_or(|attachment| attachment.serial != serial) {
                 continue;
@@ -294,7 +297,7 @@ impl Shard {
             if verdict.is_some_and(|verdict| verdict.get().is_none()) {
                 self.outbox.open_wills.push((slot, serial));
             } else {
-                let will = self.will_for_log(slot, now);
+                let will = self.will_for_log(slot, now, fx);
                 self.outbox.change(slot, Change::Will(will));
             }
         }
@@ -302,7 +305,7 @@ impl Shard {
 
     /// Gives the session of a client back whose connection has ended.
     pub(super) fn detach(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
-        let (will, expiry) = (self.will_for_log(slot, now), self.clients[slot].expiry);
+        let (will, expiry) = (self.will_for_log(slot, now, fx), self.clients[slot].expiry);
         if let Some(Attachment { handle, sent, .. }) = self.outbox.set_attachment(slot, None) {
             self.outbox.request(&Request::Session(handle, Change::Detach { sent, expiry, will }));
         }

@@ -233,6 +233,9 @@ impl Shard {
         self.clients.arm(slot);
         // The CONNACK may be larger than the client accepts.
         self.end_if_closing(slot, conn, now, fx);
+        if self.wants(EventKind::Subscribing) && self.clients.still_connected(slot, serial).is_some() {
+            self.subscribe_at_connect(slot, conn, now, fx);
+        }
     }
 
     fn report_connected(&self, slot: u32, pending: &PendingConn, is_present: bool, fx: &mut impl Effects) {

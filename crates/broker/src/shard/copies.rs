@@ -47,7 +47,7 @@ impl Shard {
         }
     }
 
-    pub(super) fn send_wills(&mut self, now: Now) {
+    pub(super) fn send_wills(&mut self, now: Now, fx: &impl Effects) {
         let mut unjudged = Vec::new();
         for _ in 0..SWEEP_MAX {
             if !self.outbox.has_wills_to_send() || self.outbox.is_crowded() {
@@ -57,7 +57,7 @@ impl Shard {
             let Some(will) = self.clients.get(slot).and_then(|client| client.will.as_ref()) else { continue };
             if will.verdict.as_ref().is_some_and(|verdict| verdict.get().is_none()) {
                 unjudged.push(slot);
-            } else if let Some(will) = self.will_for_log(slot, now) {
+            } else if let Some(will) = self.will_for_log(slot, now, fx) {
                 let (client, stamps) = (&self.clients[slot], &mut self.outbox.wills.stamps);
                 let renewed_by =
                     stamps.contains_key(&slot).then_some(self.subscriptions.destination.number());

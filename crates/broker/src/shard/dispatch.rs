@@ -13,7 +13,7 @@ use super::events::report_forwarded;
 use crate::client::{ConnId, State};
 use crate::drops::DropReason;
 use crate::effects::Effects;
-use crate::event::NextHop;
+use crate::event::{NextHop, Profile};
 use crate::frame::{self, Head, Reach};
 use crate::groups::{GroupTargets, Pick, Publisher, choose};
 use crate::routes::Destination;
@@ -153,11 +153,12 @@ impl Shard {
         members
     }
 
-    /// The topic that a PUBLISH of a connection goes to, with its alias resolved and its mountpoint before it.
-    pub fn topic_of(&self, conn: ConnId, publish: &Publish<'_>) -> Option<String> {
+    /// The topic that a PUBLISH of a connection goes to, after its alias, its mountpoint and rewriting.
+    pub fn topic_of(&self, conn: ConnId, publish: &Publish<'_>, fx: &impl Effects) -> Option<String> {
         let client = &self.clients[self.clients.at(conn)?];
         let State::Connected { session, .. } = &client.state else { return None };
-        Some([client.mount(), session.topic_of(publish)?].concat())
+        let topic = [client.mount(), session.topic_of(publish)?].concat();
+        Some(self.rewritten_topic(&topic, Profile(client).into(), fx).ok().flatten().unwrap_or(topic))
     }
 
     /// The other destinations to which a message of this topic may be sent.

@@ -32,7 +32,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    fn client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
+    pub(super) fn client_of(&self, message: &MessageRef<'_>) -> Option<Profile<'_>> {
         self.will_of
             .as_ref()
             .map(OwnedProfile::view)
@@ -101,7 +101,7 @@ impl Shard {
         };
         self.stats.packets_publish_inuse += u64::from(reason == DropReason::Duplicate);
         if self.wants(EventKind::Dropped)
-            && let Some(topic) = &self.topic_of(conn, &publish)
+            && let Some(topic) = &self.topic_of(conn, &publish, fx)
         {
             let Publish { payload, properties, qos, retain, .. } = publish;
             let id = self.clients[slot].id.clone();

@@ -59,7 +59,7 @@ impl Shard {
             // The client may have gone, or lost permission.
             let is_allowed = conn.is_some() && {
                 let filter = self.clients[slot].unmounted(&wanted.filter).to_owned();
-                self.still_may_subscribe(slot, wanted.options.operation(), &filter, now)
+                self.still_may_subscribe(slot, wanted.options.operation(), &filter, now, fx)
             };
             if !is_allowed {
                 fx.give_back(&wanted.filter, ticket);

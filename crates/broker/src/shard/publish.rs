@@ -88,7 +88,9 @@ impl Shard {
         'publish: {
             let (replacement, replaced);
             let mut message = &original;
-            if topic.len() > usize::from(u16::MAX) || self.wants(EventKind::Publishing) {
+            if topic.len() > usize::from(u16::MAX)
+                || (self.wants(EventKind::Publishing) && self.is_observed(topic, routes, fx))
+            {
                 match self.intercept(slot, conn, published.ticket, &original, fx) {
                     Interception::Pass => {}
                     Interception::Refuse => break 'publish,
@@ -154,6 +156,13 @@ impl Shard {
         self.dropped(Some(slot), &published.message(&topic, id.as_bytes(), fx.epoch()), reason, fx);
     }
 
+    /// Uses the look-up that the message needs anyway, so other topics pay nothing for an interceptor.
+    #[inline(never)]
+    fn is_observed(&mut self, topic: &str, routes: &mut RouteCache, fx: &impl Effects) -> bool {
+        self.look_up(&mut routes.targets, topic, fx);
+        routes.targets.is_observed
+    }
+
     /// Lets the observers change or refuse a message, and checks the resulting topic. Answers the client if it is refused.
     #[cold]
     #[inline(never)]
@@ -167,7 +176,14 @@ impl Shard {
     ) -> Interception {
         // The mountpoint may make the topic longer than any packet can hold.
         let is_valid = |topic: &str| (1..=usize::from(u16::MAX)).contains(&topic.len());
-        let outcome = is_valid(message.topic).then(|| fx.intercept(Profile(&self.clients[slot]), message));
+        let client = Profile(&self.clients[slot]);
+        let rewritten =
+            self.rewritten_message(Some(client), message, fx).ok().filter(|_| is_valid(message.topic));
+        let outcome =
+            rewritten.map(|new| match fx.intercept(client, &new.as_ref().map_or(*message, Message::view)) {
+                Interception::Pass => new.map_or(Interception::Pass, Interception::Replace),
+                other => other,
+            });
         let (why, reason) = match outcome {
             Some(Interception::Pass) => return Interception::Pass,
             Some(Interception::Replace(other))
@@ -259,6 +275,14 @@ impl Shard {
     /// Publishes a message that does not come from a client's connection: `$SYS`, a will, an operator's or a delayed message.
     /// It is retained if it says so.
     pub fn publish_local(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        match self.rewritten_message(self.source.client_of(message), message, fx) {
+            Ok(new) => self.publish_rewritten(&new.as_ref().map_or(*message, Message::view), fx),
+            Err(_) => self.dropped(None, message, DropReason::InvalidTopic, fx),
+        }
+    }
+
+    /// The same for a message that has its final topic.
+    pub(super) fn publish_rewritten(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
         // No client waits for the disk, so the tickets are dropped.
         if self.is_delayed(message.topic) {
             self.delay(None, message, fx);

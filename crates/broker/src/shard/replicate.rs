@@ -167,8 +167,8 @@ impl Shard {
             for wait in overdue {
                 self.refuse_overdue(wait, now, fx);
             }
-            self.log_judged_wills(now);
-            self.send_wills(now);
+            self.log_judged_wills(now, fx);
+            self.send_wills(now, fx);
             self.adopt_some(now, fx);
         }
     }
@@ -486,7 +486,7 @@ impl Shard {
         let message = will.view();
         if self.is_delayed(message.topic) {
             if is_in_charge {
-                self.publish_local(&message, fx);
+                self.publish_rewritten(&message, fx);
             }
             return;
         }

@@ -100,7 +100,9 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> Result<u8, Reason> {
         let slot = answer.slot;
-        let allowed = self.may_subscribe(slot, wanted, answer.wanted.len(), now, fx);
+        let rewritten =
+            self.rewritten_filter(slot, wanted.filter, fx).map_err(|_| Reason::TopicFilterInvalid)?;
+        let allowed = self.may_subscribe(slot, wanted, rewritten.as_deref(), answer.wanted.len(), now, fx);
         if allowed == Err(Reason::NotAuthorized) {
             let client = Profile(&self.clients[slot]);
             let operation = Operation::Subscribe { qos: wanted.options.qos };
@@ -146,6 +148,41 @@ impl Shard {
             self.owe_retained(slot, &filter, options);
         }
         Ok(options.qos)
+    }
+
+    /// Makes the subscriptions of [`Effects::subscriptions`]. The client is not read until they are in force: they wait as a SUBSCRIBE
+    /// without reason codes.
+    #[cold]
+    pub(super) fn subscribe_at_connect(&mut self, slot: u32, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        let all = fx.subscriptions(Profile(&self.clients[slot]));
+        if all.is_empty() {
+            return;
+        }
+        let mut is_announced = false;
+        for (text, asked) in all {
+            let Some(parsed) = ParsedFilter::parse(&text, None) else { continue };
+            let options = self.options(slot, &SubscribeFilter { filter: &text, options: asked }, 0);
+            let (group, filter) = self.mounted(slot, parsed);
+            let added =
+                self.subscriptions.add(slot, &mut self.clients[slot], group.as_deref(), &filter, options, fx);
+            is_announced |= added.is_announced;
+            let retain_handling = asked.retain_handling;
+            let request = SubscribedBy { is_new: added.is_new, retain_handling, ..SubscribedBy::default() };
+            self.subscribed(slot, group.as_deref(), &filter, options, request, fx);
+            if group.is_none() && is_owed_retained(retain_handling, added) {
+                self.owe_retained(slot, &filter, options);
+            }
+        }
+        self.clients.note_awaited_change(slot);
+        let (serial, codes, wanted) = (self.clients[slot].serial, Vec::new(), Vec::new());
+        let answer = ExclusiveSubscribe { slot, serial, packet_id: 0, codes, is_announced, wanted };
+        if self.delays_suback(&answer) {
+            fx.hold_until_routed(conn);
+            fx.pause(conn);
+            self.answer_when_routes_in(answer, now, fx);
+        } else {
+            self.replay(slot, fx);
+        }
     }
 
     /// Tells the Raft log, the holders and the observers of a new or changed subscription.
@@ -202,6 +239,10 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let State::Connected { session, .. } = &mut self.clients[slot].state else { return };
+        if codes.is_empty() {
+            // The server has subscribed, see `subscribe_at_connect`.
+            return self.replay(slot, fx);
+        }
         session.suback(packet_id, codes, fx.out(conn));
         self.stats.packets_suback_sent += 1;
         self.stats.packets_sent += 1;
@@ -223,7 +264,10 @@ impl Shard {
         }
         let mut codes = Vec::new();
         for text in packet.filters() {
-            let is_ended = self.unsubscribe(slot, text, packet.properties, fx);
+            // The subscription may be older than the rewrite rule.
+            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
+            let is_ended = rewritten.is_some_and(|new| self.unsubscribe(slot, &new, packet.properties, fx))
+                || self.unsubscribe(slot, text, packet.properties, fx);
             codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
         }
         if !self.clients[slot].is_replicated {
@@ -236,8 +280,11 @@ impl Shard {
 
     #[cold]
     fn report_unsubscribing(&self, slot: u32, packet: &Unsubscribe<'_>, fx: &mut impl Effects) {
-        let keys: Vec<_> =
-            packet.filters().filter_map(|text| ParsedFilter::parse(text, None)).map(key_of).collect();
+        let key = |text| {
+            let rewritten = self.rewritten_filter(slot, text, fx).ok().flatten();
+            ParsedFilter::parse(rewritten.as_deref().unwrap_or(text), None).map(key_of)
+        };
+        let keys: Vec<_> = packet.filters().filter_map(key).collect();
         let filters: Vec<_> = keys.iter().map(String::as_str).collect();
         let client = Profile(&self.clients[slot]);
         fx.event(Event::Unsubscribing { client, filters: &filters, properties: packet.properties });
@@ -311,13 +358,15 @@ impl Shard {
         &mut self,
         slot: u32,
         wanted: &SubscribeFilter<'a>,
+        rewritten: Option<&'a str>,
         asked: usize,
         now: Now,
         fx: &mut impl Effects,
     ) -> Result<ParsedFilter<'a>, Reason> {
         let client = &self.clients[slot];
         let zone = &client.zone;
-        let subscribed = check_filter(wanted.filter, zone)?;
+        let original = check_filter(wanted.filter, zone)?;
+        let subscribed = rewritten.and_then(|text| ParsedFilter::parse(text, None)).unwrap_or(original);
         if let Some(max) = zone.max_subscriptions
             && client.subscriptions().len() + asked >= max
             && !self.has_subscribed(slot, subscribed)
@@ -325,7 +374,7 @@ impl Shard {
             return Err(Reason::QuotaExceeded);
         }
         let operation = Operation::Subscribe { qos: wanted.options.qos };
-        if self.authorize(slot, operation, subscribed.filter(), now, fx) == Verdict::Deny {
+        if self.authorize(slot, operation, original.filter(), now, fx) == Verdict::Deny {
             self.stats.packets_subscribe_auth_error += 1;
             return Err(Reason::NotAuthorized);
         }

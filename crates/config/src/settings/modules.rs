@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::back_ends::is_back_end;
 use super::monitoring::PushGateway;
+use super::rewriting::Rewriting;
 use crate::environment::Environment;
 use crate::reader::{Reader, Setting, duration, nonzero, number};
 use crate::switches::{Switch, SwitchFile, Switches};
@@ -44,6 +45,7 @@ settings! {
         push_gateway: Option<PushGateway> =
             Some(PushGateway::read(reader)).filter(|it| !it.server.is_empty() && plugins.is_on("emqx_prometheus"));
         slow_subscriptions: SlowSubscriptions = SlowSubscriptions::read(reader);
+        rewriting: Rewriting = Rewriting::read(reader);
     }
 
     /// `module.slow_subs.*`: the search for subscriptions that get their messages late.
@@ -63,7 +65,7 @@ settings! {
 }
 
 pub(crate) fn rows() -> Vec<Row> {
-    [Modules::rows(), SlowSubscriptions::rows(), IGNORED.to_vec()].concat()
+    [Modules::rows(), SlowSubscriptions::rows(), Rewriting::rows(), IGNORED.to_vec()].concat()
 }
 
 /// Modules in the shipped list.
@@ -95,6 +97,8 @@ const SUPPORTED: &[&str] = &[
     "emqx_mod_acl_internal",
     "emqx_mod_presence",
     "emqx_mod_delayed",
+    "emqx_mod_rewrite",
+    "emqx_mod_subscription",
     "emqx_mod_trace",
     "emqx_mod_topic_metrics",
     "emqx_mod_slow_subs",
@@ -140,14 +144,6 @@ fn unsupported(all: &Switches, shipped: &[(&str, bool)]) -> Vec<String> {
 
 /// Settings of EMQ X 4.4 without an effect.
 const IGNORED: &[Row] = rows! {
-    "module.subscription.$id.topic": Text => Later("subscriptions made by the server are not there yet");
-    "module.subscription.$id.qos": Integer = "1" => Later("subscriptions made by the server are not there yet");
-    "module.subscription.$id.nl": Integer = "0" => Later("subscriptions made by the server are not there yet");
-    "module.subscription.$id.rap": Integer = "0" => Later("subscriptions made by the server are not there yet");
-    "module.subscription.$id.rh": Integer = "0" => Later("subscriptions made by the server are not there yet");
-    "module.rewrite.rule.$id": Text => Later("topics are not rewritten yet");
-    "module.rewrite.pub.rule.$id": Text => Later("topics are not rewritten yet");
-    "module.rewrite.sub.rule.$id": Text => Later("topics are not rewritten yet");
     "module.slow_subs.notice_interval": Duration = "0s" => Later("slow subscriptions are listed, not published");
     "module.slow_subs.notice_qos": Integer = "0" => Later("slow subscriptions are listed, not published");
     "module.slow_subs.notice_batch_size": Integer = "500" => Later("slow subscriptions are listed, not published");

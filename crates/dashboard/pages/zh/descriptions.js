@@ -257,6 +257,18 @@ export const descriptions = {
   "QoS of the `$SYS` messages about clients that connect and disconnect.": "客户端上下线 `$SYS` 消息的 QoS。",
   "Maximum number of delayed messages (`$delayed/SECONDS/TOPIC`) on a node; 0 is no limit. `emqx_mod_delayed` must be on in `modules.loaded_file`.":
     "每个节点的延迟消息（`$delayed/SECONDS/TOPIC`）上限；0 表示不限。须在 `modules.loaded_file` 中启用 `emqx_mod_delayed`。",
+  "`FILTER REGEX TARGET`: rewrites the topics of messages and the filters of subscriptions. `emqx_mod_rewrite` must be on.":
+    "`FILTER REGEX TARGET`：重写消息的主题和订阅的过滤器。须启用 `emqx_mod_rewrite`。",
+  "A rewrite rule only for messages.": "仅用于消息的重写规则。",
+  "A rewrite rule only for subscriptions.": "仅用于订阅的重写规则。",
+  "Filter that the server subscribes for each client that connects. The levels `%c` and `%u` are its client id and user name. `emqx_mod_subscription` must be on.":
+    "服务器为每个连接的客户端订阅的过滤器。层级 `%c` 和 `%u` 为其客户端 ID 和用户名。须启用 `emqx_mod_subscription`。",
+  "QoS of that subscription.": "该订阅的 QoS。",
+  "With 1, a client of MQTT 5.0 does not get its own messages.": "为 1 时，MQTT 5.0 客户端不接收自己的消息。",
+  "With 1, a client of MQTT 5.0 gets the retain flag as it was published.":
+    "为 1 时，MQTT 5.0 客户端收到的保留标志与发布时相同。",
+  "Retained messages for a client of MQTT 5.0. 0: at each connect. 1: if the subscription is new. 2: never.":
+    "何时向 MQTT 5.0 客户端发送保留消息。0：每次连接时。1：仅新订阅。2：从不。",
   "Time of a message above which its subscription is listed as slow. `emqx_mod_slow_subs` must be on.":
     "消息耗时超过此值，其订阅即列为慢订阅。须启用 `emqx_mod_slow_subs`。",
   "Time after which a subscription that is no longer slow leaves the list.": "订阅不再慢之后多久移出列表。",

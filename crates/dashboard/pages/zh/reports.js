@@ -8,6 +8,8 @@ export const reports = {
   "EMQ X Internal ACL Module": "acl.conf 访问规则",
   "EMQ X Delayed Publish Module": "延迟发布",
   "EMQ X Presence Module": "上下线通知",
+  "EMQ X Topic Rewrite Module": "主题重写",
+  "EMQ X Subscription Module": "代理订阅",
   "EMQ X Slow Subscribers Statistics Module": "慢订阅统计",
   "EMQ X Topic Metrics Module": "主题统计",
   "EMQ X Trace Module": "日志追踪",

@@ -350,6 +350,18 @@ impl Effects for ShardEffects {
         }
     }
 
+    fn rewrite(&self, original: broker::Rewritable<'_>, by: broker::ClientNames<'_>) -> broker::Rewritten {
+        self.observers.list.iter().find_map(|(_, it)| it.rewrite(original, by).transpose()).transpose()
+    }
+
+    fn subscriptions(&self, client: broker::Profile<'_>) -> Vec<(String, mqtt::packet::SubscriptionOptions)> {
+        self.observers.list.iter().flat_map(|(_, it)| it.subscriptions(client)).collect()
+    }
+
+    fn grants(&self, filter: &str, to: broker::ClientNames<'_>) -> bool {
+        self.observers.list.iter().any(|(_, it)| it.grants(filter, to))
+    }
+
     fn hold_until_stored(&mut self, conn: ConnId) {
         if std::mem::replace(&mut self.output(conn).stored_after, StoredAfter::THIS_TURN)
             != StoredAfter::THIS_TURN

@@ -4,7 +4,11 @@ use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-use broker::{ClientIdentity, Event, EventKind, Interception, Profile, Selection, Selector};
+use broker::{
+    ClientIdentity, ClientNames, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
+    Selector,
+};
+use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef};
 
@@ -18,6 +22,22 @@ pub trait Observer: Any + Send {
 
     /// Takes a selected event. `now` is the wall clock of the shard's turn.
     fn event(&mut self, event: &Event<'_>, now: Epoch);
+
+    /// Replaces a topic before any interception, also in messages of the node itself, or the filter of a client. The first observer
+    /// with an answer decides. It must select [`Event::Publishing`] for its topics, and [`Event::Subscribing`] for filters.
+    fn rewrite(&self, _original: Rewritable<'_>, _by: ClientNames<'_>) -> Rewritten {
+        Ok(None)
+    }
+
+    /// The subscriptions that a client gets at each connect, without the ACL. It must select [`Event::Subscribing`].
+    fn subscriptions(&self, _client: Profile<'_>) -> Vec<(String, SubscriptionOptions)> {
+        Vec::new()
+    }
+
+    /// True if it may have given a client this filter. Later checks of the ACL then leave the subscription alone.
+    fn grants(&self, _filter: &str, _to: ClientNames<'_>) -> bool {
+        false
+    }
 
     /// Takes [`Event::Publishing`] instead of [`Observer::event`]. The message is as earlier observers have left it.
     fn intercept(&mut self, client: Profile<'_>, message: &MessageRef<'_>, now: Epoch) -> Interception {

@@ -58,7 +58,10 @@ impl Worker {
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, admission, reply } => {
                 let is_refused = admission == Admission::New
-                    && messages.iter().any(|message| shard.is_refused_by_log(message, fx));
+                    && shard
+                        .as_rewritten(&messages, fx)
+                        .iter()
+                        .any(|message| shard.is_refused_by_log(message, fx));
                 answer(reply, if is_refused { None } else { self.publish_all(&messages) });
             }
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
@@ -231,9 +234,10 @@ impl Worker {
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
     fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
+        let rewritten = self.shard.as_rewritten(messages, &self.effects);
         let has_capacity = self.has_capacity()
-            && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !messages
+            && !rewritten.iter().any(|message| self.meets_full_lane(message.view().topic))
+            && !rewritten
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         self.confirm_receipts();

@@ -355,7 +355,7 @@ impl Worker {
     fn awaits_lane(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
         let Ok(Packet::Publish(publish)) = Packet::decode_from_client(version, frame) else { return false };
         let follow_ups = self.effects.observers.follow_up_topics.remove(&at).unwrap_or_default();
-        let own = self.shard.topic_of(ConnId(at), &publish);
+        let own = self.shard.topic_of(ConnId(at), &publish, &self.effects);
         let waits = own.iter().chain(&follow_ups).any(|topic| self.meets_full_lane(topic));
         if waits {
             self.effects

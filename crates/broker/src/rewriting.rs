@@ -1,0 +1,30 @@
+//! The question whether an observer replaces a topic or a filter, and its answer. The ACL has seen the original.
+
+use crate::event::Profile;
+
+/// A topic with its mountpoint, or a filter without its mountpoint and its group.
+#[derive(Clone, Copy, Debug)]
+pub enum Rewritable<'a> {
+    Topic(&'a str),
+    Filter(&'a str),
+}
+
+/// The names of a publisher or subscriber. An unknown name is empty.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ClientNames<'a> {
+    pub client_id: &'a str,
+    pub username: &'a str,
+}
+
+impl<'a> From<Profile<'a>> for ClientNames<'a> {
+    fn from(client: Profile<'a>) -> Self {
+        ClientNames { client_id: client.id(), username: client.identity().username.unwrap_or_default() }
+    }
+}
+
+/// A rule applies, but gives no valid topic or filter. The message or the subscription is refused.
+#[derive(Debug, PartialEq, Eq)]
+pub struct InvalidRewrite;
+
+/// The replacement; `None` if the original stays.
+pub type Rewritten<T = String> = Result<Option<T>, InvalidRewrite>;

@@ -1,0 +1,61 @@
+//! Topics and filters that observers replace, see [`Effects::rewrite`].
+
+use std::borrow::Cow;
+
+use mqtt::topic::{ParsedFilter, valid_name};
+use mqtt::{Message, MessageRef};
+
+use super::Shard;
+use crate::effects::Effects;
+use crate::event::{EventKind, Profile};
+use crate::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
+
+const TEXT_BYTES_MAX: usize = u16::MAX as usize;
+
+impl Shard {
+    pub(super) fn rewritten_topic(&self, topic: &str, by: ClientNames<'_>, fx: &impl Effects) -> Rewritten {
+        if !self.wants(EventKind::Publishing) {
+            return Ok(None);
+        }
+        match fx.rewrite(Rewritable::Topic(topic), by)? {
+            Some(new) if new.len() > TEXT_BYTES_MAX || !valid_name(&new, None) => Err(InvalidRewrite),
+            new => Ok(new),
+        }
+    }
+
+    /// A copy of a message with its new topic. A message of the node itself has no client.
+    pub(super) fn rewritten_message(
+        &self,
+        client: Option<Profile<'_>>,
+        message: &MessageRef<'_>,
+        fx: &impl Effects,
+    ) -> Rewritten<Message> {
+        let client_id = str::from_utf8(message.publisher).unwrap_or_default();
+        let by = client.map_or(ClientNames { client_id, username: "" }, Into::into);
+        let new = self.rewritten_topic(message.topic, by, fx)?;
+        Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))
+    }
+
+    /// Messages of the node with the topics that they will have, for the checks of back-pressure.
+    pub fn as_rewritten<'a>(&self, messages: &'a [Message], fx: &impl Effects) -> Cow<'a, [Message]> {
+        if !self.wants(EventKind::Publishing) {
+            return messages.into();
+        }
+        let new = |message: &Message| self.rewritten_message(None, &message.view(), fx).ok().flatten();
+        messages.iter().map(|message| new(message).unwrap_or_else(|| message.clone())).collect()
+    }
+
+    /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.
+    pub(super) fn rewritten_filter(&self, slot: u32, text: &str, fx: &impl Effects) -> Rewritten {
+        if !self.wants(EventKind::Subscribing) {
+            return Ok(None);
+        }
+        let Some(old) = ParsedFilter::parse(text, None) else { return Ok(None) };
+        let by = Profile(&self.clients[slot]).into();
+        let Some(filter) = fx.rewrite(Rewritable::Filter(old.filter()), by)? else { return Ok(None) };
+        let new = [text.strip_suffix(old.filter()).unwrap_or_default(), &filter].concat();
+        // The zone has only allowed the kind of subscription that the client has asked for.
+        let is_same_kind = ParsedFilter::parse(&new, None).is_some_and(|parsed| parsed.filter() == filter);
+        if is_same_kind && new.len() <= TEXT_BYTES_MAX { Ok(Some(new)) } else { Err(InvalidRewrite) }
+    }
+}
