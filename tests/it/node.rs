@@ -13,10 +13,15 @@ use crate::client::{Client, Connect, LIMIT};
 use crate::process::ports::Ports;
 
 /// Waits until `done` returns true. After ten seconds the test fails with the message `what`.
-pub fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let end = Instant::now() + LIMIT;
+pub fn until(what: &str, done: impl FnMut() -> bool) {
+    until_within(LIMIT, what, done);
+}
+
+/// The same with another time limit.
+pub fn until_within(limit: Duration, what: &str, mut done: impl FnMut() -> bool) {
+    let end = Instant::now() + limit;
     while !done() {
-        assert!(Instant::now() < end, "not within {LIMIT:?}: {what}");
+        assert!(Instant::now() < end, "not within {limit:?}: {what}");
         std::thread::sleep(Duration::from_millis(10));
     }
 }

@@ -86,6 +86,8 @@ GET retainer
 GET retainer/topics
 GET retainer/messages/kept
 GET delayed
+GET web_hook
+GET web_hook/dead_letters
 GET banned
 GET auth_clientid
 GET auth_clientid/c1
@@ -196,6 +198,8 @@ DELETE nodes/SELF/pem-cache
 DELETE retainer/topics/kept
 DELETE retainer
 DELETE delayed/none
+POST web_hook/dead_letters/resend
+DELETE web_hook/dead_letters
 DELETE messages/trace
 DELETE trace/door
 DELETE trace
@@ -235,7 +239,9 @@ fn every_path_answers_as_the_document_says() {
             };
             let answer = ask(&format!("{method} {path}"), body);
             let types = &document["paths"][&template][method.to_lowercase()]["responses"]["200"]["content"];
-            let fault = answer_fault(&document, types, &answer, method == "GET");
+            // No web server refuses events here.
+            let has_items = method == "GET" && !path.ends_with("web_hook/dead_letters");
+            let fault = answer_fault(&document, types, &answer, has_items);
             faults.extend(fault.map(|fault| {
                 format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())
             }));

@@ -2,6 +2,7 @@
 
 mod delayed;
 mod disk;
+mod events;
 mod failures;
 mod groups;
 mod limits;

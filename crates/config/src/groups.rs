@@ -53,7 +53,7 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
         ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
         ("emqx_exhook", "Hook servers", later(bridges::EXHOOK, "hook servers are not there yet")),
         ("emqx_rule_engine", "Rules", rule_engine::RuleEngine::rows()),
-        ("emqx_web_hook", "Web hooks", later(bridges::WEB_HOOK, "web hooks are not there yet")),
+        ("emqx_web_hook", "Web hooks", crate::WebHook::rows()),
         ("emqx_prometheus", "Prometheus", monitoring::prometheus_rows()),
         ("emqx_telemetry", "Usage data", monitoring::TELEMETRY.to_vec()),
         ("emqx_coap", "CoAP", later(gateways::COAP, "CoAP is not there yet")),

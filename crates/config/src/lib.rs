@@ -61,6 +61,7 @@ pub use settings::rule_engine::RuleEngine;
 pub use settings::tls::{
     CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers,
 };
+pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
     Anonymous, DefaultPriority, DenyAction, Overflow, QueueLimit, SessionDurability, Verdict, Zone,
 };

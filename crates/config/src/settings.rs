@@ -20,6 +20,7 @@ pub(crate) mod rewriting;
 pub(crate) mod rule_engine;
 pub(crate) mod sources;
 pub(crate) mod tls;
+pub(crate) mod web_hook;
 pub(crate) mod zone;
 
 use std::collections::BTreeMap;
@@ -42,6 +43,7 @@ use self::node::{Backups, Node, port_offset};
 use self::retainer::Retainer;
 use self::rule_engine::RuleEngine;
 use self::tls::RevocationPace;
+use self::web_hook::WebHook;
 use self::zone::Zone;
 use crate::environment::Environment;
 use crate::reader::Reader;
@@ -82,6 +84,8 @@ pub struct Settings {
     pub rule_engine: RuleEngine,
     /// `opentelemetry.*`; `None`: nothing is sent.
     pub opentelemetry: Option<OpenTelemetry>,
+    /// `web.hook.*`.
+    pub web_hook: WebHook,
     /// `alarm.*`.
     pub alarms: Alarms,
     /// `None`: there are no backups on a schedule.
@@ -117,6 +121,7 @@ impl Settings {
             access: Access::read(reader),
             back_ends: back_ends::back_ends(reader, &modules.plugins, &zones),
             alarms: Alarms::read(reader),
+            web_hook: WebHook::read(reader, &modules.plugins),
             host_alarms: HostAlarms::read(reader),
             retainer: Retainer::read(reader, &modules.plugins),
             management: Management::read(reader, &modules.plugins),

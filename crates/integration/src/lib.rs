@@ -1,6 +1,5 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
 
-pub mod events;
 pub mod rewriting;
 
 pub mod catalog;
@@ -8,8 +7,10 @@ pub mod component;
 pub mod definition;
 pub mod delivery;
 pub mod environment;
+pub mod events;
 pub mod form;
 mod service;
 pub mod sinks;
+pub mod web_hook;
 
 pub use service::Integration;

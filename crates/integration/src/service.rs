@@ -6,12 +6,14 @@ use node::Node;
 
 use crate::delivery::Delivery;
 use crate::rewriting::{Module, Rewriter, Subscriber};
+use crate::web_hook::WebHook;
 
 /// A part that nobody has configured has no observer and no thread.
 pub struct Integration {
     pub delivery: Delivery,
     pub rewriter: Module<Rewriter>,
     pub subscriber: Module<Subscriber>,
+    pub web_hook: WebHook,
 }
 
 impl Integration {
@@ -21,11 +23,23 @@ impl Integration {
     /// The plugin that cannot start, and the cause.
     pub fn start(node: &Arc<Node>) -> Result<Arc<Integration>, String> {
         let delivery = Delivery::new(node);
-        Ok(Arc::new(Integration { delivery, rewriter: Module::start(node), subscriber: Module::start(node) }))
+        let web_hook = WebHook::start(node, &delivery);
+        Ok(Arc::new(Integration {
+            delivery,
+            web_hook,
+            rewriter: Module::start(node),
+            subscriber: Module::start(node),
+        }))
+    }
+
+    /// The counters that the plugins of 4.4 add to the metrics of the node.
+    pub fn counters(&self) -> Vec<(String, u64)> {
+        self.web_hook.counters()
     }
 
     /// Sends or stores the last records. The clients have left, and the shards still run.
     pub async fn stop(&self) {
+        self.web_hook.apply(None).await;
         self.delivery.stop().await;
     }
 }

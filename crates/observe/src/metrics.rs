@@ -16,6 +16,9 @@ use platform::host::{self, ProcessorTime};
 pub use metric::{Kind, Metric, Values, exposition};
 pub use snapshot::Snapshot;
 
+/// Returns the present metrics of another feature.
+type Source = Box<dyn Fn() -> Vec<Metric> + Send>;
+
 /// The metrics of a node.
 pub struct Metrics {
     node: Arc<Node>,
@@ -25,17 +28,31 @@ pub struct Metrics {
     peaks: Mutex<BTreeMap<&'static str, u64>>,
     /// The times that the processors had worked at the last snapshot.
     processor_time: Mutex<ProcessorTime>,
+    sources: Mutex<Vec<Source>>,
 }
 
 impl Metrics {
     pub fn new(node: Arc<Node>) -> Metrics {
         let retained_count = node.shared.retained.read().count();
-        Metrics { node, retained_count, peaks: Mutex::default(), processor_time: Mutex::default() }
+        Metrics {
+            node,
+            retained_count,
+            peaks: Mutex::default(),
+            processor_time: Mutex::default(),
+            sources: Mutex::default(),
+        }
+    }
+
+    /// Adds the metrics of another feature behind those of the node.
+    pub fn add_source(&self, source: impl Fn() -> Vec<Metric> + Send + 'static) {
+        self.sources.lock().push(Box::new(source));
     }
 
     /// All metrics in the order of the reference page.
     pub async fn all(&self) -> Vec<Metric> {
-        self.collect().await.metrics(&mut self.peaks.lock())
+        let mut all = self.collect().await.metrics(&mut self.peaks.lock());
+        all.extend(self.sources.lock().iter().flat_map(|source| source()));
+        all
     }
 
     /// Takes a snapshot, and updates the highest values of the gauges with it.

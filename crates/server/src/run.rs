@@ -36,7 +36,7 @@ use node::service_manager;
 use node::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
 use node::shard::{Shared, Unstarted};
 use node::{Node, Phase};
-use observe::metrics::Metrics;
+use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
 use platform::log::NOTICE;
 use prepare::PreparedNode;
@@ -122,6 +122,7 @@ impl RunningNode {
             Arc::new(Node::new(settings, shared.clone(), shards.clone(), listeners.clone(), &mut control));
         let metrics = Arc::new(Metrics::new(node.clone()));
         let integration = Integration::start(&node).map_err(StartError)?;
+        add_plugin_counters(&metrics, integration.clone());
         let admin = admin::Service::start(&node, metrics.clone(), integration.clone(), discovery.clone())?;
         let accepting_peers = accept_peers(peers, &dialer, &shared, &discovery)?;
         if let Some(registration) = registration {
@@ -345,3 +346,9 @@ fn accept_peers(
 
 #[cfg(test)]
 mod tests;
+
+fn add_plugin_counters(metrics: &Metrics, integration: Arc<Integration>) {
+    let metric =
+        |(name, count)| Metric::new(name, Kind::Counter, "Events of a plugin.", Values::One(count as f64));
+    metrics.add_source(move || integration.counters().into_iter().map(metric).collect());
+}

@@ -41,3 +41,4 @@ mod telemetry;
 pub mod topics;
 pub mod traces;
 pub mod users;
+mod web_hook;

@@ -6,7 +6,7 @@ use super::{
     accounts, acl, alarms, audit, bans, certificates, clients, cluster, cluster_traces, dashboard_sessions,
     data, delayed, durable, explain, health, history, limits, links, listeners, log, measured, message_trace,
     metrics, modules, monitor, nodes, openapi, publish, retained, settings, shared, subscriptions, telemetry,
-    traces, users,
+    traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -47,6 +47,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("cluster_traces", cluster_traces::ENDPOINTS, cluster_traces::QUERIES),
     Topic("follow", message_trace::ENDPOINTS, message_trace::QUERIES),
     Topic("cluster", cluster::ENDPOINTS, &[]),
+    Topic("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
     Topic("links", links::ENDPOINTS, links::QUERIES),
     Topic("data", data::ENDPOINTS, data::QUERIES),
     Topic("audit", audit::ENDPOINTS, audit::QUERIES),

@@ -291,7 +291,7 @@ pub(super) async fn check_login(
 
 /// Returns the role that a request needs. A change that is not listed needs an administrator.
 fn needed_role(method: &Method, path: &str, name: &str) -> Role {
-    const OF_OPERATORS: [&str; 12] = [
+    const OF_OPERATORS: [&str; 13] = [
         "clients",
         "mqtt",
         "banned",
@@ -304,6 +304,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         "pem-cache",
         "retainer",
         "delayed",
+        "web_hook",
     ];
     let mut topic = path.trim_start_matches("/api/v4").trim_start_matches('/');
     if let Some((_, rest)) = topic.strip_prefix("nodes/").and_then(|rest| rest.split_once('/')) {

@@ -32,6 +32,11 @@ async fn configure_shards(admin: &Admin, change: &Change) {
     admin.node.ask_all(|reply| ShardCommand::Configure { settings: settings.clone(), reply }).await;
 }
 
+pub(super) fn web_hook<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+    let setup = integration::web_hook::Setup::new(&change.after.web_hook)?;
+    Ok(Box::pin(admin.integration.web_hook.apply(setup)))
+}
+
 pub(super) fn measuring<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
     Ok(Box::pin(async { admin.measurements.apply() }))
 }

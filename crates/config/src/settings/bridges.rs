@@ -52,29 +52,3 @@ pub(crate) const EXHOOK: &[Row] = rows! {
     "exhook.server.$name.socket_options.recbuf": ByteSize;
     "exhook.server.$name.socket_options.sndbuf": ByteSize;
 };
-
-/// `etc/plugins/emqx_web_hook.conf`.
-pub(crate) const WEB_HOOK: &[Row] = rows! {
-    "web.hook.url": Text;
-    "web.hook.headers.$name": Text;
-    "web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain";
-    "web.hook.ssl.cacertfile": Text;
-    "web.hook.ssl.certfile": Text;
-    "web.hook.ssl.keyfile": Text;
-    "web.hook.ssl.verify": Boolean = "false";
-    "web.hook.ssl.server_name_indication": Text;
-    "web.hook.pool_size": Integer = "32";
-    "web.hook.enable_pipelining": Boolean = "true";
-    "web.hook.rule.client.connect.$name": Text;
-    "web.hook.rule.client.connack.$name": Text;
-    "web.hook.rule.client.connected.$name": Text;
-    "web.hook.rule.client.disconnected.$name": Text;
-    "web.hook.rule.client.subscribe.$name": Text;
-    "web.hook.rule.client.unsubscribe.$name": Text;
-    "web.hook.rule.session.subscribed.$name": Text;
-    "web.hook.rule.session.unsubscribed.$name": Text;
-    "web.hook.rule.session.terminated.$name": Text;
-    "web.hook.rule.message.publish.$name": Text;
-    "web.hook.rule.message.acked.$name": Text;
-    "web.hook.rule.message.delivered.$name": Text;
-};

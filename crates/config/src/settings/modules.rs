@@ -112,6 +112,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_psk_file",
     "emqx_retainer",
     "emqx_rule_engine",
+    "emqx_web_hook",
 ];
 
 /// As in the container image of 4.4, a variable adds the names in `forced` to the list.

@@ -496,6 +496,53 @@ export const descriptions = {
   "Separator between identity and key.": "身份与密钥之间的分隔符。",
   "Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.":
     "保留消息数上限；0 表示不限。达到上限后，新主题的消息不再保留。",
+  "URL to which events are posted, with `http` or `https`.": "接收事件的 URL，使用 `http` 或 `https`。",
+  "Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.":
+    "每个请求的请求头。名称中的第一个 `_` 表示 `-`。内容类型始终为 `application/json`。",
+  "Form of the field `payload`. `plain` replaces bytes that are not UTF-8.":
+    "`payload` 字段的编码。`plain` 会替换非 UTF-8 字节。",
+  "Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.":
+    "用于校验 Web 服务器的 CA 证书。未设置时使用系统的 CA。",
+  "Certificate of the node, if the web server wants one.": "Web 服务器要求时，节点出示的证书。",
+  "`true`: the certificate of the web server is checked.": "`true`：校验 Web 服务器的证书。",
+  "Most connections to the web server. The events of one client keep their order.":
+    "到 Web 服务器的最大连接数。同一客户端的事件按顺序发送。",
+  "Sends the requests of further clients on a connection before the answer has come.":
+    "在收到应答之前，就在同一连接上发送其他客户端的请求。",
+  "Place of the events that wait for the web server. With `disk` they outlive a restart of the node.":
+    "等待发送的事件的存放位置。使用 `disk` 时，节点重启后仍然保留。",
+  "Size of that buffer. A full buffer drops its oldest events, and counts them.":
+    "该缓冲区的大小。缓冲区满时丢弃最旧的事件并计数。",
+  'Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.':
+    '上报事件：认证之前的 CONNECT。`{"action": "on_client_connect"}`。',
+  'Posts the answer to a CONNECT, also a refusal: `{"action": "on_client_connack"}`.':
+    '上报事件：对 CONNECT 的应答（包括拒绝）。`{"action": "on_client_connack"}`。',
+  'Posts a client that was accepted: `{"action": "on_client_connected"}`.':
+    '上报事件：被接受的客户端。`{"action": "on_client_connected"}`。',
+  'Posts the end of a connection: `{"action": "on_client_disconnected"}`.':
+    '上报事件：连接的结束。`{"action": "on_client_disconnected"}`。',
+  'Posts each allowed filter of a SUBSCRIBE: `{"action": "on_client_subscribe", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：SUBSCRIBE 中每个被允许的过滤器。`{"action": "on_client_subscribe", "topic": "a/#"}`。主题可省略。',
+  'Posts each filter of an UNSUBSCRIBE: `{"action": "on_client_unsubscribe", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：UNSUBSCRIBE 中的每个过滤器。`{"action": "on_client_unsubscribe", "topic": "a/#"}`。主题可省略。',
+  'Posts a new or changed subscription: `{"action": "on_session_subscribed", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：新建或变更的订阅。`{"action": "on_session_subscribed", "topic": "a/#"}`。主题可省略。',
+  'Posts the end of a subscription: `{"action": "on_session_unsubscribed", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：订阅的结束。`{"action": "on_session_unsubscribed", "topic": "a/#"}`。主题可省略。',
+  'Posts the end of a session: `{"action": "on_session_terminated"}`.':
+    '上报事件：会话的结束。`{"action": "on_session_terminated"}`。',
+  'Posts a published message: `{"action": "on_message_publish", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：发布的消息。`{"action": "on_message_publish", "topic": "a/#"}`。主题可省略。',
+  'Posts a message that was sent to a subscriber: `{"action": "on_message_delivered", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：已发送给订阅者的消息。`{"action": "on_message_delivered", "topic": "a/#"}`。主题可省略。',
+  'Posts a message that a subscriber has acknowledged: `{"action": "on_message_acked", "topic": "a/#"}`. The topic is optional.':
+    '上报事件：订阅者已确认的消息。`{"action": "on_message_acked", "topic": "a/#"}`。主题可省略。',
+  "Returns the backlog and the last error of the web hook on each running node.":
+    "返回每个运行中节点上 Web 钩子的积压和最近的错误。",
+  "Lists the events that the web server has refused, on each node the newest first.":
+    "列出被 Web 服务器拒绝的事件，每个节点上最新的在前。",
+  "Posts the refused events again.": "重新发送被拒绝的事件。",
+  "Deletes the refused events.": "删除被拒绝的事件。",
   "Largest payload that is retained; 0 is no limit.": "可保留的最大载荷；0 表示不限。",
   "Lifetime of a retained message that has no expiry interval of its own; 0 is forever.":
     "自身没有过期时间的保留消息的有效期；0 表示永久。",

@@ -50,7 +50,7 @@ pub struct BackEndTls {
 }
 
 impl BackEndTls {
-    pub(super) fn read([cacertfile, certfile, keyfile, verify, name]: [&Setting; 5]) -> Self {
+    pub(crate) fn read([cacertfile, certfile, keyfile, verify, name]: [&Setting; 5]) -> Self {
         let [cacertfile, certfile, keyfile] = [cacertfile, certfile, keyfile].map(optional(path));
         let verify = flag(verify) || verify.is("verify_peer");
         Self { cacertfile, certfile, keyfile, verify, server_name_indication: optional(string)(name) }

@@ -1,0 +1,92 @@
+//! `etc/plugins/emqx_web_hook.conf`: events of clients and messages for a web server. The plugin checks URL, headers and rules, so that
+//! a mistake in them does not keep a node from starting.
+
+use super::back_ends::server::BackEndTls;
+use crate::reader::{Setting, bytes, choice, flag, secret, string};
+use crate::switches::Switches;
+use crate::table::settings;
+use crate::value::{self, Secret};
+
+settings! {
+    /// `web.hook.*`.
+    #[derive(Debug, Clone)]
+    pub struct WebHook(reader, plugins: &Switches) {
+        enabled: bool = plugins.is_on("emqx_web_hook");
+        /// URL to which events are posted, with `http` or `https`.
+        url: Secret = secret, ["web.hook.url": Text];
+        /// Header of each request. The first `_` of its name stands for `-`. The content type is always `application/json`.
+        headers: Vec<(String, Secret)> = headers, ["web.hook.headers.$name": Text];
+        /// Form of the field `payload`. `plain` replaces bytes that are not UTF-8.
+        encoding: PayloadEncoding = choice([PayloadEncoding::Plain, PayloadEncoding::Base62, PayloadEncoding::Base64]),
+            ["web.hook.body.encoding_of_payload_field": OneOf["plain", "base62", "base64"] = "plain"];
+        tls: BackEndTls = |it| BackEndTls::read(it.each_ref()), {
+            /// Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.
+            "web.hook.ssl.cacertfile": Text;
+            /// Certificate of the node, if the web server wants one.
+            "web.hook.ssl.certfile": Text;
+            /// Private key of this certificate.
+            "web.hook.ssl.keyfile": Text;
+            /// `true`: the certificate of the web server is checked.
+            "web.hook.ssl.verify": Boolean = "false";
+            /// Name that the certificate must have, if it is not the one in the URL. `disable`: any name.
+            "web.hook.ssl.server_name_indication": Text;
+        };
+        /// Most connections to the web server. The events of one client keep their order.
+        pool_size: usize = |it| value::number::<usize>(&string(it)).unwrap_or(0).max(1), ["web.hook.pool_size": Integer = "32"];
+        /// Sends the requests of further clients on a connection before the answer has come.
+        pipelining: bool = flag, ["web.hook.enable_pipelining": Boolean = "true"];
+        /// Place of the events that wait for the web server. With `disk` they outlive a restart of the node.
+        is_on_disk: bool = |it| it.is("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "memory"];
+        /// Size of that buffer. A full buffer drops its oldest events, and counts them.
+        buffer_bytes_max: u64 = buffer_bytes, ["web.hook.max_buffer_bytes": ByteSize = "256MB"];
+        /// The keys of the rules, with their JSON texts.
+        rules: Vec<(String, String)> = |all| all.iter().flat_map(Setting::each).map(|(_, it)| (it.key.clone(), string(&it))).collect(), {
+            /// Posts a CONNECT, before its authentication: `{"action": "on_client_connect"}`.
+            "web.hook.rule.client.connect.$name": Text;
+            /// Posts the answer to a CONNECT, also a refusal: `{"action": "on_client_connack"}`.
+            "web.hook.rule.client.connack.$name": Text;
+            /// Posts a client that was accepted: `{"action": "on_client_connected"}`.
+            "web.hook.rule.client.connected.$name": Text;
+            /// Posts the end of a connection: `{"action": "on_client_disconnected"}`.
+            "web.hook.rule.client.disconnected.$name": Text;
+            /// Posts each allowed filter of a SUBSCRIBE: `{"action": "on_client_subscribe", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.client.subscribe.$name": Text;
+            /// Posts each filter of an UNSUBSCRIBE: `{"action": "on_client_unsubscribe", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.client.unsubscribe.$name": Text;
+            /// Posts a new or changed subscription: `{"action": "on_session_subscribed", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.session.subscribed.$name": Text;
+            /// Posts the end of a subscription: `{"action": "on_session_unsubscribed", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.session.unsubscribed.$name": Text;
+            /// Posts the end of a session: `{"action": "on_session_terminated"}`.
+            "web.hook.rule.session.terminated.$name": Text;
+            /// Posts a published message: `{"action": "on_message_publish", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.message.publish.$name": Text;
+            /// Posts a message that was sent to a subscriber: `{"action": "on_message_delivered", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.message.delivered.$name": Text;
+            /// Posts a message that a subscriber has acknowledged: `{"action": "on_message_acked", "topic": "a/#"}`. The topic is optional.
+            "web.hook.rule.message.acked.$name": Text;
+        };
+    }
+}
+
+/// The form of a payload in JSON.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PayloadEncoding {
+    Plain,
+    Base62,
+    Base64,
+}
+
+fn headers(names: &Setting) -> Vec<(String, Secret)> {
+    names
+        .each()
+        .iter()
+        .map(|(name, value)| (name.to_ascii_lowercase().replacen('_', "-", 1), secret(value)))
+        .collect()
+}
+
+fn buffer_bytes(setting: &Setting) -> u64 {
+    let size = bytes(setting);
+    setting.require(size >= 1 << 10, "must be at least 1KB");
+    size
+}

@@ -1,0 +1,209 @@
+//! The JSON bodies of the web hook, with the fields of EMQ X 4.4.
+
+use base64::Engine;
+use broker::{ClientIdentity, Event, Options, SentAs, SessionChange};
+use config::PayloadEncoding;
+use mqtt::packet::{RetainHandling, SubscribeFilter};
+use mqtt::{Epoch, MessageRef, Property, Version};
+use rules::Value;
+
+use super::hooks::{HOOKS, Hooks};
+use crate::events::{EventState, properties, publisher_id, without_group};
+
+type Fields<'a> = Vec<(&'a str, Value<'a>)>;
+
+/// Turns events into bodies.
+pub(super) struct Bodies {
+    pub hooks: Hooks,
+    pub encoding: PayloadEncoding,
+}
+
+impl Bodies {
+    /// Gives `post` each body of an event, with its hook. A SUBSCRIBE or UNSUBSCRIBE has one for each filter.
+    pub(super) fn of<'a>(
+        &self,
+        event: &Event<'a>,
+        now: Epoch,
+        state: &'a EventState,
+        mut post: impl FnMut(usize, Value<'a>),
+    ) {
+        let Some(hook) = self.hooks.of(event) else { return };
+        let wants = |filter| self.hooks.wants(hook, without_group(filter));
+        let mut post = |mut fields: Fields<'a>| {
+            fields.extend([("action", HOOKS[hook].0.into()), ("node", state.node().into())]);
+            if let Some(client) = event.about().0.filter(|_| !matches!(event, Event::Published { .. })) {
+                fields.extend([
+                    ("clientid", client.client_id.into()),
+                    ("username", client.username.map_or(Value::Null, Value::from)),
+                ]);
+            }
+            post(hook, Value::object(fields));
+        };
+        match *event {
+            Event::Subscribing { filters, properties, .. } => {
+                let identifier = properties
+                    .find(|it| if let Property::SubscriptionId(id) = it { Some(id) } else { None })
+                    .unwrap_or(0);
+                for &SubscribeFilter { filter, options: asked } in
+                    filters.iter().filter(|it| wants(it.filter))
+                {
+                    let (no_local, retain_as_published) = (asked.no_local, asked.retain_as_published);
+                    let options = Options { qos: asked.qos as u8, no_local, retain_as_published, identifier };
+                    post(subscription(filter, opts(options, asked.retain_handling)));
+                }
+            }
+            Event::Subscribed { filter, options, request, .. } if wants(filter) => {
+                let (mut opts, mut props) =
+                    (opts(options, request.retain_handling), properties::fields(request.properties.iter()));
+                props.retain(|(name, _)| *name != properties::USER_PAIRS);
+                opts.extend([("is_new", request.is_new.into()), ("sub_props", Value::object(props))]);
+                post(subscription(filter, opts));
+            }
+            Event::Unsubscribing { filters, .. } => {
+                filters
+                    .iter()
+                    .filter(|filter| wants(filter))
+                    .for_each(|filter| post(subscription(filter, Vec::new())));
+            }
+            Event::Unsubscribed { filter, .. } if wants(filter) => {
+                post(vec![("topic", without_group(filter).into())])
+            }
+            Event::Published { message, .. }
+            | Event::Delivered { message, .. }
+            | Event::Acknowledged { message, .. } => {
+                if !message.topic.starts_with("$SYS/") && self.hooks.wants(hook, message.topic) {
+                    post(self.of_message(event, message, state));
+                }
+            }
+            _ => of_connection(event, now).into_iter().for_each(post),
+        }
+    }
+
+    fn of_message<'a>(&self, event: &Event<'_>, message: &MessageRef<'a>, state: &EventState) -> Fields<'a> {
+        let SentAs { qos, retain, .. } = match *event {
+            Event::Delivered { sent, .. } | Event::Acknowledged { sent, .. } => sent,
+            _ => SentAs { qos: message.qos as u8, retain: message.retain, ..SentAs::default() },
+        };
+        let username = state.publisher(event).and_then(|publisher| publisher.username);
+        let payload = match self.encoding {
+            PayloadEncoding::Plain => message.payload.into(),
+            PayloadEncoding::Base62 => base62(message.payload).into(),
+            PayloadEncoding::Base64 => base64::prelude::BASE64_STANDARD.encode(message.payload).into(),
+        };
+        vec![
+            ("from_client_id", publisher_id(message).into()),
+            ("from_username", username.map_or(Value::Null, |name| name.to_string().into())),
+            ("topic", message.topic.into()),
+            ("qos", u64::from(qos).into()),
+            ("retain", retain.into()),
+            ("payload", payload),
+            ("ts", message.created.0.into()),
+        ]
+    }
+}
+
+fn of_connection<'a>(event: &Event<'a>, now: Epoch) -> Option<Fields<'a>> {
+    let mut fields = Fields::new();
+    match *event {
+        Event::Connecting { request } => {
+            fields.extend(login(request.client, request.keepalive, request.version))
+        }
+        Event::Connack { request, reason } => {
+            fields.extend(login(request.client, request.keepalive, request.version));
+            fields.push(("conn_ack", reason.name().into()));
+            fields.extend((!reason.is_error()).then(|| ("connected_at", now.0.into())));
+        }
+        Event::Connected { client, .. } => {
+            let info = client.info();
+            fields.extend(login(client.identity(), info.keepalive, client.version()));
+            fields.push(("connected_at", info.connected_at.into()));
+        }
+        Event::Disconnected { client, cause, packet } => fields.extend([
+            ("reason", cause.word_with(packet).into()),
+            ("connected_at", client.info().connected_at.into()),
+            ("disconnected_at", now.0.into()),
+        ]),
+        Event::Session { change: SessionChange::Terminated(reason), .. } => {
+            fields.push(("reason", reason.into()))
+        }
+        _ => return None,
+    }
+    Some(fields)
+}
+
+fn login(client: ClientIdentity<'_>, keepalive: u16, version: Version) -> Fields<'_> {
+    vec![
+        ("ipaddress", client.peer.ip().to_canonical().to_string().into()),
+        ("keepalive", u64::from(keepalive).into()),
+        ("proto_ver", u64::from(version.level()).into()),
+    ]
+}
+
+fn subscription<'a>(filter: &'a str, mut opts: Fields<'a>) -> Fields<'a> {
+    opts.extend(broker::routes::shared(filter).map(|(group, _)| ("share", group.into())));
+    vec![("topic", without_group(filter).into()), ("opts", Value::object(opts))]
+}
+
+fn opts<'a>(options: Options, retain_handling: RetainHandling) -> Fields<'a> {
+    let mut numbers = vec![
+        ("qos", options.qos.into()),
+        ("nl", options.no_local.into()),
+        ("rap", options.retain_as_published.into()),
+        ("rh", retain_handling as u64),
+    ];
+    numbers.extend((options.identifier > 0).then_some(("subid", options.identifier.into())));
+    numbers.into_iter().map(|(name, number)| (name, number.into())).collect()
+}
+
+/// The base 62 of 4.4 has digits of six bits, of which the highest three take two characters. The last digit is not filled up.
+fn base62(bytes: &[u8]) -> String {
+    const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz012345678";
+    let mut text = String::new();
+    for chunk in bytes.chunks(3) {
+        let (bits, mut left) =
+            (chunk.iter().fold(0, |bits, byte| bits << 8 | usize::from(*byte)), 8 * chunk.len());
+        while left > 0 {
+            let width = left.min(6);
+            left -= width;
+            let digit = bits >> left & ((1 << width) - 1);
+            text.extend((digit >= DIGITS.len()).then_some('9'));
+            text.push(DIGITS[digit % DIGITS.len()].into());
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::events::tests::{message, published};
+
+    fn payloads(encoding: PayloadEncoding, topic: &str, payload: &[u8]) -> Vec<serde_json::Value> {
+        let line =
+            ("web.hook.rule.message.publish.1".to_owned(), r#"{"action":"on_message_publish"}"#.to_owned());
+        let (bodies, mut all) = (Bodies { hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
+        let message = MessageRef { topic, payload, ..message("p", 1) };
+        bodies.of(&published(None, &message), Epoch(1), &EventState::new("n"), |_, body| {
+            let mut json = Vec::new();
+            body.write_json(&mut json);
+            all.push(serde_json::from_slice::<serde_json::Value>(&json).unwrap()["payload"].take());
+        });
+        all
+    }
+
+    #[test]
+    fn a_payload_has_three_encodings() {
+        assert_eq!(payloads(PayloadEncoding::Plain, "t", b"\"\xffa"), ["\"\u{fffd}a"]);
+        assert_eq!(payloads(PayloadEncoding::Base64, "t", b"\xf7\xef\xfca"), ["9+/8YQ=="]);
+        assert_eq!(payloads(PayloadEncoding::Base62, "t", b"\xf7\xef\xfca"), ["9A9B9C8YB"]);
+        assert_eq!([&b""[..], b"ab"].map(base62), ["", "YWC"]);
+    }
+
+    #[test]
+    fn only_sys_topics_are_left_out() {
+        assert_eq!(
+            ["$SYS/a", "$other/a"].map(|topic| payloads(PayloadEncoding::Plain, topic, b"").len()),
+            [0, 1]
+        );
+    }
+}

@@ -1,0 +1,119 @@
+//! The events that a web hook can post, and the lines `web.hook.rule.*` that choose among them.
+
+use broker::{Event, EventKind, SessionChange};
+use serde::Deserialize;
+
+/// The `action` of each body, and the kind of its event. A hook is known by its position here.
+pub(super) const HOOKS: [(&str, EventKind); 12] = [
+    ("client_connect", EventKind::Connecting),
+    ("client_connack", EventKind::Connack),
+    ("client_connected", EventKind::Connected),
+    ("client_disconnected", EventKind::Disconnected),
+    ("client_subscribe", EventKind::Subscribing),
+    ("client_unsubscribe", EventKind::Unsubscribing),
+    ("session_subscribed", EventKind::Subscribed),
+    ("session_unsubscribed", EventKind::Unsubscribed),
+    ("session_terminated", EventKind::Session),
+    ("message_publish", EventKind::Published),
+    ("message_delivered", EventKind::Delivered),
+    ("message_acked", EventKind::Acknowledged),
+];
+
+/// For each hook, the topic filter of each of its lines. `None` is a line for all topics.
+#[derive(Debug, Default)]
+pub(super) struct Hooks([Vec<Option<String>>; HOOKS.len()]);
+
+#[derive(Deserialize)]
+struct Line {
+    action: String,
+    topic: Option<String>,
+}
+
+impl Hooks {
+    /// Reads the keys of the rules with their JSON texts.
+    pub(super) fn parse(lines: &[(String, String)]) -> Result<Hooks, String> {
+        let mut hooks = Hooks::default();
+        for (key, text) in lines {
+            let action = key.split('.').skip(3).take(2).collect::<Vec<_>>().join("_");
+            let hook = position(&action).ok_or_else(|| format!("{key} names no event"))?;
+            let invalid =
+                |why: &str| format!(r#"{key} must be JSON such as {{"action": "on_{action}"}}: {why}"#);
+            let line: Line = serde_json::from_str(text).map_err(|why| invalid(&why.to_string()))?;
+            // 4.4 starts with the action of another event too.
+            if line.action.strip_prefix("on_").and_then(position).is_none() {
+                return Err(invalid("its action is unknown"));
+            }
+            if line.topic.as_deref().is_some_and(|filter| !mqtt::topic::valid_subscription(filter)) {
+                return Err(format!("the topic of {key} is no topic filter"));
+            }
+            hooks.0[hook].push(line.topic);
+        }
+        Ok(hooks)
+    }
+
+    /// The kinds that have a line, each with the filters of its lines.
+    pub(super) fn chosen(&self) -> impl Iterator<Item = (EventKind, &[Option<String>])> {
+        HOOKS
+            .iter()
+            .zip(&self.0)
+            .filter(|(_, lines)| !lines.is_empty())
+            .map(|((_, kind), lines)| (*kind, &lines[..]))
+    }
+
+    /// The hook of an event, if it has a line.
+    pub(super) fn of(&self, event: &Event<'_>) -> Option<usize> {
+        if matches!(event, Event::Session { change, .. } if !matches!(change, SessionChange::Terminated(_))) {
+            return None;
+        }
+        HOOKS.iter().position(|(_, kind)| *kind == event.kind()).filter(|hook| !self.0[*hook].is_empty())
+    }
+
+    /// True if a line of the hook wants a topic. The filter of a subscription counts as a topic.
+    pub(super) fn wants(&self, hook: usize, topic: &str) -> bool {
+        self.0[hook]
+            .iter()
+            .any(|filter| filter.as_deref().is_none_or(|filter| mqtt::topic::matches(filter, topic)))
+    }
+}
+
+fn position(action: &str) -> Option<usize> {
+    HOOKS.iter().position(|(name, _)| *name == action)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parse(texts: &[&str]) -> Result<Hooks, String> {
+        let line = |text: &&str| ("web.hook.rule.client.subscribe.x".to_owned(), (*text).to_owned());
+        Hooks::parse(&texts.iter().map(line).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn the_lines_of_a_hook_add_up() {
+        let hooks = parse(&[
+            r#"{"action":"on_client_subscribe","topic":"a/+"}"#,
+            r#"{"action":"on_client_subscribe","topic":"b/#"}"#,
+        ])
+        .unwrap();
+        let hook = position("client_subscribe").unwrap();
+        assert_eq!(
+            ["a/1", "a/#", "b", "a/1/2", "#"].map(|topic| hooks.wants(hook, topic)),
+            [true, true, true, false, false]
+        );
+        assert_eq!(hooks.chosen().count(), 1);
+    }
+
+    #[test]
+    fn a_bad_line_is_refused_with_its_key_and_the_cause() {
+        for (text, cause) in [
+            ("on_client_subscribe", "expected value"),
+            ("{}", "missing field `action`"),
+            (r#"{"action":"post"}"#, "action is unknown"),
+            (r#"{"action":"on_client_subscribe","topic":"a/#/b"}"#, "no topic filter"),
+        ] {
+            let why = parse(&[text]).unwrap_err();
+            assert!(why.contains(cause) && why.contains("web.hook.rule.client.subscribe.x"), "{why}");
+        }
+    }
+}
