@@ -1,19 +1,36 @@
 //! The rule language of EMQ X 4.4, and the templates of actions.
+//!
+//! A [`Statement`] goes from `syntax` through `compile` to a `program`, which `run` evaluates on the [`Input`] of an event.
+//! A [`Template`] turns a result into the bytes of a request. Time, randomness and stored values come from a [`Host`].
+//!
+//! Statements and payloads are untrusted: every recursion has a limit of depth, and every run has a budget (`fault`).
 
 #![forbid(unsafe_code)]
-#![allow(dead_code, reason = "the evaluator follows")]
 
+mod compile;
 mod event;
 mod example;
 mod fault;
+mod functions;
 mod host;
+mod input;
 mod json;
+mod operator;
 mod path;
+mod pattern;
+mod program;
+mod run;
+mod statement;
+mod syntax;
 mod template;
 mod value;
+mod warnings;
 
 pub use event::{Column, Columns, EventType};
 pub use fault::Fault;
 pub use host::{Host, Memory, MemoryScope};
+pub use input::Input;
+pub use statement::Statement;
+pub use syntax::SyntaxError;
 pub use template::{Escape, Template};
 pub use value::{Object, Text, Value};

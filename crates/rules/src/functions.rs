@@ -1,0 +1,45 @@
+//! The functions of the language. Each file has the rows of its topic. A row is all that the compiler, the reference page and
+//! the test of its example know about a function.
+
+mod bits;
+mod call;
+mod coding;
+mod collection;
+mod convert;
+mod format;
+mod math;
+mod memory;
+mod message;
+mod term;
+mod text;
+mod time;
+
+pub(crate) use call::{Call, Function, Needs};
+pub(crate) use collection::sublist;
+
+use crate::fault::Fault;
+
+/// All functions, under their headings in the reference.
+pub(crate) const GROUPS: [(&str, &[Function]); 9] = [
+    ("The message", message::FUNCTIONS),
+    ("Numbers", math::FUNCTIONS),
+    ("Bits", bits::FUNCTIONS),
+    ("Types", convert::FUNCTIONS),
+    ("Texts", text::FUNCTIONS),
+    ("Arrays and objects", collection::FUNCTIONS),
+    ("Hashes and encodings", coding::FUNCTIONS),
+    ("Time", time::FUNCTIONS),
+    ("Stored values", memory::FUNCTIONS),
+];
+
+/// Finds a function by its name and its number of arguments.
+pub(crate) fn find(name: &str, arguments: usize) -> Result<&'static Function, Fault> {
+    let similar =
+        GROUPS.iter().flat_map(|(_, functions)| *functions).filter(|it| it.name().eq_ignore_ascii_case(name));
+    similar.clone().find(|it| it.name() == name && it.takes(arguments)).ok_or_else(|| {
+        match similar.map(|it| it.signature).collect::<Vec<_>>().join(" or ").as_str() {
+            "" => Fault::new(format!("there is no function `{name}`")),
+            forms => Fault::new(format!("the call of `{name}` must have the form {forms}")),
+        }
+    })
+}

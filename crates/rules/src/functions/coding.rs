@@ -1,0 +1,102 @@
+//! Hashes, compression and encodings.
+
+use std::borrow::Cow;
+use std::io::Read;
+
+use base64::Engine;
+use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
+use flate2::Compression;
+use flate2::bufread::{DeflateDecoder, DeflateEncoder, MultiGzDecoder, ZlibDecoder, ZlibEncoder};
+use sha2::Digest;
+
+use super::call::{Call, Returned, rows};
+use super::term;
+use crate::fault::Fault;
+use crate::json;
+use crate::value::Value;
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(
+    &base64::alphabet::STANDARD,
+    GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true),
+);
+const LEVEL: Compression = Compression::new(6);
+/// The cost of setting up the tables of deflate.
+const STREAM_STEPS: usize = 1000;
+/// The operating system in the header of gzip.
+const UNIX: u8 = 3;
+
+rows! {
+    "md5(bytes)": "MD5 in lower-case hexadecimal digits.", "substr(md5('abc'), 0, 8)" => r#""90015098""#,
+        |call| Ok(hex(&md5::Md5::digest(call.bytes(0)?)).into());
+    "sha(bytes)": "SHA-1 in the same form.", "substr(sha('abc'), 0, 8)" => r#""a9993e36""#, |call| Ok(hex(&sha1::Sha1::digest(call.bytes(0)?)).into());
+    "sha256(bytes)": "SHA-256 in the same form.", "substr(sha256('abc'), 0, 8)" => r#""ba7816bf""#,
+        |call| Ok(hex(&sha2::Sha256::digest(call.bytes(0)?)).into());
+    "bin2hexstr(bytes)": "Upper-case hexadecimal digits.", "bin2hexstr('OK')" => r#""4F4B""#, |call| Ok(hex(call.bytes(0)?).to_ascii_uppercase().into());
+    "hexstr2bin(text)": "The bytes of hexadecimal digits. An odd number gets a 0 in front.", "hexstr2bin('4f4B')" => r#""OK""#, unhex;
+    "base64_encode(bytes)": "Base64 with padding.", "base64_encode('OK')" => r#""T0s=""#, |call| Ok(BASE64.encode(call.bytes(0)?).into());
+    "base64_decode(text)": "The reverse. White space is ignored.", "base64_decode('T0s=')" => r#""OK""#, base64_decode;
+    "json_encode(x)": "The value as a JSON text.", "json_encode([qos, 0.5])" => r#""[1,0.5]""#, |call| Ok(call.value(0).to_json().into());
+    "json_decode(text)": "The value of a JSON text.", "json_decode(payload)" => r#"{"msg":"hello"}"#, json_decode;
+    "gzip(bytes)": "Compresses to the gzip format.", "subbits(gzip('OK'), 8)" => "31",
+        |call| read_all(call, &mut flate2::GzBuilder::new().operating_system(UNIX).buf_read(call.bytes(0)?, LEVEL));
+    "gunzip(bytes)": "The reverse.", "gunzip(gzip('OK'))" => r#""OK""#, |call| read_all(call, &mut MultiGzDecoder::new(call.bytes(0)?));
+    "zip(bytes)": "Compresses to deflate without a header.", "bin2hexstr(zip('OK'))" => r#""F3F70600""#,
+        |call| read_all(call, &mut DeflateEncoder::new(call.bytes(0)?, LEVEL));
+    "unzip(bytes)": "The reverse.", "unzip(zip('OK'))" => r#""OK""#, |call| read_all(call, &mut DeflateDecoder::new(call.bytes(0)?));
+    "zip_compress(bytes)": "Compresses to the zlib format.", "subbits(zip_compress('OK'), 8)" => "120",
+        |call| read_all(call, &mut ZlibEncoder::new(call.bytes(0)?, LEVEL));
+    "zip_uncompress(bytes)": "The reverse.", "zip_uncompress(zip_compress('OK'))" => r#""OK""#, |call| read_all(call, &mut ZlibDecoder::new(call.bytes(0)?));
+    "term_encode(x)": "The value in Erlang's external term format.", "bin2hexstr(term_encode(200))" => r#""8361C8""#, |call| Ok(term::encode(call.value(0)).into());
+    "term_decode(bytes)": "The reverse. Tuples become arrays, and atoms become texts.", "term_decode(term_encode([0.5, 'OK']))" => r#"[0.5,"OK"]"#,
+        |call| term::decode(call.bytes(0)?, call.budget);
+    "uuid_v4()": "A random UUID.", "length(split(uuid_v4(), '-'))" => "5", |call| Ok(uuid(call, b"-"));
+    "uuid_v4_no_hyphen()": "The same as 32 digits.", "substr(uuid_v4_no_hyphen(), 12, 1)" => r#""4""#, |call| Ok(uuid(call, b""));
+}
+
+fn hex(bytes: &[u8]) -> Vec<u8> {
+    bytes
+        .iter()
+        .flat_map(|byte| [byte >> 4, byte & 15])
+        .map(|digit| b"0123456789abcdef"[usize::from(digit)])
+        .collect()
+}
+
+fn unhex<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let byte = |digits: &[u8]| {
+        digits.iter().try_fold(0, |byte, digit| Some(byte * 16 + char::from(*digit).to_digit(16)? as u8))
+    };
+    let bytes: Option<Vec<u8>> = call.bytes(0)?.rchunks(2).rev().map(byte).collect();
+    bytes.map(Value::from).ok_or_else(|| Fault::new("a character is not a hexadecimal digit"))
+}
+
+fn base64_decode<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let text: Vec<u8> = call.bytes(0)?.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
+    BASE64.decode(text).map(Value::from).map_err(|_| Fault::new("the text is not Base64"))
+}
+
+pub(super) fn json_decode<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    match call.value(0) {
+        Value::Text(Cow::Borrowed(text)) => json::parse(text, call.budget),
+        _ => json::parse(call.bytes(0)?, call.budget).map(Value::into_owned),
+    }
+}
+
+/// Reads at most one byte more than the budget has.
+fn read_all(call: &mut Call, stream: &mut dyn Read) -> Returned<'static> {
+    call.budget.spend_steps(STREAM_STEPS)?;
+    let mut out = Vec::new();
+    stream
+        .take(call.budget.bytes_left() as u64 + 1)
+        .read_to_end(&mut out)
+        .map_err(|error| Fault::new(error.to_string()))?;
+    call.budget.check_bytes(out.len())?;
+    Ok(out.into())
+}
+
+fn uuid(call: &mut Call, separator: &[u8]) -> Value<'static> {
+    let mut bytes = [call.host.random().to_le_bytes(), call.host.random().to_le_bytes()].concat();
+    // The version and the variant of RFC 9562.
+    bytes[6] = (bytes[6] & 0x0F) | 0x40;
+    bytes[8] = (bytes[8] & 0x3F) | 0x80;
+    [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex(&bytes[group])).join(separator).into()
+}

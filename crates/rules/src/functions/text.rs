@@ -1,0 +1,183 @@
+//! Functions of texts. Lengths and positions count grapheme clusters; searches compare bytes.
+
+use std::borrow::Cow;
+use std::ops::Range;
+
+use memchr::memmem;
+use unicode_segmentation::UnicodeSegmentation;
+
+use super::call::{Call, Needs, Returned, rows};
+use super::convert::joined;
+use super::format::sprintf;
+use crate::fault::Fault;
+use crate::pattern::Pattern;
+use crate::value::{VALUE_BYTES, Value};
+
+rows! {
+    "lower(text)": "In lower case.", "lower('ÖL')" => r#""öl""#, |call| Ok(call.str(0)?.chars().flat_map(char::to_lowercase).collect::<String>().into());
+    "upper(text)": "In upper case.", "upper('Maß')" => r#""MASS""#, |call| Ok(call.str(0)?.to_uppercase().into());
+    "trim(text)": "Without white space at the ends.", "trim(' on ')" => r#""on""#, |call| trim(call, Side::Both);
+    "ltrim(text)": "Without white space at the start.", "ltrim(' on ')" => r#""on ""#, |call| trim(call, Side::Leading);
+    "rtrim(text)": "Without white space at the end.", "rtrim(' on ')" => r#"" on""#, |call| trim(call, Side::Trailing);
+    "strlen(text)": "The number of characters as a reader sees them.", "strlen('21°C')" => "4", |call| Ok(call.str(0)?.graphemes(true).count().into());
+    "reverse(text)": "The characters in reverse order.", "reverse('21°C')" => r#""C°12""#,
+        |call| Ok(call.str(0)?.graphemes(true).rev().collect::<String>().into());
+    "substr(text, from[, n])": "Up to n characters from a position, which counts **from 0**.", "substr('pump-17', 5, 2)" => r#""17""#, substr;
+    "ascii(text)": "The first byte.", "ascii('Z')" => "90",
+        |call| call.bytes(0)?.first().map(|byte| Value::Int((*byte).into())).ok_or_else(|| Fault::new("the text is empty"));
+    "concat(a, b)": "Two texts joined, as by `+`.", "concat('pump', '-17')" => r#""pump-17""#, |call| Ok([call.bytes(0)?, call.bytes(1)?].concat().into());
+    "split(text, separator)": "The parts that are not empty.", "split('x;;y;z', ';')" => r#"["x","y","z"]"#, |call| split(call, (Side::Both, Empty::Drop));
+    "split(text, separator, how)":
+        "`'notrim'` keeps empty parts. `'leading'` and `'trailing'` split at the first or last separator only. `'leading_notrim'` and `'trailing_notrim'` do both.",
+        "split('x;y;z', ';', 'leading')" => r#"["x","y;z"]"#, |call| split(call, call.choice(2, &SPLITS)?);
+    "tokens(text, separators[, how])": "The parts between any of the ASCII separators. With `'nocrlf'`, line ends separate too.",
+        "tokens('x=1; y=2', '=; ')" => r#"["x","1","y","2"]"#, tokens;
+    "find(text, part[, which])": "The text from the first match on, or with `'trailing'` from the last. Empty without a match.",
+        "find('fw.1.bin', '.', 'trailing')" => r#"".bin""#, find;
+    "replace(text, old, new[, which])": "Replaces `'all'` matches (the default), the `'leading'` or the `'trailing'` one.",
+        "replace('x/y/z', '/', '.')" => r#""x.y.z""#, replace;
+    "pad(text, n[, side[, character]])": "Fills up to n characters at the side `'trailing'` (the default), `'leading'` or `'both'`.",
+        "pad('17', 4, 'leading', '0')" => r#""0017""#, pad;
+    "regex_match(text, pattern)" [Needs::Pattern]: "Whether a [regular expression](#regular-expressions) matches anywhere.",
+        r"regex_match('pump-17', '-\d+$')" => "true", |call| Ok(pattern(call)?.is_match(&joined(call.value(0))?, call.budget)?.into());
+    "regex_replace(text, pattern, new)" [Needs::Pattern]: r"Replaces all matches. In the new text, `&` is the match, and `\1` or `\g{1}` a group.",
+        r"regex_replace('pump-17', '(.+)-(.+)', '\2/\1')" => r#""17/pump""#,
+        |call| Ok(pattern(call)?.replace_all(&joined(call.value(0))?, &joined(call.value(2))?, call.budget)?.into());
+    "sprintf(format, ...)": "Formats as Erlang's `io:format` does: `~s` a text, `~b` an integer, `~.2f` a decimal, `~p` any value.",
+        "sprintf('~s: ~.1f V', 'cell', 3.25)" => r#""cell: 3.3 V""#, |call| sprintf(call.bytes(0)?, &call.arguments[1..], call.budget);
+    "sprintf_s(format, array)": "The same with the values in an array.", "sprintf_s('~2..0b:~2.16.0B', [7, 10])" => r#""07:0A""#,
+        |call| sprintf(call.bytes(0)?, call.array(1)?, call.budget);
+}
+
+/// The end of a text at which a function works. A search with `Both` finds all matches.
+#[derive(Clone, Copy, PartialEq)]
+enum Side {
+    Leading,
+    Trailing,
+    Both,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Empty {
+    Keep,
+    Drop,
+}
+
+const SPLITS: [(&str, (Side, Empty)); 5] = [
+    ("notrim", (Side::Both, Empty::Keep)),
+    ("leading", (Side::Leading, Empty::Drop)),
+    ("trailing", (Side::Trailing, Empty::Drop)),
+    ("leading_notrim", (Side::Leading, Empty::Keep)),
+    ("trailing_notrim", (Side::Trailing, Empty::Keep)),
+];
+
+fn trim<'r>(call: &Call<'r, '_>, side: Side) -> Returned<'r> {
+    // Unicode's Pattern_White_Space, which lacks the no-break space.
+    let is_blank =
+        |it| matches!(it, '\t'..='\r' | ' ' | '\u{85}' | '\u{200E}' | '\u{200F}' | '\u{2028}' | '\u{2029}');
+    let text = call.str(0)?;
+    let text = if side == Side::Leading { text } else { text.trim_end_matches(is_blank) };
+    let kept = if side == Side::Trailing { text } else { text.trim_start_matches(is_blank) };
+    Ok(call.part(text.len() - kept.len()..text.len()))
+}
+
+fn substr<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let bytes = call.bytes(0)?;
+    // Binary data may follow the characters that are counted.
+    let text = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    let skip = |start: usize, count: usize| {
+        let mut ends = text[start..].grapheme_indices(true).map(|(at, _)| start + at).chain([text.len()]);
+        ends.nth(count).map_or_else(|| call.str(0).map(str::len), Ok)
+    };
+    let start = skip(0, call.count(1)?)?;
+    Ok(call.part(start..if call.has(2) { skip(start, call.count(2)?)? } else { bytes.len() }))
+}
+
+/// Returns the ranges between the matches of a separator. An empty separator never matches.
+fn parts(text: &[u8], separator: &[u8], side: Side) -> impl Iterator<Item = Range<usize>> {
+    let mut next = Some(0);
+    std::iter::from_fn(move || {
+        let start = next?;
+        let found = match side {
+            _ if separator.is_empty() => None,
+            Side::Leading | Side::Trailing if start > 0 => None,
+            Side::Trailing => memmem::rfind(text, separator),
+            _ => memmem::find(&text[start..], separator).map(|at| start + at),
+        };
+        next = found.map(|at| at + separator.len());
+        Some(start..found.unwrap_or(text.len()))
+    })
+}
+
+fn array_of_parts<'r>(call: &Call<'r, '_>, parts: impl Iterator<Item = Range<usize>>) -> Returned<'r> {
+    let items = parts
+        .enumerate()
+        .map(|(index, part)| call.budget.check_bytes(index * VALUE_BYTES).map(|()| call.part(part)));
+    items.collect::<Result<_, _>>().map(Value::Array)
+}
+
+fn split<'r>(call: &Call<'r, '_>, (side, empty): (Side, Empty)) -> Returned<'r> {
+    array_of_parts(
+        call,
+        parts(call.bytes(0)?, call.bytes(1)?, side).filter(|part| empty == Empty::Keep || !part.is_empty()),
+    )
+}
+
+fn tokens<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let text = call.bytes(0)?;
+    let at_line_ends = call.has(2) && call.choice(2, &[("nocrlf", true)])?;
+    let mut is_separator = [false; 256];
+    call.bytes(1)?.iter().for_each(|byte| is_separator[usize::from(*byte)] = true);
+    let separates = |at: &usize| match text.split_at(*at) {
+        (_, []) => true,
+        (_, [b'\r' | b'\n', ..]) if at_line_ends => true,
+        // CR LF is one character, which equals neither of its bytes.
+        (_, [b'\r', b'\n', ..]) | ([.., b'\r'], [b'\n', ..]) => false,
+        (_, [byte, ..]) => is_separator[usize::from(*byte)],
+    };
+    let parts =
+        (0..=text.len()).filter(separates).scan(0, |start, end| Some(std::mem::replace(start, end + 1)..end));
+    array_of_parts(call, parts.filter(|part| !part.is_empty()))
+}
+
+fn find<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let (text, part) = (call.bytes(0)?, call.bytes(1)?);
+    let start = match call.choice(2, &[("leading", Side::Leading), ("trailing", Side::Trailing)])? {
+        Side::Trailing if !part.is_empty() => memmem::rfind(text, part),
+        _ => memmem::find(text, part),
+    };
+    Ok(call.part(start.unwrap_or(text.len())..text.len()))
+}
+
+fn replace<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let (text, old, new) = (call.bytes(0)?, call.bytes(1)?, call.bytes(2)?);
+    let side =
+        call.choice(3, &[("all", Side::Both), ("leading", Side::Leading), ("trailing", Side::Trailing)])?;
+    let mut out = Vec::with_capacity(text.len());
+    for part in parts(text, old, side) {
+        if part.start > 0 {
+            call.budget.check_bytes(out.len() + new.len())?;
+            out.extend_from_slice(new);
+        }
+        out.extend_from_slice(&text[part]);
+    }
+    Ok(out.into())
+}
+
+fn pad<'r>(call: &mut Call<'r, '_>) -> Returned<'r> {
+    let (text, filler) = (call.str(0)?, if call.has(3) { call.str(3)? } else { " " });
+    let missing = usize::try_from(call.int(1)?).unwrap_or(0).saturating_sub(text.graphemes(true).count());
+    let before = call.choice(2, &[("trailing", 0), ("leading", missing), ("both", missing / 2)])?;
+    call.budget.check_bytes(missing.saturating_mul(filler.len()))?;
+    Ok([&filler.repeat(before), text, &filler.repeat(missing - before)].concat().into())
+}
+
+/// Returns the pattern that the compiler has prepared, or compiles the second argument.
+fn pattern<'c>(call: &mut Call<'_, 'c>) -> Result<Cow<'c, Pattern>, Fault> {
+    if let Some(pattern) = call.pattern {
+        return Ok(Cow::Borrowed(pattern));
+    }
+    let pattern = Pattern::new(&joined(call.value(1))?)?;
+    call.budget.spend_steps(pattern.cost())?;
+    Ok(Cow::Owned(pattern))
+}

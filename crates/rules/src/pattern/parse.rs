@@ -1,0 +1,381 @@
+//! The syntax of regular expressions.
+
+use super::class::Class;
+
+const BYTES_MAX: usize = 32 << 10;
+const NESTING_MAX: usize = 32;
+const UNSUPPORTED: &str = "it has an unknown or unsupported construct";
+
+pub(super) type Parsed<T> = Result<T, &'static str>;
+
+pub(super) struct Tree {
+    pub root: Node,
+    /// The number of groups, including the whole match as group 0.
+    pub groups: usize,
+}
+
+pub(super) enum Node {
+    Byte(Class),
+    Anchor(Anchor),
+    Reference {
+        group: usize,
+        ignores_case: bool,
+    },
+    /// Alternatives, each of which is a sequence.
+    Group(Group, Vec<Vec<Node>>),
+    Repeat {
+        node: Box<Node>,
+        min: usize,
+        max: Option<usize>,
+        is_lazy: bool,
+    },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Anchor {
+    Start,
+    End,
+    /// The end, or a line end that is the last byte.
+    LastLineEnd,
+    LineStart,
+    LineEnd,
+    WordBoundary,
+    NoWordBoundary,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Group {
+    Plain,
+    Capture(usize),
+    Atomic,
+    Look { is_behind: bool, is_negative: bool },
+}
+
+/// The options `i`, `m`, `s`, `x` and `U`.
+#[derive(Clone, Copy, Default)]
+struct Flags {
+    ignores_case: bool,
+    is_multiline: bool,
+    dot_matches_all: bool,
+    is_extended: bool,
+    is_lazy: bool,
+}
+
+pub(super) fn parse(text: &[u8]) -> Parsed<Tree> {
+    if text.len() > BYTES_MAX {
+        return Err("it is too large");
+    }
+    let mut parser = Parser { rest: text, flags: Flags::default(), names: vec![b""], depth: 0 };
+    let root = Node::Group(Group::Plain, parser.alternatives()?);
+    if parser.rest.is_empty() {
+        Ok(Tree { root, groups: parser.names.len() })
+    } else {
+        Err("a `)` has no `(`")
+    }
+}
+
+/// Reads decimal digits, and returns their number and the rest.
+pub(super) fn number(text: &[u8]) -> Option<(usize, &[u8])> {
+    let (digits, rest) = text.split_at(text.iter().take_while(|it| it.is_ascii_digit()).count());
+    Some((str::from_utf8(digits).ok()?.parse::<u32>().ok()? as usize, rest))
+}
+
+struct Parser<'p> {
+    rest: &'p [u8],
+    flags: Flags,
+    /// The name of each group so far. Most are empty.
+    names: Vec<&'p [u8]>,
+    depth: usize,
+}
+
+impl<'p> Parser<'p> {
+    fn alternatives(&mut self) -> Parsed<Vec<Vec<Node>>> {
+        let mut alternatives = vec![self.sequence()?];
+        while self.accept("|") {
+            alternatives.push(self.sequence()?);
+        }
+        Ok(alternatives)
+    }
+
+    fn sequence(&mut self) -> Parsed<Vec<Node>> {
+        let (mut nodes, mut can_repeat) = (Vec::new(), false);
+        while !matches!(self.rest, [] | [b'|' | b')', ..]) {
+            if self.skip_comment()? {
+                continue;
+            }
+            if let Some((min, max)) = self.quantifier() {
+                let node = nodes.pop().filter(|_| can_repeat).ok_or("a quantifier has nothing to repeat")?;
+                nodes.push(self.repeat(node, min, max)?);
+                can_repeat = false;
+                continue;
+            }
+            if self.accept("\\Q") {
+                let quoted = self.until("\\E").unwrap_or_else(|_| std::mem::take(&mut self.rest));
+                nodes.extend(quoted.iter().map(|byte| self.literal(*byte)));
+                can_repeat |= !quoted.is_empty();
+            } else {
+                let atom = self.atom()?;
+                can_repeat = !matches!(atom, None | Some(Node::Anchor(_)));
+                nodes.extend(atom);
+            }
+        }
+        Ok(nodes)
+    }
+
+    fn skip_comment(&mut self) -> Parsed<bool> {
+        match self.rest {
+            [b'(', b'?', b'#', ..] => _ = self.until(")")?,
+            [b'\\', b'E', rest @ ..] => self.rest = rest,
+            [b'\t'..=b'\r' | b' ', rest @ ..] if self.flags.is_extended => self.rest = rest,
+            [b'#', ..] if self.flags.is_extended => self.rest = self.until("\n").map_or(b"", |_| self.rest),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// A `{` that begins no quantifier is a literal.
+    fn quantifier(&mut self) -> Option<(usize, Option<usize>)> {
+        let (min, max, rest) = match self.rest.split_first()? {
+            (b'*', rest) => (0, None, rest),
+            (b'+', rest) => (1, None, rest),
+            (b'?', rest) => (0, Some(1), rest),
+            (b'{', rest) => match number(rest)? {
+                (min, [b'}', rest @ ..]) => (min, Some(min), rest),
+                (min, [b',', b'}', rest @ ..]) => (min, None, rest),
+                (min, rest) => {
+                    let (max, rest) = number(rest.strip_prefix(b",")?)?;
+                    (min, Some(max), rest.strip_prefix(b"}")?)
+                }
+            },
+            _ => return None,
+        };
+        self.rest = rest;
+        Some((min, max))
+    }
+
+    fn repeat(&mut self, node: Node, min: usize, max: Option<usize>) -> Parsed<Node> {
+        if max.is_some_and(|max| max < min) {
+            return Err("the numbers of a quantifier are out of order");
+        }
+        let is_possessive = self.accept("+");
+        let is_lazy = !is_possessive && self.accept("?") != self.flags.is_lazy;
+        let repeat = Node::Repeat { node: node.into(), min, max, is_lazy };
+        Ok(if is_possessive { Node::Group(Group::Atomic, vec![vec![repeat]]) } else { repeat })
+    }
+
+    /// Returns `None` for a change of the options.
+    fn atom(&mut self) -> Parsed<Option<Node>> {
+        Ok(Some(match self.byte()? {
+            b'(' if self.accept("?P=") => self.reference_until(")")?,
+            b'(' => return self.group(),
+            b'[' => Node::Byte(self.class()?),
+            b'.' => Node::Byte(!Class::of((!self.flags.dot_matches_all).then_some(b'\n'))),
+            b'^' => Node::Anchor(if self.flags.is_multiline { Anchor::LineStart } else { Anchor::Start }),
+            b'$' => Node::Anchor(if self.flags.is_multiline { Anchor::LineEnd } else { Anchor::LastLineEnd }),
+            b'\\' => self.escape()?,
+            byte => self.literal(byte),
+        }))
+    }
+
+    fn group(&mut self) -> Parsed<Option<Node>> {
+        let outer_flags = self.flags;
+        let Some(group) = self.group_kind()? else { return Ok(None) };
+        if self.depth == NESTING_MAX {
+            return Err("its groups are nested too deeply");
+        }
+        self.depth += 1;
+        let alternatives = self.alternatives()?;
+        (self.depth, self.flags) = (self.depth - 1, outer_flags);
+        if self.accept(")") { Ok(Some(Node::Group(group, alternatives))) } else { Err("a `(` has no `)`") }
+    }
+
+    fn group_kind(&mut self) -> Parsed<Option<Group>> {
+        if let Some(prefix) = ["?=", "?!", "?<=", "?<!"].into_iter().find(|prefix| self.accept(prefix)) {
+            return Ok(Some(Group::Look {
+                is_behind: prefix.contains('<'),
+                is_negative: prefix.contains('!'),
+            }));
+        }
+        let name = if self.accept("?>") {
+            return Ok(Some(Group::Atomic));
+        } else if self.accept("?<") || self.accept("?P<") {
+            self.until(">")?
+        } else if self.accept("?'") {
+            self.until("'")?
+        } else if self.accept("?") {
+            return self.options();
+        } else if self.accept("*") {
+            return Err(UNSUPPORTED);
+        } else {
+            b""
+        };
+        self.names.push(name);
+        Ok(Some(Group::Capture(self.names.len() - 1)))
+    }
+
+    fn options(&mut self) -> Parsed<Option<Group>> {
+        let mut is_on = true;
+        loop {
+            match self.byte()? {
+                b'-' => is_on = false,
+                b'i' => self.flags.ignores_case = is_on,
+                b'm' => self.flags.is_multiline = is_on,
+                b's' => self.flags.dot_matches_all = is_on,
+                b'x' => self.flags.is_extended = is_on,
+                b'U' => self.flags.is_lazy = is_on,
+                b':' => return Ok(Some(Group::Plain)),
+                b')' => return Ok(None),
+                _ => return Err(UNSUPPORTED),
+            }
+        }
+    }
+
+    fn escape(&mut self) -> Parsed<Node> {
+        // Other digits are an octal code.
+        if let Some((group, rest)) = number(self.rest.strip_prefix(b"g").unwrap_or(self.rest))
+            && !self.rest.starts_with(b"0")
+            && group < self.names.len().max(8)
+        {
+            self.rest = rest;
+            return Ok(Node::Reference { group, ignores_case: self.flags.ignores_case });
+        }
+        Ok(match self.byte()? {
+            b'A' => Node::Anchor(Anchor::Start),
+            b'z' => Node::Anchor(Anchor::End),
+            b'Z' => Node::Anchor(Anchor::LastLineEnd),
+            b'b' => Node::Anchor(Anchor::WordBoundary),
+            b'B' => Node::Anchor(Anchor::NoWordBoundary),
+            b'N' => Node::Byte(!Class::of([b'\n'])),
+            b'R' => parse(br"(?>\r\n|\v)")?.root,
+            b'g' | b'k' if self.accept("{") => self.reference_until("}")?,
+            b'k' if self.accept("<") => self.reference_until(">")?,
+            letter => match self.escaped(letter)? {
+                Member::Byte(byte) => self.literal(byte),
+                Member::Class(class) => Node::Byte(class),
+            },
+        })
+    }
+
+    fn reference_until(&mut self, end: &str) -> Parsed<Node> {
+        let name = self.until(end)?;
+        let group = match (number(name), name.strip_prefix(b"-").and_then(number)) {
+            (Some((group, [])), _) => Some(group),
+            (_, Some((back, []))) => self.names.len().checked_sub(back),
+            _ => self.names.iter().position(|other| *other == name),
+        };
+        Ok(Node::Reference {
+            group: group.ok_or("a reference names no group")?,
+            ignores_case: self.flags.ignores_case,
+        })
+    }
+
+    /// Reads the escapes that a class can have too.
+    fn escaped(&mut self, letter: u8) -> Parsed<Member> {
+        Ok(Member::Byte(match letter {
+            b'a' => 0x07,
+            b'b' => 0x08,
+            b't' => b'\t',
+            b'n' => b'\n',
+            b'f' => 0x0C,
+            b'r' => b'\r',
+            b'e' => 0x1B,
+            b'c' => self.byte()?.to_ascii_uppercase() ^ 0x40,
+            b'0'..=b'7' => self.code(letter - b'0', 8, 2)?,
+            b'x' if self.accept("{") => {
+                self.code(0, 16, 8).and_then(|code| self.accept("}").then_some(code).ok_or(UNSUPPORTED))?
+            }
+            b'x' => self.code(0, 16, 2)?,
+            b'p' | b'P' => {
+                let class = if self.accept("{") {
+                    Class::named(self.until("}")?)
+                } else {
+                    Class::named(&[self.byte()?])
+                };
+                return class
+                    .map(|class| Member::Class(if letter == b'P' { !class } else { class }))
+                    .ok_or(UNSUPPORTED);
+            }
+            _ if b"CGKLQUXgklou".contains(&letter) => return Err(UNSUPPORTED),
+            _ => return Ok(Class::of_escape(letter).map_or(Member::Byte(letter), Member::Class)),
+        }))
+    }
+
+    fn code(&mut self, mut code: u8, base: u32, digits_max: usize) -> Parsed<u8> {
+        for digit in self.rest.iter().take(digits_max).map_while(|byte| char::from(*byte).to_digit(base)) {
+            code =
+                (u32::from(code) * base + digit).try_into().map_err(|_| "a character code is above 255")?;
+            self.byte()?;
+        }
+        Ok(code)
+    }
+
+    fn class(&mut self) -> Parsed<Class> {
+        let is_negated = self.accept("^");
+        let mut class = Class::default();
+        loop {
+            let first = self.member()?;
+            let is_range =
+                matches!(first, Member::Byte(_)) && !self.rest.starts_with(b"-]") && self.accept("-");
+            class = match (first, is_range.then(|| self.member()).transpose()?) {
+                (Member::Class(other), _) => class | other,
+                (Member::Byte(byte), None) => class | Class::of([byte]),
+                (Member::Byte(byte), Some(Member::Class(other))) => class | other | Class::of([byte, b'-']),
+                (Member::Byte(first), Some(Member::Byte(last))) if first <= last => {
+                    class | Class::of(first..=last)
+                }
+                _ => return Err("a range is out of order"),
+            };
+            if self.accept("]") {
+                return Ok(if is_negated { !self.with_case(class) } else { self.with_case(class) });
+            }
+        }
+    }
+
+    fn member(&mut self) -> Parsed<Member> {
+        if let Some(rest) = self.rest.strip_prefix(b"[:")
+            && let (name, [b':', b']', rest @ ..]) =
+                rest.split_at(rest.iter().take_while(|it| matches!(it, b'a'..=b'z' | b'^')).count())
+        {
+            self.rest = rest;
+            let class = name
+                .strip_prefix(b"^")
+                .map_or(Class::named(name), |name| Class::named(name).map(|class| !class));
+            return class.map(Member::Class).ok_or(UNSUPPORTED);
+        }
+        match self.byte().map_err(|_| "a `[` has no `]`")? {
+            b'\\' => self.byte().and_then(|letter| self.escaped(letter)),
+            byte => Ok(Member::Byte(byte)),
+        }
+    }
+
+    fn literal(&self, byte: u8) -> Node {
+        Node::Byte(self.with_case(Class::of([byte])))
+    }
+
+    fn with_case(&self, class: Class) -> Class {
+        if self.flags.ignores_case { class.in_both_cases() } else { class }
+    }
+
+    fn byte(&mut self) -> Parsed<u8> {
+        self.rest.split_off_first().copied().ok_or("it ends too early")
+    }
+
+    fn accept(&mut self, prefix: &str) -> bool {
+        self.rest.strip_prefix(prefix.as_bytes()).inspect(|rest| self.rest = rest).is_some()
+    }
+
+    /// Returns the bytes before `end`, and skips both.
+    fn until(&mut self, end: &str) -> Parsed<&'p [u8]> {
+        let (inside, rest) =
+            self.rest.split_at(memchr::memmem::find(self.rest, end.as_bytes()).ok_or("it ends too early")?);
+        self.rest = &rest[end.len()..];
+        Ok(inside)
+    }
+}
+
+/// A part of a class.
+#[derive(Clone, Copy)]
+enum Member {
+    Byte(u8),
+    Class(Class),
+}

@@ -1,0 +1,192 @@
+//! Runs the instructions of a regular expression by backtracking, with a stack of its own.
+//!
+//! A search that backtracks much begins to remember the forks that it has tried at each position. Without look-around and
+//! back-references its time is then linear in the text, also for a pattern such as `(a+)+b`.
+
+use std::ops::Range;
+
+use smallvec::{SmallVec, smallvec};
+
+use super::class::{is_word, other_case};
+use super::compile::{Code, Instruction};
+use super::parse::{Anchor, Group};
+use crate::fault::{Budget, Fault};
+
+const UNSET: usize = usize::MAX;
+/// The least number of failures before forks are remembered.
+const FAILURES_MIN: usize = 256;
+
+pub(super) struct Search<'t> {
+    code: &'t Code,
+    text: &'t [u8],
+    registers: SmallVec<[usize; 16]>,
+    stack: SmallVec<[Undo; 32]>,
+    /// The previous match.
+    last: Option<Range<usize>>,
+    failures: usize,
+    /// A bit for each fork at each position, or nothing.
+    tried: Vec<u64>,
+}
+
+#[derive(Clone, Copy)]
+enum Undo {
+    Retry { instruction: u32, at: usize },
+    Restore { register: u32, value: usize },
+}
+
+impl<'t> Search<'t> {
+    pub(super) fn new(code: &'t Code, text: &'t [u8]) -> Search<'t> {
+        Search {
+            code,
+            text,
+            registers: smallvec![UNSET; code.registers],
+            stack: SmallVec::new(),
+            last: None,
+            failures: 0,
+            tried: Vec::new(),
+        }
+    }
+
+    /// Finds the first match behind the previous one.
+    pub(super) fn next_match(&mut self, budget: &mut Budget) -> Result<Option<Range<usize>>, Fault> {
+        budget.spend_steps(self.registers.len())?;
+        self.registers.fill(UNSET);
+        self.stack.clear();
+        (self.failures, self.tried) = (0, Vec::new());
+        for start in self.last.as_ref().map_or(0, |last| last.end)..=self.text.len() {
+            match &self.code.instructions[0] {
+                Instruction::Anchor(Anchor::Start) if start > 0 => break,
+                Instruction::Byte(class) if !self.text.get(start).is_some_and(|byte| class.has(*byte)) => {
+                    continue;
+                }
+                _ => {}
+            }
+            if let Some(end) = self.run(0, start, budget)? {
+                (self.registers[0], self.registers[1], self.last) = (start, end, Some(start..end));
+                return Ok(self.last.clone());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the text of a group that has matched.
+    pub(super) fn group(&self, number: usize) -> Option<&'t [u8]> {
+        let &[start, end] = self.registers.as_chunks().0[..self.code.groups].get(number)?;
+        self.text.get(start..end)
+    }
+
+    /// Returns the end of a match. After a failure the stack and the registers are as before.
+    fn run(&mut self, entry: usize, start: usize, budget: &mut Budget) -> Result<Option<usize>, Fault> {
+        let (base, is_outermost) = (self.stack.len(), entry == 0);
+        let (mut instruction, mut at) = (entry, start);
+        loop {
+            budget.spend_steps(1)?;
+            let next = instruction + 1;
+            let moved = match self.code.instructions[instruction] {
+                Instruction::Byte(ref class) => {
+                    self.text.get(at).is_some_and(|byte| class.has(*byte)).then_some((next, at + 1))
+                }
+                Instruction::Anchor(anchor) => self.is_at(anchor, at).then_some((next, at)),
+                Instruction::Reference { group, ignores_case } => {
+                    let same = |(a, b): (&u8, &u8)| a == b || (ignores_case && other_case(*a) == *b);
+                    let wanted = self.group(group).filter(|wanted| wanted.len() <= self.text.len() - at);
+                    budget.spend_steps(wanted.map_or(0, <[u8]>::len) / 4)?;
+                    wanted
+                        .filter(|wanted| wanted.iter().zip(&self.text[at..]).all(same))
+                        .map(|wanted| (next, at + wanted.len()))
+                }
+                Instruction::Fork { number, .. } if is_outermost && self.was_tried(number, at) => None,
+                Instruction::Fork { first, second, .. } => {
+                    budget.check_bytes(self.stack.len() * size_of::<Undo>())?;
+                    self.stack.push(Undo::Retry { instruction: second as u32, at });
+                    Some((first, at))
+                }
+                Instruction::Jump(to) => Some((to, at)),
+                Instruction::Save(register) => {
+                    self.stack
+                        .push(Undo::Restore { register: register as u32, value: self.registers[register] });
+                    self.registers[register] = at;
+                    Some((next, at))
+                }
+                Instruction::LeaveIfEmpty { register, to } => {
+                    Some((if self.registers[register] == at { to } else { next }, at))
+                }
+                Instruction::Back(length) => at.checked_sub(length).map(|at| (next, at)),
+                Instruction::Inner { group, next: behind } => {
+                    self.inner(group, next, at, budget)?.map(|at| (behind, at))
+                }
+                // The same empty match must not be found twice.
+                Instruction::Match if is_outermost && self.last == Some(start..at) => None,
+                Instruction::Match => return Ok(Some(at)),
+            };
+            if moved.is_none() {
+                self.count_failure(budget)?;
+            }
+            let Some(state) = moved.or_else(|| self.backtrack(base)) else { return Ok(None) };
+            (instruction, at) = state;
+        }
+    }
+
+    /// Matches an atomic group or a look-around. Its captures stay, but it is never tried again.
+    fn inner(
+        &mut self,
+        group: Group,
+        entry: usize,
+        at: usize,
+        budget: &mut Budget,
+    ) -> Result<Option<usize>, Fault> {
+        let base = self.stack.len();
+        let end = self.run(entry, at, budget)?;
+        let captures: Vec<_> =
+            self.stack.drain(base..).filter(|undo| matches!(undo, Undo::Restore { .. })).collect();
+        budget.spend_steps(captures.len())?;
+        self.stack.extend(captures);
+        Ok(if let Group::Look { is_negative, .. } = group {
+            (end.is_some() != is_negative).then_some(at)
+        } else {
+            end
+        })
+    }
+
+    fn backtrack(&mut self, base: usize) -> Option<(usize, usize)> {
+        while self.stack.len() > base {
+            match self.stack.pop()? {
+                Undo::Retry { instruction, at } => return Some((instruction as usize, at)),
+                Undo::Restore { register, value } => self.registers[register as usize] = value,
+            }
+        }
+        None
+    }
+
+    /// Allocates the bits when the failures have cost as much as they do.
+    fn count_failure(&mut self, budget: &Budget) -> Result<(), Fault> {
+        self.failures += 1;
+        let words = (self.code.forks * (self.text.len() + 1)).div_ceil(64);
+        if self.failures == FAILURES_MIN + words && !self.code.has_references {
+            budget.check_bytes(words * 8)?;
+            self.tried = vec![0; words];
+        }
+        Ok(())
+    }
+
+    fn was_tried(&mut self, fork: usize, at: usize) -> bool {
+        let bit = at * self.code.forks + fork;
+        let mask = 1 << (bit % 64);
+        self.tried.get_mut(bit / 64).is_some_and(|word| std::mem::replace(word, *word | mask) & mask != 0)
+    }
+
+    fn is_at(&self, anchor: Anchor, at: usize) -> bool {
+        let (before, after) = self.text.split_at(at);
+        let is_boundary =
+            || before.last().copied().is_some_and(is_word) != after.first().copied().is_some_and(is_word);
+        match anchor {
+            Anchor::Start => before.is_empty(),
+            Anchor::End => after.is_empty(),
+            Anchor::LastLineEnd => matches!(after, [] | [b'\n']),
+            Anchor::LineStart => matches!((before, after), ([], _) | ([.., b'\n'], [_, ..])),
+            Anchor::LineEnd => matches!(after, [] | [b'\n', ..]),
+            Anchor::WordBoundary => is_boundary(),
+            Anchor::NoWordBoundary => !is_boundary(),
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The SQL of one rule: compiled once, and run for each event.
+
+use crate::compile::compile;
+use crate::event::{Column, EventType};
+use crate::example::Example;
+use crate::fault::{Budget, Fault};
+use crate::host::Host;
+use crate::input::Input;
+use crate::json;
+use crate::operator::filter_matches;
+use crate::program::Program;
+use crate::run::run;
+use crate::syntax::{self, SyntaxError};
+use crate::value::Value;
+use crate::warnings::Warnings;
+
+const EVENTS: &str = "$events/";
+
+/// A compiled `SELECT` or `FOREACH`.
+#[derive(Debug)]
+pub struct Statement {
+    topics: Vec<String>,
+    warnings: Vec<String>,
+    program: Program,
+}
+
+impl Statement {
+    /// Compiles a statement. Only its syntax can be wrong: unknown functions, columns and events are warnings.
+    pub fn compile(sql: &str) -> Result<Statement, SyntaxError> {
+        let query = syntax::parse(sql)?;
+        let topics: Vec<String> = query.topics.iter().map(|(_, topic)| (*topic).to_owned()).collect();
+        let columns = columns_of(&topics);
+        let mut warnings = Warnings::of(sql, &query, &columns);
+        let program = compile(&query, &columns, &mut warnings);
+        Ok(Statement { topics, warnings: warnings.into_texts(), program })
+    }
+
+    /// The filters and events of `FROM`, as they are written. There is at least one, and they need not be valid.
+    pub fn topics(&self) -> &[String] {
+        &self.topics
+    }
+
+    /// The traps in the statement, each with its line and column.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Returns the results for an event that matches `FROM`. Each is an object, and `SELECT` gives at most one.
+    #[inline]
+    pub fn run<'r>(
+        &'r self,
+        input: &'r Input<'_>,
+        rule_id: &'r str,
+        host: &mut dyn Host,
+    ) -> Result<Vec<Value<'r>>, Fault> {
+        run(&self.program, input, rule_id, host).map(Option::unwrap_or_default)
+    }
+
+    /// Runs the statement on the example event of its first topic. `ctx` is a JSON object of columns that replace the examples.
+    ///
+    /// Returns JSON, which is an array for `FOREACH`, or `None` if the topic does not match or `WHERE` is false.
+    pub fn test(&self, ctx: &str, host: &mut dyn Host) -> Result<Option<String>, Fault> {
+        let ctx = json::parse(ctx.as_bytes(), &mut Budget::new(0)).map_err(|fault| fault.within("ctx"))?;
+        let Value::Object(given) = &ctx else { return Err(ctx.is_not("an object").within("ctx")) };
+        let topic = ctx.get("topic").and_then(Value::as_str).unwrap_or_default();
+        if !self.topics.iter().any(|filter| filter.starts_with(EVENTS) || filter_matches(filter, topic)) {
+            return Ok(None);
+        }
+        let example = Example::new(EventType::of_topic(&self.topics[0]), given, host);
+        let mut input = Input::new(&example);
+        input.example = Some(&example.columns);
+        let results = run(&self.program, &input, "test_rule", host)?;
+        Ok(results.map(|results| {
+            if self.program.each.is_some() { Value::Array(results).to_json() } else { results[0].to_json() }
+        }))
+    }
+}
+
+/// Returns the columns that at least one of the selected events has.
+fn columns_of(topics: &[String]) -> Vec<Column> {
+    let selects = |topic: &str, event: EventType| {
+        EventType::of_topic(topic) == event || filter_matches(topic, event.topic())
+    };
+    let events: Vec<_> = EventType::ALL
+        .into_iter()
+        .filter(|event| topics.iter().any(|topic| selects(topic, *event)))
+        .collect();
+    Column::ALL.into_iter().filter(|column| events.iter().any(|event| event.has(*column))).collect()
+}

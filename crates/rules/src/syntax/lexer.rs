@@ -1,0 +1,117 @@
+//! Cuts a statement into tokens.
+
+const KEYWORDS: [&str; 18] = [
+    "SELECT", "FOREACH", "DO", "INCASE", "FROM", "WHERE", "AS", "CASE", "WHEN", "THEN", "ELSE", "END", "IF",
+    "ELSIF", "AND", "OR", "NOT", "IN",
+];
+/// A symbol comes before its prefixes.
+const SYMBOLS: [&str; 19] =
+    ["=~", "~=", "!=", "<>", "<=", ">=", "=", "<", ">", "+", "-", "*", "/", "(", ")", "[", "]", ",", "."];
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(super) enum Token<'s> {
+    /// A symbol, or a keyword in its usual case.
+    Fixed(&'static str),
+    /// A bare name, or the inside of double quotes.
+    Name(&'s str),
+    /// The inside of single quotes.
+    Text(&'s str),
+    Integer,
+    Decimal,
+    Range(i64, i64),
+    /// A character that begins no token, or a quote that is not closed. The parser reports it with its expectation.
+    Invalid,
+    End,
+}
+
+/// A token with its offset and its text in the statement.
+#[derive(Clone, Copy)]
+pub(super) struct Lexeme<'s> {
+    pub token: Token<'s>,
+    pub at: usize,
+    pub text: &'s str,
+}
+
+/// Returns the tokens up to `End` or `Invalid`, which is the last one.
+pub(super) fn lexemes(sql: &str) -> Vec<Lexeme<'_>> {
+    let blanks = [' ', '\t', '\r', '\n'];
+    let sql = sql.trim_end_matches(blanks);
+    // A comment needs a line end, so `2--3` on the last line is a subtraction.
+    let last_line = sql.rfind('\n').unwrap_or(0);
+    let (mut lexemes, mut rest) = (Vec::new(), sql);
+    loop {
+        rest = rest.trim_start_matches(blanks);
+        let at = sql.len() - rest.len();
+        if rest.starts_with("--") && at < last_line {
+            rest = rest.trim_start_matches(|it| it != '\n');
+            continue;
+        }
+        let (token, length) = token(rest);
+        lexemes.push(Lexeme { token, at, text: &rest[..length] });
+        if matches!(token, Token::End | Token::Invalid) {
+            return lexemes;
+        }
+        rest = &rest[length..];
+    }
+}
+
+/// Returns the first token and its length.
+fn token(text: &str) -> (Token<'_>, usize) {
+    let Some(first) = text.chars().next() else { return (Token::End, 0) };
+    let symbol =
+        || SYMBOLS.into_iter().find(|it| text.starts_with(it)).map(|it| (Token::Fixed(it), it.len()));
+    let found = match first {
+        '\'' => quoted(text, first).map(|all| (Token::Text(all.trim_matches(first)), all.len())),
+        '"' => quoted(text, first).map(|all| (Token::Name(all.trim_matches(first)), all.len())),
+        'a'..='z' | 'A'..='Z' => Some(word(text)),
+        '0'..='9' => Some(number(text)),
+        _ => range(text).or_else(symbol),
+    };
+    found.unwrap_or((Token::Invalid, first.len_utf8()))
+}
+
+/// Returns a text with its quotes. A doubled quote does not end it.
+fn quoted(text: &str, quote: char) -> Option<&str> {
+    let mut end = 0;
+    while text[end..].starts_with(quote) {
+        end += text[end + 1..].find(quote)? + 2;
+    }
+    Some(&text[..end])
+}
+
+fn word(text: &str) -> (Token<'_>, usize) {
+    let length = text.bytes().take_while(|it| it.is_ascii_alphanumeric() || b"_$@~".contains(it)).count();
+    let token = match &text[..length] {
+        "div" => Token::Fixed("div"),
+        word => KEYWORDS
+            .into_iter()
+            .find(|it| it.eq_ignore_ascii_case(word))
+            .map_or(Token::Name(word), Token::Fixed),
+    };
+    (token, length)
+}
+
+fn number(text: &str) -> (Token<'_>, usize) {
+    let rest = skip_digits(text).unwrap_or(text);
+    let Some(rest) = rest.strip_prefix('.').and_then(skip_digits) else {
+        return (Token::Integer, text.len() - rest.len());
+    };
+    let rest = rest.strip_prefix(['e', 'E']).and_then(signed).map_or(rest, |(_, rest)| rest);
+    (Token::Decimal, text.len() - rest.len())
+}
+
+/// Reads `[1..5]`, which has no blanks.
+fn range(text: &str) -> Option<(Token<'_>, usize)> {
+    let (first, rest) = signed(text.strip_prefix('[')?)?;
+    let (last, rest) = signed(rest.strip_prefix("..")?)?;
+    Some((Token::Range(first, last), text.len() - rest.strip_prefix(']')?.len()))
+}
+
+fn signed(text: &str) -> Option<(i64, &str)> {
+    let rest = skip_digits(text.strip_prefix(['+', '-']).unwrap_or(text))?;
+    Some((text[..text.len() - rest.len()].parse().ok()?, rest))
+}
+
+fn skip_digits(text: &str) -> Option<&str> {
+    Some(text.trim_start_matches(|it: char| it.is_ascii_digit())).filter(|rest| rest.len() < text.len())
+}

@@ -1,0 +1,233 @@
+//! Warnings about statements that are valid but probably do not mean what their author thinks. They never change a result.
+
+use std::collections::BTreeMap;
+
+use crate::event::{Column, EventType};
+use crate::operator::Comparison;
+use crate::path::Step;
+use crate::syntax::{Field, Kind, Node, Path, Query, Segment, SyntaxError};
+use crate::value::Value;
+
+const WARNINGS_MAX: usize = 20;
+
+pub(crate) struct Warnings<'s> {
+    sql: &'s str,
+    /// Each text with its offset in the statement.
+    found: Vec<(usize, String)>,
+}
+
+impl<'s> Warnings<'s> {
+    /// Looks for the traps that the syntax tree shows. `columns` are those of the events in `FROM`.
+    pub(crate) fn of(sql: &'s str, query: &Query<'s>, columns: &[Column]) -> Warnings<'s> {
+        let names =
+            columns.iter().map(|column| column.name()).chain(["metadata"]).map(|name| (name, Origin::Other));
+        let mut lint = Lint {
+            warnings: Warnings { sql, found: Vec::new() },
+            names: names.collect(),
+            checks_numbers: false,
+            null_traps: Vec::new(),
+        };
+        lint.query(query);
+        lint.warnings
+    }
+
+    pub(crate) fn add(&mut self, at: usize, text: impl Into<String>) {
+        let text = text.into();
+        if self.found.len() < WARNINGS_MAX && self.found.iter().all(|(_, other)| *other != text) {
+            self.found.push((at, text));
+        }
+    }
+
+    /// Returns the warnings in the order of the statement, each with its line and column.
+    pub(crate) fn into_texts(mut self) -> Vec<String> {
+        self.found.sort();
+        self.found.into_iter().map(|(at, text)| SyntaxError::new(self.sql, at, text).to_string()).collect()
+    }
+}
+
+/// Tells whether a value can be JSON's `null`.
+#[derive(Clone, Copy, PartialEq)]
+enum Origin {
+    Json,
+    Other,
+}
+
+struct Lint<'s> {
+    warnings: Warnings<'s>,
+    /// The columns, and the aliases so far.
+    names: BTreeMap<&'s str, Origin>,
+    /// Whether the statement tests for a number anywhere. Its author then knows the trap of `null`.
+    checks_numbers: bool,
+    null_traps: Vec<usize>,
+}
+
+impl<'s> Lint<'s> {
+    fn query(&mut self, query: &Query<'s>) {
+        for (at, topic) in &query.topics {
+            if let Some(problem) = topic_problem(topic) {
+                self.warnings.add(*at, format!("\"{topic}\" {problem}"));
+            }
+        }
+        match (&query.each, query.fields.split_last()) {
+            (Some(each), Some((Field::Value { node, alias }, others))) => {
+                self.fields(others);
+                self.node(node);
+                if others.is_empty()
+                    && node.path().is_some_and(|it| it.name == "payload" && it.segments.is_empty())
+                {
+                    self.warnings.add(
+                        node.at,
+                        "the payload is a text and has no elements; write json_decode(payload)",
+                    );
+                }
+                self.names.insert(alias.as_ref().map_or("item", |alias| alias.name), self.origin(node));
+                self.nodes(query.condition.iter().chain(&each.condition));
+                self.fields(&each.fields);
+            }
+            _ => {
+                self.fields(&query.fields);
+                self.nodes(&query.condition);
+            }
+        }
+        if let (Some(at), false) = (self.null_traps.first(), self.checks_numbers) {
+            self.warnings.add(
+                *at,
+                "this is also true for JSON null, which is greater than every number; is_num(x) excludes it",
+            );
+        }
+    }
+
+    fn fields(&mut self, fields: &[Field<'s>]) {
+        for field in fields {
+            let Field::Value { node, alias } = field else { continue };
+            self.node(node);
+            if let Some(alias) = alias {
+                self.names.insert(alias.name, self.origin(node));
+            } else if node.path().is_none() && node.constant().and_then(Value::as_bytes).is_none() {
+                self.warnings.add(node.at, "this field gets a made-up name; name it with AS");
+            }
+        }
+    }
+
+    fn nodes<'n>(&mut self, nodes: impl IntoIterator<Item = &'n Node<'n>>) {
+        nodes.into_iter().for_each(|node| self.node(node));
+    }
+
+    fn node(&mut self, node: &Node) {
+        match &node.kind {
+            Kind::Constant(value) if value.as_str().is_some_and(|text| text.contains("''")) => {
+                self.warnings.add(node.at, "a doubled quote stays doubled in the text");
+            }
+            Kind::Constant(_) | Kind::Range(..) => {}
+            Kind::Path(path) | Kind::Slice(path, ..) => self.path(node.at, path),
+            Kind::Array(nodes) | Kind::And(nodes) | Kind::Or(nodes) => self.nodes(nodes),
+            Kind::Negate(inner) | Kind::Not(inner) => self.node(inner),
+            Kind::Arithmetic(first, rest) => {
+                self.nodes([&**first].into_iter().chain(rest.iter().map(|(_, node)| node)))
+            }
+            Kind::In(value, list) => self.nodes([&**value].into_iter().chain(list)),
+            Kind::Compare(operator, sides) => self.comparison(*operator, sides),
+            Kind::Call(name, arguments) => {
+                match (*name, arguments.len()) {
+                    ("is_num" | "is_int" | "is_float", _) => self.checks_numbers = true,
+                    ("clientid", 0) => {
+                        self.warnings.add(node.at, "clientid() is always missing; use the column clientid")
+                    }
+                    ("payload", 1) => {
+                        self.warnings.add(node.at, "payload(path) does not decode JSON; write payload.a.b")
+                    }
+                    _ => {}
+                }
+                self.nodes(arguments);
+            }
+            Kind::Case(case) => {
+                let branches = case.branches.iter().flat_map(|(when, then)| [when, then]);
+                self.nodes(case.subject.iter().chain(branches).chain(&case.otherwise));
+            }
+        }
+    }
+
+    fn comparison(&mut self, operator: Comparison, sides: &[Node; 2]) {
+        self.nodes(sides);
+        let (greater, lesser) = match operator {
+            Comparison::Greater | Comparison::GreaterOrEqual => (&sides[0], &sides[1]),
+            Comparison::Less | Comparison::LessOrEqual => (&sides[1], &sides[0]),
+            _ => return,
+        };
+        let is_number =
+            lesser.constant().is_some_and(Value::is_number) || matches!(lesser.kind, Kind::Negate(_));
+        if is_number && self.origin(greater) == Origin::Json {
+            self.null_traps.push(sides[0].at);
+        }
+        if let Some(side) = sides
+            .iter()
+            .find(|side| side.constant().and_then(Value::as_str).is_some_and(|it| it.parse::<f64>().is_ok()))
+        {
+            self.warnings.add(side.at, "two texts are compared by their bytes, so '15' is less than '9'; write the number without quotes");
+        }
+    }
+
+    fn path(&mut self, at: usize, path: &Path) {
+        if !self.names.contains_key(path.name) {
+            self.warnings.add(at, unknown_name(path.name, self.warnings.sql.split_at(at)));
+        }
+        for segment in &path.segments {
+            match segment {
+                Segment::Fixed(Step::Front | Step::Back) => {
+                    self.warnings.add(at, "arrays count from 1, so [0] is always missing")
+                }
+                Segment::Variable(index) if path.name == "payload" && self.names.contains_key(index.name) => {
+                    self.warnings.add(
+                        at,
+                        format!(
+                            "the index `{}` is looked up within the payload; give the array an alias first",
+                            index.name
+                        ),
+                    );
+                }
+                _ => {}
+            }
+        }
+    }
+
+    fn origin(&self, node: &Node) -> Origin {
+        match node.path() {
+            Some(path) if path.segments.is_empty() => {
+                self.names.get(path.name).copied().unwrap_or(Origin::Other)
+            }
+            Some(path) if matches!(Column::named(path.name), None | Some(Column::Payload)) => Origin::Json,
+            _ => Origin::Other,
+        }
+    }
+}
+
+/// The second parameter is the statement, split at the name.
+fn unknown_name(name: &str, (before, rest): (&str, &str)) -> String {
+    if rest.starts_with('"') {
+        format!("\"{name}\" is a column, and is always missing; a text has single quotes: '{name}'")
+    } else if name.eq_ignore_ascii_case("null") {
+        format!(
+            "`{name}` is a missing column, not JSON null; use is_null(x) for a missing value and x = 'null' for JSON null"
+        )
+    } else if before.ends_with('-') {
+        format!("`-{name}` is a subtraction; a key with a hyphen needs quotes")
+    } else {
+        format!("`{name}` is neither a column of the event nor an earlier alias, so it is always missing")
+    }
+}
+
+fn topic_problem(topic: &str) -> Option<&'static str> {
+    if !mqtt::topic::valid_filter(topic, None) {
+        Some("is not a valid topic filter, so it matches nothing")
+    } else if topic.starts_with("$share/") || topic.starts_with("$queue/") {
+        Some("is a shared subscription; a rule takes the filter without the prefix")
+    } else if !topic.starts_with("$events/") || EventType::of_topic(topic) != EventType::MessagePublish {
+        None
+    } else if topic == EventType::MessagePublish.topic() {
+        Some("never occurs; a topic filter such as \"#\" selects published messages")
+    } else if mqtt::topic::has_wildcard(topic) {
+        Some("starts no event by itself; name each event")
+    } else {
+        Some("is not the name of an event")
+    }
+}
