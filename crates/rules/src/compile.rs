@@ -156,7 +156,7 @@ impl Compiler<'_, '_> {
         if route.steps.is_empty() {
             *binding = Binding::whole(value);
         } else {
-            binding.changes.push((route, value));
+            binding.changes.push((Arc::new(route), value));
         }
     }
 
@@ -202,7 +202,7 @@ impl Compiler<'_, '_> {
             route.steps.push(match segment {
                 Segment::Fixed(step) => step.clone(),
                 Segment::Variable(path) => {
-                    route.variables.push((position, Arc::new(read_index(self, path, scope))));
+                    route.variables.push((position, read_index(self, path, scope)));
                     Step::Index(0)
                 }
             });

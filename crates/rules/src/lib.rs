@@ -23,6 +23,8 @@ mod run;
 mod statement;
 mod syntax;
 mod template;
+#[cfg(test)]
+mod tests;
 mod value;
 mod warnings;
 

@@ -70,7 +70,7 @@ pub(crate) enum Expr {
     /// A copy of a value with changes along paths.
     Update {
         base: Box<Expr>,
-        changes: Vec<(Route, Source)>,
+        changes: Vec<(Arc<Route>, Source)>,
     },
     Slice(Box<Expr>, i64, i64),
     Range(i64, i64),
@@ -106,9 +106,9 @@ pub(crate) enum Condition {
 }
 
 /// A path whose indices may be computed.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(crate) struct Route {
     pub steps: Vec<Step<'static>>,
     /// The positions of the steps that are computed, each with its expression.
-    pub variables: Vec<(usize, Arc<Expr>)>,
+    pub variables: Vec<(usize, Expr)>,
 }

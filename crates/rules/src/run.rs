@@ -4,6 +4,7 @@
 
 use std::borrow::Cow;
 use std::mem::take;
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
@@ -253,7 +254,7 @@ impl<'r> Run<'r, '_, '_> {
     }
 
     #[inline(never)]
-    fn update(&mut self, base: &'r Expr, changes: &'r [(Route, Source)]) -> Evaluated<'r> {
+    fn update(&mut self, base: &'r Expr, changes: &'r [(Arc<Route>, Source)]) -> Evaluated<'r> {
         let mut value = self.value(base)?;
         for (route, source) in changes {
             let part = self.copy(source)?;

@@ -93,7 +93,7 @@ impl Template {
             template.detect_json();
         }
         let sample: String =
-            template.placeholders.iter().flat_map(|it| [&it.before, "0"]).chain([&*template.end]).collect();
+            template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();
         template.check(sample.as_bytes())?;
         Ok(template)
     }

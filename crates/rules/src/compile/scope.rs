@@ -4,6 +4,7 @@
 //! such a map at compile time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use crate::event::Column;
 use crate::path::Step;
@@ -46,7 +47,7 @@ impl Scope {
 #[derive(Clone)]
 pub(super) struct Binding {
     pub base: Source,
-    pub changes: Vec<(Route, Source)>,
+    pub changes: Vec<(Arc<Route>, Source)>,
     /// Whether only paths below the name were written, as by the field `payload.t`.
     pub is_partial: bool,
 }
