@@ -91,6 +91,7 @@ impl Template {
         let mut template = Template { placeholders, end: constant(rest), escape };
         if escape == Escape::Body {
             template.detect_json();
+            return Ok(template);
         }
         let sample: String =
             template.placeholders.iter().flat_map(|it| [&it.before, "1"]).chain([&*template.end]).collect();

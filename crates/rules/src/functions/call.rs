@@ -10,7 +10,7 @@ use crate::pattern::Pattern;
 use crate::value::Value;
 
 /// The cost of a call, apart from the size of its arguments.
-const CALL_STEPS: usize = 5;
+const CALL_STEPS: usize = 20;
 /// The bytes of a text that a function processes for one step.
 const BYTES_PER_STEP: usize = 2;
 

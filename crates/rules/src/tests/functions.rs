@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn binary_data_is_read_by_bits() {
-    check_values(r#"
+    check_values(
+        r#"
         subbits(hexstr2bin('ABCD'), 1, 12, 'integer', 'unsigned', 'little') => 3243
         subbits(hexstr2bin('C100'), 1, 16, 'float', 'signed', 'big') => -2.5
         subbits(hexstr2bin('0000C03F'), 1, 32, 'float', 'signed', 'little') => 1.5
@@ -15,12 +16,14 @@ fn binary_data_is_read_by_bits() {
         substr('ID' + hexstr2bin('41FF'), 0, 2) => "ID"
         gunzip(subbits(gzip(payload), 1, 200, 'bits', 'signed', 'big')) => !gunzip
         term_decode(term_encode(json_decode(payload))) = json_decode(payload) => true
-    "#);
+    "#,
+    );
 }
 
 #[test]
 fn texts_are_cut_and_formatted() {
-    check_values(r#"
+    check_values(
+        r#"
         split('--x--', '--', 'notrim') => ["","x",""]
         split('x', '-', 'middle') => !argument 3 must be 'notrim' or
         substr('🇩🇪🇫🇷', 1) => "🇫🇷"
@@ -32,12 +35,14 @@ fn texts_are_cut_and_formatted() {
         sprintf('~.3e ~g ~.2# ~*c', 99960.0, 0.5, -5, 3, 45) => "1.00e+5 0.500000 -2#101 ---"
         sprintf('~p ~w', ['x', 2000.0], 'x') => "[<<\"x\">>,2.0e3] <<120>>"
         sprintf('~s ~s', 'x') => !fewer values
-    "#);
+    "#,
+    );
 }
 
 #[test]
 fn regular_expressions_follow_pcre() {
-    check_values(r#"
+    check_values(
+        r#"
         regex_replace('<a><b>', '<.+?>', '[&]') => "[<a>][<b>]"
         regex_replace('xaay', 'a*', '-') => "-x--y-"
         regex_replace('1234567', '(?<=\d)(?=(\d{3})+$)', ',') => "1,234,567"
@@ -53,12 +58,14 @@ fn regular_expressions_follow_pcre() {
         regex_match('', '(?<=a+)') => !no fixed length
         regex_match('', '(?R)') => !unsupported
         regex_match('', '*a') => !nothing to repeat
-    "#);
+    "#,
+    );
 }
 
 #[test]
 fn dates_know_leap_years_and_zones() {
-    check_values(r#"
+    check_values(
+        r#"
         date_to_unix_ts('second', '%Y%m%d', '20280301') - date_to_unix_ts('second', '%Y%m%d', '20280228') => 172800
         date_to_unix_ts('millisecond', '%Y%m%d %H.%3N%z', '19700101 01.250+0100') => 250
         date_to_unix_ts('second', '%Y%m%d', '20281301') => !does not fit
@@ -66,7 +73,8 @@ fn dates_know_leap_years_and_zones() {
         rfc3339_to_unix_ts('1970-01-01T00:00:01.5-00:01', 'millisecond') => 61500
         rfc3339_to_unix_ts('2100-02-29T00:00:00Z') => !RFC 3339
         unix_ts_to_rfc3339(1720000000000) => !check its unit
-    "#);
+    "#,
+    );
     let wrong_days = "FOREACH [-26000..48000] AS d DO d INCASE rfc3339_to_unix_ts(unix_ts_to_rfc3339(d * 86400)) != d * 86400 FROM t";
     assert_eq!(outcome(wrong_days, ""), "none");
 }

@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn arithmetic_keeps_integers_exact() {
-    check_values(r#"
+    check_values(
+        r#"
         20 - 6 - 2 * -3 => 20
         (20 - 6) * 2 => 28
         9--4 => 13
@@ -17,7 +18,8 @@ fn arithmetic_keeps_integers_exact() {
         payload.volt div 1 => !expected an integer, found a decimal
         qos / (qos - 2) => !SELECT: division by zero
         1.0e200 * 1.0e200 => !not a finite number
-    "#);
+    "#,
+    );
 }
 
 #[test]
@@ -48,7 +50,8 @@ fn conditions_convert_and_order_as_emqx_does() {
 
 #[test]
 fn paths_ranges_and_cases_pick_values() {
-    check_values(r#"
+    check_values(
+        r#"
         [payload.list[1], payload.list[-1], payload.list[at]] => [4,6,5]
         [payload.list[0], payload.list[-4], payload.rpm.x] => ["undefined","undefined","undefined"]
         payload.'inner'."x"[1] => 7
@@ -60,7 +63,8 @@ fn paths_ranges_and_cases_pick_values() {
         CASE qos WHEN 2.0 THEN 'decimal' WHEN 2 THEN 'integer' END => "integer"
         (CASE WHEN qos = 0 THEN 1 / 0 WHEN qos IN (1) THEN 1 END) => "undefined"
         abs(1 - CASE WHEN upper(topic) THEN 0 ELSE 5 END) => 4
-    "#);
+    "#,
+    );
 }
 
 #[test]
@@ -88,7 +92,10 @@ fn fields_see_earlier_aliases_and_build_nested_results() {
 fn a_star_gives_all_columns_and_the_rule_id() {
     let all = outcome("SELECT *, 2 AS payload.b FROM t", r#"{"a":1}"#);
     assert!(EventType::MessagePublish.columns().iter().all(|column| all.contains(column.name())), "{all}");
-    assert!(all.contains(r#""payload":{"b":2,"a":1}"#) && all.contains(r#""metadata":{"rule_id":"rule:1"}"#), "{all}");
+    assert!(
+        all.contains(r#""payload":{"b":2,"a":1}"#) && all.contains(r#""metadata":{"rule_id":"rule:1"}"#),
+        "{all}"
+    );
     let each = outcome("FOREACH payload[1] FROM t", "[[9],0]");
     assert!(each.contains(r#""payload":"[[9],0]""#) && each.contains(r#""item":9"#), "{each}");
     assert!(Column::ALL.is_sorted_by_key(|column| column.name()));
@@ -152,7 +159,9 @@ fn traps_give_warnings() {
         FOREACH payload FROM t => !json_decode(payload)
         FOREACH payload.list DO item AS x INCASE x = 1 FROM t => !`x` is neither
     "#;
-    check(table, |sql| Statement::compile(sql).unwrap().warnings().first().map_or("none".into(), |it| format!("!{it}")));
+    check(table, |sql| {
+        Statement::compile(sql).unwrap().warnings().first().map_or("none".into(), |it| format!("!{it}"))
+    });
 }
 
 #[test]
@@ -180,7 +189,8 @@ fn a_test_fills_its_event_with_examples() {
 
 #[test]
 fn the_binary_form_of_values_is_stable() {
-    let (value, mut bytes) = (Value::object([("k", Value::array([Value::Missing, "x".into(), Value::Int(1)]))]), Vec::new());
+    let (value, mut bytes) =
+        (Value::object([("k", Value::array([Value::Missing, "x".into(), Value::Int(1)]))]), Vec::new());
     value.encode(&mut bytes);
     assert_eq!(bytes, b"\x01{\x01\0\0\0\x01\0\0\0k[\x03\0\0\0?s\x01\0\0\0xi\x01\0\0\0\0\0\0\0");
     assert_eq!(Value::decode(&bytes), Some(value));
