@@ -32,6 +32,11 @@ impl<'a> Profile<'a> {
         self.0.zone.enable_acl.then(|| self.0.subject())
     }
 
+    /// False while only its session is left.
+    pub fn is_connected(self) -> bool {
+        self.0.is_connected()
+    }
+
     /// See [`Endpoint::address`].
     pub fn local(self) -> SocketAddr {
         self.0.info.listener.address

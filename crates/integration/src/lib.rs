@@ -6,6 +6,7 @@ pub mod catalog;
 pub mod component;
 pub mod definition;
 pub mod delivery;
+pub mod engine;
 pub mod environment;
 pub mod events;
 pub mod form;

@@ -5,12 +5,14 @@ use std::sync::Arc;
 use node::Node;
 
 use crate::delivery::Delivery;
+use crate::engine::Engine;
 use crate::rewriting::{Module, Rewriter, Subscriber};
 use crate::web_hook::WebHook;
 
 /// A part that nobody has configured has no observer and no thread.
 pub struct Integration {
     pub delivery: Delivery,
+    pub engine: Arc<Engine>,
     pub rewriter: Module<Rewriter>,
     pub subscriber: Module<Subscriber>,
     pub web_hook: WebHook,
@@ -25,6 +27,7 @@ impl Integration {
         let delivery = Delivery::new(node);
         let web_hook = WebHook::start(node, &delivery);
         Ok(Arc::new(Integration {
+            engine: Engine::start(node, &delivery),
             delivery,
             web_hook,
             rewriter: Module::start(node),

@@ -45,6 +45,9 @@ pub use examine::{Findings, examine};
 pub use import::{Stored, import};
 use node::settings::broker_settings;
 
+/// Time from the beginning of a stop within which buffers may send. The last steps need the rest of the limit in `stop.rs`.
+const SEND_LIMIT: Duration = Duration::from_millis(7_500);
+
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
     tls::install_provider();
@@ -273,8 +276,7 @@ impl RunningNode {
 
         stop::waits_for("clients to take their last messages");
         self.node.drain().await;
-        stop::waits_for("rules, web hooks and bridges to send their last records");
-        self.integration.stop().await;
+        let sending = spawn_local(async move { self.integration.stop().await });
         let has_heirs = self.node.shared.delayed.has_copies
             && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
         if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {
@@ -283,6 +285,11 @@ impl RunningNode {
 
         stop::waits_for("other nodes to take over the replicated sessions");
         hand_over::before_stop(&self.node.shards, began).await;
+
+        stop::waits_for("rules, web hooks and bridges to send their last records");
+        if tokio::time::timeout_at(began + SEND_LIMIT, sending).await.is_err() {
+            tracing::error!("the stop leaves no more time for buffers: their records in memory are lost");
+        }
 
         self.accepting_peers.abort();
         stop::waits_for("the other members to be told");

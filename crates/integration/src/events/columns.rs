@@ -236,7 +236,7 @@ pub fn without_group(filter: &str) -> &str {
     broker::routes::shared(filter).map_or(filter, |(_, filter)| filter)
 }
 
-fn is_sys(message: &MessageRef<'_>) -> bool {
+pub fn is_sys(message: &MessageRef<'_>) -> bool {
     message.publisher.is_empty() && message.topic.starts_with("$SYS/")
 }
 

@@ -1,0 +1,243 @@
+//! The rule engine of one node. It runs the rules and resources that it is given; the cluster stores them elsewhere.
+//!
+//! ```text
+//! shard:  event → runner → rule_set → rules::Statement → action → output ─┬→ follow-up message
+//! sinks:                                      fallbacks ← failure ← queue ←┘
+//! ```
+
+mod action;
+mod check;
+mod counters;
+mod host;
+mod output;
+mod republish;
+mod resource;
+mod rule;
+mod rule_set;
+mod runner;
+mod sample;
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use node::{Node, Observation};
+use parking_lot::Mutex;
+use rules::{Column, Fault, Statement};
+use tokio::sync::Notify;
+
+use crate::definition::{Resource, Rule};
+use crate::delivery::{Delivery, Queue};
+use crate::environment::Environment;
+use crate::events::EventState;
+use host::{EventHost, Memories};
+use resource::{CHECK_INTERVAL, RunningResource};
+use rule::{Builder, IndirectActions, RunningRule};
+use rule_set::{RuleSet, events_of};
+use runner::Runner;
+
+pub use check::{Invalid, check_resource, check_rule};
+pub use sample::sample;
+pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
+
+pub const PLUGIN: &str = "emqx_rule_engine";
+
+pub struct Engine {
+    node: Arc<Node>,
+    delivery: Delivery,
+    publisher: node::Publisher,
+    memories: Memories,
+    indirect: IndirectActions,
+    /// Locked during a change. `None` while no rule is enabled.
+    observation: tokio::sync::Mutex<Option<Observation<Runner>>>,
+    running: Mutex<Running>,
+    has_changed: Notify,
+}
+
+#[derive(Default)]
+struct Running {
+    rules: BTreeMap<String, Arc<RunningRule>>,
+    resources: BTreeMap<String, RunningResource>,
+}
+
+impl Engine {
+    pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> Arc<Engine> {
+        let engine = Arc::new(Engine {
+            node: node.clone(),
+            delivery: delivery.clone(),
+            publisher: node.publisher(),
+            memories: Memories::new(),
+            indirect: IndirectActions::default(),
+            observation: Default::default(),
+            running: Mutex::default(),
+            has_changed: Notify::new(),
+        });
+        tokio::task::spawn_local(engine.clone().maintain());
+        engine
+    }
+
+    pub fn environment(&self) -> Environment {
+        Environment::new(&self.node.name, &self.node.settings().node.data_dir)
+    }
+
+    /// Replaces all rules and resources, and returns when the shards use them. Unchanged ones go on untouched. A disabled rule still
+    /// sends the records that wait, and so do all rules while the plugin is unloaded.
+    pub async fn apply(&self, rules: Vec<Rule>, resources: Vec<Resource>) {
+        self.change(|_| (rules, resources)).await;
+    }
+
+    /// Closes the connections of a resource, reads its files again, and checks it. `None` if there is no such resource.
+    pub async fn reconnect(&self, id: &str) -> Option<ResourceStatus> {
+        self.reopen(id).await;
+        let health = self.running.lock().resources.get(id)?.health.clone();
+        self.delivery.spawn(async move { health.check().await }).await.ok()
+    }
+
+    /// Checks a resource now.
+    pub async fn resource_status(&self, id: &str) -> Option<ResourceStatus> {
+        let health = self.running.lock().resources.get(id)?.health.clone();
+        Some(health.status(&self.delivery).await)
+    }
+
+    /// The result of the last check of each resource.
+    pub fn resource_statuses(&self) -> Vec<(String, ResourceStatus)> {
+        self.running.lock().resources.iter().map(|(id, resource)| (id.clone(), resource.health.last())).collect()
+    }
+
+    /// Tries a resource that is not stored.
+    pub async fn test_resource(&self, resource: &Resource) -> Result<(), String> {
+        let sink = resource::open(resource, &self.environment())?;
+        self.delivery.spawn(async move { sink.check().await }).await.map_err(|_| "the node stops")?
+    }
+
+    /// Runs a statement on an example event with the columns of `ctx`, and returns its result as JSON. Running rules do not see the
+    /// values that it stores.
+    pub fn test_sql(&self, statement: &Statement, ctx: &str) -> Result<Option<String>, Fault> {
+        statement.test(ctx, &mut EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() })
+    }
+
+    pub fn statement(&self, rule_id: &str) -> Option<Arc<Statement>> {
+        self.rule(rule_id)?.statement.clone()
+    }
+
+    pub fn rule_status(&self, id: &str) -> Option<RuleStatus> {
+        Some(self.rule(id)?.status())
+    }
+
+    pub fn reset_metrics(&self, rule_id: &str) {
+        self.rule(rule_id).iter().flat_map(|rule| rule.all_counters()).for_each(|counters| counters.reset());
+        self.queues(rule_id).iter().for_each(|(_, queue)| queue.reset_metrics());
+    }
+
+    /// The queues of a rule, with the ids of their actions.
+    pub fn queues(&self, rule_id: &str) -> Vec<(String, Queue)> {
+        let Some(rule) = self.rule(rule_id) else { return Vec::new() };
+        rule.all_actions().filter_map(|action| Some((action.id.clone(), action.queue.as_deref()?.clone()))).collect()
+    }
+
+    fn rule(&self, id: &str) -> Option<Arc<RunningRule>> {
+        self.running.lock().rules.get(id).cloned()
+    }
+
+    async fn reopen(&self, id: &str) {
+        self.change(|Running { rules, resources }| {
+            let all = resources.values().map(|resource| resource.definition.clone()).collect();
+            resources.remove(id);
+            (rules.values().map(|rule| rule.definition.clone()).collect(), all)
+        })
+        .await;
+    }
+
+    async fn change(&self, wanted: impl FnOnce(&mut Running) -> (Vec<Rule>, Vec<Resource>)) {
+        let mut observation = self.observation.lock().await;
+        let (retired, set) = {
+            let running = &mut *self.running.lock();
+            let (rules, resources) = wanted(running);
+            let changed = self.replace_resources(running, resources);
+            (self.replace_rules(running, rules, &changed), Arc::new(self.rule_set(running)))
+        };
+        self.has_changed.notify_one();
+        match &*observation {
+            _ if set.rules.is_empty() => *observation = None,
+            Some(observation) => observation.update(|runner| runner.replace_rules(set)),
+            None => {
+                let runner = Runner::new(set, EventState::new(&self.node.name), self.indirect.clone(), &self.memories);
+                *observation = Some(self.node.observe(runner));
+            }
+        }
+        self.node.query(|_| ()).await;
+        // A queue that a new version of its action has taken over ignores this.
+        retired.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue).for_each(|queue| queue.delete());
+    }
+
+    /// Returns the ids of the resources that are new, changed or gone.
+    fn replace_resources(&self, running: &mut Running, resources: Vec<Resource>) -> BTreeSet<String> {
+        let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
+        for new in resources {
+            let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
+            let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
+                changed.insert(new.id.clone());
+                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.control.clone())
+            });
+            running.resources.insert(new.id, resource);
+        }
+        changed.extend(before.into_keys());
+        changed
+    }
+
+    /// Returns the rules that were replaced or deleted.
+    fn replace_rules(&self, running: &mut Running, rules: Vec<Rule>, changed: &BTreeSet<String>) -> Vec<Arc<RunningRule>> {
+        let Engine { delivery, publisher, indirect, .. } = self;
+        let builder = Builder { resources: &running.resources, environment: &self.environment(), delivery, publisher, indirect };
+        let mut before = std::mem::take(&mut running.rules);
+        for new in rules {
+            let id = new.id.clone();
+            let is_same = before.get(&id).is_some_and(|old| old.definition == new)
+                && !new.all_actions().filter_map(|action| action.resource()).any(|id| changed.contains(id));
+            let same = if is_same { before.remove(&id) } else { None };
+            let rule = same.unwrap_or_else(|| Arc::new(builder.rule(new, before.get(&id).map(|old| &**old))));
+            running.rules.insert(id, rule);
+        }
+        let mut indirect = indirect.0.write();
+        indirect.clear();
+        for rule in running.rules.values() {
+            let mut events = rule.statement.iter().flat_map(|statement| events_of(statement.topics()));
+            let own = if events.any(|event| event.has(Column::Payload)) { &rule.actions[..] } else { &[] };
+            let fallbacks = rule.all_actions().flat_map(|action| action.fallbacks.iter());
+            indirect.extend(own.iter().chain(fallbacks).map(|action| action.id.clone().into_bytes()));
+        }
+        before.into_values().collect()
+    }
+
+    fn rule_set(&self, running: &Running) -> RuleSet {
+        let settings = self.node.settings();
+        let is_loaded = settings.modules.plugins.is_on(PLUGIN);
+        RuleSet::new(running.rules.values().filter(|rule| is_loaded && rule.definition.enabled).cloned().collect(), &settings)
+    }
+
+    /// Updates the rates, and opens resources whose files were missing. It sleeps while there is no rule.
+    async fn maintain(self: Arc<Self>) {
+        let mut last_attempt = Instant::now();
+        loop {
+            while self.running.lock().rules.is_empty() {
+                self.has_changed.notified().await;
+            }
+            let began = Instant::now();
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            let seconds = began.elapsed().as_secs_f64();
+            self.running.lock().rules.values().flat_map(|rule| rule.all_counters()).for_each(|counters| counters.tick(seconds));
+            if last_attempt.elapsed() >= CHECK_INTERVAL {
+                last_attempt = Instant::now();
+                for id in self.repaired_resources() {
+                    self.reopen(&id).await;
+                }
+            }
+        }
+    }
+
+    fn repaired_resources(&self) -> Vec<String> {
+        let is_repaired = |it: &&RunningResource| !it.is_open && resource::open(&it.definition, &self.environment()).is_ok();
+        self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()
+    }
+}

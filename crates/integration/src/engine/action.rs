@@ -1,0 +1,145 @@
+//! A running action with its fallbacks.
+
+use std::sync::Arc;
+
+use mqtt::Epoch;
+use platform::log::NOTICE;
+use rules::{Escape, Template, Value};
+
+use super::counters::{Count, Counters};
+use super::output::Output;
+use super::republish::Republish;
+use crate::catalog;
+use crate::component::{Behaviour, Encoder, Origin};
+use crate::definition::{Action, Resource};
+use crate::delivery::{Queue, Record, order_key};
+use crate::environment::Environment;
+use crate::form::Params;
+
+pub(super) struct RunningAction {
+    pub id: String,
+    /// The error of an action that this node cannot compile. Each run fails with it.
+    pub effect: Result<Effect, String>,
+    pub queue: Option<Arc<Queue>>,
+    pub fallbacks: Arc<[RunningAction]>,
+    pub counters: Arc<Counters>,
+}
+
+/// A compiled action.
+pub(super) enum Effect {
+    Republish(Box<Republish>),
+    Inspect,
+    DoNothing,
+    Send { encoder: Box<dyn Encoder>, order_key: Option<Template> },
+}
+
+/// One result of a rule.
+pub(super) struct Run<'a> {
+    pub result: &'a Value<'a>,
+    pub origin: Origin<'a>,
+    pub now: Epoch,
+    /// False if a message would close a loop, see `RuleSet::indirect`.
+    pub may_publish: bool,
+}
+
+impl Effect {
+    /// Also returns the complete parameters. `resource` is the one that the action names, if it exists.
+    pub fn compile(action: &Action, resource: Option<&Resource>, environment: &Environment) -> Result<(Effect, Params), String> {
+        let kind = catalog::action_type(&action.name)?;
+        let params = action.params.complete(catalog::fields_of(kind))?;
+        let effect = match kind.behaviour {
+            Behaviour::Republish => Effect::Republish(Box::new(Republish::compile(&params)?)),
+            Behaviour::Inspect => Effect::Inspect,
+            Behaviour::DoNothing => Effect::DoNothing,
+            Behaviour::Send(compile) => {
+                let resource = resource.ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
+                let config = resource.config.complete(catalog::resource_type(&resource.type_name)?.fields)?;
+                if !kind.resource_types.contains(&&*resource.type_name) {
+                    return Err(format!("{} is a {}, not a {}", resource.id, resource.type_name, kind.resource_types.join(" or ")));
+                }
+                let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
+                let order_key = order_key.map(|text| Template::new(text, Escape::Plain)).transpose()?;
+                Effect::Send { encoder: compile(&params, &config, environment)?, order_key }
+            }
+        };
+        Ok((effect, params))
+    }
+}
+
+impl RunningAction {
+    /// Runs the action, and its fallbacks if it fails at once. Returns the error of the action.
+    pub fn run(&self, run: &Run<'_>, output: &mut Output) -> Result<(), String> {
+        self.attempt(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
+            self.counters.fail(&self.id, error);
+            run_fallbacks(&self.fallbacks, run, output);
+        })
+    }
+
+    fn attempt(&self, run: &Run<'_>, output: &mut Output) -> Result<Count, String> {
+        let (Run { result, origin, now, .. }, scratch) = (run, &mut output.scratch);
+        scratch.clear();
+        match self.effect.as_ref()? {
+            Effect::DoNothing => {}
+            Effect::Inspect => {
+                let (client, topic) = (origin.client_id, origin.message.map(|message| message.topic));
+                tracing::warn!(target: NOTICE, action = self.id, client, topic, result = %result.to_json(), "inspect");
+            }
+            Effect::Republish(_) if !run.may_publish => {
+                return Err("recursively_republish: the message reports a delivery or a failure itself".into());
+            }
+            Effect::Republish(republish) => {
+                let message = republish.message(&self.id, result, origin, *now, scratch)?;
+                output.publish(message)?;
+            }
+            Effect::Send { encoder, order_key: template } => {
+                let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
+                let key = match template {
+                    Some(template) => template.render(result, scratch).map(|()| order_key(scratch.drain(..).as_slice()))?,
+                    None => order_key(origin.client_id.as_bytes()),
+                };
+                encoder.encode(result, origin, scratch)?;
+                let fallback = if self.fallbacks.is_empty() { Box::default() } else { run.encode() };
+                let record = Record { fallback, ..Record::new(key, *now, scratch) };
+                output.send(queue, record);
+                return Ok(Count::Queued);
+            }
+        }
+        Ok(Count::Success)
+    }
+}
+
+/// All actions, each followed by its fallbacks.
+pub(super) fn with_fallbacks(actions: &[RunningAction]) -> impl Iterator<Item = &RunningAction> {
+    let mut stack: Vec<_> = actions.iter().rev().collect();
+    std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
+}
+
+fn run_fallbacks(fallbacks: &[RunningAction], run: &Run<'_>, output: &mut Output) {
+    // Each one counts its own error.
+    fallbacks.iter().for_each(|fallback| drop(fallback.run(run, output)));
+}
+
+/// Runs the fallbacks for a record that has failed in its queue. `may_publish` is asked with the publisher of the original message.
+pub(super) fn run_late(fallbacks: &[RunningAction], record: &Record, may_publish: impl Fn(&Origin<'_>) -> bool, output: &mut Output) {
+    let kept = Value::decode(&record.fallback).unwrap_or_default();
+    let Some(result) = kept.get("result") else {
+        let error = "the record was queued before the action had fallbacks";
+        return fallbacks.iter().for_each(|fallback| fallback.counters.fail(&fallback.id, error));
+    };
+    let origin = Origin {
+        client_id: kept.get("client").and_then(Value::as_str).unwrap_or_default(),
+        message: kept.get("message").and_then(|head| mqtt::message::decode(head.as_bytes()?).ok()),
+    };
+    run_fallbacks(fallbacks, &Run { result, origin, now: platform::Clock::epoch(), may_publish: may_publish(&origin) }, output);
+}
+
+impl Run<'_> {
+    /// The bytes that [`run_late`] reads. A disk buffer keeps them.
+    fn encode(&self) -> Box<[u8]> {
+        let (mut head, mut bytes) = (Vec::new(), Vec::new());
+        self.origin.message.inspect(|message| message.encode_head(&mut head));
+        let parts = [("client", self.origin.client_id.into()), ("message", head[..].into()), ("result", self.result.clone())];
+        Value::object(parts).encode(&mut bytes);
+        bytes.into()
+    }
+}

@@ -1,0 +1,68 @@
+//! The checks of a rule or a resource before it is stored. They need no running node.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use rules::{Statement, SyntaxError};
+
+use super::action::Effect;
+use super::resource;
+use crate::catalog;
+use crate::definition::{Action, Resource, Rule};
+use crate::environment::Environment;
+
+/// Actions of one rule, with their fallbacks.
+const ACTIONS_MAX: usize = 32;
+const ACTION_ID_BYTES_MAX: usize = 256;
+
+/// The reason for which a rule is refused.
+#[derive(Debug)]
+pub enum Invalid {
+    Syntax(SyntaxError),
+    Action(String),
+}
+
+impl fmt::Display for Invalid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Invalid::Syntax(error) => error.fmt(f),
+            Invalid::Action(why) => why.fmt(f),
+        }
+    }
+}
+
+/// Checks a rule, and adds the defaults of its actions. These have their ids already.
+pub fn check_rule(rule: &mut Rule, resources: &[Resource], environment: &Environment) -> Result<Statement, Invalid> {
+    let statement = Statement::compile(&rule.rawsql).map_err(Invalid::Syntax)?;
+    let mut ids = BTreeSet::new();
+    if !rule.all_actions().all(|action| action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id)) {
+        return Err(Invalid::Action(format!("the id of an action must be unique, without / and up to {ACTION_ID_BYTES_MAX} bytes long")));
+    }
+    if ids.len() > ACTIONS_MAX {
+        return Err(Invalid::Action(format!("a rule can have {ACTIONS_MAX} actions and fallbacks")));
+    }
+    check_actions(&mut rule.actions, resources, environment).map_err(Invalid::Action)?;
+    Ok(statement)
+}
+
+fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &Environment) -> Result<(), String> {
+    for action in actions {
+        let kind = catalog::action_type(&action.name)?;
+        let named = |why| format!("{}: {why}", kind.name);
+        action.params.check(catalog::fields_of(kind)).map_err(named)?;
+        // An unknown parameter is ignored, but this one would be taken for a promise.
+        if !matches!(action.params.text("delivery"), "" | "best_effort") {
+            return Err(named("delivery must be best_effort".into()));
+        }
+        let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
+        Effect::compile(action, resource, environment).map_err(named)?;
+        check_actions(&mut action.fallbacks, resources, environment)?;
+    }
+    Ok(())
+}
+
+/// Checks a resource, and adds its defaults. It opens no connection.
+pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Result<(), String> {
+    resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
+    resource::open(resource, environment).map(drop)
+}

@@ -1,0 +1,97 @@
+//! The action `republish`.
+
+use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
+use rules::{Escape, Template, Value};
+
+use crate::component::Origin;
+use crate::form::Params;
+
+pub(super) struct Republish {
+    topic: Template,
+    payload: Template,
+    /// `None`: that of the original.
+    qos: Option<Flag<QoS>>,
+    retain: Flag<bool>,
+}
+
+type Parse<T> = fn(&[u8]) -> Result<T, &'static str>;
+
+/// A constant or a placeholder.
+enum Flag<T> {
+    Constant(T),
+    Template(Template, Parse<T>),
+}
+
+impl Republish {
+    pub fn compile(params: &Params) -> Result<Republish, String> {
+        let template = |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+        let target_qos = params.scalar("target_qos");
+        Ok(Republish {
+            topic: template("target_topic", Escape::Topic)?,
+            payload: template("payload_tmpl", Escape::Body)?,
+            qos: (target_qos != "-1").then(|| Flag::compile(&target_qos, qos)).transpose()?,
+            retain: Flag::compile(&params.scalar("target_retain"), retain)?,
+        })
+    }
+
+    /// Builds the message of the action `id`. `scratch` is empty.
+    pub fn message(&self, id: &str, result: &Value<'_>, origin: &Origin<'_>, now: Epoch, scratch: &mut Vec<u8>) -> Result<Message, String> {
+        if origin.message.is_some_and(|message| message.publisher == id.as_bytes()) {
+            return Err("recursively_republish: this action has published the message itself".into());
+        }
+        let qos = match &self.qos {
+            Some(qos) => qos.value(result, scratch)?,
+            None => origin.message.map_or(QoS::AtMostOnce, |message| message.qos),
+        };
+        let retain = self.retain.value(result, scratch)?;
+        self.topic.render(result, scratch)?;
+        let topic_bytes = scratch.len();
+        self.payload.render(result, scratch)?;
+        let (topic, payload) = scratch.split_at(topic_bytes);
+        let topic = str::from_utf8(topic).map_err(|_| "the topic is not UTF-8")?;
+        Ok(MessageRef { retain, ..plain_message(id, topic, qos, payload, now) }.to_message())
+    }
+}
+
+/// A message without properties.
+pub(super) fn plain_message<'a>(publisher: &'a str, topic: &'a str, qos: QoS, payload: &'a [u8], created: Epoch) -> MessageRef<'a> {
+    let (publisher, properties) = (publisher.as_bytes(), Properties::default());
+    MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher }
+}
+
+impl<T: Copy> Flag<T> {
+    fn compile(text: &str, parse: Parse<T>) -> Result<Flag<T>, String> {
+        if text.starts_with("${") && text.ends_with('}') {
+            return Ok(Flag::Template(Template::new(text, Escape::Plain)?, parse));
+        }
+        Ok(Flag::Constant(parse(text.as_bytes())?))
+    }
+
+    /// Leaves `scratch` empty.
+    fn value(&self, result: &Value<'_>, scratch: &mut Vec<u8>) -> Result<T, String> {
+        match self {
+            Flag::Constant(value) => Ok(*value),
+            Flag::Template(template, parse) => {
+                template.render(result, scratch)?;
+                parse(scratch.drain(..).as_slice()).map_err(|why| format!("{why}; the rule has to select its placeholder"))
+            }
+        }
+    }
+}
+
+fn qos(text: &[u8]) -> Result<QoS, &'static str> {
+    match text {
+        b"0" => Ok(QoS::AtMostOnce),
+        b"1" => Ok(QoS::AtLeastOnce),
+        b"2" => Ok(QoS::ExactlyOnce),
+        _ => Err("target_qos must be 0, 1 or 2"),
+    }
+}
+
+fn retain(text: &[u8]) -> Result<bool, &'static str> {
+    match text {
+        b"true" | b"1" => Ok(true),
+        b"false" | b"0" => Ok(false),
+        _ => Err("target_retain must be true or false"),
+    }
+}

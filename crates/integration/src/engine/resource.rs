@@ -1,0 +1,123 @@
+//! A running resource: its sink, and its health. The health only informs; it decides about no record.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use node::control::message::ControlHandle;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::task::JoinHandle;
+
+use super::status::ResourceStatus;
+use crate::catalog;
+use crate::definition::Resource;
+use crate::delivery::{BoxFuture, Delivery, Order, Outcome, Record, Sink, SinkLimits};
+use crate::environment::Environment;
+
+pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
+/// A query waits so long for a check, and then takes the result of the last one.
+const QUERY_WAIT: Duration = Duration::from_secs(1);
+
+pub(super) struct RunningResource {
+    pub definition: Resource,
+    /// False if this node lacks something for it, such as a certificate file.
+    pub is_open: bool,
+    pub health: Arc<Health>,
+    checking: JoinHandle<()>,
+}
+
+pub(super) struct Health {
+    pub sink: Arc<dyn Sink>,
+    last: Mutex<ResourceStatus>,
+    /// `None` once the resource has been replaced or deleted.
+    alarm: Mutex<Option<Alarm>>,
+}
+
+struct Alarm {
+    control: ControlHandle,
+    name: String,
+    id: String,
+    type_name: String,
+}
+
+/// Stands in for a sink that cannot be opened, so that records wait for it.
+struct Unavailable(String);
+
+pub(super) fn open(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let kind = catalog::resource_type(&resource.type_name)?;
+    (kind.open)(&resource.config.complete(kind.fields)?, environment)
+}
+
+impl RunningResource {
+    pub fn start(definition: Resource, environment: &Environment, delivery: &Delivery, control: ControlHandle) -> RunningResource {
+        let (opened, id, type_name) = (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
+        let is_open = opened.is_ok();
+        let health = Arc::new(Health {
+            sink: opened.unwrap_or_else(|why| Arc::new(Unavailable(why))),
+            last: Mutex::new(ResourceStatus { is_alive: false, last_error: Some("no answer yet".into()) }),
+            alarm: Mutex::new(Some(Alarm { control, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
+        });
+        let watched = health.clone();
+        let checking = delivery.spawn(async move {
+            loop {
+                watched.check().await;
+                tokio::time::sleep(CHECK_INTERVAL).await;
+            }
+        });
+        RunningResource { definition, is_open, health, checking }
+    }
+}
+
+impl Drop for RunningResource {
+    fn drop(&mut self) {
+        self.checking.abort();
+        if let Some(alarm) = self.health.alarm.lock().take() {
+            alarm.control.deactivate(&alarm.name);
+        }
+    }
+}
+
+impl Health {
+    pub fn last(&self) -> ResourceStatus {
+        self.last.lock().clone()
+    }
+
+    /// Checks the resource now, if it answers quickly.
+    pub async fn status(self: Arc<Self>, delivery: &Delivery) -> ResourceStatus {
+        let checked = self.clone();
+        let _ = delivery.spawn(async move { tokio::time::timeout(QUERY_WAIT, checked.check()).await }).await;
+        self.last()
+    }
+
+    pub async fn check(&self) -> ResourceStatus {
+        let last_error = self.sink.check().await.err();
+        match (&*self.alarm.lock(), &last_error) {
+            (Some(Alarm { control, name, id, type_name }), Some(error)) => {
+                let details = json!({"id": id, "type": type_name, "error": error});
+                control.update_alarm(name, details, format!("Resource {type_name}({id}) is down"));
+            }
+            (Some(alarm), None) => alarm.control.deactivate(&alarm.name),
+            (None, _) => {}
+        }
+        *self.last.lock() = ResourceStatus { is_alive: last_error.is_none(), last_error };
+        self.last()
+    }
+}
+
+impl Sink for Unavailable {
+    fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(async { batch.iter().map(|_| Outcome::Retry(self.0.clone())).collect() })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { Err(self.0.clone()) })
+    }
+
+    fn limits(&self) -> SinkLimits {
+        SinkLimits { lanes: 1, batch_max: 1, order: Order::ByLane }
+    }
+
+    fn describe(&self, _: &[u8]) -> serde_json::Value {
+        json!({"target": "", "payload": ""})
+    }
+}

@@ -1,0 +1,128 @@
+//! A running rule, and how its definition becomes one.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::RwLock;
+use rules::Statement;
+
+use super::action::{Effect, RunningAction, run_late, with_fallbacks};
+use super::counters::Counters;
+use super::output::Output;
+use super::resource::RunningResource;
+use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
+use crate::component::Origin;
+use crate::definition::{Action, Rule};
+use crate::delivery::{Delivery, OnFailure, QueueOptions, Storage};
+use crate::environment::Environment;
+use crate::form::Params;
+
+/// The time to live of records whose action has fallbacks: without one an outage would never start them.
+const FALLBACK_TTL: Duration = Duration::from_secs(45);
+
+pub(super) struct RunningRule {
+    pub definition: Rule,
+    /// `None` if only a newer node can compile it.
+    pub statement: Option<Arc<Statement>>,
+    pub actions: Arc<[RunningAction]>,
+    pub counters: Arc<Counters>,
+}
+
+/// The ids of actions that run later than their message, or on another thread: fallbacks, and those for deliveries. The depth of a chain
+/// is unknown there, so such an action does not republish the message of another one.
+#[derive(Clone, Default)]
+pub(super) struct IndirectActions(pub Arc<RwLock<HashSet<Vec<u8>>>>);
+
+pub(super) struct Builder<'a> {
+    pub resources: &'a BTreeMap<String, RunningResource>,
+    pub environment: &'a Environment,
+    pub delivery: &'a Delivery,
+    /// For fallbacks, which run outside the shards.
+    pub publisher: &'a node::Publisher,
+    pub indirect: &'a IndirectActions,
+}
+
+impl RunningRule {
+    pub fn all_actions(&self) -> impl Iterator<Item = &RunningAction> {
+        with_fallbacks(&self.actions)
+    }
+
+    pub fn all_counters(&self) -> impl Iterator<Item = &Arc<Counters>> {
+        self.all_actions().map(|action| &action.counters).chain([&self.counters])
+    }
+
+    pub fn action(&self, id: &str) -> Option<&RunningAction> {
+        self.all_actions().find(|action| action.id == id)
+    }
+
+    pub fn status(&self) -> RuleStatus {
+        let metrics = |RunningAction { id, counters, queue, .. }: &RunningAction| {
+            (id.clone(), ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()))
+        };
+        RuleStatus { metrics: RuleMetrics::new(&self.counters), actions: self.all_actions().map(metrics).collect() }
+    }
+}
+
+impl IndirectActions {
+    pub fn have_published(&self, origin: &Origin<'_>) -> bool {
+        origin.message.is_some_and(|message| self.0.read().contains(message.publisher))
+    }
+}
+
+impl Builder<'_> {
+    /// The rule inherits the counters and the waiting records of its `earlier` version.
+    pub fn rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
+        let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
+        let statement = Statement::compile(&definition.rawsql).map_err(|why| counters.fail(&definition.id, &why.to_string()));
+        let actions = definition.actions.iter().map(|action| self.action(&definition.id, action, earlier)).collect();
+        RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
+    }
+
+    fn action(&self, rule_id: &str, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
+        let fallbacks: Arc<[_]> = action.fallbacks.iter().map(|fallback| self.action(rule_id, fallback, earlier)).collect();
+        let resource = action.resource().and_then(|id| self.resources.get(id));
+        let compiled = Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
+        let mut queue = None;
+        let effect = compiled.and_then(|(effect, params)| {
+            if let (Effect::Send { .. }, Some(resource)) = (&effect, resource) {
+                let options = queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
+                let name = format!("{rule_id}/{}", action.id);
+                queue = Some(Arc::new(self.delivery.open(&name, options, resource.health.sink.clone())?));
+            }
+            Ok(effect)
+        });
+        let counters = earlier.and_then(|rule| rule.action(&action.id)).map(|action| action.counters.clone());
+        RunningAction { id: action.id.clone(), effect, queue, fallbacks, counters: counters.unwrap_or_default() }
+    }
+
+    fn on_failure(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
+        if fallbacks.is_empty() {
+            return None;
+        }
+        let (fallbacks, publisher, indirect) = (fallbacks.clone(), self.publisher.clone(), self.indirect.clone());
+        Some(Arc::new(move |record, _| {
+            let mut output = Output::default();
+            run_late(&fallbacks, record, |origin| !indirect.have_published(origin), &mut output);
+            std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.send(message));
+            output.flush();
+        }))
+    }
+}
+
+/// Reads the fields of [`crate::catalog::BUFFER`].
+fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailure>) -> QueueOptions {
+    let is_on_disk = match params.text("buffer_mode") {
+        "" => resource.flag("disk_cache"),
+        mode => mode == "disk",
+    };
+    let ttl = params.0.contains_key("request_ttl").then(|| params.duration("request_ttl"));
+    QueueOptions {
+        batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },
+        batch_time: Duration::from_millis(params.number("batch_time")),
+        storage: if is_on_disk { Storage::Disk } else { Storage::Memory },
+        bytes_max: params.bytes("max_buffer_bytes"),
+        ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
+        on_failure,
+    }
+}

@@ -1,0 +1,87 @@
+//! The enabled rules of a node, by event and topic. All shards share one snapshot.
+
+use std::sync::Arc;
+
+use broker::routes::{Member, Table};
+use broker::{EventKind, Scope, Selector};
+use config::Settings;
+use mqtt::{QoS, topic};
+use rules::EventType;
+
+use super::rule::RunningRule;
+use crate::events;
+
+pub(super) struct RuleSet {
+    /// The oldest is the first.
+    pub rules: Vec<Arc<RunningRule>>,
+    by_topic: Table<Position>,
+    by_event: [Vec<usize>; EventType::ALL.len()],
+    /// The QoS of the events that are also published, by `rule_engine.events`.
+    pub published_events: [Option<QoS>; EventType::ALL.len()],
+    pub ignores_sys: bool,
+    pub needs_publishers: bool,
+    pub has_connection_memory: bool,
+    pub selector: Selector,
+}
+
+#[derive(Clone, Copy)]
+struct Position(usize);
+
+impl Member for Position {
+    fn key(&self) -> u64 {
+        self.0 as u64
+    }
+}
+
+/// The events other than `message.publish` that the topics of `FROM` match.
+pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
+    let is_named = |event: &EventType| topics.iter().any(|filter| topic::matches(filter, event.topic()));
+    EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
+}
+
+/// The filters of `FROM` for published messages. A client cannot forge an event by publishing to its topic.
+pub(super) fn filters_of(topics: &[String]) -> impl Iterator<Item = &String> {
+    topics.iter().filter(|filter| !filter.starts_with("$events/") && topic::valid_filter(filter, None))
+}
+
+pub(super) fn selector_of(topics: &[String]) -> Selector {
+    let kinds: Vec<_> = events_of(topics).flat_map(events::kinds).copied().collect();
+    Selector::new(&[EventKind::Published], Scope::Topics(filters_of(topics).cloned().collect())).and(&kinds, Scope::All)
+}
+
+impl RuleSet {
+    pub fn new(mut rules: Vec<Arc<RunningRule>>, settings: &Settings) -> RuleSet {
+        rules.sort_by_key(|rule| rule.definition.created_at);
+        // Operators choose these filters, so the seed need not be secret.
+        let (mut by_topic, mut by_event) = (Table::new(0), EventType::ALL.map(|_| Vec::new()));
+        let mut all_topics = Vec::new();
+        for (at, rule) in rules.iter().enumerate() {
+            let topics = rule.statement.as_ref().map_or(&[][..], |statement| statement.topics());
+            filters_of(topics).for_each(|filter| _ = by_topic.insert(&**filter, Position(at)));
+            events_of(topics).for_each(|event| by_event[event as usize].push(at));
+            all_topics.extend_from_slice(topics);
+        }
+        let published_events = EventType::ALL.map(|event| {
+            let is_its = |(name, _): &&(String, u8)| event.topic().strip_prefix("$events/") == Some(name);
+            settings.rule_engine.events.iter().find(is_its).and_then(|(_, qos)| QoS::from_bits(*qos))
+        });
+        let needs_publishers = events_of(&all_topics).any(events::needs_publishers);
+        let has_connection_memory = rules.iter().any(|rule| rule.definition.rawsql.contains("proc_dict_"));
+        let selector = selector_of(&all_topics)
+            .and(needs_publishers.then_some(EventKind::Published).as_slice(), Scope::All)
+            .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), Scope::All);
+        let ignores_sys = settings.rule_engine.ignore_sys_message;
+        RuleSet { rules, by_topic, by_event, published_events, ignores_sys, needs_publishers, has_connection_memory, selector }
+    }
+
+    /// Adds the positions of the rules for an event to an empty list, in order and each once.
+    #[inline]
+    pub fn find(&self, event: EventType, topic: &str, found: &mut Vec<usize>) {
+        if event != EventType::MessagePublish {
+            return found.extend(&self.by_event[event as usize]);
+        }
+        self.by_topic.matches(topic, |_, rules| found.extend(rules.iter().map(|position| position.0)));
+        found.sort_unstable();
+        found.dedup();
+    }
+}

@@ -1,0 +1,157 @@
+//! The observer that runs the rules on one shard.
+
+use std::sync::Arc;
+
+use broker::{Event, Selector};
+use mqtt::{Epoch, Message, MessageRef};
+use node::Observer;
+use rules::{EventType, Input};
+
+use super::action::Run;
+use super::counters::Count;
+use super::host::{EventHost, Memories};
+use super::output::Output;
+use super::republish::plain_message;
+use super::rule::{IndirectActions, RunningRule};
+use super::rule_set::RuleSet;
+use crate::component::Origin;
+use crate::definition::OnActionFailed;
+use crate::events::{self, EventColumns, EventState};
+
+/// The publisher of the messages of `rule_engine.events`.
+const EVENTS_PUBLISHER: &str = "emqx_events";
+
+pub(super) struct Runner {
+    set: Arc<RuleSet>,
+    state: EventState,
+    indirect: IndirectActions,
+    memories: Memories,
+    output: Output,
+    /// The rules of the last event, and the number of results or the first error of each.
+    found: Vec<usize>,
+    outcomes: Vec<Result<usize, String>>,
+}
+
+impl Observer for Runner {
+    fn selector(&self) -> Selector {
+        self.set.selector.clone()
+    }
+
+    fn event(&mut self, event: &Event<'_>, now: Epoch) {
+        let (client, message) = event.about();
+        let client_id = client.map_or("", |client| client.client_id);
+        self.found.clear();
+        self.outcomes.clear();
+        if self.set.needs_publishers {
+            self.state.note(event);
+        }
+        if let Some(event_type) = events::event_type(event)
+            && !message.is_some_and(|message| self.ignores(message))
+        {
+            self.set.find(event_type, message.map_or("", |message| message.topic), &mut self.found);
+            if !self.found.is_empty() {
+                self.run_found(event, event_type, Origin { client_id, message: message.copied() }, now);
+            }
+        }
+        if self.set.has_connection_memory {
+            self.memories.end_event(event, client_id);
+        }
+    }
+
+    fn follow_up(&mut self) -> Option<Message> {
+        self.output.next_message()
+    }
+
+    fn end_turn(&mut self) {
+        self.output.flush();
+    }
+
+    fn rules_run(&self) -> Vec<String> {
+        let describe = |(at, outcome): (&usize, &Result<usize, String>)| {
+            let rule = &self.set.rules[*at].definition;
+            let actions: Vec<_> = rule.actions.iter().map(|action| &*action.name).collect();
+            match outcome {
+                Ok(0) => format!("rule {} has no result", rule.id),
+                Ok(_) if actions.is_empty() => format!("rule {} has passed", rule.id),
+                Ok(_) => format!("rule {} has passed it to {}", rule.id, actions.join(", ")),
+                Err(why) => format!("rule {} has failed: {why}", rule.id),
+            }
+        };
+        self.found.iter().zip(&self.outcomes).map(describe).collect()
+    }
+}
+
+impl Runner {
+    pub fn new(set: Arc<RuleSet>, state: EventState, indirect: IndirectActions, memories: &Memories) -> Runner {
+        let memories = memories.for_another_shard();
+        Runner { set, state, indirect, memories, output: Output::default(), found: Vec::new(), outcomes: Vec::new() }
+    }
+
+    pub fn replace_rules(&mut self, set: Arc<RuleSet>) {
+        if !set.has_connection_memory {
+            self.memories.connections = Default::default();
+        }
+        self.set = set;
+    }
+
+    /// The messages of `rule_engine.events` never cause events, as these would be published again.
+    fn ignores(&self, message: &MessageRef<'_>) -> bool {
+        message.topic.starts_with('$')
+            && ((self.set.ignores_sys && events::is_sys(message))
+                || (message.topic.starts_with("$events/") && message.publisher == EVENTS_PUBLISHER.as_bytes()))
+    }
+
+    fn run_found(&mut self, event: &Event<'_>, event_type: EventType, origin: Origin<'_>, now: Epoch) {
+        let columns = EventColumns::new(event, event_type, now, &self.state);
+        let input = Input::new(&columns);
+        if let Some(qos) = self.set.published_events[event_type as usize] {
+            let payload = input.all().to_json();
+            let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);
+            if let Err(error) = self.output.publish(message.to_message()) {
+                tracing::error!(event = event_type.name(), error, "an event is not published");
+            }
+        }
+        let mut host = EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
+        for rule in self.found.iter().map(|at| &self.set.rules[*at]) {
+            let statement = rule.statement.as_ref().expect("a rule without a statement has no topics");
+            self.outcomes.push(match statement.run(&input, &rule.definition.id, &mut host) {
+                Ok(results) if results.is_empty() => {
+                    rule.counters.count(Count::NoResult);
+                    Ok(0)
+                }
+                Ok(results) => {
+                    rule.counters.count(Count::Success);
+                    let may_publish = event_type == EventType::MessagePublish || !self.indirect.have_published(&origin);
+                    let runs = results.iter().map(|result| Run { result, origin, now, may_publish });
+                    run_actions(rule, runs, &mut self.output).map(|()| results.len())
+                }
+                Err(fault) => {
+                    let fault = fault.to_string();
+                    rule.counters.fail(&rule.definition.id, &fault);
+                    Err(fault)
+                }
+            });
+        }
+    }
+}
+
+/// Runs the actions for each result, and returns the first error.
+fn run_actions<'a>(rule: &RunningRule, runs: impl Iterator<Item = Run<'a>>, output: &mut Output) -> Result<(), String> {
+    let mut outcome = Ok(());
+    for run in runs {
+        for action in rule.actions.iter() {
+            outcome = outcome.and(action.run(&run, output));
+            if outcome.is_err() && rule.definition.on_action_failed == OnActionFailed::Stop {
+                return outcome;
+            }
+        }
+    }
+    outcome
+}
+
+/// A copy is for another shard, and has none of the work of this one.
+impl Clone for Runner {
+    fn clone(&self) -> Runner {
+        Runner::new(self.set.clone(), self.state.clone(), self.indirect.clone(), &self.memories)
+    }
+}

@@ -1,0 +1,88 @@
+//! The state of rules and resources on one node, as the REST API shows it.
+
+use std::collections::BTreeMap;
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::counters::Counters;
+use crate::delivery::QueueMetrics;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RuleStatus {
+    pub metrics: RuleMetrics,
+    /// Actions and fallbacks, by id.
+    pub actions: BTreeMap<String, ActionMetrics>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct RuleMetrics {
+    /// Messages and events that fit `FROM`.
+    pub matched: u64,
+    /// Runs with a result.
+    pub passed: u64,
+    /// The sum of `exception` and `no_result`.
+    pub failed: u64,
+    /// Runs that ended with a fault.
+    pub exception: u64,
+    /// Runs that `WHERE` or `INCASE` left without a result.
+    pub no_result: u64,
+    /// Runs in the last second.
+    pub speed: f64,
+    pub speed_max: f64,
+    /// A moving average over five minutes.
+    pub speed_last5m: f64,
+    pub last_error: Option<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ActionMetrics {
+    /// Results that the action got.
+    pub taken: u64,
+    /// Results in the last second.
+    pub speed: f64,
+    /// An action without a buffer has only `success`, `failed` and `last_error`.
+    #[serde(flatten)]
+    pub queue: QueueMetrics,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct ResourceStatus {
+    pub is_alive: bool,
+    pub last_error: Option<String>,
+}
+
+impl RuleMetrics {
+    pub(super) fn new(counters: &Counters) -> RuleMetrics {
+        let ([passed, exception, no_result, _], rate) = (counters.sums(), counters.rate());
+        RuleMetrics {
+            matched: passed + exception + no_result,
+            passed,
+            failed: exception + no_result,
+            exception,
+            no_result,
+            speed: rounded(rate.current),
+            speed_max: rounded(rate.max),
+            speed_last5m: rounded(rate.average),
+            last_error: counters.last_error(),
+        }
+    }
+}
+
+impl ActionMetrics {
+    pub(super) fn new(counters: &Counters, mut queue: QueueMetrics) -> ActionMetrics {
+        let [success, failed, _, queued] = counters.sums();
+        queue.success += success;
+        queue.failed += failed;
+        queue.last_error = queue.last_error.or_else(|| counters.last_error());
+        ActionMetrics { taken: success + failed + queued, speed: rounded(counters.rate().current), queue }
+    }
+}
+
+fn rounded(rate: f64) -> f64 {
+    (rate * 100.0).round() / 100.0
+}
