@@ -27,14 +27,17 @@ fn an_export_of_4_4_comes_in_whole_and_goes_on_to_another_cluster() {
     let (mut node, mut other) = (Node::new(), Node::named("other"));
     node.start();
     let post = |request: &str, body: &str| send(&node, API, "admin:public", request, body).json();
-    let imported = post("POST /api/v4/data/import", OF_4_4);
+    let receiver = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let export = OF_4_4.replace("localhost:9910", &receiver.local_addr().unwrap().to_string());
+    let imported = post("POST /api/v4/data/import", &export);
     assert_eq!(imported["code"], 0, "{imported}");
-    assert_eq!(imported["data"]["skipped"], json!({"resources": ["resource:1"], "rules": ["rule:837208"]}));
+    assert_eq!(imported["data"]["skipped"], json!({}));
     assert_eq!(imported["data"]["imported"]["rights"], 3, "publishing and subscribing are separate");
 
     let is_whole = |node: &Node| {
         node.connect("a").login("joe", "public").open();
         node.ctl(&["banned", "list"]).has("peerhost=192.0.2.7").has("clientid=thief").ok();
+        node.ctl(&["rules", "list"]).has("rule:837208").ok();
         node.ctl(&["acl", "list"]).has("plant/#").has("free/#").ok();
         assert_eq!(send(node, API, "ci:plain-secret", "GET /api/v4/brokers", "").status, 200);
         assert_eq!(ask(node, "night:public", "GET /api/v4/brokers", &json!({})).status, 200);

@@ -36,7 +36,7 @@ fn a_node_does_not_start_before_it_has_the_users_of_emqx_4_4() {
     let report = node.emqx(&["import-4.4", "--json", export]);
     let report: serde_json::Value = serde_json::from_str(report.ok()).expect("JSON");
     assert_eq!((&report["found"]["users"], &report["stored"]), (&1.into(), &serde_json::Value::Null));
-    assert_eq!(report["left_out"]["rules (there is no rule engine)"][0], "rule:1");
+    assert_eq!(report["left_out"]["rules (they cannot run here)"][0], "rule:1 (rawsql is missing)");
     node.emqx(&["start"]).fails();
 
     let done = node.emqx(&["import-4.4", "--yes", export]);

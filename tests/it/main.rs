@@ -65,6 +65,7 @@ mod returning;
 mod revocation;
 mod rewriting;
 mod rule_events;
+mod rules;
 mod scram;
 mod sessions;
 mod shipped_rights;

@@ -7,6 +7,7 @@ use serde_json::{Map, Value, json};
 
 use crate::http_api::{Answer, DASHBOARD, send};
 use crate::node::{Node, until};
+use crate::rules::receiver::Receiver;
 
 /// The contents of `data/loaded_modules`.
 const MODULES: &str =
@@ -39,6 +40,12 @@ POST clients/c1/ratelimit {"conn_bytes_in":"1MB,1s"}
 POST clients/c1/quota {"conn_messages_routing":"100,1s"}
 PUT clients/c1/keepalive {"interval":300}
 PUT modules/emqx_mod_slow_subs/load
+POST resources {"id":"web","type":"web_hook","config":{"url":"http://WEB"}}
+POST resources/web
+PUT resources/web {"description":"refuses all"}
+POST rules {"id":"r","rawsql":"SELECT * FROM ruled","actions":[{"name":"data_to_webserver","params":{"$resource":"web"}},{"name":"do_nothing"}]}
+POST rules {"test":true,"rawsql":"SELECT qos FROM t","ctx":{"topic":"t"}}
+POST mqtt/publish {"topic":"ruled"}
 POST data/export
 POST data/file {"filename":"mine.json","file":"{\"version\":\"4.4\",\"users\":[]}"}
 "##;
@@ -135,6 +142,18 @@ POST durable_sessions/adopt
 GET cluster/events
 GET cluster/discovery
 GET cluster/doctor?node=OTHER
+GET rules
+GET rules/r
+GET rules/r/dead_letters
+GET rule_events
+GET actions
+GET actions/republish
+GET resources
+GET resources/web
+GET resource_status/web
+GET resource_types
+GET resource_types/web_hook
+GET resource_types/web_hook/resources
 GET data/export
 GET data/file/mine.json
 GET data/progress
@@ -191,6 +210,12 @@ PUT nodes/SELF/modules/emqx_mod_slow_subs/unload
 DELETE nodes/SELF/acl-cache
 DELETE clients/c1/acl_cache
 DELETE banned/clientid/nobody
+POST rules/r/dead_letters/resend
+DELETE rules/r/dead_letters
+PUT rules/r/reset_metrics
+PUT rules/r {"enabled":false}
+DELETE rules/r
+DELETE resources/web
 DELETE apps/boards
 DELETE users/wall
 DELETE pem-cache
@@ -222,11 +247,16 @@ fn every_path_answers_as_the_document_says() {
     node.set("listener.tcp.taken", &taken[0].local_addr().unwrap().to_string());
     node.start();
     other.start();
+    let receiver = Receiver::start();
+    receiver.answer_with(400);
     let ask = |request: &str, body: &str| send(&node, DASHBOARD, "admin:public", request, body);
     let document = ask("GET /api/v4/openapi.json", "").json();
     let (mut called, mut faults) = (BTreeSet::new(), Vec::new());
     let mut call = |examples: &str| {
-        let examples = examples.replace("SELF", &node.name).replace("OTHER", &other.name);
+        let examples = examples
+            .replace("SELF", &node.name)
+            .replace("OTHER", &other.name)
+            .replace("http://WEB", &receiver.url);
         for example in examples.lines().filter(|line| !line.is_empty()) {
             let (request, body) = example
                 .split_once(['{', '['])
@@ -260,7 +290,7 @@ fn every_path_answers_as_the_document_says() {
     client.ack(0x40, message.id);
     // A change of rights has emptied the cache.
     client.subscribe("mine", 0);
-    for path in ["trace/door/detail", "slow_subscriptions"] {
+    for path in ["trace/door/detail", "slow_subscriptions", "rules/r/dead_letters"] {
         until(path, || {
             let answer = ask(&format!("GET /api/v4/{path}"), "").json();
             answer["data"].as_array().is_some_and(|items| !items.is_empty())
@@ -272,6 +302,8 @@ fn every_path_answers_as_the_document_says() {
     let types = &document["paths"]["/api/v4/data/file/{file}"]["get"]["responses"]["200"]["content"];
     let refusal = ask("GET /api/v4/data/file/none.json", "").json();
     faults.extend(fault(&document, &types["application/json"]["schema"], &refusal));
+    // It needs traffic, and its answer is any object. `rules/administration.rs` tests it.
+    called.insert("POST /api/v4/rule_sample".to_owned());
     let operations = |(path, methods): (&String, &Value)| {
         let methods: Vec<String> =
             methods.as_object().unwrap().keys().map(|method| method.to_uppercase()).collect();

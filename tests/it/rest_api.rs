@@ -436,8 +436,8 @@ fn an_import_is_by_name_by_path_by_node_or_the_json_itself() {
         POST data/file {} => {"message":"missing_required_params"}
         POST data/import {"version":"4.4","apps":[]}
         POST data/import {"filename":"a.json"} => {"error":"not_found"}
-        POST data/import {"filename":"a.json","node":"OTHER"} => {"data":{"skipped":{"rules":["rule:1","rule:2"]}}}
-        POST data/import {"filename":"a.json","path":"FILE","env":{"rules":[{"id":"rule:3"}]}} => {"data":{"skipped":{"rules":["rule:3"]}}}
+        POST data/import {"filename":"a.json","node":"OTHER"} => {"data":{"skipped":{"rules":["rule:1 (rawsql is missing)","rule:2 (rawsql is missing)"]}}}
+        POST data/import {"filename":"a.json","path":"FILE","env":{"rules":[{"id":"rule:3"}]}} => {"data":{"skipped":{"rules":["rule:3 (rawsql is missing)"]}}}
         "#;
     let path = nodes[1].root.join("data/backup/a.json");
     check(&nodes[0], &script.replace("OTHER", &nodes[1].name).replace("FILE", path.to_str().unwrap()));

@@ -11,6 +11,7 @@ mod load_history;
 mod measurements;
 mod plugins;
 mod rest;
+mod rule_engine;
 mod service;
 mod state;
 #[cfg(test)]
@@ -18,4 +19,5 @@ mod tests;
 mod traces;
 mod transfer;
 
+pub use rule_engine::import::RuleImport;
 pub use service::Service;

@@ -21,6 +21,8 @@ use crate::load_history::LoadHistory;
 use crate::measurements::Measurements;
 use crate::plugins::Plugins;
 use crate::plugins::handle::PluginsHandle;
+use crate::rule_engine::metrics::Snapshot;
+use crate::rule_engine::store::RuleStore;
 use crate::state::Admin;
 use crate::transfer::{Transfer, backups};
 
@@ -51,10 +53,13 @@ impl Service {
         let http_ports = HttpPorts::new(node.control.clone())
             .map_err(|e| StartError(format!("The thread of the HTTP ports cannot start: {e}")))?;
         let (plugins, plugin_requests) = PluginsHandle::new();
+        let (handle, measured) = (node.clone(), integration.clone());
+        metrics.add_source(move || Snapshot::take(&handle, &measured).metrics().collect());
         let admin = Arc::new(Admin {
             node: node.clone(),
             publisher: node.publisher(),
             metrics,
+            rules: RuleStore::new(node.clone(), integration.engine.clone()),
             integration,
             discovery,
             accounts: Accounts::new(node.clone()),
@@ -82,6 +87,7 @@ impl Service {
             admin.clone(),
             node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
         ));
+        tasks.spawn_local(admin.rules.clone().keep_applied());
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::record_steps(admin.clone()));
@@ -102,6 +108,11 @@ impl Service {
     /// Creates the MQTT users of the configuration. Clients must not connect before that.
     pub async fn create_configured_users(&self) {
         users::create_configured(&self.admin.node).await;
+    }
+
+    /// Returns when the stored rules run. No message must be published before that.
+    pub async fn apply_rules(&self) {
+        self.admin.rules.apply().await;
     }
 
     /// Begins to create the applications of `management.bootstrap_apps_file`.

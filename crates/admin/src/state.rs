@@ -15,6 +15,7 @@ use crate::http::sessions::Sessions;
 use crate::load_history::LoadHistory;
 use crate::measurements::Measurements;
 use crate::plugins::handle::PluginsHandle;
+use crate::rule_engine::store::RuleStore;
 use crate::traces::OpenTraces;
 use crate::transfer::Transfer;
 
@@ -30,6 +31,7 @@ pub struct Admin {
     pub audit: Audit,
     pub http_ports: HttpPorts,
     pub plugins: PluginsHandle,
+    pub rules: RuleStore,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,
     /// Locked during a change, so that the shards get the changes in order.

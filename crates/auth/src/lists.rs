@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use broker::access::rules::{Operations, covers};
 use broker::access::{Operation, Subject, Verdict};
@@ -11,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use crate::accounts::{ACCOUNT, Account, AccountKind};
+use crate::definitions::{DefinitionKind, Definitions};
 use crate::restriction::Restriction;
 use crate::scram::ScramKeys;
 use crate::traces::{ClusterTrace, TRACE};
@@ -160,7 +162,7 @@ impl<T> ByName<T> {
     }
 }
 
-/// Bans, users, ACL entries, and the accounts and traces of operators.
+/// Bans, users, ACL entries, and the accounts, traces and rules of operators.
 #[derive(Default)]
 pub struct Lists {
     accounts: ByName<Account>,
@@ -169,6 +171,7 @@ pub struct Lists {
     acl: ByName<Vec<AclEntry>>,
     traces: BTreeMap<String, ClusterTrace>,
     watched_topics: BTreeSet<String>,
+    definitions: [Definitions; 2],
 }
 
 impl Lists {
@@ -249,7 +252,8 @@ impl Lists {
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
         let entries = self.acl.all().into_iter().map(|(_, _, entries)| entries.len()).sum::<usize>();
-        self.accounts.len() + self.bans.len() + self.users.len() + entries
+        let definitions = self.definitions.iter().map(|all| all.len()).sum::<usize>();
+        self.accounts.len() + self.bans.len() + self.users.len() + entries + definitions
     }
 
     /// Returns the account of that name.
@@ -271,6 +275,11 @@ impl Lists {
     /// Returns the topics whose messages operators measure.
     pub fn watched_topics(&self) -> &BTreeSet<String> {
         &self.watched_topics
+    }
+
+    /// Returns the records of the rules or of the resources.
+    pub fn definitions(&self, kind: DefinitionKind) -> Definitions {
+        self.definitions[kind as usize].clone()
     }
 
     /// Returns the user of that name.
@@ -354,6 +363,14 @@ impl Lists {
                 self.acl.set(kind, name, Some(entries).filter(|entries| !entries.is_empty()));
                 Some(Change::Acl)
             }
+            (word, []) => {
+                let all = Arc::make_mut(&mut self.definitions[DefinitionKind::parse(word)? as usize]);
+                match value {
+                    Some(value) => all.insert((*name).into(), value.into()),
+                    None => all.remove(*name),
+                };
+                Some(Change::Rules)
+            }
             _ => None,
         }
     }
@@ -366,6 +383,8 @@ pub(super) enum Change {
     Banned(Kind, String),
     /// The permissions of all clients must be checked again.
     Acl,
+    /// The rule engine must read its rules and resources again.
+    Rules,
 }
 
 fn read<T: for<'de> Deserialize<'de>>(value: Option<&[u8]>) -> Option<T> {

@@ -47,6 +47,7 @@ pub struct AccessStore {
     banned: Vec<(Kind, String)>,
     /// True if ACL entries have changed since the last [`AccessStore::take_acl_changed`].
     acl_changed: bool,
+    rules_changed: bool,
     disk: Disk,
     space: Space,
     clock: Arc<Clock>,
@@ -69,6 +70,7 @@ impl AccessStore {
             version: Arc::default(),
             banned: Vec::new(),
             acl_changed: false,
+            rules_changed: false,
             disk,
             space,
             clock,
@@ -107,6 +109,11 @@ impl AccessStore {
         std::mem::take(&mut self.acl_changed)
     }
 
+    /// True if rules or resources have changed since the last call.
+    pub fn take_rules_changed(&mut self) -> bool {
+        std::mem::take(&mut self.rules_changed)
+    }
+
     /// Writes or removes a record with the lowest stamp above its present one, so that a later write by another node wins.
     /// Returns the stamp.
     pub fn write_yielding(&mut self, key: &[u8], value: Option<&[u8]>) -> Stamp {
@@ -136,6 +143,7 @@ impl AccessStore {
         *self.lists.write() = Lists::default();
         self.version.fetch_add(1, Ordering::Release);
         self.acl_changed = true;
+        self.rules_changed = true;
     }
 
     /// Returns all records as they are now.
@@ -144,7 +152,7 @@ impl AccessStore {
         Snapshot(live.collect())
     }
 
-    /// Returns all records as text, one line of key and JSON each, for the backup before a wipe. Passwords are hashed.
+    /// Returns all records as text, one line of key and JSON each, for the backup before a wipe. It has the secrets of resources.
     pub fn dump(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, value) in self.records.iter().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {
@@ -170,6 +178,11 @@ impl AccessStore {
         match self.lists.write().apply(key, value) {
             Some(Change::Banned(kind, who)) => self.banned.push((kind, who)),
             Some(Change::Acl) => self.acl_changed = true,
+            Some(Change::Rules) => {
+                // The cached permissions of clients stay valid.
+                self.rules_changed = true;
+                return;
+            }
             None => {}
         }
         self.version.fetch_add(1, Ordering::Release);

@@ -99,7 +99,7 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Reads all topics. The caller adds the files and further warnings.
+    /// Reads all topics. The caller adds the files and the warnings.
     pub(crate) fn read(reader: &Reader, environment: &Environment, running: Option<&Modules>) -> Settings {
         let zones = zone::zones(reader, listener::zone_names(reader.values));
         let mut listeners = listener::listeners(reader, &zones);
@@ -110,7 +110,7 @@ impl Settings {
         Settings {
             root: reader.root.to_owned(),
             files: Vec::new(),
-            warnings: rule_engine::warnings(reader.values),
+            warnings: Vec::new(),
             node: Node::read(reader, reader.values.text("cluster.proto_dist"), environment.epmd()),
             cluster: Cluster::read(reader),
             log: Log::read(reader),

@@ -15,6 +15,7 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
     let variables =
         environment.variables().filter(|(name, value)| !is_known(name) && !is_of_a_service(name, value));
     let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable(name)).collect();
+    lines.extend(crate::settings::rule_engine::warnings(values));
     for (key, value, origin) in values.with_origins() {
         let works = declared(key).is_some_and(|(_, row)| row.effect == Effect::Works);
         let (mistake, remedy) = match value {

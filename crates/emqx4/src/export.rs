@@ -13,16 +13,20 @@ use crate::{Data, OldAccount, User, lenient};
 pub(crate) const OWN: &str = "flockmq";
 
 /// Lists that are imported.
-const LISTS: [&str; 7] =
-    ["auth_mnesia", "auth_username", "auth_clientid", "acl_mnesia", "blacklist", "apps", "users"];
+const LISTS: [&str; 9] = [
+    "auth_mnesia",
+    "auth_username",
+    "auth_clientid",
+    "acl_mnesia",
+    "blacklist",
+    "apps",
+    "users",
+    "rules",
+    "resources",
+];
 
 /// Lists of things without a counterpart, with their kind and the field that names one.
-const OTHERS: &[(&str, &str, &str)] = &[
-    ("rules", "rules", "id"),
-    ("resources", "resources", "id"),
-    ("schemas", "schemas", "name"),
-    ("modules", "modules", "type"),
-];
+const OTHERS: &[(&str, &str, &str)] = &[("schemas", "schemas", "name"), ("modules", "modules", "type")];
 
 /// The reason why a text is no export that can be read.
 #[derive(Debug, PartialEq, Eq)]
@@ -69,7 +73,7 @@ impl Data {
     /// # Errors
     /// It is not an export, or of another version.
     pub fn from_json(export: &Value) -> Result<Data, ExportError> {
-        check_version(export.get("version"))?;
+        let minor = check_version(export.get("version"))?;
         let own = &export[OWN];
         check_lists(export, &LISTS)?;
         check_lists(own, &["restricted_rights", "retained"])?;
@@ -85,6 +89,11 @@ impl Data {
             )));
         }
         let mut data = Data::default();
+        data.rule_rows.rules.extend(rows("rules").cloned());
+        data.rule_rows.resources.extend(rows("resources").cloned());
+        if minor < 3 {
+            data.rule_rows.upgrade_web_hooks();
+        }
 
         for row in ["auth_mnesia", "auth_username", "auth_clientid"].into_iter().flat_map(rows) {
             match user(row, kind_of_all) {
@@ -155,8 +164,8 @@ fn check_lists(parent: &Value, names: &[&str]) -> Result<(), ExportError> {
     other.map_or(Ok(()), |name| Err(ExportError::Field(format!("the field {name} is no list"))))
 }
 
-/// Some editors of files write the version as a number.
-fn check_version(version: Option<&Value>) -> Result<(), ExportError> {
+/// Returns the minor version. Some editors of files write the version as a number.
+fn check_version(version: Option<&Value>) -> Result<u32, ExportError> {
     let version = match version {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Number(number)) => number.to_string(),
@@ -164,7 +173,7 @@ fn check_version(version: Option<&Value>) -> Result<(), ExportError> {
     };
     let mut numbers = version.split('.').map(|number| number.parse::<u32>().ok());
     match (numbers.next().flatten(), numbers.next().flatten()) {
-        (Some(4), Some(0..=5)) => Ok(()),
+        (Some(4), Some(minor @ 0..=5)) => Ok(minor),
         _ => Err(ExportError::Version(version)),
     }
 }

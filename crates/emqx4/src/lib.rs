@@ -8,6 +8,7 @@ mod export;
 mod external_term;
 pub mod lenient;
 mod mnesia;
+mod rule_rows;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use serde_json::{Value, json};
 
 pub use export::ExportError;
 pub use mnesia::Database;
+pub use rule_rows::RuleRows;
 pub use write::ExportWriter;
 
 /// The data of a node or an export.
@@ -38,15 +40,19 @@ pub struct Data {
     /// Retained messages in the order of their topics, without those of the old node itself.
     pub retained: Vec<Message>,
     pub delayed: Vec<Delayed>,
-    /// Things without a counterpart here: their kind, such as `rules`, and their names.
+    pub rule_rows: RuleRows,
+    /// The records of the resources and rules that can run here. The importer makes them from the rows.
+    pub rule_records: Vec<Record>,
+    /// Things without a counterpart here: their kind, such as `schemas`, and their names.
     pub others: BTreeMap<String, BTreeSet<String>>,
     /// Entries that are not as EMQ X 4.4 writes them, or have names that are not valid here.
     pub invalid: Vec<String>,
 }
 
 /// A record that all nodes of a cluster have.
+#[derive(Debug, Clone)]
 pub struct Record {
-    /// `bans`, `applications`, `dashboard users`, `users` or `rights`.
+    /// `resources`, `rules`, `bans`, `applications`, `dashboard users`, `users` or `rights`.
     pub kind: &'static str,
     pub key: Vec<u8>,
     /// JSON.
@@ -126,7 +132,7 @@ pub struct Delayed {
 impl Data {
     /// Returns the number of records.
     pub fn count(&self) -> usize {
-        self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
+        self.rule_records.len() + self.bans.len() + self.accounts.len() + self.users.len() + self.acl.len()
     }
 
     /// Returns the records in the order in which 4.4 imports them. An account with a plain secret takes some milliseconds.
@@ -154,7 +160,7 @@ impl Data {
             record("rights", entry.key(*kind, name), json!(entry), entry.created_at)
         });
         // The maps have no entry without a hash, so nothing is lost here.
-        bans.chain(accounts).chain(users).chain(acl).flatten()
+        self.rule_records.iter().cloned().chain(bans.chain(accounts).chain(users).chain(acl).flatten())
     }
 
     /// Adds the users, ACL entries, bans and other things of `more` that are missing here.
@@ -167,6 +173,7 @@ impl Data {
         (self.users, self.acl, self.bans) = (more.users, more.acl, more.bans);
         self.accounts = more.accounts;
         more.others.into_iter().for_each(|(kind, names)| self.others.entry(kind).or_default().extend(names));
+        self.rule_rows.complete(more.rule_rows);
         self.invalid.extend(more.invalid);
     }
 

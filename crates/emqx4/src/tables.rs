@@ -6,12 +6,10 @@ use mqtt::codec::property::on;
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, topic};
 
 use crate::mnesia::{Database, Keys};
-use crate::{Data, Delayed, OldAccount, User};
+use crate::{Data, Delayed, OldAccount, User, rule_rows};
 
 /// Tables whose records have no counterpart, with the kind of thing in them.
 const OTHERS: &[(&str, &str)] = &[
-    ("emqx_rule", "rules"),
-    ("emqx_resource", "resources"),
     ("emqx_trace", "traces"),
     ("scram_auth", "SCRAM users"),
     ("emqx_activated_alarm", "alarms"),
@@ -27,6 +25,8 @@ const KNOWN: &[&str] = &[
     "mqtt_admin",
     "emqx_retainer",
     "emqx_mod_delayed",
+    "emqx_rule",
+    "emqx_resource",
     "emqx_telemetry",
 ];
 
@@ -61,6 +61,10 @@ impl Database {
         data.retained.sort_by(|a, b| a.topic_bytes().cmp(b.topic_bytes()));
         let delayed = self.read("emqx_mod_delayed", Keys::Unique, |record| row(record, delayed));
         data.delayed = data.valid("delayed message", delayed).collect();
+        let rules = self.read("emqx_rule", Keys::Unique, |record| row(record, rule_rows::rule));
+        data.rule_rows.rules = data.valid("rule", rules).collect();
+        let resources = self.read("emqx_resource", Keys::Unique, |record| row(record, rule_rows::resource));
+        data.rule_rows.resources = data.valid("resource", resources).collect();
         for table in self.tables().into_iter().filter(|table| !KNOWN.contains(&table.as_str())) {
             let names = self.read(&table, Keys::Unique, key);
             let kind = OTHERS.iter().find(|(name, _)| *name == table).map(|(_, kind)| (*kind).to_owned());

@@ -136,7 +136,8 @@ fn write_database(dir: &Path) {
             "emqx_mod_delayed.DCD",
             format!("{{delayed_message,{{1700000060,<<0,5,200,1,2,3,4,5,6,7>>}},{}}}.", message("late", "")),
         ),
-        ("emqx_rule.DCD", "{rule,<<\"rule:1\">>,[],<<\"SELECT\">>}.".to_owned()),
+        ("emqx_rule.DCD", RULE.to_owned()),
+("emqx_resource.DCD", r#"{resource,<<"w">>,web_hook,#{<<"verify">> => true},undefined,<<"shop">>}."#.to_owned()),
         ("own_table.DCD", "{own_table,{1,2},x}.".to_owned()),
         ("emqx_telemetry.DCD", "{telemetry,1,<<\"id\">>,true}.".to_owned()),
     ];
@@ -148,6 +149,25 @@ fn write_database(dir: &Path) {
 
 fn names<V>(map: &BTreeMap<(Kind, String), V>) -> Vec<(Kind, &str)> {
     map.keys().map(|(kind, name)| (*kind, name.as_str())).collect()
+}
+
+const RULE: &str = r#"{rule,<<"rule:1">>,[<<"t">>],<<"SELECT * FROM t">>,false,['*'],[],{},{},stop,
+    [{action_instance,<<"a">>,data_to_webserver,[{action_instance,<<"b">>,inspect,[],[{}]}],#{<<"headers">> => [{<<"k">>,<<"v">>}]}}],
+    false,7,<<"all">>,refresh_failed_at_bootup}."#;
+
+#[test]
+fn rules_and_resources_of_a_database_become_rows_of_an_export() {
+    use serde_json::json;
+    let dir = tempfile::tempdir().unwrap();
+    write_database(&dir.path().join("mnesia/e@h"));
+    let rows = Database::find(dir.path(), "e@h").unwrap().unwrap().read_all().rule_rows;
+    let fallback = json!({"id": "b", "name": "inspect", "fallbacks": [], "args": {}});
+    let rule = json!({
+        "id": "rule:1", "rawsql": "SELECT * FROM t", "enabled": true, "on_action_failed": "stop", "created_at": 7, "description": "all",
+        "actions": [{"id": "a", "name": "data_to_webserver", "fallbacks": [fallback], "args": {"headers": {"k": "v"}}}],
+    });
+    let resource = json!({"id": "w", "type": "web_hook", "config": {"verify": true}, "created_at": null, "description": "shop"});
+    assert_eq!((rows.rules, rows.resources), (vec![rule], vec![resource]));
 }
 
 #[test]
@@ -204,7 +224,7 @@ fn a_database_is_read_with_its_last_transactions() {
 
     assert_eq!((data.delayed.len(), data.delayed[0].due), (1, Epoch(1_700_000_060_000)));
     let others: Vec<_> = data.others.iter().map(|(kind, names)| format!("{kind}: {names:?}")).collect();
-    assert_eq!(others, ["records of the table own_table: {\"{1,2}\"}", "rules: {\"rule:1\"}"]);
+    assert_eq!(others, ["records of the table own_table: {\"{1,2}\"}"]);
     assert_eq!(data.invalid, ["user old", "ban {peerhost,{10,0,0,999}}", "retained message ['#']"]);
 }
 
@@ -275,7 +295,7 @@ fn exports_of_all_releases_are_read() {
     assert!(
         data.acl[&(Kind::Username, "joe".to_owned(), "t".to_owned(), Action::Pub, Default::default())].allow
     );
-    assert_eq!(data.others.keys().collect::<Vec<_>>(), ["rules"]);
+    assert_eq!(data.rule_rows.rules[0]["id"], "rule:1");
     assert_eq!(data.invalid, [r#"ban {"peerhost":7} (field who)"#]);
     let admin =
         data.accounts[&(AccountKind::Application, "admin".to_owned())].clone().into_account().unwrap();
@@ -356,7 +376,9 @@ fn an_export_comes_back_as_it_was() {
     let writer = ExportWriter::new(Vec::new(), Box::new(move || _ = counted.fetch_add(1, Ordering::Relaxed)));
     let lists = access.snapshot().into_lists();
     disk.stop();
-    let text = writer.write(&lists, "2020-03-24 18:31:21", || messages.pop().unwrap_or_default()).unwrap();
+    let text = writer
+        .write(&lists, Default::default(), "2020-03-24 18:31:21", || messages.pop().unwrap_or_default())
+        .unwrap();
     let text = String::from_utf8(text).unwrap();
     assert_eq!(count.load(Ordering::Relaxed), 7);
     assert!(text.contains(r#""who":{"peerhost":[49,48,46,48,46,48,46,49]}"#), "as in 4.4: {text}");

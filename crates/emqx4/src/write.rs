@@ -10,6 +10,7 @@ use mqtt::Message;
 use serde_json::{Value, json};
 
 use crate::export::OWN;
+use crate::rule_rows::RuleRows;
 
 /// An export that is being written.
 pub struct ExportWriter<W: Write> {
@@ -31,6 +32,7 @@ impl<W: Write> ExportWriter<W> {
     pub fn write(
         mut self,
         lists: &Lists,
+        rule_rows: RuleRows,
         date: &str,
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
@@ -43,7 +45,9 @@ impl<W: Write> ExportWriter<W> {
         let applications = || lists.accounts(AccountKind::Application);
         let users = || lists.accounts(AccountKind::User);
 
-        self.out.write_all(b"{\"version\":\"4.4\",\n\"rules\":[],\n\"resources\":[],\n")?;
+        self.out.write_all(b"{\"version\":\"4.4\",\n")?;
+        self.rows("rules", rule_rows.rules.into_iter())?;
+        self.rows("resources", rule_rows.resources.into_iter())?;
         self.rows("blacklist", lists.bans(0).into_iter().map(ban))?;
         self.rows("apps", applications().map(application))?;
         self.rows("users", users().map(dashboard_user))?;

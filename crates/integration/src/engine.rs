@@ -102,7 +102,12 @@ impl Engine {
 
     /// The result of the last check of each resource.
     pub fn resource_statuses(&self) -> Vec<(String, ResourceStatus)> {
-        self.running.lock().resources.iter().map(|(id, resource)| (id.clone(), resource.health.last())).collect()
+        self.running
+            .lock()
+            .resources
+            .iter()
+            .map(|(id, resource)| (id.clone(), resource.health.last()))
+            .collect()
     }
 
     /// Tries a resource that is not stored.
@@ -114,7 +119,10 @@ impl Engine {
     /// Runs a statement on an example event with the columns of `ctx`, and returns its result as JSON. Running rules do not see the
     /// values that it stores.
     pub fn test_sql(&self, statement: &Statement, ctx: &str) -> Result<Option<String>, Fault> {
-        statement.test(ctx, &mut EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() })
+        statement.test(
+            ctx,
+            &mut EventHost { node: &self.node.name, client_id: "", memories: &mut Memories::new() },
+        )
     }
 
     pub fn statement(&self, rule_id: &str) -> Option<Arc<Statement>> {
@@ -133,7 +141,9 @@ impl Engine {
     /// The queues of a rule, with the ids of their actions.
     pub fn queues(&self, rule_id: &str) -> Vec<(String, Queue)> {
         let Some(rule) = self.rule(rule_id) else { return Vec::new() };
-        rule.all_actions().filter_map(|action| Some((action.id.clone(), action.queue.as_deref()?.clone()))).collect()
+        rule.all_actions()
+            .filter_map(|action| Some((action.id.clone(), action.queue.as_deref()?.clone())))
+            .collect()
     }
 
     fn rule(&self, id: &str) -> Option<Arc<RunningRule>> {
@@ -162,13 +172,18 @@ impl Engine {
             _ if set.rules.is_empty() => *observation = None,
             Some(observation) => observation.update(|runner| runner.replace_rules(set)),
             None => {
-                let runner = Runner::new(set, EventState::new(&self.node.name), self.indirect.clone(), &self.memories);
+                let runner =
+                    Runner::new(set, EventState::new(&self.node.name), self.indirect.clone(), &self.memories);
                 *observation = Some(self.node.observe(runner));
             }
         }
         self.node.query(|_| ()).await;
         // A queue that a new version of its action has taken over ignores this.
-        retired.iter().flat_map(|rule| rule.all_actions()).flat_map(|action| &action.queue).for_each(|queue| queue.delete());
+        retired
+            .iter()
+            .flat_map(|rule| rule.all_actions())
+            .flat_map(|action| &action.queue)
+            .for_each(|queue| queue.delete());
     }
 
     /// Returns the ids of the resources that are new, changed or gone.
@@ -176,10 +191,16 @@ impl Engine {
         let (mut before, mut changed) = (std::mem::take(&mut running.resources), BTreeSet::new());
         for new in resources {
             let is_same = |old: &Resource| (&old.type_name, &old.config) == (&new.type_name, &new.config);
-            let resource = before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
-                changed.insert(new.id.clone());
-                RunningResource::start(new.clone(), &self.environment(), &self.delivery, self.node.control.clone())
-            });
+            let resource =
+                before.remove(&new.id).filter(|old| is_same(&old.definition)).unwrap_or_else(|| {
+                    changed.insert(new.id.clone());
+                    RunningResource::start(
+                        new.clone(),
+                        &self.environment(),
+                        &self.delivery,
+                        self.node.control.clone(),
+                    )
+                });
             running.resources.insert(new.id, resource);
         }
         changed.extend(before.into_keys());
@@ -187,9 +208,20 @@ impl Engine {
     }
 
     /// Returns the rules that were replaced or deleted.
-    fn replace_rules(&self, running: &mut Running, rules: Vec<Rule>, changed: &BTreeSet<String>) -> Vec<Arc<RunningRule>> {
+    fn replace_rules(
+        &self,
+        running: &mut Running,
+        rules: Vec<Rule>,
+        changed: &BTreeSet<String>,
+    ) -> Vec<Arc<RunningRule>> {
         let Engine { delivery, publisher, indirect, .. } = self;
-        let builder = Builder { resources: &running.resources, environment: &self.environment(), delivery, publisher, indirect };
+        let builder = Builder {
+            resources: &running.resources,
+            environment: &self.environment(),
+            delivery,
+            publisher,
+            indirect,
+        };
         let mut before = std::mem::take(&mut running.rules);
         for new in rules {
             let id = new.id.clone();
@@ -213,7 +245,10 @@ impl Engine {
     fn rule_set(&self, running: &Running) -> RuleSet {
         let settings = self.node.settings();
         let is_loaded = settings.modules.plugins.is_on(PLUGIN);
-        RuleSet::new(running.rules.values().filter(|rule| is_loaded && rule.definition.enabled).cloned().collect(), &settings)
+        RuleSet::new(
+            running.rules.values().filter(|rule| is_loaded && rule.definition.enabled).cloned().collect(),
+            &settings,
+        )
     }
 
     /// Updates the rates, and opens resources whose files were missing. It sleeps while there is no rule.
@@ -226,7 +261,12 @@ impl Engine {
             let began = Instant::now();
             tokio::time::sleep(Duration::from_secs(1)).await;
             let seconds = began.elapsed().as_secs_f64();
-            self.running.lock().rules.values().flat_map(|rule| rule.all_counters()).for_each(|counters| counters.tick(seconds));
+            self.running
+                .lock()
+                .rules
+                .values()
+                .flat_map(|rule| rule.all_counters())
+                .for_each(|counters| counters.tick(seconds));
             if last_attempt.elapsed() >= CHECK_INTERVAL {
                 last_attempt = Instant::now();
                 for id in self.repaired_resources() {
@@ -237,7 +277,15 @@ impl Engine {
     }
 
     fn repaired_resources(&self) -> Vec<String> {
-        let is_repaired = |it: &&RunningResource| !it.is_open && resource::open(&it.definition, &self.environment()).is_ok();
-        self.running.lock().resources.values().filter(is_repaired).map(|it| it.definition.id.clone()).collect()
+        let is_repaired = |it: &&RunningResource| {
+            !it.is_open && resource::open(&it.definition, &self.environment()).is_ok()
+        };
+        self.running
+            .lock()
+            .resources
+            .values()
+            .filter(is_repaired)
+            .map(|it| it.definition.id.clone())
+            .collect()
     }
 }

@@ -16,6 +16,8 @@ pub enum NodeEvent<'a> {
     MembersChanged,
     /// This node is alone and empty: it has left its cluster, was removed, or could not join one.
     LeftCluster,
+    /// The records of rules or resources have changed.
+    RulesChanged,
     /// A peer has failed. It had these client ids.
     PeerFailed { name: &'a str, clients: &'a [Arc<str>] },
     /// A peer queries this node. `ControlCommand::Respond` answers it.

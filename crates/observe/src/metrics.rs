@@ -13,7 +13,7 @@ use node::shard::message::ShardCommand;
 use parking_lot::Mutex;
 use platform::host::{self, ProcessorTime};
 
-pub use metric::{Kind, Metric, Values, exposition};
+pub use metric::{Kind, Labels, Metric, Values, exposition};
 pub use snapshot::Snapshot;
 
 /// Returns the present metrics of another feature.
@@ -51,7 +51,9 @@ impl Metrics {
     /// All metrics in the order of the reference page.
     pub async fn all(&self) -> Vec<Metric> {
         let mut all = self.collect().await.metrics(&mut self.peaks.lock());
-        all.extend(self.sources.lock().iter().flat_map(|source| source()));
+        all.extend(
+            self.sources.lock().iter().flat_map(|source| source()).filter(|metric| !metric.values.is_empty()),
+        );
         all
     }
 

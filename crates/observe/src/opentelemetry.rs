@@ -89,31 +89,50 @@ fn nanos(us: u64) -> String {
     (us * 1_000).to_string()
 }
 
+/// Returns the data points of a metric. Each has the fields of `base`.
+fn points(values: &Values, base: &Value) -> Vec<Value> {
+    let labelled = |values: &Values, attributes: Value| {
+        let mut base = base.clone();
+        base["attributes"] = attributes;
+        points(values, &base)
+    };
+    let mut point = base.clone();
+    match values {
+        Values::One(value) => point["asDouble"] = json!(value),
+        Values::Histogram { bounds, counts, sum } => {
+            point["count"] = counts.iter().sum::<u64>().to_string().into();
+            point["sum"] = json!(sum);
+            point["bucketCounts"] = counts.iter().map(u64::to_string).collect();
+            point["explicitBounds"] = json!(bounds);
+        }
+        Values::Labelled(label, all) => {
+            return all
+                .iter()
+                .flat_map(|(word, value)| labelled(&Values::One(*value), json!([attribute(label, *word)])))
+                .collect();
+        }
+        Values::Series(all) => {
+            let attributes = |labels: &[(&str, String)]| {
+                labels.iter().map(|(label, text)| attribute(label, &**text)).collect()
+            };
+            return all.iter().flat_map(|(labels, values)| labelled(values, attributes(labels))).collect();
+        }
+    }
+    vec![point]
+}
+
 /// Returns the metrics, with the counts since `start`.
 fn metrics(metrics: &[Metric], start: &str, now: &str) -> Vec<Value> {
-    let point = |value: f64, attributes: Vec<Value>| json!({"startTimeUnixNano": start, "timeUnixNano": now, "asDouble": value, "attributes": attributes});
     let one = |metric: &Metric| {
-        let (name, points) = match &metric.values {
-            Values::One(value) => ("one", vec![point(*value, vec![])]),
-            Values::Labelled(label, values) => (
-                "one",
-                values.iter().map(|(word, value)| point(*value, vec![attribute(label, *word)])).collect(),
-            ),
-            Values::Histogram { bounds, counts, sum } => {
-                let counts_text: Vec<String> = counts.iter().map(u64::to_string).collect();
-                let total = counts.iter().sum::<u64>().to_string();
-                let point = json!({
-                    "startTimeUnixNano": start, "timeUnixNano": now, "count": total, "sum": sum,
-                    "bucketCounts": counts_text, "explicitBounds": bounds,
-                });
-                ("histogram", vec![point])
-            }
-        };
-        let data = match (name, metric.kind) {
-            ("histogram", _) => {
+        let points = points(
+            &metric.values,
+            &json!({"startTimeUnixNano": start, "timeUnixNano": now, "attributes": []}),
+        );
+        let data = match metric.kind {
+            Kind::Histogram => {
                 json!({"histogram": {"dataPoints": points, "aggregationTemporality": CUMULATIVE}})
             }
-            (_, Kind::Counter) => {
+            Kind::Counter => {
                 json!({"sum": {"dataPoints": points, "aggregationTemporality": CUMULATIVE, "isMonotonic": true}})
             }
             _ => json!({"gauge": {"dataPoints": points}}),

@@ -188,6 +188,7 @@ impl RunningNode {
                 );
             }
         }
+        self.admin.apply_rules().await;
         self.restore_sessions(settings, stored_sessions).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.create_configured_users().await;

@@ -8,6 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
+use super::rules::ApplyRules;
 use crate::rest::schema::Bare;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
@@ -22,7 +23,7 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 const READ_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans and accounts to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
+    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules and resources to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
     GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Bare<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename." (UploadBody) -> Stored;
@@ -35,7 +36,7 @@ query_table! {
     "ExportFiles" ListFiles -> Vec<(u64, ExportFile)> = |admin| local_files(admin).await;
     /// Imports a file of the node, with keys that replace those of the file.
     "ImportFile" ImportFile(filename: String, env: Map<String, Value>) -> std::result::Result<Imported, Failure> =
-        |admin| admin.transfer.spawn(|transfer| transfer.import(Source::File { filename, path: None, env })).await;
+        |admin| import_here(admin, Source::File { filename, path: None, env }).await;
 }
 
 /// `POST /data/export`.
@@ -143,9 +144,19 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
                 Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
             reply.and_then(|reply| reply.ok()).ok_or(silent)?
         }
-        (_, source) => admin.transfer.spawn(|transfer| transfer.import(source)).await,
+        (_, source) => import_here(admin, source).await,
     };
     Answer::data(&imported.map_err(refusal)?)
+}
+
+/// Returns when all running nodes use the imported rules.
+async fn import_here(admin: &Admin, source: Source) -> std::result::Result<Imported, Failure> {
+    let done = admin.transfer.spawn(|transfer| transfer.import(source)).await?;
+    if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
+        // The query fails only while this node stops, and the records are on its disk.
+        let _ = query::cluster(admin, ApplyRules).await;
+    }
+    Ok(done)
 }
 
 async fn progress(admin: &Admin, _: Request) -> Result<Answer> {

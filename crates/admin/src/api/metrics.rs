@@ -112,6 +112,14 @@ emqx_table_entries{table=\"members\"} 1
     }
 
     #[test]
+    fn labels_that_users_choose_are_escaped() {
+        let delays = Values::Histogram { bounds: &[], counts: vec![2], sum: 1.5 };
+        let values = Values::Series(vec![(vec![("rule", "a\"\\".into())], delays)]);
+        let text = exposition(&[Metric::new("d", Kind::Histogram, "Help.", values)]);
+        assert!(text.contains(r#"emqx_d_bucket{rule="a\"\\",le="+Inf"} 2"#), "{text}");
+    }
+
+    #[test]
     fn json_has_the_groups_of_4_4() {
         let expected = json!({
             "stats": {"emqx_connections_count": 2},

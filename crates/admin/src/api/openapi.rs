@@ -104,7 +104,14 @@ fn describe(port: Option<auth::AccountKind>) -> Value {
         "type": "object",
         "description": "A refused request. Few refusals have a number; those of traces have a word in its place.",
         "required": ["message"],
-        "properties": {"code": {"type": ["integer", "string"]}, "message": {"type": "string"}},
+        "properties": {
+            "code": {"type": ["integer", "string"]},
+            "message": {"type": "string"},
+            "line": {"type": "integer", "description": "Of a syntax error in a rule, from 1."},
+            "column": {"type": "integer"},
+            "warnings": {"type": "array", "items": {"type": "string"}, "description": "Of a tested statement."},
+            "cause": {"type": "string", "description": "Of a failed test of a resource."},
+        },
     }));
     json!({
         "openapi": "3.1.0",

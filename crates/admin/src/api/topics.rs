@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::{
     accounts, acl, alarms, audit, bans, certificates, clients, cluster, cluster_traces, dashboard_sessions,
-    data, delayed, durable, explain, health, history, limits, links, listeners, log, measured, message_trace,
-    metrics, modules, monitor, nodes, openapi, publish, retained, settings, shared, subscriptions, telemetry,
-    traces, users, web_hook,
+    data, dead_letters, delayed, durable, explain, health, history, limits, links, listeners, log, measured,
+    message_trace, metrics, modules, monitor, nodes, openapi, publish, resources, retained, rule_types,
+    rules, settings, shared, subscriptions, telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -38,6 +38,10 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("explain", explain::ENDPOINTS, explain::QUERIES),
     Topic("accounts", accounts::ENDPOINTS, &[]),
     Topic("measured", measured::ENDPOINTS, measured::QUERIES),
+    Topic("rules", rules::ENDPOINTS, rules::QUERIES),
+    Topic("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
+    Topic("resources", resources::ENDPOINTS, resources::QUERIES),
+    Topic("rule_types", rule_types::ENDPOINTS, &[]),
     Topic("modules", modules::ENDPOINTS, modules::QUERIES),
     Topic("settings", settings::ENDPOINTS, settings::QUERIES),
     Topic("telemetry", telemetry::ENDPOINTS, &[]),
@@ -106,6 +110,8 @@ mod tests {
             &json!({"DashboardSession": [vec![7; 32], null]}).to_string(),
             r#""Echo""#,
             r#""ApplyTraces""#,
+            r#""ApplyRules""#,
+            r#"{"RuleStatuses":["r"]}"#,
             r#""TraceFiles""#,
             r#"{"FollowMessages":{"topic":"a/#","clientid":null,"seconds":60}}"#,
             r#""EndFollowing""#,

@@ -10,7 +10,7 @@ use super::api_client::ApiClient;
 use super::failure::{Failure, Outcome};
 
 pub(super) struct Command {
-    /// The words of the command. Words in angle brackets are arguments.
+    /// The words of the command. Words in angle brackets are arguments. `[Options]` at the end takes all further words.
     pub words: &'static str,
     /// The text in the usage. Commands without a text are not in the usage.
     pub description: &'static str,
@@ -32,8 +32,10 @@ impl Command {
 
     /// Returns the arguments if the words are this command.
     pub fn matches<'a>(&self, words: &[&'a str]) -> Option<Vec<&'a str>> {
-        let pattern: Vec<&str> = self.words.split_whitespace().collect();
-        if pattern.len() != words.len() {
+        let mut pattern: Vec<&str> = self.words.split_whitespace().collect();
+        let has_options = pattern.pop_if(|last| *last == "[Options]").is_some();
+        let (words, options) = words.split_at_checked(pattern.len())?;
+        if !has_options && !options.is_empty() {
             return None;
         }
         let mut args = Vec::new();
@@ -46,6 +48,7 @@ impl Command {
                 false => return None,
             }
         }
+        args.extend(options);
         Some(args)
     }
 }
@@ -57,6 +60,7 @@ pub(super) struct Call<'a> {
     pub api: ApiClient,
     pub json: bool,
     pub out: &'a mut dyn Write,
+    pub err: &'a mut dyn Write,
 }
 
 impl Call<'_> {

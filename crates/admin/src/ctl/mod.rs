@@ -24,7 +24,9 @@ mod measured;
 mod message_trace;
 mod modules;
 mod node;
+mod options;
 mod retained;
+mod rules;
 mod subscriptions;
 pub(crate) mod term;
 #[cfg(test)]
@@ -45,7 +47,7 @@ pub use api_client::ControlledNode;
 pub use term::atom;
 
 /// All commands by topic, in the order of the usage.
-static TOPICS: [&[Command]; 19] = [
+static TOPICS: &[&[Command]] = &[
     node::COMMANDS,
     cluster::COMMANDS,
     clients::COMMANDS,
@@ -58,6 +60,7 @@ static TOPICS: [&[Command]; 19] = [
     data::COMMANDS,
     modules::COMMANDS,
     measured::COMMANDS,
+    rules::COMMANDS,
     listeners::COMMANDS,
     vm::COMMANDS,
     alarms::COMMANDS,
@@ -68,7 +71,7 @@ static TOPICS: [&[Command]; 19] = [
 ];
 
 fn commands() -> impl Iterator<Item = &'static Command> {
-    TOPICS.into_iter().flatten()
+    TOPICS.iter().copied().flatten()
 }
 
 /// Runs one command and returns the exit status.
@@ -124,7 +127,7 @@ fn run_command(
     }
     for command in commands() {
         if let Some(args) = command.matches(words) {
-            let mut call = Call { args, api: ApiClient::new(node), json, out };
+            let mut call = Call { args, api: ApiClient::new(node), json, out, err };
             let outcome = (command.run)(&mut call);
             // The commands about members and their disks name the missing ones in their own output.
             if !call.api.silent.is_empty() && !["cluster", "durable"].contains(first) {

@@ -1,6 +1,7 @@
 //! Erlang terms in the texts of 4.4.
 
 use node::status::ClusterStatus;
+use serde_json::Value;
 
 /// Formats a name as an atom: in single quotes, unless it begins with a–z and has only letters, digits, `_` and `@`.
 pub fn atom(name: &str) -> String {
@@ -10,6 +11,28 @@ pub fn atom(name: &str) -> String {
         return name.to_owned();
     }
     format!("'{}'", plain(name).replace('\'', "\\'"))
+}
+
+/// Formats a text as a binary.
+pub(crate) fn binary(text: &str) -> String {
+    if text.is_empty() { "<<>>".to_owned() } else { format!("<<\"{}\">>", plain(text).replace('"', "\\\"")) }
+}
+
+/// Formats JSON as the term that Erlang decodes it to.
+pub(crate) fn json_term(value: &Value) -> String {
+    match value {
+        Value::String(text) => binary(text),
+        Value::Array(items) => format!("[{}]", items.iter().map(json_term).collect::<Vec<_>>().join(",")),
+        Value::Object(pairs) => {
+            let mut pairs: Vec<_> = pairs
+                .iter()
+                .map(|(name, value)| format!("{} => {}", binary(name), json_term(value)))
+                .collect();
+            pairs.sort_unstable();
+            format!("#{{{}}}", pairs.join(","))
+        }
+        other => other.to_string(),
+    }
 }
 
 /// Formats a list of atoms.

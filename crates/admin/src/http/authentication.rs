@@ -291,7 +291,7 @@ pub(super) async fn check_login(
 
 /// Returns the role that a request needs. A change that is not listed needs an administrator.
 fn needed_role(method: &Method, path: &str, name: &str) -> Role {
-    const OF_OPERATORS: [&str; 13] = [
+    const OF_OPERATORS: &[&str] = &[
         "clients",
         "mqtt",
         "banned",
@@ -305,6 +305,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         "retainer",
         "delayed",
         "web_hook",
+        "rule_sample",
     ];
     let mut topic = path.trim_start_matches("/api/v4").trim_start_matches('/');
     if let Some((_, rest)) = topic.strip_prefix("nodes/").and_then(|rest| rest.split_once('/')) {
@@ -319,13 +320,17 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     if topic.strip_prefix("change_pwd/") == Some(name) {
         return Role::Viewer;
     }
+    // Operators handle the dead letters and counters of a rule, but cannot send data elsewhere.
+    let is_part_of_rule = topic.strip_prefix("rules/").is_some_and(|rest| {
+        matches!(rest.split('/').nth(1), Some("dead_letters" | "reset_metrics")) && !rest.starts_with('/')
+    });
     match *method {
         // The doctor connects to any node that the request names.
         Method::GET | Method::HEAD if is_about(&["apps", "users", "data", "audit", "cluster/doctor"]) => {
             Role::Administrator
         }
         Method::GET | Method::HEAD => Role::Viewer,
-        _ if is_about(&OF_OPERATORS) => Role::Operator,
+        _ if is_about(OF_OPERATORS) || is_part_of_rule => Role::Operator,
         _ => Role::Administrator,
     }
 }
@@ -392,6 +397,9 @@ mod tests {
         assert_eq!(role(Method::GET, "/api/v4/clients"), Role::Viewer);
         assert_eq!(role(Method::GET, "/api/v4/apps/x"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/cluster/doctor"), Role::Administrator);
+        assert_eq!(role(Method::POST, "/api/v4/rule_sample"), Role::Operator);
+        assert_eq!(role(Method::POST, "/api/v4/rules/r/dead_letters/resend"), Role::Operator);
+        assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);
         assert_eq!(role(Method::DELETE, "/api/v4/clients/x"), Role::Operator);

@@ -83,8 +83,11 @@ fn routes(admin: &Arc<Admin>, is_here: impl Fn(&str) -> bool) -> Router {
         let method =
             MethodFilter::try_from(endpoint.method.clone()).expect("the tables hold standard methods");
         let mut route = on(method, respond);
-        if endpoint.path.starts_with("/api/v4/data/") {
-            // Exports may be as long as on the ports.
+        if ["/api/v4/data/", "/api/v4/rules", "/api/v4/resources"]
+            .iter()
+            .any(|start| endpoint.path.starts_with(start))
+        {
+            // Exports, rules and uploaded files may be as long as on the ports.
             route = route.layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
         }
         router = router.route(endpoint.path, route);

@@ -51,6 +51,10 @@ pub(super) fn subscription<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a C
     Ok(Box::pin(async { admin.integration.subscriber.apply(observer) }))
 }
 
+pub(super) fn rule_engine<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
+    Ok(Box::pin(admin.rules.apply_settings()))
+}
+
 pub(super) fn traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> Prepared<'a> {
     Ok(Box::pin(cluster_traces::apply(admin)))
 }

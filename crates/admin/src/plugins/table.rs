@@ -40,6 +40,7 @@ const OTHERS: &[Plugin] = &[
     plugin("emqx_psk_file", "feature", "Pre-shared keys", access::pre_shared_keys),
     plugin("emqx_retainer", "feature", "Retained messages", features::retainer),
     plugin("emqx_web_hook", "feature", "Events of clients and messages for a web server", features::web_hook),
+    plugin("emqx_rule_engine", "feature", "Rules and their actions", features::rule_engine),
     module(auth::FILE_MODULE, "EMQ X Internal ACL Module", Section::None, access::acl_file),
     module("emqx_mod_delayed", "EMQ X Delayed Publish Module", Prefix("module.delayed."), features::delayed),
     module("emqx_mod_presence", "EMQ X Presence Module", Prefix("module.presence."), features::reads_live_settings),

@@ -30,6 +30,21 @@ pub struct Done {
     pub result: String,
 }
 
+/// The fields of an item, and the node that it belongs to.
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "{T}OfNode")]
+pub struct OfNode<T> {
+    pub node: String,
+    #[serde(flatten)]
+    pub item: T,
+}
+
+impl<T: Clone> OfNode<T> {
+    pub fn new(node: &str, item: &T) -> OfNode<T> {
+        OfNode { node: node.to_owned(), item: item.clone() }
+    }
+}
+
 #[derive(Serialize)]
 struct Envelope<'a, T, M> {
     code: u16,

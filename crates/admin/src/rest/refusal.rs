@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 pub type Result<T> = std::result::Result<T, Refusal>;
 
@@ -35,6 +35,11 @@ pub enum Code {
     BadTopic = 115,
     /// The QoS is not 0, 1 or 2.
     BadQos = 116,
+    /// The rule engine has the numbers of HTTP, and sentences on the ports too.
+    BadRequest = 400,
+    NotFound = 404,
+    /// The test of a resource has failed.
+    Unreachable = 500,
 }
 
 /// The reason why a request was refused.
@@ -47,12 +52,25 @@ pub struct Refusal {
     pub message: String,
     /// The node that the error is about, if it is about one.
     pub node: Option<String>,
+    /// Further fields of the answer.
+    pub details: Vec<(&'static str, Value)>,
 }
 
 impl Refusal {
     /// A refusal that names no node.
     pub fn new(code: Code, error: impl Into<String>, message: impl Into<String>) -> Refusal {
-        Refusal { code, error: error.into(), message: message.into(), node: None }
+        Refusal { code, error: error.into(), message: message.into(), node: None, details: Vec::new() }
+    }
+
+    /// Adds a field to the answer.
+    pub fn with(mut self, name: &'static str, value: impl Into<Value>) -> Refusal {
+        self.details.push((name, value.into()));
+        self
+    }
+
+    fn body(&self, mut json: Value) -> Vec<u8> {
+        self.details.iter().for_each(|(name, value)| json[name] = value.clone());
+        json.to_string().into_bytes()
     }
 
     /// A refusal with a message of 4.4 and no number.
@@ -66,6 +84,9 @@ impl Refusal {
         let code = self.code as u16;
         let json = match (self.code, self.error.as_str()) {
             (Code::Word, word) => json!({"code": word, "message": self.message}),
+            (Code::BadRequest | Code::NotFound | Code::Unreachable, _) => {
+                json!({"code": code, "message": self.message})
+            }
             (Code::NotJson, _) => return (StatusCode::BAD_REQUEST, "Bad Request").into_response(),
             (code, "not_found") if is_delete && code != Code::Unnumbered => json!({"code": 0}),
             (Code::BadParameter, "bad_parameter") => json!({"code": code, "message": self.message}),
@@ -77,12 +98,17 @@ impl Refusal {
             }
             (_, word) => json!({"code": code, "message": word}),
         };
-        json_response(StatusCode::OK, json.to_string().into_bytes())
+        json_response(StatusCode::OK, self.body(json))
     }
 
     /// A field of the request has an invalid value.
     pub fn bad_parameter(message: impl Into<String>) -> Refusal {
         Refusal::new(Code::BadParameter, "bad_parameter", message)
+    }
+
+    /// A rule or a resource is invalid.
+    pub fn bad_arguments(why: impl std::fmt::Display) -> Refusal {
+        Refusal::new(Code::BadRequest, "bad_parameter", format!("Bad Arguments: {why}"))
     }
 
     /// The work was cut off, because the node stops.
@@ -102,6 +128,7 @@ impl Refusal {
             error: "nodedown".into(),
             message: format!("{node} is not a running member of this cluster"),
             node: Some(node.into()),
+            details: Vec::new(),
         }
     }
 
@@ -146,7 +173,7 @@ fn refusal_response(status: StatusCode, refusal: &Refusal) -> Response {
         error: &refusal.error,
         node: refusal.node.as_deref(),
     };
-    json_response(status, serde_json::to_vec(&json).expect("strings and numbers always become JSON"))
+    json_response(status, refusal.body(json!(json)))
 }
 
 pub(super) fn json_response(status: StatusCode, body: Vec<u8>) -> Response {

@@ -10,6 +10,7 @@ use axum::http::{Method, StatusCode};
 use axum::response::Response;
 use serde::de::{Deserialize, DeserializeOwned, Deserializer};
 use serde_json::Value;
+use serde_json::value::RawValue;
 
 use super::page::Page;
 use super::refusal::{Code, Refusal, Result, http_error};
@@ -173,6 +174,12 @@ impl Request {
                 _ => Refusal::new(Code::NotJson, "not_json", format!("the body is not JSON: {text}")),
             }
         })
+    }
+
+    /// The JSON text of a field of the body, in which numbers have all their digits.
+    pub fn raw_field(&self, name: &str) -> Option<Box<RawValue>> {
+        let fields = serde_json::from_slice::<HashMap<String, _>>(&with_escaped_white_space(&self.body));
+        fields.ok()?.remove(name)?
     }
 
     /// The items of a body that is a list; `None` if it is one item.

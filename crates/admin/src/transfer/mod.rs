@@ -23,6 +23,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::rule_engine::export;
+use crate::rule_engine::import::RuleImport;
 use crate::transfer::exports::{Export, Exports};
 
 /// Time that a job waits for the one before it.
@@ -164,7 +166,12 @@ impl Transfer {
         let mut last = None;
         let messages = || if with_retained { self.next_retained(&mut last) } else { Vec::new() };
         let file = self.exports.create(name, at, |out| {
-            ExportWriter::new(out, written).write(&lists, &local_time(at * 1_000), messages)
+            ExportWriter::new(out, written).write(
+                &lists,
+                export::rows(&lists),
+                &local_time(at * 1_000),
+                messages,
+            )
         });
         file.map_err(|error| Failure::new("failed", error))
     }
@@ -210,10 +217,11 @@ impl Transfer {
     /// export can be read.
     pub fn import(&self, source: Source) -> Result<Imported, Failure> {
         self.run("import", || {
-            let data = self.read(source)?;
+            let (mut data, settings) = (self.read(source)?, self.node.settings());
+            RuleImport::new(&settings, &settings.node.data_dir).with_stored(&self.node).convert(&mut data);
             self.expect(data.count() + data.retained.len());
             let mut done = Imported::default();
-            let legacy_hash = LegacyHash::of(&self.node.settings());
+            let legacy_hash = LegacyHash::of(&settings);
             let mut records = data.records(legacy_hash).peekable();
             while records.peek().is_some() {
                 let batch: Vec<_> = records.by_ref().take(BATCH).collect();

@@ -44,7 +44,11 @@ pub(super) struct Run<'a> {
 
 impl Effect {
     /// Also returns the complete parameters. `resource` is the one that the action names, if it exists.
-    pub fn compile(action: &Action, resource: Option<&Resource>, environment: &Environment) -> Result<(Effect, Params), String> {
+    pub fn compile(
+        action: &Action,
+        resource: Option<&Resource>,
+        environment: &Environment,
+    ) -> Result<(Effect, Params), String> {
         let kind = catalog::action_type(&action.name)?;
         let params = action.params.complete(catalog::fields_of(kind))?;
         let effect = match kind.behaviour {
@@ -52,10 +56,16 @@ impl Effect {
             Behaviour::Inspect => Effect::Inspect,
             Behaviour::DoNothing => Effect::DoNothing,
             Behaviour::Send(compile) => {
-                let resource = resource.ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
+                let resource = resource
+                    .ok_or_else(|| format!("Resource {} Not Found", action.resource().unwrap_or_default()))?;
                 let config = resource.config.complete(catalog::resource_type(&resource.type_name)?.fields)?;
                 if !kind.resource_types.contains(&&*resource.type_name) {
-                    return Err(format!("{} is a {}, not a {}", resource.id, resource.type_name, kind.resource_types.join(" or ")));
+                    return Err(format!(
+                        "{} is a {}, not a {}",
+                        resource.id,
+                        resource.type_name,
+                        kind.resource_types.join(" or ")
+                    ));
                 }
                 let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
                 let order_key = order_key.map(|text| Template::new(text, Escape::Plain)).transpose()?;
@@ -85,7 +95,9 @@ impl RunningAction {
                 tracing::warn!(target: NOTICE, action = self.id, client, topic, result = %result.to_json(), "inspect");
             }
             Effect::Republish(_) if !run.may_publish => {
-                return Err("recursively_republish: the message reports a delivery or a failure itself".into());
+                return Err(
+                    "recursively_republish: the message reports a delivery or a failure itself".into()
+                );
             }
             Effect::Republish(republish) => {
                 let message = republish.message(&self.id, result, origin, *now, scratch)?;
@@ -94,7 +106,9 @@ impl RunningAction {
             Effect::Send { encoder, order_key: template } => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
                 let key = match template {
-                    Some(template) => template.render(result, scratch).map(|()| order_key(scratch.drain(..).as_slice()))?,
+                    Some(template) => {
+                        template.render(result, scratch).map(|()| order_key(scratch.drain(..).as_slice()))?
+                    }
                     None => order_key(origin.client_id.as_bytes()),
                 };
                 encoder.encode(result, origin, scratch)?;
@@ -120,7 +134,12 @@ fn run_fallbacks(fallbacks: &[RunningAction], run: &Run<'_>, output: &mut Output
 }
 
 /// Runs the fallbacks for a record that has failed in its queue. `may_publish` is asked with the publisher of the original message.
-pub(super) fn run_late(fallbacks: &[RunningAction], record: &Record, may_publish: impl Fn(&Origin<'_>) -> bool, output: &mut Output) {
+pub(super) fn run_late(
+    fallbacks: &[RunningAction],
+    record: &Record,
+    may_publish: impl Fn(&Origin<'_>) -> bool,
+    output: &mut Output,
+) {
     let kept = Value::decode(&record.fallback).unwrap_or_default();
     let Some(result) = kept.get("result") else {
         let error = "the record was queued before the action had fallbacks";
@@ -130,7 +149,11 @@ pub(super) fn run_late(fallbacks: &[RunningAction], record: &Record, may_publish
         client_id: kept.get("client").and_then(Value::as_str).unwrap_or_default(),
         message: kept.get("message").and_then(|head| mqtt::message::decode(head.as_bytes()?).ok()),
     };
-    run_fallbacks(fallbacks, &Run { result, origin, now: platform::Clock::epoch(), may_publish: may_publish(&origin) }, output);
+    run_fallbacks(
+        fallbacks,
+        &Run { result, origin, now: platform::Clock::epoch(), may_publish: may_publish(&origin) },
+        output,
+    );
 }
 
 impl Run<'_> {
@@ -138,7 +161,11 @@ impl Run<'_> {
     fn encode(&self) -> Box<[u8]> {
         let (mut head, mut bytes) = (Vec::new(), Vec::new());
         self.origin.message.inspect(|message| message.encode_head(&mut head));
-        let parts = [("client", self.origin.client_id.into()), ("message", head[..].into()), ("result", self.result.clone())];
+        let parts = [
+            ("client", self.origin.client_id.into()),
+            ("message", head[..].into()),
+            ("result", self.result.clone()),
+        ];
         Value::object(parts).encode(&mut bytes);
         bytes.into()
     }

@@ -32,11 +32,19 @@ impl fmt::Display for Invalid {
 }
 
 /// Checks a rule, and adds the defaults of its actions. These have their ids already.
-pub fn check_rule(rule: &mut Rule, resources: &[Resource], environment: &Environment) -> Result<Statement, Invalid> {
+pub fn check_rule(
+    rule: &mut Rule,
+    resources: &[Resource],
+    environment: &Environment,
+) -> Result<Statement, Invalid> {
     let statement = Statement::compile(&rule.rawsql).map_err(Invalid::Syntax)?;
     let mut ids = BTreeSet::new();
-    if !rule.all_actions().all(|action| action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id)) {
-        return Err(Invalid::Action(format!("the id of an action must be unique, without / and up to {ACTION_ID_BYTES_MAX} bytes long")));
+    if !rule.all_actions().all(|action| {
+        action.id.len() <= ACTION_ID_BYTES_MAX && !action.id.contains('/') && ids.insert(&action.id)
+    }) {
+        return Err(Invalid::Action(format!(
+            "the id of an action must be unique, without / and up to {ACTION_ID_BYTES_MAX} bytes long"
+        )));
     }
     if ids.len() > ACTIONS_MAX {
         return Err(Invalid::Action(format!("a rule can have {ACTIONS_MAX} actions and fallbacks")));
@@ -45,7 +53,11 @@ pub fn check_rule(rule: &mut Rule, resources: &[Resource], environment: &Environ
     Ok(statement)
 }
 
-fn check_actions(actions: &mut [Action], resources: &[Resource], environment: &Environment) -> Result<(), String> {
+fn check_actions(
+    actions: &mut [Action],
+    resources: &[Resource],
+    environment: &Environment,
+) -> Result<(), String> {
     for action in actions {
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);

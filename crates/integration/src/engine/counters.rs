@@ -60,11 +60,11 @@ impl Counters {
     pub fn fail(&self, id: &str, error: &str) {
         let error = &error[..error.floor_char_boundary(ERROR_BYTES_MAX)];
         let mut last = self.error.lock();
-            let logged = last.take().map(|(_, logged)| logged).filter(|logged| logged.elapsed() < LOG_INTERVAL);
-            if logged.is_none() {
-                tracing::warn!(id, error, "a rule or an action has failed");
-            }
-            *last = Some((error.to_owned(), logged.unwrap_or_else(Instant::now)));
+        let logged = last.take().map(|(_, logged)| logged).filter(|logged| logged.elapsed() < LOG_INTERVAL);
+        if logged.is_none() {
+            tracing::warn!(id, error, "a rule or an action has failed");
+        }
+        *last = Some((error.to_owned(), logged.unwrap_or_else(Instant::now)));
         self.count(Count::Error);
     }
 
@@ -104,7 +104,9 @@ mod tests {
     #[test]
     fn the_runs_of_all_threads_make_one_rate() {
         let counters = Counters::default();
-        std::thread::scope(|scope| (0..19).for_each(|_| drop(scope.spawn(|| counters.count(Count::NoResult)))));
+        std::thread::scope(|scope| {
+            (0..19).for_each(|_| drop(scope.spawn(|| counters.count(Count::NoResult))))
+        });
         counters.fail("r", "bad");
         counters.tick(2.0);
         counters.tick(2.0);

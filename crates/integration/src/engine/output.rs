@@ -38,9 +38,12 @@ pub(super) struct Output {
 impl Output {
     pub fn publish(&mut self, message: Message) -> Result<(), String> {
         if self.depth >= DEPTH_MAX {
-            return Err(format!("the message was republished {DEPTH_MAX} times in a row: the rules form a loop"));
+            return Err(format!(
+                "the message was republished {DEPTH_MAX} times in a row: the rules form a loop"
+            ));
         }
-        let is_branching = self.depth > 0 && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
+        let is_branching =
+            self.depth > 0 && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
         if is_branching || self.message_bytes >= MESSAGE_BYTES_MAX {
             return Err("the rules republish too many messages at once".into());
         }

@@ -24,7 +24,8 @@ enum Flag<T> {
 
 impl Republish {
     pub fn compile(params: &Params) -> Result<Republish, String> {
-        let template = |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+        let template =
+            |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
         let target_qos = params.scalar("target_qos");
         Ok(Republish {
             topic: template("target_topic", Escape::Topic)?,
@@ -35,7 +36,14 @@ impl Republish {
     }
 
     /// Builds the message of the action `id`. `scratch` is empty.
-    pub fn message(&self, id: &str, result: &Value<'_>, origin: &Origin<'_>, now: Epoch, scratch: &mut Vec<u8>) -> Result<Message, String> {
+    pub fn message(
+        &self,
+        id: &str,
+        result: &Value<'_>,
+        origin: &Origin<'_>,
+        now: Epoch,
+        scratch: &mut Vec<u8>,
+    ) -> Result<Message, String> {
         if origin.message.is_some_and(|message| message.publisher == id.as_bytes()) {
             return Err("recursively_republish: this action has published the message itself".into());
         }
@@ -54,7 +62,13 @@ impl Republish {
 }
 
 /// A message without properties.
-pub(super) fn plain_message<'a>(publisher: &'a str, topic: &'a str, qos: QoS, payload: &'a [u8], created: Epoch) -> MessageRef<'a> {
+pub(super) fn plain_message<'a>(
+    publisher: &'a str,
+    topic: &'a str,
+    qos: QoS,
+    payload: &'a [u8],
+    created: Epoch,
+) -> MessageRef<'a> {
     let (publisher, properties) = (publisher.as_bytes(), Properties::default());
     MessageRef { topic, payload, properties, qos, retain: false, created, expiry: None, publisher }
 }
@@ -73,7 +87,8 @@ impl<T: Copy> Flag<T> {
             Flag::Constant(value) => Ok(*value),
             Flag::Template(template, parse) => {
                 template.render(result, scratch)?;
-                parse(scratch.drain(..).as_slice()).map_err(|why| format!("{why}; the rule has to select its placeholder"))
+                parse(scratch.drain(..).as_slice())
+                    .map_err(|why| format!("{why}; the rule has to select its placeholder"))
             }
         }
     }

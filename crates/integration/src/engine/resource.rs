@@ -49,13 +49,24 @@ pub(super) fn open(resource: &Resource, environment: &Environment) -> Result<Arc
 }
 
 impl RunningResource {
-    pub fn start(definition: Resource, environment: &Environment, delivery: &Delivery, control: ControlHandle) -> RunningResource {
-        let (opened, id, type_name) = (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
+    pub fn start(
+        definition: Resource,
+        environment: &Environment,
+        delivery: &Delivery,
+        control: ControlHandle,
+    ) -> RunningResource {
+        let (opened, id, type_name) =
+            (open(&definition, environment), definition.id.clone(), definition.type_name.clone());
         let is_open = opened.is_ok();
         let health = Arc::new(Health {
             sink: opened.unwrap_or_else(|why| Arc::new(Unavailable(why))),
             last: Mutex::new(ResourceStatus { is_alive: false, last_error: Some("no answer yet".into()) }),
-            alarm: Mutex::new(Some(Alarm { control, name: format!("resource/{type_name}/{id}/down"), id, type_name })),
+            alarm: Mutex::new(Some(Alarm {
+                control,
+                name: format!("resource/{type_name}/{id}/down"),
+                id,
+                type_name,
+            })),
         });
         let watched = health.clone();
         let checking = delivery.spawn(async move {

@@ -58,9 +58,15 @@ impl RunningRule {
 
     pub fn status(&self) -> RuleStatus {
         let metrics = |RunningAction { id, counters, queue, .. }: &RunningAction| {
-            (id.clone(), ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()))
+            (
+                id.clone(),
+                ActionMetrics::new(counters, queue.as_ref().map(|queue| queue.metrics()).unwrap_or_default()),
+            )
         };
-        RuleStatus { metrics: RuleMetrics::new(&self.counters), actions: self.all_actions().map(metrics).collect() }
+        RuleStatus {
+            metrics: RuleMetrics::new(&self.counters),
+            actions: self.all_actions().map(metrics).collect(),
+        }
     }
 }
 
@@ -74,33 +80,45 @@ impl Builder<'_> {
     /// The rule inherits the counters and the waiting records of its `earlier` version.
     pub fn rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
         let counters = earlier.map(|rule| rule.counters.clone()).unwrap_or_default();
-        let statement = Statement::compile(&definition.rawsql).map_err(|why| counters.fail(&definition.id, &why.to_string()));
-        let actions = definition.actions.iter().map(|action| self.action(&definition.id, action, earlier)).collect();
+        let statement = Statement::compile(&definition.rawsql)
+            .map_err(|why| counters.fail(&definition.id, &why.to_string()));
+        let actions =
+            definition.actions.iter().map(|action| self.action(&definition.id, action, earlier)).collect();
         RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
     }
 
     fn action(&self, rule_id: &str, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
-        let fallbacks: Arc<[_]> = action.fallbacks.iter().map(|fallback| self.action(rule_id, fallback, earlier)).collect();
+        let fallbacks: Arc<[_]> =
+            action.fallbacks.iter().map(|fallback| self.action(rule_id, fallback, earlier)).collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
-        let compiled = Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
+        let compiled =
+            Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let mut queue = None;
         let effect = compiled.and_then(|(effect, params)| {
             if let (Effect::Send { .. }, Some(resource)) = (&effect, resource) {
-                let options = queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
+                let options =
+                    queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
                 let name = format!("{rule_id}/{}", action.id);
                 queue = Some(Arc::new(self.delivery.open(&name, options, resource.health.sink.clone())?));
             }
             Ok(effect)
         });
         let counters = earlier.and_then(|rule| rule.action(&action.id)).map(|action| action.counters.clone());
-        RunningAction { id: action.id.clone(), effect, queue, fallbacks, counters: counters.unwrap_or_default() }
+        RunningAction {
+            id: action.id.clone(),
+            effect,
+            queue,
+            fallbacks,
+            counters: counters.unwrap_or_default(),
+        }
     }
 
     fn on_failure(&self, fallbacks: &Arc<[RunningAction]>) -> Option<OnFailure> {
         if fallbacks.is_empty() {
             return None;
         }
-        let (fallbacks, publisher, indirect) = (fallbacks.clone(), self.publisher.clone(), self.indirect.clone());
+        let (fallbacks, publisher, indirect) =
+            (fallbacks.clone(), self.publisher.clone(), self.indirect.clone());
         Some(Arc::new(move |record, _| {
             let mut output = Output::default();
             run_late(&fallbacks, record, |origin| !indirect.have_published(origin), &mut output);

@@ -46,7 +46,8 @@ pub(super) fn filters_of(topics: &[String]) -> impl Iterator<Item = &String> {
 
 pub(super) fn selector_of(topics: &[String]) -> Selector {
     let kinds: Vec<_> = events_of(topics).flat_map(events::kinds).copied().collect();
-    Selector::new(&[EventKind::Published], Scope::Topics(filters_of(topics).cloned().collect())).and(&kinds, Scope::All)
+    Selector::new(&[EventKind::Published], Scope::Topics(filters_of(topics).cloned().collect()))
+        .and(&kinds, Scope::All)
 }
 
 impl RuleSet {
@@ -71,7 +72,16 @@ impl RuleSet {
             .and(needs_publishers.then_some(EventKind::Published).as_slice(), Scope::All)
             .and(has_connection_memory.then_some(EventKind::Disconnected).as_slice(), Scope::All);
         let ignores_sys = settings.rule_engine.ignore_sys_message;
-        RuleSet { rules, by_topic, by_event, published_events, ignores_sys, needs_publishers, has_connection_memory, selector }
+        RuleSet {
+            rules,
+            by_topic,
+            by_event,
+            published_events,
+            ignores_sys,
+            needs_publishers,
+            has_connection_memory,
+            selector,
+        }
     }
 
     /// Adds the positions of the rules for an event to an empty list, in order and each once.

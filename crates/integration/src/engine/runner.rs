@@ -82,9 +82,22 @@ impl Observer for Runner {
 }
 
 impl Runner {
-    pub fn new(set: Arc<RuleSet>, state: EventState, indirect: IndirectActions, memories: &Memories) -> Runner {
+    pub fn new(
+        set: Arc<RuleSet>,
+        state: EventState,
+        indirect: IndirectActions,
+        memories: &Memories,
+    ) -> Runner {
         let memories = memories.for_another_shard();
-        Runner { set, state, indirect, memories, output: Output::default(), found: Vec::new(), outcomes: Vec::new() }
+        Runner {
+            set,
+            state,
+            indirect,
+            memories,
+            output: Output::default(),
+            found: Vec::new(),
+            outcomes: Vec::new(),
+        }
     }
 
     pub fn replace_rules(&mut self, set: Arc<RuleSet>) {
@@ -98,7 +111,8 @@ impl Runner {
     fn ignores(&self, message: &MessageRef<'_>) -> bool {
         message.topic.starts_with('$')
             && ((self.set.ignores_sys && events::is_sys(message))
-                || (message.topic.starts_with("$events/") && message.publisher == EVENTS_PUBLISHER.as_bytes()))
+                || (message.topic.starts_with("$events/")
+                    && message.publisher == EVENTS_PUBLISHER.as_bytes()))
     }
 
     fn run_found(&mut self, event: &Event<'_>, event_type: EventType, origin: Origin<'_>, now: Epoch) {
@@ -111,7 +125,8 @@ impl Runner {
                 tracing::error!(event = event_type.name(), error, "an event is not published");
             }
         }
-        let mut host = EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
+        let mut host =
+            EventHost { node: self.state.node(), client_id: origin.client_id, memories: &mut self.memories };
         for rule in self.found.iter().map(|at| &self.set.rules[*at]) {
             let statement = rule.statement.as_ref().expect("a rule without a statement has no topics");
             self.outcomes.push(match statement.run(&input, &rule.definition.id, &mut host) {
@@ -121,7 +136,8 @@ impl Runner {
                 }
                 Ok(results) => {
                     rule.counters.count(Count::Success);
-                    let may_publish = event_type == EventType::MessagePublish || !self.indirect.have_published(&origin);
+                    let may_publish =
+                        event_type == EventType::MessagePublish || !self.indirect.have_published(&origin);
                     let runs = results.iter().map(|result| Run { result, origin, now, may_publish });
                     run_actions(rule, runs, &mut self.output).map(|()| results.len())
                 }
@@ -136,7 +152,11 @@ impl Runner {
 }
 
 /// Runs the actions for each result, and returns the first error.
-fn run_actions<'a>(rule: &RunningRule, runs: impl Iterator<Item = Run<'a>>, output: &mut Output) -> Result<(), String> {
+fn run_actions<'a>(
+    rule: &RunningRule,
+    runs: impl Iterator<Item = Run<'a>>,
+    output: &mut Output,
+) -> Result<(), String> {
     let mut outcome = Ok(());
     for run in runs {
         for action in rule.actions.iter() {

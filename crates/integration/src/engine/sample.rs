@@ -25,9 +25,14 @@ struct Sampler {
 /// Returns the columns of the next event on this node that fits `FROM`, as the `ctx` of a test.
 pub async fn sample(node: &Node, statement: &Statement, wait: Duration) -> Option<serde_json::Value> {
     let (reply, mut replies) = mpsc::channel(1);
-    let sampler = Sampler { topics: statement.topics().to_vec(), state: EventState::new(&node.name), reply: Some(reply) };
+    let sampler = Sampler {
+        topics: statement.topics().to_vec(),
+        state: EventState::new(&node.name),
+        reply: Some(reply),
+    };
     let _observation = node.observe(sampler);
-    let mut columns: serde_json::Value = tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
+    let mut columns: serde_json::Value =
+        tokio::time::timeout(wait, replies.recv()).await.ok()??.parse().ok()?;
     columns.as_object_mut()?.shift_remove("metadata");
     Some(columns)
 }
@@ -39,8 +44,12 @@ impl Observer for Sampler {
 
     fn event(&mut self, event: &Event<'_>, now: Epoch) {
         if let Some(event_type) = events::event_type(event)
-            && (event_type == EventType::MessagePublish || events_of(&self.topics).any(|named| named == event_type))
-            && event.about().1.is_none_or(|message| message.payload.len() <= PAYLOAD_BYTES_MAX && !events::is_sys(message))
+            && (event_type == EventType::MessagePublish
+                || events_of(&self.topics).any(|named| named == event_type))
+            && event
+                .about()
+                .1
+                .is_none_or(|message| message.payload.len() <= PAYLOAD_BYTES_MAX && !events::is_sys(message))
             && let Some(reply) = self.reply.take()
         {
             let columns = EventColumns::new(event, event_type, now, &self.state);

@@ -3,6 +3,7 @@
 use auth::Kind;
 
 use super::effects::NodeFx;
+use crate::events::NodeEvent;
 use crate::shard::message::{ClientCommand, ShardCommand, ShardHandle, home};
 
 impl NodeFx {
@@ -16,6 +17,9 @@ impl NodeFx {
             for shard in if is_client { &self.shards[home..=home] } else { &self.shards } {
                 shard.tell(ClientCommand::Ban { kind, who: who.clone() });
             }
+        }
+        if self.data.access.take_rules_changed() {
+            self.watchers.notify(NodeEvent::RulesChanged);
         }
         if self.data.access.take_acl_changed() {
             recheck(&self.shards);

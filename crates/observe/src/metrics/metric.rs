@@ -33,6 +33,8 @@ pub enum Values {
     One(f64),
     /// A value for each word of an enum, and the name of the label that has the word.
     Labelled(&'static str, Vec<(&'static str, f64)>),
+    /// Values for things that users name, such as rules.
+    Series(Vec<(Labels, Values)>),
     /// Number of observations up to each bound and above the last one, and the sum of all.
     Histogram {
         bounds: &'static [f64],
@@ -40,6 +42,9 @@ pub enum Values {
         sum: f64,
     },
 }
+
+/// The name and the text of each label.
+pub type Labels = Vec<(&'static str, String)>;
 
 impl Metric {
     pub fn new(
@@ -70,16 +75,42 @@ impl Metric {
     }
 
     fn write_to(&self, out: &mut String) {
-        if matches!(&self.values, Values::Labelled(_, values) if values.is_empty()) {
+        if self.values.is_empty() {
             return;
         }
         let name = self.prometheus_name();
         let _ = writeln!(out, "# TYPE {name} {}\n# HELP {name} {}", self.prometheus_type(), self.help);
-        match &self.values {
-            Values::One(value) => drop(writeln!(out, "{name} {value}")),
+        self.values.write_to(&name, "", out);
+    }
+}
+
+impl Values {
+    pub(super) fn is_empty(&self) -> bool {
+        match self {
+            Values::Labelled(_, values) => values.is_empty(),
+            Values::Series(series) => series.is_empty(),
+            Values::One(_) | Values::Histogram { .. } => false,
+        }
+    }
+
+    /// Each of the `labels` ends with a comma.
+    fn write_to(&self, name: &str, labels: &str, out: &mut String) {
+        let braced = labels.strip_suffix(',').map(|labels| format!("{{{labels}}}")).unwrap_or_default();
+        match self {
+            Values::One(value) => drop(writeln!(out, "{name}{braced} {value}")),
             Values::Labelled(label, values) => {
                 for (word, value) in values {
-                    let _ = writeln!(out, "{name}{{{label}=\"{word}\"}} {value}");
+                    let _ = writeln!(out, "{name}{{{labels}{label}=\"{word}\"}} {value}");
+                }
+            }
+            Values::Series(series) => {
+                let escaped =
+                    |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+                for (own, values) in series {
+                    let labels = own.iter().fold(labels.to_owned(), |all, (label, text)| {
+                        format!("{all}{label}=\"{}\",", escaped(text))
+                    });
+                    values.write_to(name, &labels, out);
                 }
             }
             Values::Histogram { bounds, counts, sum } => {
@@ -87,9 +118,9 @@ impl Metric {
                 let bounds = bounds.iter().map(f64::to_string).chain(["+Inf".into()]);
                 for (bound, count) in bounds.zip(counts) {
                     total += count;
-                    let _ = writeln!(out, "{name}_bucket{{le=\"{bound}\"}} {total}");
+                    let _ = writeln!(out, "{name}_bucket{{{labels}le=\"{bound}\"}} {total}");
                 }
-                let _ = writeln!(out, "{name}_sum {sum}\n{name}_count {total}");
+                let _ = writeln!(out, "{name}_sum{braced} {sum}\n{name}_count{braced} {total}");
             }
         }
     }

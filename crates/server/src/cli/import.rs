@@ -2,6 +2,7 @@
 //!
 //! The old files stay as they are. Settings in another directory are copied to this installation.
 
+mod certificates;
 mod files;
 mod report;
 
@@ -15,6 +16,7 @@ use emqx4::{Data, Database};
 use super::lock::{self, LockError};
 use super::{Install, user};
 use crate::run;
+use certificates::OldDirs;
 use files::Files;
 use report::Report;
 
@@ -120,6 +122,10 @@ fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
         let text = text_file::read(export, None).map_err(|error| failed(error.to_string()))?;
         data.complete(Data::from_export(&text).map_err(|why| failed(why.to_string()))?);
     }
+    let etc = arguments.old.as_ref().map_or_else(|| root.join("etc"), |(etc, _)| etc.clone());
+    let old = OldDirs { etc: &etc, data: data_dir };
+    data.rule_rows.resources.iter_mut().for_each(|resource| old.adopt_files(resource));
+    admin::RuleImport::new(&settings, &std::env::temp_dir()).convert(&mut data);
     report.describe(&settings, &mut data);
     Ok(Found { files, data, report })
 }

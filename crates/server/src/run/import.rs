@@ -37,11 +37,13 @@ pub struct Stored {
     pub delayed_messages: usize,
     pub applications: usize,
     pub dashboard_users: usize,
+    pub rules: usize,
+    pub resources: usize,
 }
 
 impl Stored {
     /// Returns the numbers with their names.
-    pub fn rows(&self) -> [(&'static str, usize); 7] {
+    pub fn rows(&self) -> [(&'static str, usize); 9] {
         [
             ("users", self.users),
             ("ACL rules", self.rights),
@@ -50,6 +52,8 @@ impl Stored {
             ("delayed messages", self.delayed_messages),
             ("applications", self.applications),
             ("dashboard users", self.dashboard_users),
+            ("rules", self.rules),
+            ("resources", self.resources),
         ]
     }
 }
@@ -108,6 +112,8 @@ fn store_all(settings: &Settings, dir: &Path, data: &Data) -> Result<Stored, Str
         let number = match record.kind {
             "users" => &mut stored.users,
             "rights" => &mut stored.rights,
+            "rules" => &mut stored.rules,
+            "resources" => &mut stored.resources,
             "bans" => &mut stored.bans,
             "applications" => &mut stored.applications,
             _ => &mut stored.dashboard_users,

@@ -114,7 +114,7 @@ impl Report {
         data.bans.retain(|_, ban| ban.until.is_none_or(|until| until > now));
         for (kind, names) in &data.others {
             let why = match kind.as_str() {
-                "rules" | "resources" => "there is no rule engine",
+                "rules" | "resources" => "they cannot run here",
                 "SCRAM users" => "there is no emqx_sasl",
                 "alarms" => "their causes are gone",
                 _ => "not available",
@@ -137,6 +137,7 @@ impl Report {
             self.notes.push(note.to_owned());
         }
         let accounts = |kind| data.accounts.keys().filter(|(of, _)| *of == kind).count();
+        let records = |kind| data.rule_records.iter().filter(|record| record.kind == kind).count();
         self.found = Stored {
             users: data.users.len(),
             rights: data.acl.len(),
@@ -145,6 +146,8 @@ impl Report {
             delayed_messages: data.delayed.len(),
             applications: accounts(AccountKind::Application),
             dashboard_users: accounts(AccountKind::User),
+            rules: records("rules"),
+            resources: records("resources"),
         };
     }
 

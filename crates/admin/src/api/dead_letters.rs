@@ -1,0 +1,89 @@
+//! The records of a rule that their receiver has refused. Each node keeps its own.
+
+use integration::delivery::{DeadLetter, Queue};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::rules::find;
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::state::Admin;
+
+const TEXT_CHARS_MAX: usize = 65_536;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node first." -> Listing<RuleDeadLetter>;
+    POST "/api/v4/rules/{id}/dead_letters/resend" resend, "Sends the refused records of a rule again." -> DeadLetterCount;
+    DELETE "/api/v4/rules/{id}/dead_letters" delete, "Deletes the refused records of a rule." -> DeadLetterCount;
+};
+
+query_table! {
+    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RuleDeadLetter> = |admin| local(admin, &rule, part);
+    "ResendRuleDeadLetters" Resend(rule: String) -> usize = |admin| change(admin, &rule, Queue::resend_dead_letters);
+    "DeleteRuleDeadLetters" Delete(rule: String) -> usize = |admin| change(admin, &rule, Queue::delete_dead_letters);
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct RuleDeadLetter {
+    node: String,
+    /// The id of the action.
+    action: String,
+    /// Its number for this node and action.
+    id: u64,
+    /// Milliseconds since 1970.
+    time: u64,
+    error: String,
+    /// Method and path, or topic.
+    target: String,
+    /// The first 65,536 characters.
+    payload: String,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct DeadLetterCount {
+    count: usize,
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let (id, page) = (find(admin, &request).await?.id, request.page()?);
+    Answer::list(&paging::collect(admin, Scope::Cluster, page, |part| List(id.clone(), part)).await?, page)
+}
+
+async fn resend(admin: &Admin, request: Request) -> Result<Answer> {
+    let counts = query::cluster(admin, Resend(find(admin, &request).await?.id)).await?;
+    Answer::data(&DeadLetterCount { count: counts.iter().sum() })
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+    let counts = query::cluster(admin, Delete(find(admin, &request).await?.id)).await?;
+    Answer::data(&DeadLetterCount { count: counts.iter().sum() })
+}
+
+fn change(admin: &Admin, rule: &str, change: fn(&Queue) -> usize) -> usize {
+    admin.integration.engine.queues(rule).iter().map(|(_, queue)| change(queue)).sum()
+}
+
+fn local(admin: &Admin, rule: &str, part: Part) -> Slice<RuleDeadLetter> {
+    let (queues, mut all) = (admin.integration.engine.queues(rule), Vec::new());
+    for (action, queue) in &queues {
+        all.extend(queue.dead_letters().into_iter().map(|letter| (letter, action, queue)));
+    }
+    all.sort_by_key(|(letter, ..)| letter.time);
+    let count = all.len();
+    let items = all.into_iter().rev().skip(part.skip).take(part.limit).map(|(letter, action, queue)| {
+        let DeadLetter { id, time, error, record } = letter;
+        let shown = queue.describe(&record);
+        let [target, payload] = ["target", "payload"]
+            .map(|name| shown[name].as_str().unwrap_or_default().chars().take(TEXT_CHARS_MAX).collect());
+        RuleDeadLetter {
+            node: admin.node.name.clone(),
+            action: action.clone(),
+            id,
+            time: time.0,
+            error,
+            target,
+            payload,
+        }
+    });
+    Slice::new(items.collect(), count, part)
+}

@@ -1,0 +1,230 @@
+//! Resources: the connections that the actions of rules use.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use integration::definition::Resource;
+use integration::engine::{ResourceStatus, check_resource};
+use integration::form::Params;
+use platform::Clock;
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::json;
+
+use super::rules::{ApplyRules, already_exists, body_fields, is_test, not_found, unknown};
+use crate::ctl::term::json_term;
+use crate::rest::answer::OfNode;
+use crate::rest::schema::OrDone;
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::rule_engine::fields::Fields;
+use crate::rule_engine::secrets;
+use crate::rule_engine::store::Tables;
+use crate::state::Admin;
+
+/// Longer than the usual time limits of a connection.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(20);
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> OrDone<ResourceView> where ["test"];
+    GET "/api/v4/resources" list, "Lists the resources. With status=nodes each has its status on each node." -> Vec<ResourceView> where ["status"];
+    GET "/api/v4/resources/{id}" show, "Returns a resource, and checks it on each node." -> ResourceView;
+    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource that no enabled rule uses." (ResourceBody) -> Done;
+    POST "/api/v4/resources/{id}" reconnect, "Connects a resource again on all nodes." -> Done;
+    DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses." -> Done;
+    GET "/api/v4/resource_status/{id}" status, "Checks a resource on this node." -> ResourceStatus;
+    GET "/api/v4/resource_types/{name}/resources" of_type, "Lists the resources of a type." -> Vec<ResourceView>;
+};
+
+query_table! {
+    "ResourceStatuses" Statuses -> BTreeMap<String, ResourceStatus> = |admin| last_statuses(admin).await;
+    "CheckResource" Check(id: String) -> Option<ResourceStatus> = |admin| admin.integration.engine.resource_status(&id).await;
+    "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
+        let engine = admin.integration.engine.clone();
+        // The task goes on if the request is cancelled.
+        tokio::spawn(async move { engine.reconnect(&id).await }).await.ok()?
+    };
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it describes the body that `Fields` reads")]
+struct ResourceBody {
+    id: Option<String>,
+    r#type: Option<String>,
+    config: Option<Params>,
+    description: Option<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResourceView {
+    id: String,
+    r#type: String,
+    config: Params,
+    description: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    status: Option<ResourceHealth>,
+}
+
+#[derive(Serialize, JsonSchema)]
+#[serde(untagged)]
+enum ResourceHealth {
+    IsAliveEverywhere(bool),
+    ByNode(Vec<OfNode<ResourceStatus>>),
+}
+
+impl ResourceView {
+    fn new(resource: Resource, status: Option<ResourceHealth>) -> ResourceView {
+        let Resource { id, type_name, config, description, .. } = secrets::hide_in_resource(resource);
+        ResourceView { id, r#type: type_name, config, description, status }
+    }
+}
+
+async fn create(admin: &Admin, request: Request) -> Result<Answer> {
+    let body = request.body()?;
+    let fields = body_fields(&body)?;
+    let id = fields.require(&["type"]).and_then(|()| fields.text("id")).map_err(Refusal::bad_arguments)?;
+    let tables = admin.rules.lock().await?;
+    if is_test(&request, &fields)? {
+        let resource =
+            checked(admin, &tables, &fields, Resource { id: id.unwrap_or_default(), ..Resource::default() })?;
+        drop(tables);
+        return test(admin, &request, &resource).await;
+    }
+    // Forms send an empty id for none.
+    let id = tables.resources.free_id(id.filter(|id| !id.is_empty())).ok_or_else(already_exists)?;
+    let resource = checked(
+        admin,
+        &tables,
+        &fields,
+        Resource { id, created_at: Clock::epoch().0, ..Resource::default() },
+    )?;
+    admin.rules.write(&tables.resources, &resource).await?;
+    drop(tables);
+    query::cluster(admin, ApplyRules).await?;
+    Answer::data(&ResourceView::new(resource, None))
+}
+
+async fn test(admin: &Admin, request: &Request, resource: &Resource) -> Result<Answer> {
+    let Err(cause) = admin.integration.engine.test_resource(resource).await else { return Answer::ok() };
+    let message = if request.is_classic() { "Init resource failure!" } else { &cause };
+    Err(Refusal::new(Code::Unreachable, "init_resource", message).with("cause", cause))
+}
+
+async fn update(admin: &Admin, request: Request) -> Result<Answer> {
+    let (id, body, tables) = (request.path_part("id"), request.body()?, admin.rules.lock().await?);
+    let missing = || Refusal::new(Code::BadRequest, "not_found", format!("Resource not found:{id}"));
+    let earlier = tables.resources.by_id.get(&id).ok_or_else(missing)?;
+    let (fields, name) = (body_fields(&body)?, &earlier.type_name);
+    let resource = checked(admin, &tables, &fields, earlier.clone())?;
+    if resource.type_name != *name {
+        return Err(Refusal::bad_arguments("the type of a resource cannot change"));
+    }
+    if is_test(&request, &fields)? {
+        drop(tables);
+        return test(admin, &request, &resource).await;
+    }
+    refuse_if_used(&tables, &id)?;
+    admin.rules.write(&tables.resources, &resource).await?;
+    drop(tables);
+    query::cluster(admin, ApplyRules).await?;
+    Answer::ok()
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+    let (id, tables) = (request.path_part("id"), admin.rules.lock().await?);
+    refuse_if_used(&tables, &id)?;
+    admin.rules.remove(&tables.resources, &id).await?;
+    drop(tables);
+    query::cluster(admin, ApplyRules).await?;
+    Answer::ok()
+}
+
+/// Returns the resource with the fields of a request, its stored secrets, and its defaults.
+fn checked(admin: &Admin, tables: &Tables, fields: &Fields<'_>, resource: Resource) -> Result<Resource> {
+    let stored = tables.resources.by_id.get(&resource.id);
+    let mut resource = fields.resource(resource).map_err(Refusal::bad_arguments)?;
+    secrets::restore_in_resource(&mut resource, stored).map_err(Refusal::bad_arguments)?;
+    check_resource(&mut resource, &admin.integration.engine.environment()).map_err(Refusal::bad_arguments)?;
+    Ok(resource)
+}
+
+fn refuse_if_used(tables: &Tables, id: &str) -> Result<()> {
+    let enabled = tables.rules.by_id.values().filter(|rule| rule.enabled);
+    let users = enabled.filter(|rule| rule.all_actions().any(|action| action.resource() == Some(id)));
+    let users: Vec<_> = users.map(|rule| &rule.id).collect();
+    if users.is_empty() {
+        return Ok(());
+    }
+    let message =
+        format!("Found rules {} depends on this resource, disable them first", json_term(&json!(users)));
+    Err(Refusal::new(Code::BadRequest, "dependent_rules_exists", message))
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let mut all = admin.rules.lock().await?.resources.all();
+    all.sort_by_key(|resource| resource.created_at);
+    let replies =
+        if all.is_empty() { Vec::new() } else { query::all(admin, Scope::Cluster, Statuses).await? };
+    let view = |resource: Resource| {
+        let mut by_node =
+            replies.iter().filter_map(|(node, all)| Some(OfNode::new(node, all.get(&resource.id)?)));
+        let status = match request.query("status") {
+            Some("nodes") => ResourceHealth::ByNode(by_node.collect()),
+            _ => ResourceHealth::IsAliveEverywhere(by_node.all(|status| status.item.is_alive)),
+        };
+        ResourceView::new(resource, Some(status))
+    };
+    Answer::data(&all.into_iter().map(view).collect::<Vec<_>>())
+}
+
+/// The results of the last checks. It waits a short time for the first check of new resources.
+async fn last_statuses(admin: &Admin) -> BTreeMap<String, ResourceStatus> {
+    let engine = &admin.integration.engine;
+    let first_checks = async {
+        for (id, status) in engine.resource_statuses() {
+            if !status.is_alive && status.last_error.is_none() {
+                engine.resource_status(&id).await;
+            }
+        }
+    };
+    let _ = tokio::time::timeout(query::TIMEOUT / 2, first_checks).await;
+    engine.resource_statuses().into_iter().collect()
+}
+
+async fn of_type(admin: &Admin, request: Request) -> Result<Answer> {
+    let (name, all) = (request.path_part("name"), admin.rules.lock().await?.resources.all());
+    let of_type = all.into_iter().filter(|resource| resource.type_name == name);
+    Answer::data(&of_type.map(|resource| ResourceView::new(resource, None)).collect::<Vec<_>>())
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    let id = request.path_part("id");
+    let resource = admin.rules.lock().await?.resources.by_id.get(&id).cloned().ok_or_else(not_found)?;
+    let replies = query::all(admin, Scope::Cluster, Check(id)).await?;
+    let by_node = replies.into_iter().filter_map(|(node, status)| Some(OfNode { node, item: status? }));
+    Answer::data(&ResourceView::new(resource, Some(ResourceHealth::ByNode(by_node.collect()))))
+}
+
+async fn status(admin: &Admin, request: Request) -> Result<Answer> {
+    let id = request.path_part("id");
+    Answer::data(
+        &admin.integration.engine.resource_status(&id).await.ok_or_else(|| unknown("Resource", &id))?,
+    )
+}
+
+async fn reconnect(admin: &Admin, request: Request) -> Result<Answer> {
+    let id = request.path_part("id");
+    for (node, outcome) in
+        query::try_all(admin, Scope::Cluster, RECONNECT_TIMEOUT, Reconnect(id.clone())).await?
+    {
+        let cause = match outcome {
+            Ok(status) => status.ok_or_else(|| unknown("Resource", &id))?.last_error,
+            Err(cause) => Some(cause.to_string()),
+        };
+        if let Some(cause) = cause {
+            return Err(Refusal::bad_arguments(format!("{node}: {cause}")));
+        }
+    }
+    Answer::ok()
+}

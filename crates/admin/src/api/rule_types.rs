@@ -1,0 +1,247 @@
+//! The types of actions, resources and events, with the forms of their parameters.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use integration::catalog::{self, ACTION_TYPES, RESOURCE_TYPES};
+use integration::component::{ActionType, ResourceType};
+use integration::form::{Field, Kind, Label};
+use rules::{Column, EventType};
+use schemars::JsonSchema;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use crate::rest::{Answer, Code, Endpoint, Refusal, Request, Result, endpoint_table};
+use crate::state::Admin;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/actions" actions, "Lists the types of actions with their parameters." -> Vec<ActionForm> where ["for"];
+    GET "/api/v4/actions/{name}" action, "Returns a type of action." -> ActionForm;
+    GET "/api/v4/resource_types" resource_types, "Lists the types of resources with their parameters." -> Vec<ResourceForm>;
+    GET "/api/v4/resource_types/{name}" resource_type, "Returns a type of resource." -> ResourceForm;
+    GET "/api/v4/rule_events" events, "Lists the events that rules can select, with their columns." -> Vec<EventForm>;
+};
+
+#[derive(Serialize, JsonSchema)]
+struct ActionForm {
+    name: &'static str,
+    app: &'static str,
+    category: &'static str,
+    r#for: &'static str,
+    /// The types of resources that it can use.
+    types: &'static [&'static str],
+    title: Translations,
+    description: Translations,
+    params: BTreeMap<&'static str, Value>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ResourceForm {
+    name: &'static str,
+    provider: &'static str,
+    title: Translations,
+    description: Translations,
+    params: BTreeMap<&'static str, Value>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct EventForm {
+    event: &'static str,
+    title: Translations,
+    description: Translations,
+    columns: Vec<&'static str>,
+    /// An example for `ctx` of a test.
+    test_columns: Value,
+    sql_example: &'static str,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct Translations {
+    en: &'static str,
+    zh: &'static str,
+}
+
+fn label([en, zh]: Label) -> Translations {
+    Translations { en, zh }
+}
+
+async fn actions(_: &Admin, request: Request) -> Result<Answer> {
+    let fits = |row: &&ActionType| {
+        request.query("for").is_none_or(|event| ["$any", event].contains(&row.for_events))
+    };
+    let mut all: Vec<_> = ACTION_TYPES.iter().copied().filter(fits).map(action_form).collect();
+    all.sort_by_key(|form| form.name);
+    Answer::data(&all)
+}
+
+async fn action(_: &Admin, request: Request) -> Result<Answer> {
+    one(&request, catalog::action_type(&request.path_part("name")).map(action_form))
+}
+
+async fn resource_types(_: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&RESOURCE_TYPES.iter().copied().map(resource_form).collect::<Vec<_>>())
+}
+
+async fn resource_type(_: &Admin, request: Request) -> Result<Answer> {
+    one(&request, catalog::resource_type(&request.path_part("name")).map(resource_form))
+}
+
+/// For 4.4 an unknown name is an unknown path.
+fn one(request: &Request, found: std::result::Result<impl Serialize, String>) -> Result<Answer> {
+    match found {
+        Ok(form) => Answer::data(&form),
+        Err(_) if request.is_classic() => Ok(Answer::Text(StatusCode::NOT_FOUND, "Not found.".into())),
+        Err(why) => Err(Refusal::new(Code::NotFound, "not_found", why)),
+    }
+}
+
+async fn events(_: &Admin, _: Request) -> Result<Answer> {
+    Answer::data(&EventType::ALL.map(|event| {
+        let mut example = Vec::new();
+        event.test_columns().write_json(&mut example);
+        EventForm {
+            event: event.topic(),
+            title: label(event.title()),
+            description: label(event.description()),
+            columns: event.example_columns().into_iter().map(Column::name).collect(),
+            test_columns: serde_json::from_slice(&example).expect("a value writes valid JSON"),
+            sql_example: event.sql_example(),
+        }
+    }))
+}
+
+fn action_form(row: &ActionType) -> ActionForm {
+    // `$resource` has the position 0.
+    let positions = usize::from(row.resource_types.is_empty())..;
+    ActionForm {
+        name: row.name,
+        app: row.app,
+        category: row.category,
+        r#for: row.for_events,
+        types: row.resource_types,
+        title: label(row.title),
+        description: label(row.description),
+        params: catalog::fields_of(row).zip(positions).map(field_form).collect(),
+    }
+}
+
+fn resource_form(
+    &ResourceType { name, provider, title, description, fields, .. }: &ResourceType,
+) -> ResourceForm {
+    let params = fields.iter().zip(1..).map(field_form).collect();
+    ResourceForm { name, provider, title: label(title), description: label(description), params }
+}
+
+fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
+    let mut form = match field.kind {
+        Kind::Text if field.name == "url" => json!({"type": "string", "format": "url"}),
+        Kind::Text | Kind::Duration | Kind::Bytes => json!({"type": "string"}),
+        Kind::LongText => json!({"type": "string", "input": "textarea"}),
+        Kind::Password => json!({"type": "password"}),
+        Kind::Number(..) => json!({"type": "number"}),
+        Kind::Flag => json!({"type": "boolean"}),
+        Kind::Choice(words) => json!({"type": "string", "enum": words}),
+        Kind::Suggested(examples) => {
+            let examples: Value = examples.parse().unwrap_or_default();
+            let first = if examples[0].is_boolean() { "boolean" } else { "number" };
+            json!({"type": [first, "string"], "input": "editable_select", "enum": examples})
+        }
+        Kind::Object => json!({"type": "object", "schema": {}}),
+        Kind::File => json!({"type": "file"}),
+    };
+    form["order"] = order.into();
+    form["required"] = field.is_required.into();
+    form["title"] = json!(label(field.title));
+    form["description"] = json!(label(field.description));
+    if let Some(default) = field.default_value() {
+        form["default"] = default;
+    }
+    if field.is_advanced {
+        form["advanced"] = true.into();
+    }
+    (field.name, form)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::rule_engine::metrics::Snapshot;
+    use crate::tests::check_reference_page;
+
+    const INTRODUCTION: &str = r#"# Actions and resources of rules
+
+Generated from `crates/integration/src/catalog.rs`. `make docs` updates this page. [Rules](../guide/rules.md) has examples.
+
+An action is `{"name": NAME, "params": {…}, "fallbacks": [ACTION, …]}`, and a resource is `{"type": TYPE, "config": {…}}`.
+A file is a path on each node, or an upload that the cluster stores: `{"file": CONTENT, "filename": NAME}`.
+"#;
+
+    const METRICS: &str = "
+## Metrics
+
+[Prometheus and OpenTelemetry](../guide/monitoring.md) get these values of each node. The labels `rule`, `action`, `resource` and `buffer`
+name their subject. The buffers include those of web hooks and bridges.
+
+| name | type | meaning |
+|---|---|---|
+";
+
+    fn section(heading: &str, text: &str, fields: &[Field]) -> String {
+        let head = if fields.is_empty() {
+            ""
+        } else {
+            "\n| parameter | value | default | meaning |\n|---|---|---|---|\n"
+        };
+        format!("\n## {heading}\n\n{text}\n{head}{}", fields.iter().map(row).collect::<String>())
+    }
+
+    fn row(field: &Field) -> String {
+        let value = match field.kind {
+            Kind::Number(min, max) => format!("{min} to {max}"),
+            Kind::Choice(words) => format!("`{}`", words.join("`, `")),
+            Kind::Suggested(_) => "value or template".into(),
+            Kind::LongText => "text".into(),
+            Kind::Flag => "`true`, `false`".into(),
+            other => format!("{other:?}").to_lowercase(),
+        };
+        let default = match field.default {
+            _ if field.is_required => "required".into(),
+            None | Some("") => String::new(),
+            Some(text) => format!("`{text}`"),
+        };
+        format!("| `{}` | {value} | {default} | {} |\n", field.name, field.description[0])
+    }
+
+    #[test]
+    fn the_reference_page_lists_all_actions_resources_and_metrics() {
+        let mut page = INTRODUCTION.to_owned();
+        for row in ACTION_TYPES {
+            let mut text = row.description[0].to_owned();
+            if !row.resource_types.is_empty() {
+                text += &format!(
+                    " `$resource` is the id of a resource of the type `{}`.",
+                    row.resource_types.join("` or `")
+                );
+            }
+            page += &section(&format!("Action `{}`", row.name), &text, row.fields);
+        }
+        page += &section(
+            "Buffer of an action",
+            "Each action with a resource also has these parameters.",
+            catalog::BUFFER,
+        );
+        for row in RESOURCE_TYPES {
+            page += &section(&format!("Resource `{}`", row.name), row.description[0], row.fields);
+        }
+        page += METRICS;
+        for metric in Snapshot::default().metrics() {
+            page += &format!(
+                "| `{}` | {} | {} |\n",
+                metric.prometheus_name(),
+                metric.prometheus_type(),
+                metric.help
+            );
+        }
+        check_reference_page("rule-actions.md", &page);
+    }
+}

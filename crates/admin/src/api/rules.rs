@@ -1,0 +1,252 @@
+//! Rules: their changes, their lists, and the test of a statement. As in 4.4, `code` has the numbers of HTTP.
+
+mod trial;
+mod view;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use integration::definition::{OnActionFailed, Rule};
+use integration::engine::{self, Invalid, RuleStatus};
+use platform::Clock;
+use rules::Statement;
+use schemars::JsonSchema;
+use serde_json::{Map, Value};
+use tokio::task::JoinSet;
+
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table,
+};
+use crate::rule_engine::fields::Fields;
+use crate::rule_engine::import::inherit_action_ids;
+use crate::rule_engine::secrets;
+use crate::rule_engine::store::Tables;
+use crate::state::Admin;
+use trial::OrTested;
+use view::RuleView;
+
+/// Rules in one query for their counters, so that the reply stays small.
+const RULES_IN_QUERY: usize = 100;
+const SAMPLE_WAIT: Duration = Duration::from_secs(5);
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    POST "/api/v4/rules" create, "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx." (RuleBody) -> OrTested<RuleView> where ["test"];
+    GET "/api/v4/rules" list, "Lists the rules with their counters, the newest first." -> Listing<RuleView>
+        where ["enabled", "for", "_like_id", "_like_for", "_like_description", "_match_for", "enable_paging"];
+    GET "/api/v4/rules/{id}" show, "Returns a rule with its counters." -> RuleView;
+    PUT "/api/v4/rules/{id}" update, "Changes the given fields of a rule." (RuleBody) -> RuleView;
+    DELETE "/api/v4/rules/{id}" delete, "Deletes a rule and the records in its buffers." -> Done;
+    PUT "/api/v4/rules/{id}/reset_metrics" reset_metrics, "Sets the counters of a rule to 0." -> Done;
+    POST "/api/v4/rule_sample" sample, "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test." (RuleBody) -> Map<String, Value>;
+};
+
+query_table! {
+    /// The node replies when it uses all rules and resources that it has received.
+    "ApplyRules" ApplyRules -> () = |admin| admin.rules.apply().await;
+    /// The same, with the counters of these rules.
+    "RuleStatuses" RuleStatuses(ids: Vec<String>) -> BTreeMap<String, RuleStatus> = |admin| {
+        admin.rules.apply().await;
+        ids.iter().filter_map(|id| Some((id.clone(), admin.integration.engine.rule_status(id)?))).collect()
+    };
+    "ResetRuleMetrics" ResetMetrics(id: String) -> () = |admin| admin.integration.engine.reset_metrics(&id);
+    "SampleForRule" Sample(sql: String) -> Option<Value> =
+        |admin| engine::sample(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
+}
+
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "it describes the body that `Fields` reads")]
+struct RuleBody {
+    id: Option<String>,
+    rawsql: Option<String>,
+    /// Each has `name`, `params`, and further actions as `fallbacks`.
+    actions: Option<Vec<Map<String, Value>>>,
+    enabled: Option<bool>,
+    on_action_failed: Option<OnActionFailed>,
+    description: Option<String>,
+    /// The columns of the event in a test.
+    ctx: Option<Map<String, Value>>,
+}
+
+async fn create(admin: &Admin, request: Request) -> Result<Answer> {
+    let body = request.body()?;
+    let fields = body_fields(&body)?;
+    if is_test(&request, &fields)? {
+        return trial::run(admin, sql(&fields)?, request).await;
+    }
+    fields.require(&["rawsql", "actions"]).map_err(Refusal::bad_arguments)?;
+    let tables = admin.rules.lock().await?;
+    let id = tables
+        .rules
+        .free_id(fields.text("id").map_err(Refusal::bad_arguments)?)
+        .ok_or_else(already_exists)?;
+    // Rules run and are listed in the order of this time, so two of one millisecond must differ.
+    let now = Clock::epoch().0;
+    let times = tables.rules.by_id.values().map(|rule| rule.created_at).filter(|time| *time < now + 1_000);
+    let created_at = times.fold(now, |latest, time| latest.max(time + 1));
+    let rule = fields.rule(Rule { id, enabled: true, created_at, ..Rule::default() });
+    let rule = save(admin, &tables, rule.map_err(Refusal::bad_arguments)?).await?;
+    drop(tables);
+    answer(admin, rule).await
+}
+
+async fn update(admin: &Admin, request: Request) -> Result<Answer> {
+    let body = request.body()?;
+    let fields = body_fields(&body)?;
+    // As in 4.4, the id of the body counts more than that of the path.
+    let id = fields.text("id").map_err(Refusal::bad_arguments)?.unwrap_or_else(|| request.path_part("id"));
+    let tables = admin.rules.lock().await?;
+    let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown("Rule", &id))?;
+    let rule = save(admin, &tables, fields.rule(earlier.clone()).map_err(Refusal::bad_arguments)?).await?;
+    drop(tables);
+    answer(admin, rule).await
+}
+
+/// Checks a rule, and writes it with the ids and defaults of its actions.
+async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
+    let earlier = tables.rules.by_id.get(&rule.id);
+    // The request may have the parameters as an answer has shown them.
+    inherit_action_ids(&mut rule, earlier.cloned().map(secrets::hide_in_rule).as_ref());
+    secrets::restore_in_rule(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
+    // A rule that has lost its resource can still be disabled.
+    if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions))
+    {
+        let resources = tables.resources.used_by(&rule);
+        engine::check_rule(&mut rule, &resources, &admin.integration.engine.environment()).map_err(
+            |why| match why {
+                Invalid::Syntax(error) => trial::syntax_error(error),
+                other => Refusal::bad_arguments(other),
+            },
+        )?;
+    }
+    admin.rules.write(&tables.rules, &rule).await?;
+    Ok(rule)
+}
+
+async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
+    admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
+    query::cluster(admin, ApplyRules).await?;
+    Answer::ok()
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    answer(admin, find(admin, &request).await?).await
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let (page, filter) = (request.page()?, |name| request.query(name).filter(|text| !text.is_empty()));
+    if filter("enabled").is_some_and(|word| word.parse::<bool>().is_err()) {
+        return Err(Refusal::bad_arguments("enabled must be true or false"));
+    }
+    let filters: Vec<_> = FILTERS.iter().filter_map(|(name, fits)| Some((filter(name)?, fits))).collect();
+    let mut all = admin.rules.lock().await?.rules.all();
+    all.retain(|rule| {
+        let statement = admin.integration.engine.statement(&rule.id);
+        let topics = statement.as_deref().map(Statement::topics).unwrap_or_default();
+        filters.iter().all(|(wanted, fits)| fits(rule, topics, wanted))
+    });
+    all.sort_by_key(|rule| rule.created_at);
+    all.reverse();
+    if filter("enable_paging") == Some("false") {
+        return Answer::data(&views(admin, all).await?);
+    }
+    let Listing { items, count } = page.of(all.into_iter());
+    let listing = Listing { items: views(admin, items).await?, count };
+    if request.is_classic() && !filters.is_empty() {
+        Answer::filtered_list(&listing, page)
+    } else {
+        Answer::list(&listing, page)
+    }
+}
+
+/// Compares a rule and its topics with a field of the query.
+type Fits = fn(&Rule, &[String], &str) -> bool;
+
+const FILTERS: &[(&str, Fits)] = &[
+    ("enabled", |rule, _, word| rule.enabled == (word == "true")),
+    ("for", |_, topics, wanted| topics.iter().any(|topic| topic == wanted)),
+    ("_like_id", |rule, _, part| rule.id.contains(part)),
+    ("_like_for", |_, topics, part| topics.iter().any(|topic| topic.contains(part))),
+    ("_like_description", |rule, _, part| rule.description.contains(part)),
+    ("_match_for", |_, topics, filter| topics.iter().any(|topic| mqtt::topic::matches(filter, topic))),
+];
+
+async fn reset_metrics(admin: &Admin, request: Request) -> Result<Answer> {
+    query::cluster(admin, ResetMetrics(find(admin, &request).await?.id)).await?;
+    Answer::ok()
+}
+
+/// The first node with an event ends the wait.
+async fn sample(admin: &Arc<Admin>, request: Request) -> Result<Answer> {
+    let sql = sql(&body_fields(&request.body()?)?)?;
+    Statement::compile(&sql).map_err(trial::syntax_error)?;
+    let mut waiting = JoinSet::new();
+    for node in query::nodes_in(&admin.node, Scope::Cluster).await {
+        let (admin, sample) = (admin.clone(), Sample(sql.clone()));
+        waiting.spawn(async move { query::one(&admin, Scope::Node(node), sample).await });
+    }
+    while let Some(reply) = waiting.join_next().await {
+        if let Ok(Ok(Some(ctx))) = reply {
+            return Answer::data(&ctx);
+        }
+    }
+    Err(Refusal::new(Code::NotFound, "not_found", "No message or event has matched FROM in time"))
+}
+
+async fn answer(admin: &Admin, rule: Rule) -> Result<Answer> {
+    Answer::data(&views(admin, vec![rule]).await?.pop())
+}
+
+/// Adds the counters of all running nodes. These use the rules when they have replied.
+async fn views(admin: &Admin, rules: Vec<Rule>) -> Result<Vec<RuleView>> {
+    let mut parts = rules
+        .chunks(RULES_IN_QUERY)
+        .map(|part| RuleStatuses(part.iter().map(|rule| rule.id.clone()).collect()));
+    let Some(first) = parts.next() else { return Ok(Vec::new()) };
+    let rest: Vec<_> = parts.collect();
+    // A silent node is waited for only once.
+    let mut by_node = query::all(admin, Scope::Cluster, first).await?;
+    for (node, statuses) in &mut by_node {
+        for part in &rest {
+            let Ok(more) = query::one(admin, Scope::Node(node.clone()), part.clone()).await else { break };
+            statuses.extend(more);
+        }
+    }
+    Ok(rules.into_iter().map(|rule| RuleView::new(admin, rule, &by_node)).collect())
+}
+
+/// Returns the rule of the path.
+pub(super) async fn find(admin: &Admin, request: &Request) -> Result<Rule> {
+    admin.rules.lock().await?.rules.by_id.get(&request.path_part("id")).cloned().ok_or_else(not_found)
+}
+
+pub(super) fn body_fields(body: &Value) -> Result<Fields<'_>> {
+    Fields::of(body, "the body").map_err(Refusal::bad_arguments)
+}
+
+pub(super) fn is_test(request: &Request, fields: &Fields<'_>) -> Result<bool> {
+    Ok(request.query("test") == Some("true")
+        || fields.flag("test").map_err(Refusal::bad_arguments)? == Some(true))
+}
+
+fn sql(fields: &Fields<'_>) -> Result<String> {
+    fields
+        .require(&["rawsql"])
+        .and_then(|()| fields.text("rawsql"))
+        .map(Option::unwrap_or_default)
+        .map_err(Refusal::bad_arguments)
+}
+
+pub(super) fn not_found() -> Refusal {
+    Refusal::new(Code::NotFound, "not_found", "Not Found")
+}
+
+/// Some paths of 4.4 have this refusal in place of [`not_found`].
+pub(super) fn unknown(kind: &str, id: &str) -> Refusal {
+    Refusal::new(Code::BadRequest, "not_found", format!("{kind} {id} Not Found"))
+}
+
+pub(super) fn already_exists() -> Refusal {
+    Refusal::new(Code::BadRequest, "already_exists", "Already Exists")
+}

@@ -1,0 +1,52 @@
+//! The test of a statement on an example event.
+
+use std::marker::PhantomData;
+
+use rules::{Statement, SyntaxError};
+use schemars::{JsonSchema, SchemaGenerator};
+use serde_json::{Value, json};
+
+use crate::rest::refusal::blocking;
+use crate::rest::schema::{Reply, enveloped};
+use crate::rest::{Answer, Code, Refusal, Request, Result};
+use crate::state::Admin;
+
+/// `ctx` and the result stay JSON text, because integers may have more than 64 bits.
+pub(super) async fn run(admin: &Admin, sql: String, request: Request) -> Result<Answer> {
+    let engine = admin.integration.engine.clone();
+    let test = move || {
+        let (statement, ctx) = (Statement::compile(&sql).map_err(syntax_error)?, request.raw_field("ctx"));
+        let warnings = json!(statement.warnings());
+        let refusal = match engine.test_sql(&statement, ctx.as_ref().map_or("{}", |ctx| ctx.get())) {
+            Ok(Some(data)) => {
+                let warnings = if statement.warnings().is_empty() {
+                    String::new()
+                } else {
+                    format!(r#","warnings":{warnings}"#)
+                };
+                return Ok(Answer::Json(format!(r#"{{"code":0,"data":{data}{warnings}}}"#).into_bytes()));
+            }
+            Ok(None) => Refusal::new(Code::NotFound, "no_match", "SQL Not Match"),
+            Err(fault) => Refusal::bad_arguments(fault),
+        };
+        Err(if statement.warnings().is_empty() { refusal } else { refusal.with("warnings", warnings) })
+    };
+    blocking(test).await?
+}
+
+pub(super) fn syntax_error(error: SyntaxError) -> Refusal {
+    Refusal::bad_arguments(&error).with("line", error.line).with("column", error.column)
+}
+
+/// The usual answer, or the result of a test.
+pub(super) struct OrTested<T>(PhantomData<T>);
+
+impl<T: JsonSchema> Reply for OrTested<T> {
+    fn content(schemas: &mut SchemaGenerator) -> Value {
+        let data = json!({"anyOf": [schemas.subschema_for::<T>(), {"description": "The result of a test."}]});
+        let mut content =
+            enveloped(json!({"data": data, "warnings": schemas.subschema_for::<Vec<String>>(), "meta": {}}));
+        content["application/json"]["schema"]["anyOf"][0]["required"] = json!(["code", "data"]);
+        content
+    }
+}

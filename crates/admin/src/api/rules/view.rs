@@ -1,0 +1,81 @@
+//! A rule as answers show it.
+
+use std::collections::BTreeMap;
+
+use integration::definition::{Action, OnActionFailed, Rule};
+use integration::engine::{ActionMetrics, PLUGIN, RuleMetrics, RuleStatus};
+use integration::form::Params;
+use rules::Statement;
+use schemars::JsonSchema;
+use serde::Serialize;
+
+use crate::rest::answer::OfNode;
+use crate::rule_engine::secrets;
+use crate::state::Admin;
+
+#[derive(Serialize, JsonSchema)]
+pub(super) struct RuleView {
+    id: String,
+    rawsql: String,
+    /// The topics of `FROM`.
+    #[serde(rename = "for")]
+    topics: Vec<String>,
+    actions: Vec<ActionView>,
+    enabled: bool,
+    on_action_failed: OnActionFailed,
+    description: String,
+    /// Milliseconds since 1970.
+    created_at: u64,
+    metrics: Vec<OfNode<RuleMetrics>>,
+    /// Probable mistakes.
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize, JsonSchema)]
+struct ActionView {
+    id: String,
+    name: String,
+    params: Params,
+    fallbacks: Vec<ActionView>,
+    metrics: Vec<OfNode<ActionMetrics>>,
+}
+
+impl RuleView {
+    /// `by_node` has the name of each node, and its rules by id.
+    pub fn new(admin: &Admin, rule: Rule, by_node: &[(String, BTreeMap<String, RuleStatus>)]) -> RuleView {
+        let Rule { id, rawsql, actions, enabled, on_action_failed, description, created_at } =
+            secrets::hide_in_rule(rule);
+        let statuses: Vec<_> = by_node.iter().filter_map(|(node, all)| Some((node, all.get(&id)?))).collect();
+        let statement = admin.integration.engine.statement(&id);
+        let topics = statement.as_deref().map(Statement::topics).unwrap_or_default().to_vec();
+        let mut warnings = statement.as_deref().map(Statement::warnings).unwrap_or_default().to_vec();
+        if !admin.node.settings().modules.plugins.is_on(PLUGIN) {
+            warnings.push(format!("no rule runs on {}, because the plugin {PLUGIN} is off", admin.node.name));
+        }
+        let metrics = statuses.iter().map(|(node, status)| OfNode::new(node, &status.metrics)).collect();
+        let actions = action_views(actions, &statuses);
+        RuleView {
+            id,
+            rawsql,
+            topics,
+            actions,
+            enabled,
+            on_action_failed,
+            description,
+            created_at,
+            metrics,
+            warnings,
+        }
+    }
+}
+
+fn action_views(actions: Vec<Action>, statuses: &[(&String, &RuleStatus)]) -> Vec<ActionView> {
+    let view = |Action { id, name, params, fallbacks }| {
+        let metrics = statuses
+            .iter()
+            .filter_map(|(node, status)| Some(OfNode::new(node, status.actions.get(&id)?)))
+            .collect();
+        ActionView { id, name, params, fallbacks: action_views(fallbacks, statuses), metrics }
+    };
+    actions.into_iter().map(view).collect()
+}

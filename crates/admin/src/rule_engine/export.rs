@@ -1,0 +1,52 @@
+//! Rules and resources as the rows of an export. EMQ X 4.4 ignores the fields that it does not write itself.
+
+use auth::Lists;
+use emqx4::{RuleRows, lenient};
+use integration::definition::{Action, Resource, Rule};
+use serde_json::{Value, json};
+
+use super::fields::Fields;
+use super::records::{Definition, decode};
+
+pub fn rows(lists: &Lists) -> RuleRows {
+    RuleRows {
+        rules: rows_of(lists, |rule: Rule| {
+            let mut row = json!(rule);
+            row["actions"] = action_rows(&rule.actions);
+            row
+        }),
+        resources: rows_of(lists, |resource: Resource| json!(resource)),
+    }
+}
+
+fn rows_of<T: Definition>(lists: &Lists, row: fn(T) -> Value) -> Vec<Value> {
+    lists.definitions(T::KIND).values().filter_map(|record| decode(record)).map(row).collect()
+}
+
+fn action_rows(actions: &[Action]) -> Value {
+    let row = |Action { id, name, params, fallbacks }: &Action| json!({"id": id, "name": name, "fallbacks": action_rows(fallbacks), "args": params});
+    actions.iter().map(row).collect()
+}
+
+pub fn read_rule(row: &Value, now: u64) -> Result<Rule, String> {
+    let fields = Fields::of(row, "a rule")?;
+    fields.require(&["id", "rawsql", "actions"])?;
+    let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
+    fields.rule(Rule {
+        id: fields.text("id")?.unwrap_or_default(),
+        enabled: true,
+        created_at,
+        ..Rule::default()
+    })
+}
+
+pub fn read_resource(row: &Value, now: u64) -> Result<Resource, String> {
+    let fields = Fields::of(row, "a resource")?;
+    fields.require(&["id", "type"])?;
+    let created_at = lenient::time(&row["created_at"]).unwrap_or(now);
+    fields.resource(Resource {
+        id: fields.text("id")?.unwrap_or_default(),
+        created_at,
+        ..Resource::default()
+    })
+}

@@ -1,0 +1,93 @@
+//! Reads rules and resources from the JSON of requests and exports. Unlike the errors of serde, these name the field and never quote
+//! its value, which may be a secret.
+
+use integration::definition::{Action, Resource, Rule};
+use integration::form::Params;
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+
+/// An object. A field with `null` counts as missing.
+pub struct Fields<'a>(&'a Map<String, Value>);
+
+impl<'a> Fields<'a> {
+    pub fn of(value: &'a Value, what: &str) -> Result<Fields<'a>, String> {
+        value.as_object().map(Fields).ok_or_else(|| format!("{what} must be a JSON object"))
+    }
+
+    /// Returns the rule with the changes of these fields. Its id stays.
+    pub fn rule(&self, rule: Rule) -> Result<Rule, String> {
+        Ok(Rule {
+            rawsql: self.text("rawsql")?.unwrap_or(rule.rawsql),
+            actions: self.actions("actions")?.unwrap_or(rule.actions),
+            enabled: self.flag("enabled")?.unwrap_or(rule.enabled),
+            on_action_failed: self
+                .read("on_action_failed", "continue or stop")?
+                .unwrap_or(rule.on_action_failed),
+            description: self.text("description")?.unwrap_or(rule.description),
+            ..rule
+        })
+    }
+
+    /// Returns the resource with the changes of these fields. Its id stays.
+    pub fn resource(&self, resource: Resource) -> Result<Resource, String> {
+        Ok(Resource {
+            type_name: self.text("type")?.unwrap_or(resource.type_name),
+            config: self.params("config")?.unwrap_or(resource.config),
+            description: self.text("description")?.unwrap_or(resource.description),
+            ..resource
+        })
+    }
+
+    pub fn require(&self, names: &[&str]) -> Result<(), String> {
+        let missing = names.iter().find(|name| self.value(name).is_none());
+        missing.map_or(Ok(()), |name| Err(format!("{name} is missing")))
+    }
+
+    pub fn text(&self, name: &str) -> Result<Option<String>, String> {
+        self.read_or_empty(name, "a text")
+    }
+
+    /// A query string has flags as texts.
+    pub fn flag(&self, name: &str) -> Result<Option<bool>, String> {
+        match self.value(name).and_then(|value| value.as_str()?.parse().ok()) {
+            None => self.read(name, "true or false"),
+            flag => Ok(flag),
+        }
+    }
+
+    fn params(&self, name: &str) -> Result<Option<Params>, String> {
+        self.read_or_empty(name, "a JSON object")
+    }
+
+    fn actions(&self, name: &str) -> Result<Option<Vec<Action>>, String> {
+        let action = |value: &Value| {
+            let fields = Fields::of(value, "an action")?;
+            Ok(Action {
+                id: fields.text("id")?.unwrap_or_default(),
+                name: fields.text("name")?.ok_or("the name of an action is missing")?,
+                // An export has `args`.
+                params: fields.params("params")?.or(fields.params("args")?).unwrap_or_default(),
+                fallbacks: fields.actions("fallbacks")?.unwrap_or_default(),
+            })
+        };
+        self.read::<Vec<Value>>(name, "a JSON array")?.map(|all| all.iter().map(action).collect()).transpose()
+    }
+
+    /// Erlang writes an empty text or object as `[]`.
+    fn read_or_empty<T: DeserializeOwned + Default>(
+        &self,
+        name: &str,
+        expected: &str,
+    ) -> Result<Option<T>, String> {
+        let is_empty = self.value(name).and_then(Value::as_array).is_some_and(Vec::is_empty);
+        if is_empty { Ok(Some(T::default())) } else { self.read(name, expected) }
+    }
+
+    fn read<T: DeserializeOwned>(&self, name: &str, expected: &str) -> Result<Option<T>, String> {
+        self.value(name).map(T::deserialize).transpose().map_err(|_| format!("{name} must be {expected}"))
+    }
+
+    fn value(&self, name: &str) -> Option<&Value> {
+        self.0.get(name).filter(|value| !value.is_null())
+    }
+}

@@ -1,0 +1,145 @@
+//! Checks the rules and resources of an export or of the database of EMQ X 4.4, and makes their records.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use auth::DefinitionKind;
+use config::Settings;
+use emqx4::{Data, Record, RuleRows, lenient};
+use integration::catalog;
+use integration::definition::{Resource, Rule, visit};
+use integration::engine::{check_resource, check_rule};
+use integration::environment::Environment;
+use integration::form::Kind;
+use node::Node;
+use platform::Clock;
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+
+use super::export::{read_resource, read_rule};
+use super::records::{Definition, Table, encode};
+use super::store::Tables;
+
+/// One import, with or without a running node.
+pub struct RuleImport {
+    environment: Environment,
+    /// Relative paths start here.
+    root: PathBuf,
+    now: u64,
+    /// The stored rules and resources, and those that are imported so far.
+    known: Tables,
+}
+
+impl RuleImport {
+    /// Uploaded files are below `scratch` while they are checked.
+    pub fn new(settings: &Settings, scratch: &Path) -> RuleImport {
+        let environment = Environment::new(&settings.node.name, scratch);
+        RuleImport {
+            environment,
+            root: settings.root.clone(),
+            now: Clock::epoch().0,
+            known: Tables::default(),
+        }
+    }
+
+    pub(crate) fn with_stored(mut self, node: &Node) -> RuleImport {
+        let stored = |kind| node.shared.access_control.lists().definitions(kind);
+        self.known.rules.update(stored(DefinitionKind::Rule));
+        self.known.resources.update(stored(DefinitionKind::Resource));
+        self
+    }
+
+    /// Turns the rows into records. One that cannot run is named in [`Data::others`], with the cause.
+    pub fn convert(mut self, data: &mut Data) {
+        let RuleRows { rules, resources } = std::mem::take(&mut data.rule_rows);
+        for row in &resources {
+            add(data, "resources", row, self.resource(row), &mut self.known.resources);
+        }
+        for row in &rules {
+            add(data, "rules", row, self.rule(row), &mut self.known.rules);
+        }
+    }
+
+    fn resource(&self, row: &Value) -> Result<Resource, String> {
+        let mut resource = read_resource(row, self.now)?;
+        let fields = catalog::resource_type(&resource.type_name)?.fields;
+        resource.config.check(fields)?;
+        // A command does not run in the directory of the installation.
+        let mut trial = resource.clone();
+        for field in fields.iter().filter(|field| field.kind == Kind::File) {
+            if let Some(path) = Some(resource.config.text(field.name).trim()).filter(|path| !path.is_empty())
+            {
+                trial.config.0.insert(field.name.into(), json!(self.root.join(path).to_string_lossy()));
+            }
+        }
+        check_resource(&mut trial, &self.environment).map(|()| resource)
+    }
+
+    fn rule(&self, row: &Value) -> Result<Rule, String> {
+        let mut rule = read_rule(row, self.now)?;
+        match self.known.rules.by_id.get(&rule.id) {
+            Some(earlier) => inherit_action_ids(&mut rule, Some(earlier)),
+            None => repair_action_ids(&mut rule),
+        }
+        // The resource of a disabled rule may have been deleted. The rule is checked when it is enabled.
+        let resources = &self.known.resources;
+        let is_orphan = rule
+            .all_actions()
+            .filter_map(|action| action.resource())
+            .any(|id| !resources.by_id.contains_key(id));
+        if rule.enabled || !is_orphan {
+            let resources = resources.used_by(&rule);
+            check_rule(&mut rule, &resources, &self.environment).map_err(|why| why.to_string())?;
+        }
+        rule.all_actions().try_for_each(|action| catalog::action_type(&action.name).map(drop))?;
+        Ok(rule)
+    }
+}
+
+fn add<T: Definition>(
+    data: &mut Data,
+    kind: &'static str,
+    row: &Value,
+    checked: Result<T, String>,
+    table: &mut Table<T>,
+) {
+    let id = row["id"].as_str().unwrap_or("without an id");
+    match checked.and_then(|definition| Ok((encode(&definition, table.count_without(id))?, definition))) {
+        Ok((record, definition)) => {
+            let (value, written_at) =
+                (record.to_string().into_bytes(), lenient::time(&row["created_at"]).unwrap_or(0));
+            data.rule_records.push(Record { kind, key: T::KIND.key(id), value, written_at });
+            table.by_id.insert(id.to_owned(), definition);
+        }
+        Err(why) => drop(data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"))),
+    }
+}
+
+/// Names the actions of a rule. A given id counts only if the earlier rule has it for the same type and resource, as the records in
+/// its buffer were made for these.
+pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
+    let mut taken = BTreeSet::new();
+    visit(&mut rule.actions, &mut |new| {
+        let mut known = earlier.into_iter().flat_map(Rule::all_actions);
+        let is_known =
+            known.any(|old| (&old.id, &old.name, old.resource()) == (&new.id, &new.name, new.resource()));
+        if !is_known || !taken.insert(new.id.clone()) {
+            new.id.clear();
+        }
+    });
+    rule.name_actions(earlier);
+}
+
+/// Replaces ids that are missing, repeated or no plain words. Nodes that import the same file choose the same ids.
+fn repair_action_ids(rule: &mut Rule) {
+    let mut taken = BTreeSet::new();
+    visit(&mut rule.actions, &mut |action| {
+        let is_word = (1..=64).contains(&action.id.len())
+            && action.id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+        if !is_word || taken.contains(&action.id) {
+            action.id =
+                format!("{}_{:.16x}", action.name, Sha256::digest(format!("{} {}", taken.len(), rule.id)));
+        }
+        taken.insert(action.id.clone());
+    });
+}

@@ -1,0 +1,95 @@
+//! The metrics of rules, actions, resources and all buffers, for Prometheus and OpenTelemetry.
+
+use std::sync::LazyLock;
+
+use auth::DefinitionKind;
+use integration::Integration;
+use integration::delivery::{DELAY_BOUNDS_MS, QueueMetrics};
+use integration::engine::{ActionMetrics, ResourceStatus, RuleMetrics};
+use node::Node;
+use observe::metrics::Kind::{self, Counter, Gauge, Histogram};
+use observe::metrics::{Labels, Metric, Values};
+
+/// Name, kind, help, and the value.
+type Row<T> = (&'static str, Kind, &'static str, fn(&T) -> Values);
+
+#[rustfmt::skip]
+const OF_RULES: &[Row<RuleMetrics>] = &[
+    ("rule.matched", Counter, "Messages and events that fit FROM.", |it| one(it.matched)),
+    ("rule.passed", Counter, "Runs with a result.", |it| one(it.passed)),
+    ("rule.no_result", Counter, "Runs without a result.", |it| one(it.no_result)),
+    ("rule.exception", Counter, "Runs that ended with an error.", |it| one(it.exception)),
+];
+
+#[rustfmt::skip]
+const OF_ACTIONS: &[Row<ActionMetrics>] = &[
+    ("action.taken", Counter, "Results that the action got.", |it| one(it.taken)),
+    ("action.success", Counter, "Results that were published, or that the receiver has.", |it| one(it.queue.success)),
+    ("action.failed", Counter, "Results that were invalid, rejected or dropped.", |it| one(it.queue.failed)),
+];
+
+const OF_RESOURCES: &[Row<ResourceStatus>] =
+    &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| one(it.is_alive.into()))];
+
+#[rustfmt::skip]
+const OF_BUFFERS: &[Row<QueueMetrics>] = &[
+    ("buffer.success", Counter, "Records that the receiver has taken.", |it| one(it.success)),
+    ("buffer.failed", Counter, "Records that were rejected or dropped.", |it| one(it.failed)),
+    ("buffer.retried", Counter, "Failed attempts after which the record was kept.", |it| one(it.retried)),
+    ("buffer.dropped", Counter, "Records lost to a full buffer, their time to live or a damaged file.", |it| one(it.dropped)),
+    ("buffer.queued", Gauge, "Records that wait or are in flight.", |it| one(it.queued)),
+    ("buffer.queued_bytes", Gauge, "Bytes of the queued records.", |it| one(it.queued_bytes)),
+    ("buffer.oldest_seconds", Gauge, "Age of the oldest queued record.", |it| Values::One(seconds(it.oldest_ms))),
+    ("buffer.dead_letters", Gauge, "Rejected records that are kept.", |it| one(it.dead_letters)),
+    ("buffer.delay_seconds", Histogram, "Time from the creation of a record to its delivery.", delays),
+];
+
+/// The state of this node at one moment.
+#[derive(Default)]
+pub struct Snapshot {
+    rules: Vec<(Labels, RuleMetrics)>,
+    actions: Vec<(Labels, ActionMetrics)>,
+    resources: Vec<(Labels, ResourceStatus)>,
+    buffers: Vec<(Labels, QueueMetrics)>,
+}
+
+impl Snapshot {
+    pub fn take(node: &Node, Integration { engine, delivery, .. }: &Integration) -> Snapshot {
+        let mut all = Snapshot::default();
+        let stored = node.shared.access_control.lists().definitions(DefinitionKind::Rule);
+        for (id, status) in stored.keys().filter_map(|id| Some((id, engine.rule_status(id)?))) {
+            let rule = || ("rule", id.to_string());
+            all.rules.push((vec![rule()], status.metrics));
+            all.actions.extend(status.actions.into_iter().map(|(id, it)| (vec![rule(), ("action", id)], it)));
+        }
+        all.resources
+            .extend(engine.resource_statuses().into_iter().map(|(id, it)| (vec![("resource", id)], it)));
+        all.buffers.extend(delivery.queues().into_iter().map(|(name, it)| (vec![("buffer", name)], it)));
+        all
+    }
+
+    pub fn metrics(&self) -> impl Iterator<Item = Metric> {
+        let of_rules = series(OF_RULES, &self.rules).chain(series(OF_ACTIONS, &self.actions));
+        of_rules.chain(series(OF_RESOURCES, &self.resources)).chain(series(OF_BUFFERS, &self.buffers))
+    }
+}
+
+fn series<T>(rows: &[Row<T>], items: &[(Labels, T)]) -> impl Iterator<Item = Metric> {
+    rows.iter().map(|&(name, kind, help, value)| {
+        let values = items.iter().map(|(labels, item)| (labels.clone(), value(item)));
+        Metric::new(name, kind, help, Values::Series(values.collect()))
+    })
+}
+
+fn delays(QueueMetrics { delay, .. }: &QueueMetrics) -> Values {
+    static BOUNDS: LazyLock<Vec<f64>> = LazyLock::new(|| DELAY_BOUNDS_MS.map(seconds).into());
+    Values::Histogram { bounds: &BOUNDS, counts: delay.counts.clone(), sum: seconds(delay.sum_ms) }
+}
+
+fn one(count: u64) -> Values {
+    Values::One(count as f64)
+}
+
+fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1_000.0
+}

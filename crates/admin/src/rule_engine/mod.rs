@@ -1,0 +1,9 @@
+//! The administration of rules and resources: their records, secrets, exports and metrics. The engine itself is in `integration`.
+
+pub mod export;
+pub mod fields;
+pub mod import;
+pub mod metrics;
+pub mod records;
+pub mod secrets;
+pub mod store;

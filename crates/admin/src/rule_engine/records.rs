@@ -1,0 +1,155 @@
+//! Rules and resources as replicated records (ADR 0042), and their limits.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use auth::{DefinitionKind, Definitions};
+use integration::definition::{Resource, Rule};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+/// The number of the stored format. A node ignores a record with another one.
+const FORMAT: u64 = 1;
+const ID_BYTES_MAX: usize = 256;
+
+/// A rule or a resource.
+pub trait Definition: Clone + Serialize + DeserializeOwned {
+    const KIND: DefinitionKind;
+    const COUNT_MAX: usize;
+    /// The limit for the JSON of one.
+    const BYTES_MAX: usize;
+
+    fn id(&self) -> &str;
+}
+
+impl Definition for Rule {
+    const KIND: DefinitionKind = DefinitionKind::Rule;
+    const COUNT_MAX: usize = 10_000;
+    const BYTES_MAX: usize = 128 << 10;
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Definition for Resource {
+    const KIND: DefinitionKind = DefinitionKind::Resource;
+    const COUNT_MAX: usize = 1_000;
+    /// An uploaded bundle of all public certificate authorities fits.
+    const BYTES_MAX: usize = 512 << 10;
+
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+/// Returns the value of a record. `others` is the number of the other ones of its kind.
+///
+/// # Errors
+/// The limit that it exceeds.
+pub fn encode<T: Definition>(definition: &T, others: usize) -> Result<Value, String> {
+    let (id, kind) = (definition.id(), T::KIND.word());
+    if id.is_empty() || id.len() > ID_BYTES_MAX || id.contains(char::is_control) {
+        return Err(format!("id must have 1 to {ID_BYTES_MAX} bytes, and no control characters"));
+    }
+    if others >= T::COUNT_MAX {
+        return Err(format!("a cluster has at most {} {kind}s", T::COUNT_MAX));
+    }
+    let mut record = json!(definition);
+    record["format"] = FORMAT.into();
+    if record.to_string().len() > T::BYTES_MAX {
+        return Err(format!("a {kind} has at most {} KB", T::BYTES_MAX >> 10));
+    }
+    // The reader limits the depth of JSON, and an export adds some levels.
+    if json!([[[[record]]]]).to_string().parse::<Value>().is_err() {
+        return Err(format!("the {kind} is nested too deeply"));
+    }
+    Ok(record)
+}
+
+pub fn decode<T: Definition>(record: &[u8]) -> Option<T> {
+    let record: Value = serde_json::from_slice(record).ok()?;
+    T::deserialize(&record).ok().filter(|_| record["format"] == FORMAT)
+}
+
+/// The decoded records of one kind.
+#[derive(Default)]
+pub struct Table<T> {
+    records: Definitions,
+    pub by_id: BTreeMap<String, T>,
+}
+
+impl<T: Definition> Table<T> {
+    /// Decodes the records that have changed since the last call. Returns true if there are any.
+    pub fn update(&mut self, records: Definitions) -> bool {
+        if Arc::ptr_eq(&records, &self.records) {
+            return false;
+        }
+        self.by_id.retain(|id, _| records.contains_key(id.as_str()));
+        for (id, record) in records.iter().filter(|(id, record)| self.records.get(*id) != Some(record)) {
+            if let Some(definition) = decode(record) {
+                self.by_id.insert(id.to_string(), definition);
+            } else {
+                self.by_id.remove(&**id);
+                tracing::error!(kind = T::KIND.word(), %id, "a record of a later version does not run on this node");
+            }
+        }
+        self.records = records;
+        true
+    }
+
+    pub fn all(&self) -> Vec<T> {
+        self.by_id.values().cloned().collect()
+    }
+
+    pub fn count_without(&self, id: &str) -> usize {
+        self.by_id.len() - usize::from(self.by_id.contains_key(id))
+    }
+
+    /// Returns the wanted id, or a random one. `None` if the wanted one is taken.
+    pub fn free_id(&self, wanted: Option<String>) -> Option<String> {
+        let is_free = |id: &String| !self.by_id.contains_key(id);
+        let random = || format!("{}:{:08x}", T::KIND.word(), u32::from_ne_bytes(platform::random::bytes()));
+        wanted.or_else(|| std::iter::repeat_with(random).find(is_free)).filter(is_free)
+    }
+}
+
+impl Table<Resource> {
+    pub fn used_by(&self, rule: &Rule) -> Vec<Resource> {
+        let ids: BTreeSet<_> = rule.all_actions().filter_map(|action| action.resource()).collect();
+        ids.into_iter().filter_map(|id| self.by_id.get(id).cloned()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RULE: &str = r#"{"id":"r","rawsql":"s","actions":[{"id":"a","name":"inspect","params":{},"fallbacks":[]}],"enabled":true,"on_action_failed":"stop","description":"","created_at":7,"format":1}"#;
+
+    #[test]
+    fn records_of_format_1_stay_readable_and_later_formats_are_ignored() {
+        let records = |text: &str| Arc::new(BTreeMap::from([("r".into(), text.as_bytes().into())]));
+        let (mut table, first) = (Table::<Rule>::default(), records(RULE));
+        assert!(table.update(first.clone()) && !table.update(first));
+        assert_eq!(encode(&table.by_id["r"], 0).unwrap().to_string(), RULE);
+        assert!(table.update(records(&RULE.replace(":1}", ":2}"))) && table.by_id.is_empty());
+        let resource =
+            r#"{"id":"w","type":"web_hook","config":{},"description":"","created_at":7,"format":1}"#;
+        assert_eq!(
+            encode(&decode::<Resource>(resource.as_bytes()).unwrap(), 0).unwrap().to_string(),
+            resource
+        );
+    }
+
+    #[test]
+    fn ids_sizes_and_numbers_have_limits() {
+        let rule =
+            |id: &str, bytes| Rule { id: id.into(), description: "x".repeat(bytes), ..Rule::default() };
+        assert!(encode(&rule("规则/1", 100_000), 9_999).is_ok());
+        assert_eq!(encode(&rule("r", 0), 10_000).unwrap_err(), "a cluster has at most 10000 rules");
+        assert_eq!(encode(&rule("r", 140_000), 0).unwrap_err(), "a rule has at most 128 KB");
+        assert!(["", "a\0b", &"x".repeat(257)].iter().all(|id| encode(&rule(id, 0), 0).is_err()));
+    }
+}

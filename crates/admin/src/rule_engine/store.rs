@@ -1,0 +1,85 @@
+//! Keeps the engine of this node in step with the replicated rules and resources.
+
+use std::sync::Arc;
+
+use auth::DefinitionKind;
+use integration::definition::{Resource, Rule};
+use integration::engine::Engine;
+use node::{Node, NodeEvent};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+
+use super::records::{Definition, Table, encode};
+use crate::access::records;
+use crate::rest::refusal::{Refusal, Result};
+
+#[derive(Clone)]
+pub struct RuleStore {
+    node: Arc<Node>,
+    engine: Arc<Engine>,
+    tables: Arc<Mutex<Tables>>,
+}
+
+/// The rules and resources that the engine has.
+#[derive(Default)]
+pub struct Tables {
+    pub rules: Table<Rule>,
+    pub resources: Table<Resource>,
+}
+
+impl RuleStore {
+    pub fn new(node: Arc<Node>, engine: Arc<Engine>) -> RuleStore {
+        RuleStore { node, engine, tables: Arc::default() }
+    }
+
+    /// Applies the latest records, and returns them. A change holds the lock from its checks until it is written. Nobody holds it
+    /// during a query to other nodes, whose replies need their own locks.
+    pub async fn lock(&self) -> Result<OwnedMutexGuard<Tables>> {
+        let RuleStore { node, engine, tables } = self.clone();
+        let mut tables = tables.lock_owned().await;
+        // The task goes on if the request is cancelled, so that no change is applied by half.
+        let applied = tokio::spawn(async move {
+            let [rules, resources] = {
+                let lists = node.shared.access_control.lists();
+                [DefinitionKind::Rule, DefinitionKind::Resource].map(|kind| lists.definitions(kind))
+            };
+            if tables.rules.update(rules) | tables.resources.update(resources) {
+                engine.apply(tables.rules.all(), tables.resources.all()).await;
+            }
+            tables
+        });
+        applied.await.map_err(|_| Refusal::stopping())
+    }
+
+    /// Returns when the shards use the latest records.
+    pub async fn apply(&self) {
+        drop(self.lock().await);
+    }
+
+    /// Has the engine read the settings and the state of its plugin again.
+    pub async fn apply_settings(&self) {
+        if let Ok(tables) = self.lock().await {
+            self.engine.apply(tables.rules.all(), tables.resources.all()).await;
+        }
+    }
+
+    /// Applies each change, for as long as it is polled.
+    pub async fn keep_applied(self) {
+        let has_changed = self.node.signal(|event| matches!(event, NodeEvent::RulesChanged));
+        loop {
+            self.apply().await;
+            has_changed.notified().await;
+        }
+    }
+
+    /// Writes a rule or a resource in the whole cluster.
+    pub async fn write<T: Definition>(&self, table: &Table<T>, definition: &T) -> Result<()> {
+        let record =
+            encode(definition, table.count_without(definition.id())).map_err(Refusal::bad_arguments)?;
+        records::write(&self.node, vec![(T::KIND.key(definition.id()), Some(record))]).await
+    }
+
+    /// Removes one, if it exists.
+    pub async fn remove<T: Definition>(&self, table: &Table<T>, id: &str) -> Result<bool> {
+        records::remove(&self.node, table.by_id.contains_key(id), T::KIND.key(id)).await
+    }
+}

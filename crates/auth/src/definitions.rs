@@ -1,0 +1,33 @@
+//! The records of the rule engine. They are replicated with the access records (ADR 0042), but this crate does not read their values.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The records of one kind, by id. A change makes a new map while a reader holds the old one.
+pub type Definitions = Arc<BTreeMap<Arc<str>, Arc<[u8]>>>;
+
+/// The kind of such a record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DefinitionKind {
+    Resource,
+    Rule,
+}
+
+impl DefinitionKind {
+    /// Returns the word for it in record keys and messages.
+    pub fn word(self) -> &'static str {
+        match self {
+            DefinitionKind::Resource => "resource",
+            DefinitionKind::Rule => "rule",
+        }
+    }
+
+    pub(crate) fn parse(word: &str) -> Option<DefinitionKind> {
+        [DefinitionKind::Resource, DefinitionKind::Rule].into_iter().find(|kind| kind.word() == word)
+    }
+
+    /// Returns the record key of a rule or a resource.
+    pub fn key(self, id: &str) -> Vec<u8> {
+        format!("{}\0all\0{id}", self.word()).into_bytes()
+    }
+}

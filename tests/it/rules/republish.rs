@@ -1,0 +1,83 @@
+//! The action `republish`, the counters, and the plugin.
+
+use serde_json::{Value, json};
+
+use super::{becomes, copying, data, get, republish_to, started};
+use crate::node::Node;
+
+/// Returns counters of a rule, or of the action at this JSON pointer.
+fn counters(node: &Node, rule: &str, action: &str, names: &[&str]) -> Value {
+    let rule = get(node, &format!("rules/{rule}"));
+    names.iter().map(|name| rule.pointer(action).unwrap()["metrics"][0][name].clone()).collect()
+}
+
+#[test]
+fn a_failed_action_runs_its_fallbacks_and_may_stop_the_others() {
+    let node = started();
+    let mut first = republish_to("out/${to}");
+    first["fallbacks"] = json!([republish_to("out/fallback")]);
+    let sql = "SELECT payload.to AS to FROM t WHERE to != 'nobody'";
+    data(
+        &node,
+        "POST rules",
+        json!({"id": "r", "rawsql": sql, "actions": [first, republish_to("out/second")]}),
+    );
+    let mut client = node.client("c");
+    client.subscribe("out/#", 1);
+    let mut check = |payload: &str, topics: &[&str]| {
+        client.publish("t", payload, 1);
+        topics.iter().for_each(|topic| assert_eq!(client.message().topic, *topic, "{payload}"));
+    };
+    check("broken", &[]);
+    check(r#"{"to": "nobody"}"#, &[]);
+    check(r#"{"to": "a"}"#, &["out/a", "out/second"]);
+    check(r#"{"to": "+"}"#, &["out/fallback", "out/second"]);
+    let of_rule = || counters(&node, "r", "", &["matched", "passed", "failed", "exception", "no_result"]);
+    becomes(json!([4, 2, 2, 1, 1]), of_rule);
+    becomes(json!([2, 1, 1]), || counters(&node, "r", "/actions/0", &["taken", "success", "failed"]));
+    becomes(json!([1]), || counters(&node, "r", "/actions/0/fallbacks/0", &["success"]));
+    assert!(counters(&node, "r", "", &["last_error"])[0].is_string());
+    data(&node, "PUT rules/r/reset_metrics", Value::Null);
+    becomes(json!([0, 0, 0, 0, 0]), of_rule);
+
+    data(&node, "PUT rules/r", json!({"on_action_failed": "stop"}));
+    check(r#"{"to": "+"}"#, &["out/fallback"]);
+    check(r#"{"to": "b"}"#, &["out/b", "out/second"]);
+}
+
+#[test]
+fn loops_over_one_rule_and_over_two_end() {
+    let node = started();
+    for rule in [copying("own", "a", "a"), copying("ping", "b", "c"), copying("pong", "c", "b")] {
+        data(&node, "POST rules", rule);
+    }
+    let mut client = node.client("c");
+    client.publish("a", "x", 1);
+    becomes(json!([1, 1]), || counters(&node, "own", "/actions/0", &["success", "failed"]));
+    client.publish("b", "x", 1);
+    let failed = |rule| counters(&node, rule, "/actions/0", &["failed"])[0].as_u64().unwrap();
+    becomes(json!(1), || json!(failed("ping") + failed("pong")));
+}
+
+#[test]
+fn the_plugin_unloads_loads_and_reads_its_file_again() {
+    let node = started();
+    data(&node, "POST rules", copying("r", "t", "out"));
+    let mut client = node.client("c");
+    client.subscribe("out", 1);
+    node.ctl(&["plugins", "unload", "emqx_rule_engine"]).ok();
+    client.publish("t", "unseen", 1);
+    assert!(get(&node, "rules/r")["warnings"].to_string().contains("emqx_rule_engine"));
+    node.ctl(&["plugins", "load", "emqx_rule_engine"]).ok();
+    client.publish("t", "seen", 1);
+    assert_eq!(client.message().text(), "seen");
+
+    data(&node, "POST rules", json!({"rawsql": "SELECT * FROM \"$events/client_connected\"", "actions": []}));
+    let file = node.root.join("etc/plugins/emqx_rule_engine.conf");
+    std::fs::write(file, "rule_engine.events.client_connected = on, qos0\n").unwrap();
+    node.ctl(&["plugins", "reload", "emqx_rule_engine"]).ok();
+    client.subscribe("$events/client_connected", 1);
+    let _late = node.client("late");
+    let event = client.message();
+    assert!(event.qos == 0 && event.text().contains(r#""clientid":"late""#), "{}", event.text());
+}
