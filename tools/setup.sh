@@ -135,6 +135,7 @@ back_ends() {
 	compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql
 	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
+	apt python3-grpcio python3-grpc-tools python3-protobuf
 	dns_server
 	conda databases mongodb=8.0 mysql-server=8.4
 }

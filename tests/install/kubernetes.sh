@@ -54,7 +54,7 @@ emqxAclConfig: >
 emqxLoadedPlugins: >
   {emqx_management, true}.
   {emqx_auth_mnesia, true}.
-  {emqx_exhook, false}.
+  {emqx_lua_hook, false}.
 initContainers: [{name: wait, image: busybox, command: ["true"]}]
 extraEnvFrom: [{secretRef: {name: passwords}}]
 extraEnv: [{name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}]
@@ -98,7 +98,7 @@ helm template x $chart --set podManagementPolicy=OrderedReady | grep -F "/ready?
 refused "'persistance' not allowed" persistance.enabled=true
 refused "/service/type" service.type=Loadbalancer
 refused "/replicaCount" replicaCount=three
-refused "emqx_exhook" emqxConfig.EMQX_LOADED_PLUGINS="emqx_retainer\,emqx_exhook"
+refused "emqx_lua_hook" emqxConfig.EMQX_LOADED_PLUGINS="emqx_retainer\,emqx_lua_hook"
 refused "emqx_lua_hook" emqxLoadedPlugins="emqx_lua_hook."
 
 # A small Kubernetes: the pods of the manifests run on hosts of the laboratory. pod.py does the work of their kubelets, and this

@@ -128,7 +128,7 @@ old=$DIR/s2/old
 old_settings "$old/etc"
 set_key "$old/etc/emqx.conf" node.name emqx@s2.emqx.io
 set_key "$old/etc/emqx.conf" node.cookie cookie-of-the-lab
-old_lists "$old/data" auth_mnesia exhook
+old_lists "$old/data" auth_mnesia lua_hook
 mkdir "$old/data/backup"
 cat >"$old/data/backup/emqx-export.json" <<'T'
 {"version": "4.4", "blacklist": [], "auth_mnesia": [{"login": "ann", "type": "username", "created_at": 1,
@@ -137,8 +137,8 @@ T
 ! printf 'disc_only\nkill\n' | escript tests/install/emqx4.escript "$old/data/mnesia/emqx@10.0.0.1" 2000 || fail "the old node was not killed"
 sums() { (cd "$old" && find . -type f -exec sha256sum {} + | sort); }
 before=$(sums)
-refused "emqx_exhook is switched on and not available" on s2 ./bin/emqx import-4.4 old/etc old/data
-sed -i /exhook/d "$old/data/loaded_plugins"
+refused "emqx_lua_hook is switched on and not available" on s2 ./bin/emqx import-4.4 old/etc old/data
+sed -i /lua_hook/d "$old/data/loaded_plugins"
 [[ $before != "$(sums)" ]] && before=$(sums)
 run_page "To another installation" on s2
 [[ $(sums) == "$before" ]] || fail "the import has changed the old files"

@@ -190,9 +190,9 @@ fn a_missing_login_plugin_is_an_error() {
     let plugins = node.conf().with_file_name("../data/loaded_plugins");
     std::fs::write(&plugins, "{emqx_management, true}.\n{emqx_stomp, true}.\n").expect("written");
     node.emqx(&["check_conf"]).has("Switched on, but not there: emqx_stomp").ok();
-    std::fs::write(&plugins, "{emqx_exhook, true}.\n{emqx_auth_mnesia, true}.\n").expect("written");
-    node.emqx(&["check_conf"]).has("emqx_exhook is switched on and not available").fails();
-    node.emqx(&["start"]).has("emqx_exhook is switched on and not available").fails();
+    std::fs::write(&plugins, "{emqx_lua_hook, true}.\n{emqx_auth_mnesia, true}.\n").expect("written");
+    node.emqx(&["check_conf"]).has("emqx_lua_hook is switched on and not available").fails();
+    node.emqx(&["start"]).has("emqx_lua_hook is switched on and not available").fails();
 }
 
 #[test]

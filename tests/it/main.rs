@@ -31,6 +31,7 @@ mod exclusive;
 mod fleet;
 mod following;
 mod health;
+mod hook_servers;
 mod hostile;
 mod http_api;
 mod http_proxy;

@@ -18,6 +18,8 @@ fn each_plugin_and_module_is_switched_at_once_and_stays_so_after_a_restart() {
         "emqx_prometheus",
         &format!("prometheus.push.gateway.server = http://127.0.0.1:{}", node.port(6)),
     );
+    // The shipped file names a port that is not this test's.
+    configure(&node, "emqx_exhook", "");
     node.start();
     let states = |node: &Node| {
         let text = node.ctl(&["plugins", "list"]).out + "\n" + &node.ctl(&["modules", "list"]).out;

@@ -174,6 +174,10 @@ PUT modules/emqx_mod_acl_internal/reload
 PUT nodes/SELF/modules/emqx_mod_acl_internal/reload
 PUT plugins/emqx_retainer/reload
 PUT nodes/SELF/plugins/emqx_retainer/reload
+PUT nodes/SELF/plugins/emqx_exhook/load
+PUT exhooks/a/enable
+PUT exhooks/a/disable
+GET exhooks
 PUT telemetry/status {"enabled":false}
 PUT log/level {"level":"warning"}
 PUT log/primary_level {"level":"warning"}
@@ -245,6 +249,11 @@ fn every_path_answers_as_the_document_says() {
     // Their listeners raise alarms.
     let taken = [0, node.port(8)].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
     node.set("listener.tcp.taken", &taken[0].local_addr().unwrap().to_string());
+    let silent = format!(
+        "exhook.request_timeout = 10ms\nexhook.server.a.url = http://{}",
+        taken[0].local_addr().unwrap()
+    );
+    crate::plugins::configure(&node, "emqx_exhook", &silent);
     node.start();
     other.start();
     let receiver = Receiver::start();

@@ -13,6 +13,7 @@ use crate::back_end::BackEnd;
 use crate::back_end::limiter::BackEndMetrics;
 use crate::back_end::shipped_acl::{Trial, UnansweredAcl};
 use crate::back_end::thread::BackEndThread;
+use crate::hook::AccessHook;
 use crate::lists::{Kind, Lists};
 use crate::method::Method;
 use crate::scram::{Exchange, Mechanism, ScramKeys};
@@ -23,8 +24,11 @@ use crate::worker_pool::WorkerPool;
 /// The module of EMQ X 4.4 that applies the rules of `acl_file`.
 pub const FILE_MODULE: &str = "emqx_mod_acl_internal";
 
-/// Plugins of EMQ X 4.4 whose servers or scripts may decide who connects, besides those called `emqx_auth_…`.
-const HOOK_PLUGINS: &[&str] = &["emqx_exhook", "emqx_lua_hook"];
+/// A plugin of EMQ X 4.4 whose scripts may decide who connects.
+pub const LUA_PLUGIN: &str = "emqx_lua_hook";
+/// Advice for its users.
+pub const LUA_REPLACEMENT: &str =
+    "Move Lua scripts to a hook server (emqx_exhook), which has the same hooks, or to rules";
 
 /// The access control of a node, shared by all shards.
 pub struct AccessControl {
@@ -111,7 +115,20 @@ impl AccessControl {
 
     /// Puts sources in force. Each shard has a reference of its own, and has to be told afterwards.
     pub fn install(&self, sources: Sources) {
-        self.sources.store(Arc::new(sources));
+        self.sources.rcu(|current| sources.clone().succeed(current, current.hook.clone()));
+    }
+
+    /// Starts the thread that the ACL of a hook needs.
+    ///
+    /// # Errors
+    /// The thread cannot start.
+    pub fn prepare_hook(&self) -> Result<(), String> {
+        self.thread().map(drop)
+    }
+
+    /// Replaces the hook, and keeps the other sources. The shards have to be told afterwards.
+    pub fn set_hook(&self, hook: Option<Arc<dyn AccessHook>>) {
+        self.sources.rcu(|current| Sources::clone(current).succeed(current, hook.clone()));
     }
 
     /// Returns the sources that are in force.
@@ -121,7 +138,15 @@ impl AccessControl {
 
     /// Returns the time after which any back end has answered a request or failed.
     pub fn back_end_time_limit(&self) -> Duration {
-        self.sources.load().back_ends.iter().map(|open| open.limiter.time_limit()).max().unwrap_or_default()
+        let sources = self.sources.load();
+        let of_hook = sources.hook.as_ref().map(|hook| hook.time_limit());
+        sources
+            .back_ends
+            .iter()
+            .map(|open| open.limiter.time_limit())
+            .chain(of_hook)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the metrics of all back ends.
@@ -155,16 +180,21 @@ impl AccessControl {
 /// # Errors
 /// A text for the operator with the names of the plugins.
 pub fn check_plugins(settings: &Settings) -> Result<(), String> {
-    let decides = |name: &&String| name.starts_with("emqx_auth_") || HOOK_PLUGINS.contains(&name.as_str());
+    let decides = |name: &&String| name.starts_with("emqx_auth_") || *name == LUA_PLUGIN;
     let missing: Vec<&str> = settings.modules.absent.iter().filter(decides).map(String::as_str).collect();
     if missing.is_empty() {
         return Ok(());
     }
     let list = &settings.modules.plugin_file.shown;
     let (names, are) = (missing.join(", "), if missing.len() == 1 { "is" } else { "are" });
+    let instead = if missing.contains(&LUA_PLUGIN) {
+        LUA_REPLACEMENT
+    } else {
+        "`emqx_ctl users` and `allow_anonymous` decide who may connect"
+    };
     Err(format!(
         "{names} {are} switched on and not available: clients would be let in without that check. Take it out of {list} and of \
-         the variable EMQX_LOADED_PLUGINS. `emqx_ctl users` and `allow_anonymous` decide who may connect"
+         the variable EMQX_LOADED_PLUGINS. {instead}"
     ))
 }
 

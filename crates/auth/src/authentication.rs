@@ -31,8 +31,8 @@ pub struct SlowCheck {
     work: Work,
     /// Name of the user's own system that is asked.
     asked: Option<&'static str>,
-    /// The last failure of an earlier method, if it counts.
-    failure: Option<String>,
+    /// The result if no further method knows the client.
+    fallback: Answer,
 }
 
 /// Answer of a [`SlowCheck`], for the next call of [`Sources::decide`].
@@ -43,7 +43,7 @@ pub struct SlowAnswer {
     is_asked: bool,
     index: usize,
     answer: Answer,
-    failure: Option<String>,
+    fallback: Answer,
 }
 
 impl SlowCheck {
@@ -71,10 +71,10 @@ impl AccessControl {
         is_wanted: Weak<()>,
         done: impl FnOnce(SlowAnswer) + Send + 'static,
     ) -> bool {
-        let SlowCheck { generation, index, work, asked, failure } = check;
+        let SlowCheck { generation, index, work, asked, fallback } = check;
         let is_asked = asked.is_some();
         let callback: Callback =
-            Box::new(move |answer| done(SlowAnswer { generation, is_asked, index, answer, failure }));
+            Box::new(move |answer| done(SlowAnswer { generation, is_asked, index, answer, fallback }));
         if is_asked {
             work(callback);
             return true;
@@ -86,7 +86,24 @@ impl AccessControl {
 impl Sources {
     /// Decides whether a client may connect. After a slow check, call this again with its answer.
     pub fn decide(&self, request: &LoginRequest<'_>, zone: &Zone, earlier: Option<SlowAnswer>) -> Decision {
-        self.decide_step_by_step(request, zone, earlier, &mut Trail::default())
+        match self.decide_step_by_step(request, zone, earlier, &mut Trail::default()) {
+            Decision::Allow(grant)
+                if self.hook.is_some() && request.common_name.or(request.subject).is_some() =>
+            {
+                let names =
+                    [request.common_name, request.subject].map(|name| name.unwrap_or_default().to_owned());
+                self.allow_with(grant, |grant| grant.certificate = Some(names.into()))
+            }
+            decision => decision,
+        }
+    }
+
+    /// Lets a client in, and notes a fact that only a hook wants.
+    fn allow_with(&self, mut grant: Option<Arc<Grant>>, note: impl FnOnce(&mut Grant)) -> Decision {
+        if self.hook.is_some() {
+            note(Arc::make_mut(grant.get_or_insert_default()));
+        }
+        Decision::Allow(grant)
     }
 
     pub(crate) fn decide_step_by_step(
@@ -109,7 +126,7 @@ impl Sources {
         });
         if request.is_known {
             trail.note(Source::User, Some(Verdict::Allow), || "It has proved who it is.".into());
-            return Decision::Allow(None);
+            return self.allow_with(None, |grant| grant.is_verified = true);
         }
         let allow_unknown = zone.allow_anonymous == Anonymous::Allow;
         if zone.bypass_auth_plugins {
@@ -138,8 +155,10 @@ impl Sources {
             }
             Ok(Answer::Allow(grant)) => {
                 trail.note(Source::User, Some(Verdict::Allow), || "A login method lets it in.".into());
-                Decision::Allow(grant)
+                self.allow_with(grant, |grant| grant.is_verified = true)
             }
+            Ok(Answer::Provisional(true)) => self.allow_with(None, |grant| grant.is_verified = true),
+            Ok(Answer::Provisional(false)) => self.refuse(request, zone),
             Ok(Answer::Failed(why)) => {
                 let text =
                     || format!("auth.on_error = deny refuses it, as a login method has failed: {why}.");
@@ -198,7 +217,7 @@ impl Sources {
     /// Compares the password with a hash that nothing matches.
     fn stand_in(&self, request: &LoginRequest<'_>) -> Decision {
         let (generation, index, work) = (self.generation, self.methods.len(), compare(Vec::new(), request));
-        Decision::Later(SlowCheck { generation, index, work, asked: None, failure: None })
+        Decision::Later(SlowCheck { generation, index, work, asked: None, fallback: Answer::Unknown })
     }
 
     /// Asks the methods in order until one knows the client. A method that takes time ends the walk with `Err`; the walk
@@ -209,29 +228,37 @@ impl Sources {
         zone: &Zone,
         earlier: Option<SlowAnswer>,
     ) -> Result<Answer, SlowCheck> {
-        let counted = |why: String| Some(why).filter(|_| self.refuses_on_error);
-        let (next, mut failure) = match earlier {
-            None => (0, None),
-            Some(SlowAnswer { index, answer: Answer::Unknown, failure, .. }) => (index + 1, failure),
-            Some(SlowAnswer { index, answer: Answer::Failed(why), failure, .. }) => {
-                (index + 1, counted(why).or(failure))
+        let (next, mut fallback) = match earlier {
+            None => (0, Answer::Unknown),
+            Some(SlowAnswer { answer: answer @ (Answer::Allow(_) | Answer::Deny(_)), .. }) => {
+                return Ok(answer);
             }
-            Some(SlowAnswer { answer, .. }) => return Ok(answer),
+            Some(SlowAnswer { index, answer, fallback, .. }) => {
+                (index + 1, self.next_fallback(fallback, answer))
+            }
         };
         for (index, method) in self.methods_for(zone).enumerate().skip(next) {
-            let (work, asked) = match method.check(request) {
-                Check::Done(Answer::Unknown) => continue,
-                Check::Done(Answer::Failed(why)) => {
-                    failure = counted(why).or(failure);
+            let (work, asked) = match method.check(request, zone) {
+                Check::Done(answer @ (Answer::Allow(_) | Answer::Deny(_))) => return Ok(answer),
+                Check::Done(answer) => {
+                    fallback = self.next_fallback(fallback, answer);
                     continue;
                 }
-                Check::Done(answer) => return Ok(answer),
                 Check::Slow(work) => (work, None),
                 Check::Asked(work) => (work, Some(method.name())),
             };
-            return Err(SlowCheck { generation: self.generation, index, work, asked, failure });
+            return Err(SlowCheck { generation: self.generation, index, work, asked, fallback });
         }
-        Ok(failure.map_or(Answer::Unknown, Answer::Failed))
+        Ok(fallback)
+    }
+
+    /// A failure outweighs a provisional answer: the failed method might have refused the client.
+    fn next_fallback(&self, fallback: Answer, answer: Answer) -> Answer {
+        match answer {
+            Answer::Failed(_) if self.refuses_on_error => answer,
+            Answer::Provisional(_) if fallback == Answer::Unknown => answer,
+            _ => fallback,
+        }
     }
 
     /// Returns the methods that are asked about the clients of a zone, in their order.
@@ -260,7 +287,7 @@ pub(crate) mod tests {
             "fixed"
         }
 
-        fn check(&self, _: &LoginRequest<'_>) -> Check {
+        fn check(&self, _: &LoginRequest<'_>, _: &Zone) -> Check {
             (self.0)()
         }
     }
@@ -357,13 +384,36 @@ pub(crate) mod tests {
     }
 
     #[test]
+    fn a_provisional_answer_counts_unless_a_later_method_decides_or_fails() {
+        let yes: FixedAnswer = || Check::Done(Answer::Provisional(true));
+        let no: FixedAnswer = || Check::Done(Answer::Provisional(false));
+        let rows: [([FixedAnswer; 2], bool); 6] = [
+            ([yes, unknown_later], true),
+            ([no, unknown_later], false),
+            ([no, allow], true),
+            ([yes, deny], false),
+            ([yes, failed], false),
+            ([failed, yes], false),
+        ];
+        for (number, (methods, enters)) in rows.into_iter().enumerate() {
+            for zone in [Anonymous::Allow, Anonymous::Deny].map(zone) {
+                assert_eq!(
+                    decide(&access(&methods), &request(Some(b"x")), &zone).0.is_ok(),
+                    enters,
+                    "row {number}"
+                );
+            }
+        }
+    }
+
+    #[test]
     fn an_answer_of_replaced_sources_does_not_count() {
         let earlier = SlowAnswer {
             generation: 0,
             is_asked: true,
             index: 0,
             answer: Answer::Allow(None),
-            failure: None,
+            fallback: Answer::Unknown,
         };
         let replaced = Sources { generation: 1, ..access(&[deny]) };
         let decision = replaced.decide(&request(Some(b"x")), &zone(Anonymous::Deny), Some(earlier));

@@ -3,12 +3,13 @@
 use std::sync::Arc;
 
 use broker::access::{Answer as AclAnswer, Grant, Operation, Subject, Verdict};
-use config::Zone;
+use config::{HOOK_SOURCE, Zone};
 use platform::background::in_steps;
 
 use crate::access_control::AccessControl;
 use crate::back_end::ClientProfile;
 use crate::explain::{self, Source, Step, Trail};
+use crate::hook::{AccessHook, HookRequest, Permission, Ruling};
 use crate::method::Method;
 use crate::sources::{AclSource, granted};
 
@@ -70,7 +71,21 @@ impl AccessControl {
             return (verdict, false);
         }
         let sources = self.sources();
+        let mut fallback = who.no_match;
         for source in sources.sources_for(who) {
+            if let (AclSource::Hook, Some(hook)) = (source, &sources.hook) {
+                let permission = Permission::Topic(operation, topic.to_owned());
+                let request = HookRequest {
+                    client: client.clone(),
+                    permission,
+                    is_allowed: fallback == Verdict::Allow,
+                };
+                match ask_hook(hook.clone(), request, trail).await {
+                    Ruling::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
+                    Ruling::Final(is_allowed) => return (verdict_of(is_allowed), false),
+                    Ruling::Failed(_) => return (Verdict::Deny, true),
+                }
+            }
             let AclSource::BackEnd(number) = source else {
                 if let Some(verdict) = sources.local_verdict(source, who, operation, topic, trail) {
                     return (verdict, false);
@@ -82,8 +97,7 @@ impl AccessControl {
             match back_end.authorize(client, operation, topic).await {
                 Ok(verdict) => {
                     trail.note(Source::BackEnd(name), verdict, || match verdict {
-                        Some(Verdict::Allow) => format!("{name} allows it."),
-                        Some(Verdict::Deny) => format!("{name} denies it."),
+                        Some(verdict) => decided_by(name, verdict),
                         None => match back_end.unanswered() {
                             Some(it) => format!("{name} has never answered the shipped {}.", it.line.key),
                             None => format!("{name} has no rule for it."),
@@ -104,8 +118,12 @@ impl AccessControl {
                 }
             }
         }
-        trail.note(Source::NoMatch, Some(who.no_match), || explain::NO_RULE.into());
-        (who.no_match, false)
+        if fallback == who.no_match {
+            trail.note(Source::NoMatch, Some(fallback), || explain::NO_RULE.into());
+        } else {
+            trail.note(Source::BackEnd(HOOK_SOURCE), Some(fallback), || decided_by(HOOK_SOURCE, fallback));
+        }
+        (fallback, false)
     }
 
     /// Explains whether a client may publish to a topic or subscribe a filter. Back ends are asked as for a real client.
@@ -137,12 +155,44 @@ impl AccessControl {
             if let AclSource::BackEnd(number) = source {
                 return format!("{} was asked.", sources.back_ends[number].name());
             }
+            if source == AclSource::Hook {
+                return format!("{HOOK_SOURCE} was asked.");
+            }
             let mut steps = Vec::new();
             if sources.local_verdict(source, who, operation, topic, &mut Trail(Some(&mut steps))).is_some() {
                 return steps.pop().map(|step| step.text).unwrap_or_default();
             }
         }
         explain::NO_RULE.to_owned()
+    }
+}
+
+async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut Trail<'_>) -> Ruling {
+    let (reply, ruling) = tokio::sync::oneshot::channel();
+    hook.ask(request, Box::new(|ruling| drop(reply.send(ruling))));
+    let ruling = ruling.await.unwrap_or_else(|_| Ruling::Failed("the node stops".into()));
+    let source = Source::BackEnd(HOOK_SOURCE);
+    match &ruling {
+        Ruling::Provisional(_) => trail.note(source, None, || format!("{HOOK_SOURCE} was asked.")),
+        Ruling::Final(is_allowed) => {
+            let verdict = verdict_of(*is_allowed);
+            trail.note(source, Some(verdict), || decided_by(HOOK_SOURCE, verdict));
+        }
+        Ruling::Failed(why) => {
+            trail.note(source, Some(Verdict::Deny), || format!("{HOOK_SOURCE} has failed: {why}."))
+        }
+    }
+    ruling
+}
+
+fn verdict_of(is_allowed: bool) -> Verdict {
+    if is_allowed { Verdict::Allow } else { Verdict::Deny }
+}
+
+fn decided_by(name: &str, verdict: Verdict) -> String {
+    match verdict {
+        Verdict::Allow => format!("{name} allows it."),
+        Verdict::Deny => format!("{name} denies it."),
     }
 }
 
@@ -303,7 +353,9 @@ mod tests {
         for numbers in [0..2_000, 2_000..2_001] {
             for number in numbers.clone() {
                 let (sender, client_id) = (sender.clone(), &format!("{number}"));
-                let Check::Asked(work) = open.check(&LoginRequest { client_id, ..request(None) }) else {
+                let Check::Asked(work) =
+                    open.check(&LoginRequest { client_id, ..request(None) }, &Zone::default())
+                else {
                     panic!("the back end is asked")
                 };
                 work(Box::new(move |_| sender.send(number).expect("the test waits")));

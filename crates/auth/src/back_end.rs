@@ -35,6 +35,8 @@ pub struct ClientProfile {
     pub subject: Option<String>,
     /// With the client's names filled in.
     pub mountpoint: Option<String>,
+    /// See [`Grant::is_verified`].
+    pub is_verified: bool,
 }
 
 impl ClientProfile {
@@ -48,6 +50,7 @@ impl ClientProfile {
             common_name: None,
             subject: None,
             mountpoint: None,
+            is_verified: false,
         }
     }
 

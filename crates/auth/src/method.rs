@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use broker::access::Grant;
+use config::Zone;
 
 use crate::back_end::ClientProfile;
 
@@ -42,6 +43,7 @@ impl LoginRequest<'_> {
             common_name: self.common_name.map(str::to_owned),
             subject: self.subject.map(str::to_owned),
             mountpoint: mount.filter(|mount| !mount.is_empty()),
+            is_verified: false,
         }
     }
 }
@@ -65,6 +67,8 @@ pub enum Answer {
     Deny(Denial),
     /// The method does not know this client. The next method is asked.
     Unknown,
+    /// The next method is asked. If none knows the client, this takes the place of `allow_anonymous`.
+    Provisional(bool),
     /// The method cannot tell, for this reason. The next one is asked.
     Failed(String),
 }
@@ -80,7 +84,7 @@ pub trait Method: Send + Sync {
     }
 
     /// Checks a client. This runs on a shard thread and must not block.
-    fn check(&self, request: &LoginRequest<'_>) -> Check;
+    fn check(&self, request: &LoginRequest<'_>, zone: &Zone) -> Check;
 }
 
 /// Result of [`Method::check`].

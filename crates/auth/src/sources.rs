@@ -4,19 +4,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use broker::access::{Access, Operation, Subject, Verdict};
-use config::Settings;
+use config::{HOOK_SOURCE, Settings};
 use parking_lot::RwLock;
 use platform::Clock;
 
 use crate::acl_file::RuleFile;
 use crate::back_end::thread::OpenBackEnd;
 use crate::explain::{self, Source, Trail};
+use crate::hook::{AccessHook, HookMethod};
 use crate::lists::Lists;
 use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
 
 /// An immutable snapshot of the login methods and the ACL sources.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Sources {
     /// Counts the replacements. A login that began with earlier sources begins again.
     pub(crate) generation: u32,
@@ -25,10 +26,13 @@ pub struct Sources {
     pub(crate) version: Arc<AtomicU32>,
     pub(crate) rules: Arc<RuleFile>,
     pub(crate) back_ends: Vec<Arc<OpenBackEnd>>,
+    pub(crate) hook: Option<Arc<dyn AccessHook>>,
+    pub(crate) auth_order: Vec<String>,
+    pub(crate) acl_order: Vec<String>,
     pub(crate) methods: Vec<Arc<dyn Method>>,
     /// The ACL sources with their names in `acl_order`, in the order in which they are asked.
     pub(crate) acl_sources: Vec<(&'static str, AclSource)>,
-    /// True if a back end is among the ACL sources.
+    /// True if a back end or the hook is among the ACL sources.
     pub(crate) has_remote_acl: bool,
     /// True if the plugin `emqx_auth_mnesia` is on.
     pub(crate) has_built_in: bool,
@@ -45,10 +49,17 @@ pub(crate) enum AclSource {
     File,
     /// A back end, by its number.
     BackEnd(usize),
+    Hook,
+}
+
+impl AclSource {
+    fn is_remote(self) -> bool {
+        matches!(self, AclSource::BackEnd(_) | AclSource::Hook)
+    }
 }
 
 impl Sources {
-    /// Returns the next generation, in the order of the settings.
+    /// Returns the sources of the settings. [`Sources::succeed`] completes them.
     pub(crate) fn next(
         &self,
         settings: &Settings,
@@ -68,22 +79,34 @@ impl Sources {
             }
         }
         acl_sources.push(("file", AclSource::File));
-        let index =
-            |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
-        methods.sort_by_key(|method| index(&settings.back_ends.auth_order, method.name()));
-        acl_sources.sort_by_key(|(name, _)| index(&settings.back_ends.acl_order, name));
         Sources {
-            generation: self.generation.wrapping_add(1),
-            lists: self.lists.clone(),
-            version: self.version.clone(),
-            has_remote_acl: back_ends.iter().any(|open| open.has_acl()),
+            auth_order: settings.back_ends.auth_order.clone(),
+            acl_order: settings.back_ends.acl_order.clone(),
             rules,
             back_ends,
             methods,
             acl_sources,
             has_built_in,
             refuses_on_error: settings.back_ends.refuses_on_error,
+            ..self.clone()
         }
+    }
+
+    /// Makes these sources the generation after `current`, with this hook and in their order.
+    pub(crate) fn succeed(mut self, current: &Sources, hook: Option<Arc<dyn AccessHook>>) -> Sources {
+        self.methods.retain(|method| method.name() != HOOK_SOURCE);
+        self.acl_sources.retain(|(name, _)| *name != HOOK_SOURCE);
+        if let Some(hook) = &hook {
+            self.methods
+                .extend(hook.has_login().then(|| Arc::new(HookMethod(hook.clone())) as Arc<dyn Method>));
+            self.acl_sources.extend(hook.has_acl().then_some((HOOK_SOURCE, AclSource::Hook)));
+        }
+        let index =
+            |order: &[String], name: &str| order.iter().position(|other| other == name).unwrap_or(usize::MAX);
+        self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
+        self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
+        let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
+        Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, ..self }
     }
 
     /// Returns whether back ends are asked about the ACL.
@@ -137,7 +160,7 @@ impl Sources {
                 trail.note(Source::AclFile, Some(rule.verdict), || file.sources[number].clone());
                 Some(rule.verdict)
             }
-            AclSource::BackEnd(_) => None,
+            AclSource::BackEnd(_) | AclSource::Hook => None,
         }
     }
 }
@@ -156,7 +179,7 @@ impl Access for Authorizer {
             return Some(Verdict::Allow);
         }
         let depends = |source| match source {
-            AclSource::BackEnd(_) => true,
+            AclSource::BackEnd(_) | AclSource::Hook => true,
             AclSource::BuiltIn => self.0.lists.read().has_acl_for(who),
             AclSource::File => false,
         };
@@ -178,11 +201,10 @@ impl Access for Authorizer {
             return false;
         }
         let decides = |source: &AclSource| {
-            matches!(source, AclSource::BackEnd(_))
+            source.is_remote()
                 || self.0.local_verdict(*source, who, operation, topic, &mut Trail::default()).is_some()
         };
-        let first = self.0.sources_for(who).find(decides);
-        matches!(first, Some(AclSource::BackEnd(_)))
+        self.0.sources_for(who).find(decides).is_some_and(AclSource::is_remote)
     }
 }
 

@@ -84,6 +84,8 @@ reasons! {
     PacketTooLarge [] = "messages_refused/max_packet_size", "refused, as a publisher exceeds max_packet_size";
     InvalidTopic [messages_dropped] = "messages_refused/invalid_topic",
         "of a publisher refused, as the delay is invalid or the mount point makes the topic too long";
+    InvalidRevision [messages_dropped] = "messages_refused/hook_server",
+        "of a publisher refused, as a hook server has given them an invalid topic, QoS or size";
     Delayed [messages_dropped] = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
     Retained [] = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
     NoSubscribers [messages_dropped, messages_dropped_no_subscribers] = "", "dropped, as their topic has no subscribers";

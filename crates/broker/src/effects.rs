@@ -13,6 +13,7 @@ use crate::drops::DropReason;
 use crate::event::{Cause, Event, Interception, Profile};
 use crate::holders::HolderChange;
 use crate::retained::Search;
+use crate::review::Postponed;
 use crate::rewriting::{ClientNames, Rewritable, Rewritten};
 use crate::routes::{Destination, GroupCount, Interest};
 
@@ -212,6 +213,20 @@ pub trait Effects {
     fn follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {
         None
     }
+
+    /// Returns true if an observer reviews a message after all interceptions. [`crate::Shard::reviewed`] is then called with the result
+    /// of `postpone`. Until then its connection hands in no packet but PINGREQ, whatever [`Effects::resume`] says.
+    fn review(
+        &mut self,
+        _client: Profile<'_>,
+        _message: &MessageRef<'_>,
+        _postpone: impl FnOnce() -> Postponed,
+    ) -> bool {
+        false
+    }
+
+    /// Reports a message that is published without [`Effects::review`].
+    fn review_skipped(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>) {}
 
     /// Reports [`Event::Publishing`], and returns the answer of the observers.
     fn intercept(&mut self, _client: Profile<'_>, _message: &MessageRef<'_>) -> Interception {

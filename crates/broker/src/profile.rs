@@ -7,7 +7,7 @@ use std::sync::{Arc, LazyLock};
 use config::Zone;
 use mqtt::Version;
 
-use crate::access::Subject;
+use crate::access::{Grant, Subject};
 use crate::client::{Client, Endpoint, Info, Names, State};
 use crate::client_info::{ClientIdentity, ClientInfo};
 use crate::counts::Counts;
@@ -35,6 +35,11 @@ impl<'a> Profile<'a> {
     /// False while only its session is left.
     pub fn is_connected(self) -> bool {
         self.0.is_connected()
+    }
+
+    /// The facts that came with its login.
+    pub fn grant(self) -> Option<&'a Grant> {
+        self.0.subject().grant
     }
 
     /// See [`Endpoint::address`].

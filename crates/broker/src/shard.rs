@@ -41,6 +41,7 @@ mod publish;
 mod regroup;
 mod replay;
 mod replicate;
+mod review;
 mod rewrite;
 mod snapshot;
 mod storing;

@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use crate::settings::back_ends::BackEnds;
 use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
-    access, alarms, bridges, broker, cluster, gateways, listener, log, management, modules, monitoring, node,
-    retainer, rule_engine, zone,
+    access, alarms, bridges, broker, cluster, exhook, gateways, listener, log, management, modules,
+    monitoring, node, retainer, rule_engine, zone,
 };
 use crate::table::{Effect, Row, split_words};
 
@@ -51,7 +51,7 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
     methods.sort_by_key(|(plugin, ..)| *plugin);
     let others = [
         ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
-        ("emqx_exhook", "Hook servers", later(bridges::EXHOOK, "hook servers are not there yet")),
+        ("emqx_exhook", "Hook servers", exhook::rows()),
         ("emqx_rule_engine", "Rules", rule_engine::RuleEngine::rows()),
         ("emqx_web_hook", "Web hooks", crate::WebHook::rows()),
         ("emqx_prometheus", "Prometheus", monitoring::prometheus_rows()),

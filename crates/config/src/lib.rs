@@ -49,6 +49,7 @@ pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,
     K8sDiscovery, McastDiscovery, ProtoDist, StaticDiscovery,
 };
+pub use settings::exhook::{ExHook, HookServer, SocketOptions};
 pub use settings::listener::{AccessRule, Listener, Origins, Protocol, WebSocket};
 pub use settings::log::{Audit, Level, Log, LogTo};
 pub use settings::management::{FirstAccount, HttpListener, HttpTls, Management};
@@ -58,6 +59,7 @@ pub use settings::node::{Backups, MemoryLimit, Node, node_name, port_offset};
 pub use settings::retainer::Retainer;
 pub use settings::rewriting::{Rewriting, ServerSubscription};
 pub use settings::rule_engine::RuleEngine;
+pub use settings::sources::HOOK_SOURCE;
 pub use settings::tls::{
     CertPart, ListenerTls, Psk, RevocationLists, RevocationPace, Stapling, are_shipped_ciphers,
 };

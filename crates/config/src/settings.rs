@@ -8,6 +8,7 @@ pub(crate) mod back_ends;
 pub(crate) mod bridges;
 pub(crate) mod broker;
 pub(crate) mod cluster;
+pub(crate) mod exhook;
 pub(crate) mod gateways;
 pub(crate) mod listener;
 pub(crate) mod log;
@@ -34,6 +35,7 @@ use self::alarms::{Alarms, HostAlarms};
 use self::back_ends::BackEnds;
 use self::broker::Broker;
 use self::cluster::Cluster;
+use self::exhook::ExHook;
 use self::listener::Listener;
 use self::log::Log;
 use self::management::Management;
@@ -76,6 +78,8 @@ pub struct Settings {
     pub access: Access,
     /// `auth.*` of the back ends, `auth_order`, `acl_order`.
     pub back_ends: BackEnds,
+    /// `exhook.*`; `None`: the plugin is off.
+    pub exhook: Option<ExHook>,
     /// `retainer.*`.
     pub retainer: Retainer,
     /// `module.*`, and the lists of modules and plugins.
@@ -107,6 +111,7 @@ impl Settings {
         for psk in listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()?.psk.as_mut()) {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
+        let exhook = modules.plugins.is_on("emqx_exhook").then(|| ExHook::read(reader));
         Settings {
             root: reader.root.to_owned(),
             files: Vec::new(),
@@ -119,7 +124,13 @@ impl Settings {
             broker: Broker::read(reader),
             rule_engine: RuleEngine::read(reader),
             access: Access::read(reader),
-            back_ends: back_ends::back_ends(reader, &modules.plugins, &zones),
+            back_ends: back_ends::back_ends(
+                reader,
+                &modules.plugins,
+                &zones,
+                exhook.as_ref().map(|it| it.hook_priority),
+            ),
+            exhook,
             alarms: Alarms::read(reader),
             web_hook: WebHook::read(reader, &modules.plugins),
             host_alarms: HostAlarms::read(reader),

@@ -104,7 +104,8 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
     );
     let plugins = ["http", "jwt", "ldap", "mongo", "mysql", "pgsql", "redis"]
         .map(|name| format!("{{emqx_auth_{name}, true}}.\n"));
-    installation.file("data/loaded_plugins", &plugins.concat());
+    installation.file("data/loaded_plugins", &(plugins.concat() + "{emqx_exhook, true}.\n"));
+    installation.file("etc/plugins/emqx_exhook.conf", "exhook.server.a.url = http://h:1\n");
     installation.file(
         "etc/plugins/emqx_auth_http.conf",
         "auth.http.auth_req.headers.a = b\nauth.http.super_req.headers.a = b\nauth.http.acl_req.headers.a = b\n",

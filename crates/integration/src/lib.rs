@@ -9,6 +9,7 @@ pub mod delivery;
 pub mod engine;
 pub mod environment;
 pub mod events;
+pub mod exhook;
 pub mod form;
 mod service;
 pub mod sinks;

@@ -6,6 +6,7 @@ use node::Node;
 
 use crate::delivery::Delivery;
 use crate::engine::Engine;
+use crate::exhook::ExHook;
 use crate::rewriting::{Module, Rewriter, Subscriber};
 use crate::web_hook::WebHook;
 
@@ -13,6 +14,7 @@ use crate::web_hook::WebHook;
 pub struct Integration {
     pub delivery: Delivery,
     pub engine: Arc<Engine>,
+    pub exhook: Arc<ExHook>,
     pub rewriter: Module<Rewriter>,
     pub subscriber: Module<Subscriber>,
     pub web_hook: WebHook,
@@ -28,6 +30,7 @@ impl Integration {
         let web_hook = WebHook::start(node, &delivery);
         Ok(Arc::new(Integration {
             engine: Engine::start(node, &delivery),
+            exhook: ExHook::start(node, &delivery)?,
             delivery,
             web_hook,
             rewriter: Module::start(node),
@@ -37,12 +40,13 @@ impl Integration {
 
     /// The counters that the plugins of 4.4 add to the metrics of the node.
     pub fn counters(&self) -> Vec<(String, u64)> {
-        self.web_hook.counters()
+        [self.web_hook.counters(), self.exhook.counters()].concat()
     }
 
     /// Sends or stores the last records. The clients have left, and the shards still run.
     pub async fn stop(&self) {
         self.web_hook.apply(None).await;
+        self.exhook.apply(None).await;
         self.delivery.stop().await;
     }
 }

@@ -27,4 +27,5 @@ pub use handle::observe::Observation;
 pub use handle::{Busy, Node, Phase, Publisher, Receipt};
 pub use shard::message::Admission;
 pub use shard::observers::Observer;
+pub use shard::reviews::Review;
 pub use shard::view::ShardView;

@@ -174,6 +174,7 @@ impl RunningNode {
         first_round: FirstRound,
         stored_sessions: Vec<StoredSession>,
     ) -> bool {
+        self.integration.exhook.load().await;
         if !first_wait.is_zero() {
             tracing::info!(time = ?first_wait, "the node is new: clients wait in case a cluster knows its name");
             tokio::time::sleep(first_wait).await;

@@ -22,6 +22,7 @@ pub mod durable;
 pub mod explain;
 mod health;
 mod history;
+mod hook_servers;
 mod limits;
 mod links;
 pub mod listeners;

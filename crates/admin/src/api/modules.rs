@@ -133,6 +133,10 @@ fn summary(results: Vec<(String, query::Outcome<ChangeModule>)>, request: &Reque
 async fn change_local(admin: &Admin, list: ModuleList, name: &str, change: ModuleChange) -> ModuleChanged {
     match ROWS.iter().position(|row| row.list() == list && row.name == name) {
         Some(row) => admin.plugins.change(row, change).await,
+        None if name == auth::LUA_PLUGIN => ModuleChanged::refused(
+            "not_supported",
+            format!("FlockMQ has no {name}. {}", auth::LUA_REPLACEMENT),
+        ),
         None => ModuleChanged::refused("not_found", format!("FlockMQ has no {name}")),
     }
 }

@@ -4,9 +4,9 @@ use serde_json::Value;
 
 use super::{
     accounts, acl, alarms, audit, bans, certificates, clients, cluster, cluster_traces, dashboard_sessions,
-    data, dead_letters, delayed, durable, explain, health, history, limits, links, listeners, log, measured,
-    message_trace, metrics, modules, monitor, nodes, openapi, publish, resources, retained, rule_types,
-    rules, settings, shared, subscriptions, telemetry, traces, users, web_hook,
+    data, dead_letters, delayed, durable, explain, health, history, hook_servers, limits, links, listeners,
+    log, measured, message_trace, metrics, modules, monitor, nodes, openapi, publish, resources, retained,
+    rule_types, rules, settings, shared, subscriptions, telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -52,6 +52,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("follow", message_trace::ENDPOINTS, message_trace::QUERIES),
     Topic("cluster", cluster::ENDPOINTS, &[]),
     Topic("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
+    Topic("hook_servers", hook_servers::ENDPOINTS, &[]),
     Topic("links", links::ENDPOINTS, links::QUERIES),
     Topic("data", data::ENDPOINTS, data::QUERIES),
     Topic("audit", audit::ENDPOINTS, audit::QUERIES),

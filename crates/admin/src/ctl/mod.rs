@@ -18,6 +18,7 @@ mod command;
 mod data;
 mod durable;
 mod failure;
+mod hook_servers;
 mod listeners;
 mod log;
 mod measured;
@@ -59,6 +60,7 @@ static TOPICS: &[&[Command]] = &[
     accounts::COMMANDS,
     data::COMMANDS,
     modules::COMMANDS,
+    hook_servers::COMMANDS,
     measured::COMMANDS,
     rules::COMMANDS,
     listeners::COMMANDS,

@@ -210,7 +210,9 @@ fn the_usage_has_the_format_of_4_4() {
     let rule = "-".repeat(110);
     let status = format!("{:<70}# Show broker status", "status");
     assert!(all.starts_with(&format!("Usage: emqx_ctl\n{rule}\n{status}\n{rule}\nbroker ")), "{all}");
-    assert_eq!(all.matches(&rule).count(), 29, "one rule before each first word");
+    let listed = super::commands().filter(|command| !command.description.is_empty());
+    let first_words: std::collections::BTreeSet<_> = listed.map(|command| command.first_word()).collect();
+    assert_eq!(all.matches(&rule).count(), first_words.len(), "one rule before each first word");
     assert!(all.contains(&format!("{rule}\n{text}{rule}\n")));
 
     let (status, out, _) = run_line("nosuch --json", &node);

@@ -32,6 +32,16 @@ pub(super) fn built_in<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Chang
     }))
 }
 
+pub(super) fn hook_servers<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+    let setup = admin.integration.exhook.prepare(&change.after)?;
+    // These sources know the place of the servers in the order.
+    let sources = admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new())?;
+    Ok(Box::pin(async move {
+        install(admin, sources).await;
+        admin.integration.exhook.apply(setup).await;
+    }))
+}
+
 pub(super) fn acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let is_on = change.after.modules.acl_internal;
     if is_on && change.after.access.acl_file.is_none() {

@@ -35,6 +35,7 @@ pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
 const OTHERS: &[Plugin] = &[
     plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::built_in),
     plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
+    plugin("emqx_exhook", "feature", "Hook servers by gRPC", access::hook_servers),
     plugin("emqx_management", "feature", "HTTP API for applications", features::management),
     plugin("emqx_prometheus", "feature", "Metrics for a push gateway of Prometheus", features::reads_live_settings),
     plugin("emqx_psk_file", "feature", "Pre-shared keys", access::pre_shared_keys),

@@ -104,7 +104,7 @@ impl Method for OpenBackEnd {
         self.limiter.back_end.name()
     }
 
-    fn check(&self, request: &LoginRequest<'_>) -> Check {
+    fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> Check {
         let client = request.profile();
         if let Some(answer) = self.limiter.login_at_once(&client, request.password) {
             return Check::Done(answer.into());

@@ -29,7 +29,7 @@ impl Method for BuiltInUsers {
         "mnesia"
     }
 
-    fn check(&self, request: &LoginRequest<'_>) -> Check {
+    fn check(&self, request: &LoginRequest<'_>, _: &config::Zone) -> Check {
         let hashes = self.0.read().password_hashes(request.client_id, request.username);
         if hashes.is_empty() {
             Check::Done(Answer::Unknown)

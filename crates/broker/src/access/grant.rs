@@ -12,6 +12,10 @@ pub struct Grant {
     pub mountpoint: Option<String>,
     /// The ACL in the client's token. Without one, the ACL sources are asked.
     pub acl: Option<TokenAcl>,
+    /// A source has let the client in, and not `allow_anonymous`. This and the next field are only set while a hook wants them.
+    pub is_verified: bool,
+    /// Common name and subject of the client's certificate.
+    pub certificate: Option<Box<[String; 2]>>,
 }
 
 /// The ACL in a token. It allows nothing else.

@@ -4,7 +4,7 @@
 use cluster::Stamp;
 use mqtt::packet::Publish;
 use mqtt::session::EncodeCache;
-use mqtt::{MessageRef, QoS};
+use mqtt::{MessageRef, QoS, Reason};
 use smallvec::SmallVec;
 
 use super::Shard;
@@ -29,6 +29,15 @@ pub(super) struct Recipients {
     pub(super) count: usize,
     /// The client that has published the message subscribes it too. It gets it after the answer.
     pub(super) include_publisher: bool,
+}
+
+impl Recipients {
+    /// The answer to the PUBLISH. A PUBREC does not tell of missing subscribers, as it does not end the exchange.
+    #[inline(always)]
+    pub(super) fn reason(&self, qos: QoS) -> Reason {
+        let is_unwanted = *self == Recipients::default() && qos == QoS::AtLeastOnce;
+        if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success }
+    }
 }
 
 impl Shard {

@@ -7,7 +7,6 @@ use mqtt::session::{AckTicket, EncodeCache, Published};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::Origin;
-use super::dispatch::Recipients;
 use super::{Input, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
@@ -99,6 +98,9 @@ impl Shard {
                         replaced = stand_in(&replacement, &original);
                         message = &replaced;
                     }
+                }
+                if self.postpone_publish(slot, conn, published.ticket, message, fx) {
+                    break 'publish;
                 }
             }
             if self.is_delayed(message.topic) {
@@ -229,9 +231,7 @@ impl Shard {
         {
             self.log_burst(slot, published.ticket, burst, message, now, fx);
         } else if message.qos > QoS::AtMostOnce {
-            // A PUBREC does not say so, as it does not end the exchange.
-            let is_unwanted = recipients == Recipients::default() && message.qos == QoS::AtLeastOnce;
-            let reason = if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success };
+            let reason = recipients.reason(message.qos);
             let may_wait =
                 self.has_log() && (self.outbox.staged_count != staged || message.qos == QoS::ExactlyOnce);
             if !may_wait || !self.log_publish(slot, published.ticket, reason, ticket, staged, now, fx) {
@@ -254,7 +254,7 @@ impl Shard {
 
     /// Delivers a message to the client that has published it.
     #[inline(never)]
-    fn deliver_to_publisher(
+    pub(super) fn deliver_to_publisher(
         &mut self,
         slot: u32,
         targets: &Targets,
@@ -275,9 +275,14 @@ impl Shard {
     /// Publishes a message that does not come from a client's connection: `$SYS`, a will, an operator's or a delayed message.
     /// It is retained if it says so.
     pub fn publish_local(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
-        match self.rewritten_message(self.source.client_of(message), message, fx) {
-            Ok(new) => self.publish_rewritten(&new.as_ref().map_or(*message, Message::view), fx),
-            Err(_) => self.dropped(None, message, DropReason::InvalidTopic, fx),
+        let will_of = self.source.client_of(message);
+        let Ok(new) = self.rewritten_message(will_of, message, fx) else {
+            return self.dropped(None, message, DropReason::InvalidTopic, fx);
+        };
+        let message = &new.as_ref().map_or(*message, Message::view);
+        if !will_of.is_some_and(|client| self.postpone(client, None, message, fx)) {
+            self.skip_review(message, fx);
+            self.publish_rewritten(message, fx);
         }
     }
 
@@ -326,7 +331,7 @@ impl Shard {
 
     /// Takes the delayed message of a client, and answers it.
     #[inline(never)]
-    fn publish_later(
+    pub(super) fn publish_later(
         &mut self,
         slot: u32,
         conn: ConnId,

@@ -103,11 +103,11 @@ impl Shard {
         self.feed_touched(fx);
     }
 
-    /// Publishes messages of the node itself. Returns the batch that brings some of them to the Raft log, if any.
+    /// Publishes messages of [`Shard::rewrite_all`]. Returns the batch that brings some of them to the Raft log, if any.
     pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
         let staged = self.outbox.staged_count;
         for message in messages {
-            self.publish_local(&message.view(), fx);
+            self.publish_rewritten(&message.view(), fx);
             self.publish_follow_ups(None, fx);
         }
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())
@@ -495,6 +495,7 @@ impl Shard {
         self.stats.messages_publish += u64::from(is_in_charge);
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {
+            self.skip_review(&message, fx);
             self.report_published(None, &message, is_retained, fx);
         }
         if is_in_charge && targets.is_empty() {

@@ -1,11 +1,10 @@
 //! Topics and filters that observers replace, see [`Effects::rewrite`].
 
-use std::borrow::Cow;
-
 use mqtt::topic::{ParsedFilter, valid_name};
 use mqtt::{Message, MessageRef};
 
 use super::Shard;
+use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::{EventKind, Profile};
 use crate::rewriting::{ClientNames, InvalidRewrite, Rewritable, Rewritten};
@@ -36,13 +35,19 @@ impl Shard {
         Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))
     }
 
-    /// Messages of the node with the topics that they will have, for the checks of back-pressure.
-    pub fn as_rewritten<'a>(&self, messages: &'a [Message], fx: &impl Effects) -> Cow<'a, [Message]> {
-        if !self.wants(EventKind::Publishing) {
-            return messages.into();
-        }
-        let new = |message: &Message| self.rewritten_message(None, &message.view(), fx).ok().flatten();
-        messages.iter().map(|message| new(message).unwrap_or_else(|| message.clone())).collect()
+    /// Gives messages of the node their final topics. A message whose topic becomes invalid is dropped.
+    pub fn rewrite_all(&mut self, messages: &mut Vec<Message>, fx: &mut impl Effects) {
+        messages.retain_mut(|message| match self.rewritten_message(None, &message.view(), fx) {
+            Ok(None) => true,
+            Ok(Some(new)) => {
+                *message = new;
+                true
+            }
+            Err(InvalidRewrite) => {
+                self.dropped(None, &message.view(), DropReason::InvalidTopic, fx);
+                false
+            }
+        });
     }
 
     /// The replacement for a filter of a SUBSCRIBE or UNSUBSCRIBE. It keeps the prefix, such as `$share/GROUP/`.

@@ -12,7 +12,7 @@ pub(crate) mod table;
 use std::path::PathBuf;
 
 use self::table::{BACK_ENDS, BackEndRow, BackEndSettings};
-use super::sources::{source_name, source_words};
+use super::sources::{HOOK_SOURCE, source_name, source_words};
 use super::zone::Zones;
 use crate::problem::{Origin, Problems};
 use crate::reader::{Reader, string};
@@ -119,15 +119,32 @@ pub(super) fn is_back_end(plugin: &str) -> bool {
     BACK_ENDS.iter().any(|row| row.plugin == plugin)
 }
 
-pub(super) fn back_ends(reader: &Reader, plugins: &Switches, zones: &Zones) -> BackEnds {
-    let mut usual: Vec<&str> =
-        plugins.listed_on().filter_map(|name| name.strip_prefix("emqx_auth_")).map(usual_name).collect();
+pub(super) fn back_ends(
+    reader: &Reader,
+    plugins: &Switches,
+    zones: &Zones,
+    hook_priority: Option<i64>,
+) -> BackEnds {
+    let hooks = |plugin| (plugin == "emqx_exhook" && hook_priority == Some(0)).then_some(HOOK_SOURCE);
+    let mut usual: Vec<&str> = plugins
+        .listed_on()
+        .filter_map(|name| name.strip_prefix("emqx_auth_").or(hooks(name)))
+        .map(usual_name)
+        .collect();
     if !plugins.is_on("emqx_auth_mnesia") {
         usual.retain(|name| *name != BUILT_IN);
     } else if !usual.contains(&BUILT_IN) {
         usual.insert(0, BUILT_IN);
     }
-    let with_file = [usual.as_slice(), &["file"]].concat();
+    let mut with_file = [usual.as_slice(), &["file"]].concat();
+    for sources in [&mut usual, &mut with_file] {
+        match hook_priority {
+            Some(1..) => sources.insert(0, HOOK_SOURCE),
+            // In 4.4 the file has the priority -1, and is there before any plugin.
+            Some(..0) => sources.push(HOOK_SOURCE),
+            Some(0) | None => {}
+        }
+    }
     for zone in zones.values() {
         check_switched_on(reader, &zone.name, "auth_sources", &zone.auth_sources, &usual);
         check_switched_on(reader, &zone.name, "acl_sources", &zone.acl_sources, &with_file);

@@ -35,20 +35,3 @@ pub(crate) const MQTT: &[Row] = rows! {
     "bridge.mqtt.$name.queue.replayq_seg_bytes": ByteSize;
     "bridge.mqtt.$name.queue.max_total_size": ByteSize;
 };
-
-/// `etc/plugins/emqx_exhook.conf`.
-pub(crate) const EXHOOK: &[Row] = rows! {
-    "exhook.request_failed_action": OneOf["ignore", "deny"] = "deny";
-    "exhook.request_timeout": Duration = "5s";
-    "exhook.auto_reconnect": Text = "60s";
-    "exhook.hook_priority": Integer = "0";
-    "exhook.pool_size": Integer;
-    "exhook.server.$name.url": Text;
-    "exhook.server.$name.ssl.cacertfile": Text;
-    "exhook.server.$name.ssl.certfile": Text;
-    "exhook.server.$name.ssl.keyfile": Text;
-    "exhook.server.$name.socket_options.keepalive": Boolean = "true";
-    "exhook.server.$name.socket_options.nodelay": Boolean = "true";
-    "exhook.server.$name.socket_options.recbuf": ByteSize;
-    "exhook.server.$name.socket_options.sndbuf": ByteSize;
-};

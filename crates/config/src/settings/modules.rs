@@ -106,6 +106,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_auth_username",
     "emqx_auth_clientid",
     "emqx_dashboard",
+    "emqx_exhook",
     "emqx_management",
     "emqx_modules",
     "emqx_prometheus",

@@ -2,9 +2,12 @@
 
 use super::back_ends::table::BACK_ENDS;
 
+/// The name of the hook servers among the sources.
+pub const HOOK_SOURCE: &str = "exhook";
+
 /// The sources of authentication and ACL, by the names of 4.4: `mnesia` stands for the built-in users and ACL, `file` for `acl_file`.
 pub(crate) fn known_sources() -> Vec<&'static str> {
-    let mut all: Vec<_> = BACK_ENDS.iter().map(|row| row.name).chain(["mnesia"]).collect();
+    let mut all: Vec<_> = BACK_ENDS.iter().map(|row| row.name).chain(["mnesia", HOOK_SOURCE]).collect();
     all.sort_unstable();
     all.push("file");
     all
@@ -14,6 +17,8 @@ pub(crate) fn known_sources() -> Vec<&'static str> {
 const ALIASES: &[(&str, &str)] = &[
     ("mongodb", "mongo"),
     ("postgres", "pgsql"),
+    ("emqx_exhook", HOOK_SOURCE),
+    ("emqx_exhook_handler", HOOK_SOURCE),
     ("internal", "file"),
     ("username", "mnesia"),
     ("clientid", "mnesia"),

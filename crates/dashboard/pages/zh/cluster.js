@@ -244,6 +244,9 @@ export const cluster = {
     "节点也向某个认证系统查询权限，但从未得到响应。权限由其他来源决定。",
   "If the back end is for authentication only, remove the line that the alarm names, and reload the plugin.":
     "如果该系统仅用于认证，请删除告警中指出的那一行，然后重新加载插件。",
+  "A hook server does not answer": "钩子服务器无响应",
+  "Logins and operations that it decides may be refused. Messages are published unchanged.":
+    "由它决定的登录和操作可能被拒绝。消息将原样发布。",
   "An authentication back end does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",

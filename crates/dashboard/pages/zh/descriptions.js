@@ -501,6 +501,28 @@ export const descriptions = {
     "每个请求的请求头。名称中的第一个 `_` 表示 `-`。内容类型始终为 `application/json`。",
   "Form of the field `payload`. `plain` replaces bytes that are not UTF-8.":
     "`payload` 字段的编码。`plain` 会替换非 UTF-8 字节。",
+  "Effect of a server that fails, or has not been reached yet. `deny` refuses the login or the operation; `ignore` asks the next source. A message is published in both cases.":
+    "服务器出错或尚未连上时的处理方式。`deny` 拒绝登录或操作；`ignore` 询问下一个来源。两种情况下消息都会发布。",
+  "Time limit for one call.": "单次调用的时限。",
+  "Longest wait between two attempts to load a server that cannot be reached; the first waits are shorter. With `false`, only `emqx_ctl exhook server enable` tries again.":
+    "两次尝试加载不可达服务器之间的最长等待时间，最初的等待较短。`false` 时只有 `emqx_ctl exhook server enable` 会重试。",
+  "Above 0 the servers are asked before users and back ends, below 0 after them and after `acl_file`. At 0 the order of `data/loaded_plugins` counts.":
+    "大于 0 时先于用户和认证系统询问这些服务器，小于 0 时排在它们和 `acl_file` 之后。为 0 时按 `data/loaded_plugins` 的顺序。",
+  "Connections to each server; without a line, one for each processor core. The calls about one client use one connection.":
+    "到每台服务器的连接数，未设置时每个处理器核心一个。同一客户端的调用使用同一连接。",
+  "Address of a server, such as `http://127.0.0.1:9000`; `https` for TLS. Servers are asked in the order of their names.":
+    "服务器地址，如 `http://127.0.0.1:9000`；TLS 用 `https`。按名称顺序询问各服务器。",
+  "Certificates of the authorities that may vouch for the server, for `ssl.verify`. Without a file, those of the system count.":
+    "用于 `ssl.verify` 的受信任 CA 证书。未设置时使用系统的 CA。",
+  "`true`: the certificate of the server is checked. EMQ X 4.4 never checks it.":
+    "`true`：校验服务器的证书。EMQ X 4.4 从不校验。",
+  "TCP keep-alive on the connections to the server.": "在到服务器的连接上启用 TCP 保活。",
+  "Sends small requests at once (`TCP_NODELAY`).": "立即发送小请求（`TCP_NODELAY`）。",
+  "Receive buffer of a connection in the kernel.": "连接在内核中的接收缓冲区。",
+  "Send buffer of a connection in the kernel.": "连接在内核中的发送缓冲区。",
+  "Lists the hook servers of this node with their hooks, calls and errors.": "列出本节点的钩子服务器及其钩子、调用次数和错误。",
+  "Enables a hook server on this node, and tries to load it.": "在本节点启用钩子服务器，并尝试加载。",
+  "Disables a hook server on this node, until the plugin is loaded again.": "在本节点停用钩子服务器，直到插件再次加载。",
   "Certificates of the authorities that may vouch for the web server. Without a file, those of the system count.":
     "用于校验 Web 服务器的 CA 证书。未设置时使用系统的 CA。",
   "Certificate of the node, if the web server wants one.": "Web 服务器要求时，节点出示的证书。",

@@ -22,6 +22,7 @@ export const reports = {
   "Authentication and ACL by JSON Web Tokens": "JWT 认证与授权",
   "Authentication and ACL from {name}": "{name} 认证与授权",
   "{why}. Nothing has changed": "{why}。未做任何更改",
+  "Hook servers by gRPC": "gRPC 钩子服务器",
   "Pre-shared keys": "预共享密钥",
   "Retained messages": "保留消息",
 
@@ -163,6 +164,8 @@ export const reports = {
   "of a publisher refused, as the disk or the memory for replicated sessions is full": "被拒绝：复制会话的磁盘或内存已满",
   "of the HTTP API refused, as the node is busy": "（来自 HTTP API）被拒绝：节点繁忙",
   "refused, as a publisher exceeds max_packet_size": "被拒绝：超过 max_packet_size",
+  "of a publisher refused, as a hook server has given them an invalid topic, QoS or size":
+    "被拒绝：钩子服务器返回的主题、QoS 或大小无效",
   "of a publisher refused, as the delay is invalid or the mount point makes the topic too long":
     "被拒绝：延迟无效，或加上挂载点后主题过长",
   "of a publisher refused, as there is no room for more delayed messages": "被拒绝：延迟消息已达上限",

@@ -5,13 +5,16 @@ use std::time::Duration;
 
 use config::{ClientTls, Secret};
 use hyper::{Method, StatusCode};
+use net::grpc::{Channel, Endpoint, Failure};
 use net::http;
+use net::tls::outbound::OutboundTls;
 use prost::Message;
 use serde_json::Value;
 
-use super::grpc::{self, Failure};
 use super::messages::{Empty, Login, Range, Token};
 
+/// Default port of etcd.
+const PORT: u16 = 2379;
 /// Time limit for a request to one server, with the connection. The next server is asked after it.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
@@ -52,8 +55,8 @@ impl Client {
             let answer = self.v3_of_any::<Empty>("etcdserverpb.KV/Range", &request, ANSWER_LIMIT).await;
             return match (answer, response) {
                 (Ok(_) | Err(Failure::Refused(..)), _) => Ok(true),
-                (Err(Failure::Unreached(_)), Err(why)) => Err(why),
-                (Err(Failure::Unreached(why)), Ok(_)) => Err(why),
+                (Err(_), Err(why)) => Err(why),
+                (Err(failure), Ok(_)) => Err(failure.to_string()),
             };
         };
         let mut numbers = version.split('.').map(|part| part.parse::<u32>().unwrap_or(0));
@@ -90,6 +93,7 @@ impl Client {
                     }
                 }
                 Err(Failure::Refused(_, words) | Failure::Unreached(words)) => return Err(words),
+                Err(other) => return Err(other.to_string()),
             }
         }
         Err("the login is not accepted".into())
@@ -108,6 +112,7 @@ impl Client {
             Err(Failure::Refused(_, words) | Failure::Unreached(words)) => {
                 Err(format!("the login as {name} failed: {words}"))
             }
+            Err(other) => Err(other.to_string()),
         }
     }
 
@@ -119,17 +124,18 @@ impl Client {
         limit: Duration,
     ) -> Result<A, Failure> {
         let token = self.token.borrow().clone();
-        let token = token.as_deref();
+        let token = token.as_deref().map(|token| ("token", token));
         let mut refusal = None;
         let answer = self.first(async |server| {
-            match grpc::call(server, &self.ssl, method, token, request, limit).await {
-                Err(Failure::Unreached(why)) => Err(why),
+            let channel = Channel::new(Endpoint::new(server, PORT, || OutboundTls::strict(&self.ssl))?);
+            match channel.call(method, token.as_slice(), &request.encode_to_vec(), limit).await {
+                Err(failure @ (Failure::Unreached(_) | Failure::TimedOut)) => Err(failure.to_string()),
                 Err(Failure::Refused(code, words)) if is_of_this_server(code, &words) => Err(words),
                 Err(refused) => {
                     refusal = Some(refused);
                     Ok(None)
                 }
-                Ok(answer) => Ok(Some(answer)),
+                Ok(answer) => A::decode(answer).map(Some).map_err(|why| why.to_string()),
             }
         });
         match answer.await {

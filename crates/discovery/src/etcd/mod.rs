@@ -5,7 +5,6 @@
 //! path under `/v2/keys`, with a time to live). The key is deleted when the node stops or discovery is switched off.
 
 mod client;
-mod grpc;
 mod messages;
 mod v2;
 mod v3;

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::VecDeque;
 use std::num::NonZeroU64;
 
-use super::ack_queue::AckQueue;
+use super::ack_queue::{AckQueue, AckTicket};
 use super::alias::InboundAliases;
 use super::{Published, Rules, Topic};
 use crate::codec::Property;
@@ -114,8 +114,7 @@ impl Incoming {
         }
         self.check_receive_max(publish.qos, rules, acks, now)?;
         if publish.qos == QoS::ExactlyOnce {
-            let empty = || Box::new(AwaitingRel { ids: VecDeque::new(), oldest: now });
-            self.awaiting_rel.get_or_insert_with(empty).insert(publish.packet_id, now);
+            self.await_rel(publish.packet_id, now);
         }
         Ok(Published {
             topic,
@@ -127,6 +126,12 @@ impl Incoming {
             payload: publish.payload,
             ticket: acks.issue(publish.qos, publish.packet_id),
         })
+    }
+
+    #[inline(always)]
+    fn await_rel(&mut self, packet_id: u16, now: Now) {
+        let empty = || Box::new(AwaitingRel { ids: VecDeque::new(), oldest: now });
+        self.awaiting_rel.get_or_insert_with(empty).insert(packet_id, now);
     }
 
     /// Checks the Receive Maximum [MQTT-3.3.4-7]. A QoS 1 message counts until its PUBACK, a QoS 2 message until its
@@ -264,6 +269,14 @@ impl<'p> PublishProperties<'p> {
 }
 
 impl super::Session {
+    /// Undoes [`Self::forget_publish`] for the latest PUBLISH, as if it had arrived now.
+    pub fn resume_publish(&mut self, ticket: AckTicket, now: Now) {
+        self.restart_keep_alive(now);
+        if let Some(packet_id) = ticket.qos2_packet_id() {
+            self.incoming.await_rel(packet_id, now);
+        }
+    }
+
     /// Returns whether a QoS 2 message of the client waits for its PUBREL.
     pub fn awaits_rel(&self, packet_id: u16) -> bool {
         self.incoming.is_awaiting_rel(packet_id)

@@ -41,6 +41,7 @@ pub static ROWS: &[Row] = &[
     row("sessions_recovered", Loss, "acknowledged messages may be lost"),
     // Only a client's login tries the back end again, so the node has to stay ready.
     row("login_back_end_down", Loss, "a login back end does not answer"),
+    row("hook_server_down", Loss, "a hook server does not answer"),
     row("sessions_queue_high", AtRisk, "the queue of a persistent session is nearly full"),
     row("sessions_damaged", AtRisk, "queued messages were damaged on the disk"),
     row("sessions_alone", AtRisk, "one of two nodes goes on alone"),

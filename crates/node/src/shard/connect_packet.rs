@@ -56,7 +56,16 @@ pub fn read(
     };
     let (connect, username) = (OwnedConnect::new(&connect), username.map(str::to_owned));
     let home = home(&client_id, shared.shards);
-    Ok(Some(Box::new(Login { connect, bytes, client_id, home, username, proof: None, answer: None })))
+    Ok(Some(Box::new(Login {
+        connect,
+        bytes,
+        client_id,
+        home,
+        username,
+        proof: None,
+        answer: None,
+        waits_since: None,
+    })))
 }
 
 /// Checks bans, memory and credentials. Returns the reason if the client is refused. The client id and the proof of an admitted
@@ -112,7 +121,8 @@ pub fn admit(
     let profile = (sources.has_remote_acl() || names.is_some()).then(|| {
         let profile = request.profile();
         let granted = grant.as_ref().and_then(|grant| grant.mountpoint.clone());
-        Arc::new(ClientProfile { mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
+        let is_verified = grant.as_ref().is_some_and(|grant| grant.is_verified);
+        Arc::new(ClientProfile { is_verified, mountpoint: granted.or(profile.mountpoint.clone()), ..profile })
     });
     let will_verdict = profile.as_ref().filter(|_| sources.has_remote_acl()).and_then(|client| {
         ask_about_will(&connect, client, grant.as_deref(), &listener.zone, &shared.access_control)

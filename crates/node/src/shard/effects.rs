@@ -22,9 +22,10 @@ use super::disconnects::{self, BadPacket};
 use super::history::{History, PastEvent, What};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{Note, ShardHandle, ShardMessage};
+use super::message::{Note, ShardCommand, ShardHandle, ShardMessage};
 use super::observers::Observers;
 use super::output::{InputPause, Output, StoredAfter};
+use super::reviews::Reviews;
 use crate::shard::traffic::Traffic;
 
 /// Maximum bytes of frames that wait for a sibling shard. Further frames are dropped and counted.
@@ -76,6 +77,7 @@ pub struct ShardEffects {
     pub(super) notes: Vec<Note>,
     notes_sent_at: Now,
     pub(super) observers: Observers,
+    pub(super) reviews: Reviews,
     holds: u32,
     /// The malformed packet for which the next connection ends, for the log file.
     pub(super) bad_packet: Option<BadPacket>,
@@ -114,6 +116,7 @@ impl ShardEffects {
             notes: Vec::new(),
             notes_sent_at: Now(0),
             observers: Observers::default(),
+            reviews: Reviews::default(),
             holds: 0,
             bad_packet: None,
             traffic: Traffic::default(),
@@ -329,7 +332,10 @@ impl Effects for ShardEffects {
     }
 
     fn pause(&mut self, conn: ConnId) {
-        self.output(conn).pause = InputPause::All;
+        let output = self.output(conn);
+        if output.pause != InputPause::Review {
+            output.pause = InputPause::All;
+        }
     }
 
     fn hold_back(&mut self, conn: ConnId, but: Passing) {
@@ -338,7 +344,7 @@ impl Effects for ShardEffects {
             return;
         }
         let output = self.output(conn);
-        if output.pause != InputPause::All {
+        if !matches!(output.pause, InputPause::All | InputPause::Review) {
             output.pause = InputPause::Except(but);
         }
     }
@@ -371,7 +377,10 @@ impl Effects for ShardEffects {
     }
 
     fn resume(&mut self, conn: ConnId) {
-        self.mark(conn).pause = InputPause::None;
+        let output = self.mark(conn);
+        if output.pause != InputPause::Review {
+            output.pause = InputPause::None;
+        }
     }
 
     fn may_pass_on(&mut self, conn: ConnId) -> bool {
@@ -517,6 +526,27 @@ impl Effects for ShardEffects {
             self.observers.follow_up_topics.clear();
         }
         Some(message)
+    }
+
+    fn review(
+        &mut self,
+        client: broker::Profile<'_>,
+        message: &MessageRef<'_>,
+        postpone: impl FnOnce() -> broker::Postponed,
+    ) -> bool {
+        let Some(review) = self.observers.review(Some(client), message, self.epoch) else { return false };
+        let postponed = postpone();
+        if let Some(conn) = postponed.conn() {
+            self.output(conn).pause = InputPause::Review;
+        }
+        let Some(id) = self.reviews.open(postponed) else { return false };
+        let home = self.siblings[usize::from(self.destination.number())].clone();
+        review(Box::new(move |revision| home.tell(ShardCommand::Reviewed(Box::new((id, revision))))));
+        true
+    }
+
+    fn review_skipped(&mut self, client: Option<broker::Profile<'_>>, message: &MessageRef<'_>) {
+        self.observers.review_skipped(client, message, self.epoch);
     }
 
     fn intercept(&mut self, client: broker::Profile<'_>, message: &MessageRef<'_>) -> broker::Interception {

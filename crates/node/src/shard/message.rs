@@ -9,7 +9,7 @@ use broker::access::Grant;
 use broker::registry::Absence;
 use broker::routes::Destination;
 use broker::stats::{Gauges, Stats};
-use broker::{ClientInfo, Extent, Stamp, StoredSession, Ticket, Zone};
+use broker::{ClientInfo, Extent, Revision, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
 use config::Rate;
 use foldhash::fast::FixedState;
@@ -29,6 +29,7 @@ use super::lanes::{LaneBacklog, LaneMetrics};
 use super::observers::ObserverTask;
 use super::pending::Login;
 use super::rate_limit::RateLimits;
+use super::reviews::ReviewId;
 use super::traffic::Traffic;
 use super::view::ShardView;
 use crate::listener::Listener;
@@ -158,6 +159,14 @@ pub enum Admission {
     Accepted,
 }
 
+/// A [`ShardCommand::PublishAll`] during the review of its messages.
+pub struct Batch {
+    pub(super) unreviewed: std::vec::IntoIter<Message>,
+    pub(super) reviewed: Vec<Message>,
+    pub(super) admission: Admission,
+    pub(super) reply: Reply<Option<oneshot::Receiver<()>>>,
+}
+
 /// Limits that an operator sets for one client, until it connects again.
 pub enum NewLimits {
     /// Limits on its input; `None`: those of its listener.
@@ -223,6 +232,10 @@ pub enum ShardCommand {
     Abandon,
     /// Publishes a message of the node itself.
     Publish(Message),
+    /// The result of the review of a client's message.
+    Reviewed(Box<(ReviewId, Revision)>),
+    /// The same for a message of a batch.
+    BatchReviewed(Box<(Batch, Message, Revision)>),
     /// See [`crate::Publisher::publish`].
     PublishAll { messages: Vec<Message>, admission: Admission, reply: Reply<Option<oneshot::Receiver<()>>> },
     /// Returns the messages that the replicated sessions refuse now, and the others. `is_behind`: earlier ones were refused, so all

@@ -18,6 +18,7 @@ pub(crate) mod observers;
 mod output;
 mod pending;
 pub mod rate_limit;
+pub(crate) mod reviews;
 mod ring;
 mod start;
 pub mod traffic;

@@ -12,6 +12,8 @@ use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, MessageRef};
 
+use super::reviews::Review;
+
 /// Largest difference between the time of a message and the clock, see [`Observer::needs_distinct_times`].
 const AHEAD_MS_MAX: u64 = 1_000;
 
@@ -44,6 +46,20 @@ pub trait Observer: Any + Send {
         self.event(&Event::Publishing { client, message }, now);
         Interception::Pass
     }
+
+    /// Lets a message wait for another process, after all interceptions (ADR 0040). It must select [`Event::Publishing`]. The first
+    /// observer with a review decides. Wills and the messages of [`crate::Publisher::publish`] come here too.
+    fn review(
+        &mut self,
+        _client: Option<Profile<'_>>,
+        _message: &MessageRef<'_>,
+        _now: Epoch,
+    ) -> Option<Review> {
+        None
+    }
+
+    /// Takes the place of [`Observer::review`] for a message that cannot wait: a follow-up, or a will of the Raft log.
+    fn review_skipped(&mut self, _client: Option<Profile<'_>>, _message: &MessageRef<'_>, _now: Epoch) {}
 
     /// Takes the next message that it publishes because of an event. The events of that message come before the next call. The
     /// observer must bound such chains.
@@ -156,6 +172,30 @@ impl Observers {
             }
         }
         outcome
+    }
+
+    pub(super) fn review(
+        &mut self,
+        client: Option<Profile<'_>>,
+        message: &MessageRef<'_>,
+        now: Epoch,
+    ) -> Option<Review> {
+        let selected =
+            self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message));
+        selected.into_iter().find_map(|at| self.list[at].1.review(client, message, now))
+    }
+
+    pub(super) fn review_skipped(
+        &mut self,
+        client: Option<Profile<'_>>,
+        message: &MessageRef<'_>,
+        now: Epoch,
+    ) {
+        for at in
+            self.selection.observers(EventKind::Publishing, client.map(Profile::identity), Some(message))
+        {
+            self.list[at].1.review_skipped(client, message, now);
+        }
     }
 
     pub(super) fn want(&self, kind: EventKind, client: ClientIdentity<'_>) -> bool {

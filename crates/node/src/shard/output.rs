@@ -15,12 +15,17 @@ pub enum InputPause {
     /// All but these.
     Except(Passing),
     All,
+    /// All but PINGREQ, until the review of a message has ended. The machine cannot end this pause.
+    Review,
 }
 
 impl InputPause {
     /// Returns whether the packet that begins with this byte must wait.
     pub(super) fn applies_to(self, next: Option<&u8>) -> bool {
-        let InputPause::Except(passing) = self else { return self == InputPause::All };
+        let InputPause::Except(passing) = self else {
+            return self == InputPause::All
+                || (self == InputPause::Review && next.is_some_and(|first| first >> 4 != kind::PINGREQ));
+        };
         next.is_some_and(|first| match passing {
             Passing::Subscriptions => first >> 4 != kind::SUBSCRIBE,
             Passing::Messages => {

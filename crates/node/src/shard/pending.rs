@@ -54,6 +54,8 @@ pub struct Login {
     pub proof: Option<Box<[u8]>>,
     /// The result of [`Step::Check`].
     pub answer: Option<SlowAnswer>,
+    /// Since then it waits for the review of messages of the connection that it replaces.
+    pub waits_since: Option<Now>,
 }
 
 impl Login {

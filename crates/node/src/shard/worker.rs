@@ -26,6 +26,7 @@ mod observing;
 mod output;
 mod pending_conns;
 mod replicating;
+mod reviewing;
 mod storing;
 
 use std::cmp::Reverse;
@@ -364,7 +365,7 @@ impl Worker {
             ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
             ShardMessage::ChangesStored(changes) => self.changes_stored(changes),
             ShardMessage::LoginChecked { connection, check, answer } => {
-                self.login_checked(connection, check, answer)
+                self.login_checked(connection, check, Some(answer))
             }
             ShardMessage::AclAnswered(answered) => self.acl_answered(*answered, now),
             ShardMessage::Command(command) => self.execute(command, now),
@@ -502,7 +503,9 @@ impl Worker {
 
     /// Drops a connection whose client has closed it, or that is broken.
     fn connection_lost(&mut self, at: u32, now: Now) {
-        self.drop_connection(at, "tcp_closed", now);
+        if !self.puts_off_loss(at) {
+            self.drop_connection(at, "tcp_closed", now);
+        }
     }
 
     /// Drops a connection without further output.
@@ -520,6 +523,7 @@ impl Worker {
             self.write_blocked.remove(&at);
             self.asked_clients.remove(&at);
             self.authenticated.remove(&at);
+            self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {
                 disconnects::ended_before_login(pending.peer, &conn.listener.id, cause);
@@ -593,6 +597,9 @@ impl Worker {
             (conn.is_closing() || output.ended.is_some()) && !output.out.is_empty()
         });
         let is_regrouping = self.effects.lanes.has_orphans() || self.shard.is_regrouping(&self.effects);
-        ending.count() + self.effects.lanes.unacknowledged() + usize::from(is_regrouping)
+        ending.count()
+            + self.effects.reviews.clients()
+            + self.effects.lanes.unacknowledged()
+            + usize::from(is_regrouping)
     }
 }

@@ -66,10 +66,10 @@ app.kubernetes.io/instance: {{ .Release.Name }}
   {{- $_ := set $config "EMQX_CLUSTER__DNS__NAME" (printf "%s.%s.svc.cluster.local" $service .Release.Namespace) }}
   {{- $_ := set $config "EMQX_CLUSTER__DNS__APP" $config.EMQX_NAME }}
 {{- end }}
-{{- /* The node refuses to start with them, too: everybody could connect. */}}
+{{- /* The node refuses to start with it, too: everybody could connect. */}}
 {{- $plugins := regexReplaceAll "{[^}]*false *}" (print .Values.emqxLoadedPlugins) "" | print ($config.EMQX_LOADED_PLUGINS | default "") }}
-{{- with regexFind "emqx_(exhook|lua_hook)" $plugins }}
-  {{- fail (printf "%s is not available. Take it out of the plugins, and see docs/guide/authentication.md." .) }}
+{{- with regexFind "emqx_lua_hook" $plugins }}
+  {{- fail (printf "%s is not available. Take it out of the plugins, and see docs/guide/hook-servers.md." .) }}
 {{- end }}
 {{- toYaml $config }}
 {{- end }}

@@ -178,6 +178,11 @@ function kinds() {
       text: t("Clients that only this system knows are refused. Connected ones stay."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
     },
+    hook_server_down: {
+      title: t("A hook server does not answer"),
+      text: t("Logins and operations that it decides may be refused. Messages are published unchanged."),
+      todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+    },
     shipped_acl_unanswered: {
       title: t("A shipped ACL setting has never worked"),
       text: t("An authentication back end also gets ACL queries, and has never answered. The other sources decide."),

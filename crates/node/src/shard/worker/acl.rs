@@ -55,6 +55,11 @@ impl Worker {
         if let Some(client) = self.asked_clients.get_mut(&at) {
             client.awaited = query.map(|query| Awaited { query, is_message });
         }
+        // A review may follow. A successor that waited only for that would still cut off the message.
+        if frame.kind == kind::PUBLISH && self.effects.observers.selection.has(broker::EventKind::Publishing)
+        {
+            self.effects.reviews.conns.entry(at).or_default();
+        }
         true
     }
 
@@ -83,7 +88,7 @@ impl Worker {
             return;
         }
         self.shard.note_verdicts(ConnId(at), answers);
-        self.read_again(at);
+        self.end_acl_wait(at, now);
     }
 
     /// Takes the sources that are in force now. No answer of the old ones counts for a later packet.
@@ -94,7 +99,7 @@ impl Worker {
             self.conns.iter().filter(|(_, conn)| conn.is_open()).map(|(at, _)| at as u32).collect();
         for &at in &open {
             if self.asked_clients.get_mut(&at).and_then(|client| client.awaited.take()).is_some() {
-                self.read_again(at);
+                self.end_acl_wait(at, self.shared.clock.now());
             }
             if !self.sources.has_remote_acl() {
                 self.shard.set_will_verdict(ConnId(at), None);
@@ -151,7 +156,16 @@ impl Worker {
         Some(AclRequest { client: self.asked_clients.get(&at)?.profile.clone(), zone, wanted })
     }
 
-    fn read_again(&mut self, at: u32) {
+    fn end_acl_wait(&mut self, at: u32, now: Now) {
+        if self.effects.reviews.conns.contains_key(&at) {
+            let is_lost = self.end_review_wait(at);
+            self.read_after_wait(at, is_lost, now);
+        } else {
+            self.read_again(at);
+        }
+    }
+
+    pub(super) fn read_again(&mut self, at: u32) {
         if let Some(conn) = self.conns.get_mut(at as usize) {
             conn.input_deferred = true;
             if !std::mem::replace(&mut conn.in_read_queue, true) {

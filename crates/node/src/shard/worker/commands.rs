@@ -16,6 +16,7 @@ use crate::shard::message::{
     Admission, ClientCommand, CongestedClient, NewLimits, ShardCommand, ShardMetrics, answer,
 };
 use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
+use crate::shard::reviews::Reviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
 
@@ -57,13 +58,10 @@ impl Worker {
             ShardCommand::LaneBacklogs(reply) => answer(reply, fx.lanes.backlogs()),
             ShardCommand::Publish(message) => shard.publish_local(&message.view(), fx),
             ShardCommand::PublishAll { messages, admission, reply } => {
-                let is_refused = admission == Admission::New
-                    && shard
-                        .as_rewritten(&messages, fx)
-                        .iter()
-                        .any(|message| shard.is_refused_by_log(message, fx));
-                answer(reply, if is_refused { None } else { self.publish_all(&messages) });
+                self.begin_batch(messages, admission, reply)
             }
+            ShardCommand::BatchReviewed(result) => self.resume_batch(*result),
+            ShardCommand::Reviewed(result) => self.end_reviews(|all| all.close(result.0, result.1), now),
             ShardCommand::SortOutRefused { messages, is_behind, reply } => {
                 let refuses =
                     |message: &Message| (is_behind || shard.is_log_short()) && shard.is_for_log(message, fx);
@@ -100,6 +98,7 @@ impl Worker {
             ShardCommand::Abandon => {
                 shard.abandon_group_backlog(fx);
                 fx.lanes.abandon();
+                self.end_reviews(Reviews::close_all, now);
             }
             ShardCommand::Unflushed(reply) => answer(reply, self.unflushed()),
             ShardCommand::Restore { sessions, reply } => {
@@ -233,11 +232,19 @@ impl Worker {
     }
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].
-    fn publish_all(&mut self, messages: &[Message]) -> Option<oneshot::Receiver<()>> {
-        let rewritten = self.shard.as_rewritten(messages, &self.effects);
+    pub(super) fn publish_all(
+        &mut self,
+        messages: &[Message],
+        admission: Admission,
+    ) -> Option<oneshot::Receiver<()>> {
+        if admission == Admission::New
+            && messages.iter().any(|message| self.shard.is_refused_by_log(message, &self.effects))
+        {
+            return None;
+        }
         let has_capacity = self.has_capacity()
-            && !rewritten.iter().any(|message| self.meets_full_lane(message.view().topic))
-            && !rewritten
+            && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
+            && !messages
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         self.confirm_receipts();

@@ -73,6 +73,9 @@ impl Worker {
 
     /// Takes a queued login to its next wait, or to its end.
     pub(super) fn advance_login(&mut self, at: u32, now: Now) {
+        if !self.effects.reviews.conns.is_empty() && self.awaits_predecessor(at, now) {
+            return;
+        }
         if self.effects.observers.selection.has(EventKind::Connecting) {
             self.report_connecting(at);
         }
@@ -198,8 +201,8 @@ impl Worker {
         }
     }
 
-    /// Queues a login again, with the answer of its check.
-    pub(super) fn login_checked(&mut self, at: u32, check: u64, answer: SlowAnswer) {
+    /// Queues a login again, with the answer of its check if it has waited for one.
+    pub(super) fn login_checked(&mut self, at: u32, check: u64, answer: Option<SlowAnswer>) {
         let is_awaited = |step: &Step| matches!(step, Step::Check { id, .. } if *id == check);
         if let Some(conn) = self.conns.get_mut(at as usize)
             && let Some(mut login) = conn.pending().and_then(|pending| pending.step.take_login_if(is_awaited))
@@ -207,7 +210,7 @@ impl Worker {
             if conn.input_deferred && !std::mem::replace(&mut conn.in_read_queue, true) {
                 self.read_queue.push(at);
             }
-            login.answer = Some(answer);
+            login.answer = answer.or(login.answer.take());
             self.queue_login(at, login);
         }
     }

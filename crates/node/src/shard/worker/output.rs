@@ -78,6 +78,15 @@ impl Worker {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         match flushed {
             FlushOutcome::Broken if ended || !conn.is_open() => self.remove(at, "tcp_closed"),
+            // The client has closed its socket while its messages wait for their reviews. A read finds the end behind them.
+            FlushOutcome::Broken
+                if (conn.input_deferred || conn.in_read_queue)
+                    && self.effects.observers.selection.has(broker::EventKind::Publishing) =>
+            {
+                conn.read_closed = true;
+                self.effects.output(ConnId(at)).out = OutputBuffer::default();
+                self.effects.observers.output_reported(at, 0);
+            }
             FlushOutcome::Broken => self.connection_lost(at, now),
             // Both sides have sent everything.
             FlushOutcome::Complete if ended && conn.all_input_read => self.remove(at, "closed"),

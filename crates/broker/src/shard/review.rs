@@ -1,0 +1,180 @@
+//! Messages that wait for a review, see [`Effects::review`]. A delayed message is reviewed when it is due.
+
+use mqtt::session::AckTicket;
+use mqtt::topic::valid_name;
+use mqtt::{Message, MessageRef, Now, QoS, Reason};
+
+use super::Shard;
+use super::dispatch::Recipients;
+use crate::client::{ConnId, State};
+use crate::drops::DropReason;
+use crate::effects::{Effects, Passing};
+use crate::event::{EventKind, Profile};
+use crate::profile::OwnedProfile;
+use crate::review::{Postponed, PostponedPacket, Revision};
+use crate::targets::RouteCache;
+
+/// Payload and properties of this size fit into a packet with any topic.
+const PAYLOAD_BYTES_MAX: usize = 255 << 20;
+
+impl Shard {
+    /// False if no observer can want to review a message.
+    pub fn is_reviewable(&self, message: &MessageRef<'_>) -> bool {
+        self.wants(EventKind::Publishing) && !self.is_delayed(message.topic)
+    }
+
+    /// Returns whether the message of a PUBLISH has gone into review.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn postpone_publish(
+        &mut self,
+        slot: u32,
+        conn: ConnId,
+        ack: AckTicket,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let client = &self.clients[slot];
+        let packet = PostponedPacket { conn, slot, serial: client.serial, ack, is_dup: self.source.is_dup };
+        let is_postponed = self.postpone(Profile(client), Some(packet), message, fx);
+        if is_postponed && let State::Connected { session, .. } = &mut self.clients[slot].state {
+            // The session may be stored or move meanwhile. A repetition of this packet must then count as a new message.
+            session.forget_publish(ack);
+        }
+        is_postponed
+    }
+
+    pub(super) fn postpone(
+        &self,
+        client: Profile<'_>,
+        packet: Option<PostponedPacket>,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> bool {
+        let postponed =
+            || Postponed { message: message.to_message(), client: OwnedProfile::of(client.0), packet };
+        self.is_reviewable(message) && fx.review(client, message, postponed)
+    }
+
+    /// Reports a message that cannot wait for a review.
+    pub(super) fn skip_review(&self, message: &MessageRef<'_>, fx: &mut impl Effects) {
+        if self.is_reviewable(message) {
+            fx.review_skipped(self.source.client_of(message), message);
+        }
+    }
+
+    /// The connection that still waits for a review.
+    pub fn waiting_for(&self, postponed: &Postponed) -> Option<ConnId> {
+        postponed.packet.and_then(|packet| self.clients.still_connected(packet.slot, packet.serial))
+    }
+
+    /// Goes on with a message after its review. The driver has ended the pause of its connection.
+    pub fn reviewed(&mut self, postponed: Postponed, revision: Revision, now: Now, fx: &mut impl Effects) {
+        match postponed.packet {
+            Some(packet) if self.waiting_for(&postponed).is_some() => {
+                self.resume_publish(packet, postponed.message, revision, now, fx)
+            }
+            // The client sends it again, and it must not be published twice. [MQTT-4.4.0-1]
+            Some(packet) if packet.ack.qos2_packet_id().is_some() => {}
+            _ => {
+                self.source.will_of = Some(postponed.client);
+                if let Ok(message) = self.revise(None, postponed.message, revision, fx) {
+                    self.publish_rewritten(&message.view(), fx);
+                }
+                self.source.will_of = None;
+            }
+        }
+    }
+
+    /// Returns a message after its review, or counts it as dropped. The driver passes no client.
+    pub fn revise(
+        &mut self,
+        client: Option<u32>,
+        message: Message,
+        revision: Revision,
+        fx: &mut impl Effects,
+    ) -> Result<Message, DropReason> {
+        let reason = match revision {
+            Revision::Keep => return Ok(message),
+            Revision::Drop => DropReason::Intercepted,
+            Revision::Change { topic, payload, qos } => {
+                let fits = topic.len() <= usize::from(u16::MAX)
+                    && payload.len() + message.view().properties.raw().len() <= PAYLOAD_BYTES_MAX;
+                match u8::try_from(qos).ok().and_then(QoS::from_bits) {
+                    Some(qos) if fits && valid_name(&topic, None) && !topic.contains('\0') => {
+                        return Ok(MessageRef { topic: &topic, payload: &payload, qos, ..message.view() }
+                            .to_message());
+                    }
+                    _ => DropReason::InvalidRevision,
+                }
+            }
+        };
+        self.dropped(client, &message.view(), reason, fx);
+        Err(reason)
+    }
+
+    fn resume_publish(
+        &mut self,
+        packet: PostponedPacket,
+        original: Message,
+        revision: Revision,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let (PostponedPacket { conn, slot, ack, is_dup, .. }, qos) = (packet, original.view().qos);
+        let client = &mut self.clients[slot];
+        let State::Connected { session, .. } = &mut client.state else { return };
+        session.resume_publish(ack, now);
+        if session.has_pending_acks() {
+            fx.hold_back(conn, Passing::Messages);
+        }
+        if client.is_stored && qos == QoS::ExactlyOnce {
+            self.clients.note_stored_change(slot, true);
+        }
+        self.source.is_dup = is_dup;
+        match self.revise(Some(slot), original, revision, fx).as_ref().map(Message::view) {
+            Ok(message) if self.is_delayed(message.topic) => {
+                self.publish_later(slot, conn, ack, &message, now, fx)
+            }
+            Ok(message) => self.publish_revised(packet, qos, &message, now, fx),
+            Err(DropReason::Intercepted) => {
+                let reason = Recipients::default().reason(qos);
+                if !self.log_publish(slot, ack, reason, None, self.outbox.staged_count, now, fx) {
+                    self.answer_publish(slot, conn, ack, reason, None, fx);
+                }
+            }
+            Err(_) => self.answer_publish(slot, conn, ack, Reason::ImplementationSpecific, None, fx),
+        }
+        self.clients.arm(slot);
+        self.end_if_closing(slot, conn, now, fx);
+    }
+
+    /// Publishes a message, and answers its packet, which may have another `qos`.
+    fn publish_revised(
+        &mut self,
+        packet: PostponedPacket,
+        qos: QoS,
+        message: &MessageRef<'_>,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
+        let PostponedPacket { conn, slot, ack, .. } = packet;
+        let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
+        let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
+        let mut cache = self.take_cache();
+        let (ticket, retained) =
+            if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
+        let staged = self.outbox.staged_count;
+        let recipients = self.dispatch(message, &mut cache, Some(slot), retained, routes, fx);
+        let reason = recipients.reason(qos);
+        if qos > QoS::AtMostOnce && !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
+            self.answer_publish(slot, conn, ack, reason, ticket, fx);
+        }
+        if recipients.include_publisher {
+            self.deliver_to_publisher(slot, &routes.targets, message, &mut cache, fx);
+        }
+        self.targets.keep_many(&mut routes.targets);
+        self.buffers.encode_cache = Some(cache);
+        self.clients[slot].publisher = publisher;
+    }
+}

@@ -1,0 +1,230 @@
+//! Turns events and requests for permission into the encoded requests of the service.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use auth::{HookRequest, Permission};
+use broker::{ConnectRequest, Event, Profile, SessionChange};
+use mqtt::{Epoch, Properties};
+use platform::product::{PRODUCT, VERSION};
+use platform::{Clock, format};
+use prost::encoding;
+
+use super::messages::{
+    BrokerInfo, ClientInfo, ConnInfo, Message, Property, RequestMeta, SubOpts, TopicFilter,
+};
+use crate::events::{EventState, message_drop_word, properties, publisher_id, without_group};
+
+const PROTOCOL: &str = "mqtt";
+
+/// The requests of one node.
+pub(super) struct Requests(RequestMeta);
+
+impl Requests {
+    pub fn new(node: &str, cluster: &str) -> Requests {
+        Requests(RequestMeta {
+            node: node.into(),
+            version: VERSION.into(),
+            sysdescr: PRODUCT.into(),
+            cluster_name: cluster.into(),
+        })
+    }
+
+    pub fn loaded(&self, uptime: Duration) -> Vec<u8> {
+        let (uptime, datetime) = (format::uptime(uptime), format::local_time(Clock::epoch().0));
+        self.finish(Fields::first(&BrokerInfo {
+            version: VERSION.into(),
+            sysdescr: PRODUCT.into(),
+            uptime,
+            datetime,
+        }))
+    }
+
+    pub fn unloaded(&self) -> Vec<u8> {
+        self.finish(Fields::default())
+    }
+
+    pub fn permission(&self, HookRequest { client, permission, is_allowed }: &HookRequest) -> Vec<u8> {
+        let info = ClientInfo {
+            node: self.0.node.clone(),
+            clientid: client.client_id.clone(),
+            username: client.username.clone().unwrap_or_default(),
+            peerhost: host(client.peer.ip()),
+            sockport: client.listener_port.into(),
+            protocol: PROTOCOL.into(),
+            mountpoint: client.mountpoint.clone().unwrap_or_default(),
+            anonymous: !client.is_verified,
+            cn: client.common_name.clone().unwrap_or_default(),
+            dn: client.subject.clone().unwrap_or_default(),
+            ..ClientInfo::default()
+        };
+        let fields = match permission {
+            // A server cannot decode a text that is not UTF-8. Its failure would let the client in where failures are ignored.
+            Permission::Login { password } => {
+                Fields::first(&ClientInfo { password: String::from_utf8_lossy(password).into(), ..info })
+            }
+            Permission::Topic(operation, topic) => {
+                Fields::first(&info).flag(!operation.is_publish()).text(topic)
+            }
+        };
+        self.finish(fields.flag(*is_allowed))
+    }
+
+    pub fn publish(&self, message: &Message) -> Vec<u8> {
+        self.finish(Fields::first(message))
+    }
+
+    /// `None` if the service has no call for an event.
+    pub fn notification(&self, event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Vec<u8>> {
+        let about = |client| Fields::first(&self.client_info(client));
+        let filter = |name, qos| TopicFilter { name: without_group(name).into(), qos };
+        Some(
+            self.finish(match *event {
+                Event::Connecting { request } => {
+                    Fields::first(&self.conn_info(request)).list(props(request.properties))
+                }
+                Event::Connack { request, reason } => {
+                    Fields::first(&self.conn_info(request)).text(reason.name()).list(props(Properties::NONE))
+                }
+                Event::Session { client, change: SessionChange::Terminated(reason) } => {
+                    about(client).text(reason)
+                }
+                Event::Connected { client, .. } | Event::Session { client, .. } => about(client),
+                Event::Disconnected { client, cause, packet } => about(client).text(cause.word_with(packet)),
+                Event::Subscribing { client, filters, properties } => about(client)
+                    .list(props(properties))
+                    .list(filters.iter().map(|it| filter(it.filter, it.options.qos as u32))),
+                Event::Unsubscribing { client, filters, properties } => {
+                    about(client).list(props(properties)).list(filters.iter().map(|it| filter(it, 0)))
+                }
+                Event::Subscribed { client, filter, options, request } => {
+                    about(client).text(without_group(filter)).message(&SubOpts {
+                        qos: options.qos.into(),
+                        share: broker::routes::shared(filter)
+                            .map(|(group, _)| group.into())
+                            .unwrap_or_default(),
+                        rh: request.retain_handling as u32,
+                        rap: options.retain_as_published.into(),
+                        nl: options.no_local.into(),
+                    })
+                }
+                Event::Unsubscribed { client, filter, .. } => about(client).text(without_group(filter)),
+                Event::Published { .. } => Fields::first(&message_of(event, state, now)?),
+                Event::Delivered { client, sent, .. } | Event::Acknowledged { client, sent, .. } => {
+                    about(client).message(&Message { qos: sent.qos.into(), ..message_of(event, state, now)? })
+                }
+                Event::Dropped { reason, .. } => {
+                    Fields::first(&message_of(event, state, now)?).text(message_drop_word(reason)?)
+                }
+                _ => return None,
+            }),
+        )
+    }
+
+    fn conn_info(&self, request: &ConnectRequest<'_>) -> ConnInfo {
+        ConnInfo {
+            node: self.0.node.clone(),
+            clientid: request.client.client_id.into(),
+            username: request.client.username.unwrap_or_default().into(),
+            peerhost: host(request.client.peer.ip()),
+            sockport: request.local.port().into(),
+            proto_name: request.version.name().into(),
+            proto_ver: request.version.level().to_string(),
+            keepalive: request.keepalive.into(),
+        }
+    }
+
+    fn client_info(&self, client: Profile<'_>) -> ClientInfo {
+        let (identity, grant) = (client.identity(), client.grant());
+        let [cn, dn] = grant.and_then(|grant| grant.certificate.as_deref()).cloned().unwrap_or_default();
+        ClientInfo {
+            node: self.0.node.clone(),
+            clientid: identity.client_id.into(),
+            username: identity.username.unwrap_or_default().into(),
+            password: String::new(),
+            peerhost: host(identity.peer.ip()),
+            sockport: client.local().port().into(),
+            protocol: PROTOCOL.into(),
+            mountpoint: client.mountpoint().into(),
+            is_superuser: grant.is_some_and(|grant| grant.is_superuser),
+            anonymous: !grant.is_some_and(|grant| grant.is_verified),
+            cn,
+            dn,
+        }
+    }
+
+    fn finish(&self, fields: Fields) -> Vec<u8> {
+        fields.message(&self.0).bytes
+    }
+}
+
+/// The message of an event, if it has one.
+pub(super) fn message_of(event: &Event<'_>, state: &EventState, now: Epoch) -> Option<Message> {
+    let message = event.about().1?;
+    let headers = state.publisher(event).into_iter().flat_map(|publisher| {
+        let username = publisher.username.map(|name| ("username", name.to_string()));
+        [("protocol", PROTOCOL.into()), ("peerhost", host(publisher.peer))].into_iter().chain(username)
+    });
+    Some(Message {
+        node: state.node().into(),
+        id: state.message_id(event, now),
+        qos: message.qos as u32,
+        from: publisher_id(message).unwrap_or("undefined").into(),
+        topic: message.topic.into(),
+        payload: message.payload.into(),
+        timestamp: message.created.0,
+        headers: headers.map(|(name, value)| (name.into(), value)).collect(),
+    })
+}
+
+/// Values other than texts are JSON.
+fn props(all: Properties<'_>) -> impl Iterator<Item = Property> {
+    properties::fields(all.iter()).into_iter().map(|(name, value)| {
+        let mut text = Vec::new();
+        match value.as_bytes() {
+            Some(bytes) => text.extend(bytes),
+            None => value.write_json(&mut text),
+        }
+        Property { name: name.into(), value: String::from_utf8_lossy(&text).into() }
+    })
+}
+
+fn host(address: IpAddr) -> String {
+    address.to_canonical().to_string()
+}
+
+/// A request under construction. All 21 number their fields from 1 without gaps, so they need no types of their own.
+#[derive(Default)]
+struct Fields {
+    bytes: Vec<u8>,
+    count: u32,
+}
+
+impl Fields {
+    fn first(message: &impl prost::Message) -> Fields {
+        Fields::default().message(message)
+    }
+
+    fn message(self, message: &impl prost::Message) -> Fields {
+        self.next(|tag, out| encoding::message::encode(tag, message, out))
+    }
+
+    fn list(self, items: impl Iterator<Item = impl prost::Message>) -> Fields {
+        self.next(|tag, out| items.for_each(|item| encoding::message::encode(tag, &item, out)))
+    }
+
+    fn text(self, text: &str) -> Fields {
+        self.next(|tag, out| encoding::string::encode(tag, &text.to_owned(), out))
+    }
+
+    /// Also serves for an enum with two values.
+    fn flag(self, value: bool) -> Fields {
+        self.next(|tag, out| encoding::bool::encode(tag, &value, out))
+    }
+
+    fn next(mut self, encode: impl FnOnce(u32, &mut Vec<u8>)) -> Fields {
+        self.count += 1;
+        encode(self.count, &mut self.bytes);
+        self
+    }
+}

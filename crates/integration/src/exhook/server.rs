@@ -1,0 +1,169 @@
+//! The connections to one hook server. It is also the sink for the notifications.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use net::grpc::{Channel, Endpoint, Failure};
+use net::tls::outbound::OutboundTls;
+use parking_lot::Mutex;
+use serde_json::json;
+use tokio::sync::Notify;
+
+use super::health::Health;
+use super::hooks::{Hook, Hooks};
+use super::messages::LoadedResponse;
+use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+
+const SERVICE: &str = "emqx.exhook.v1.HookProvider";
+const CONNECTIONS_MAX: usize = 256;
+/// Notifications in flight. More would make logins wait in a server with few threads.
+const NOTIFICATIONS_MAX: usize = 16;
+/// Status codes of gRPC.
+const RESOURCE_EXHAUSTED: u32 = 8;
+const INTERNAL: u32 = 13;
+const UNAVAILABLE: u32 = 14;
+
+pub(super) struct Server {
+    pub name: String,
+    pub url: String,
+    pub timeout: Duration,
+    /// Calls for each hook. They outlive a reload.
+    pub counts: Arc<[AtomicU64; Hook::ALL.len()]>,
+    /// Signals that the connection has failed. The server may come back with other hooks.
+    pub lost: Notify,
+    /// Signals a change of [`Server::error`].
+    pub error_changed: Notify,
+    channels: Vec<Channel>,
+    health: Mutex<Health>,
+}
+
+impl Server {
+    /// Reads the certificate files, and does not connect yet.
+    pub fn new(own: &config::HookServer, all: &config::ExHook) -> Result<Server, String> {
+        let default_port = if own.url.starts_with("https:") { 443 } else { 80 };
+        let endpoint = Endpoint::new(&own.url, default_port, || OutboundTls::lenient(&own.tls));
+        let mut endpoint = endpoint.map_err(|why| format!("exhook.server.{}: {why}", own.name))?;
+        endpoint.socket = Some(own.socket);
+        let connections =
+            all.pool_size.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, Into::into));
+        Ok(Server {
+            name: own.name.clone(),
+            channels: (0..connections.min(CONNECTIONS_MAX)).map(|_| Channel::new(endpoint.clone())).collect(),
+            url: endpoint.origin,
+            timeout: all.request_timeout,
+            counts: Arc::default(),
+            lost: Notify::new(),
+            error_changed: Notify::new(),
+            health: Mutex::default(),
+        })
+    }
+
+    /// Asks for the hooks. After a failure [`Server::error`] has the cause.
+    pub async fn load(&self, request: &[u8]) -> Option<Hooks> {
+        let answer = self.exchange::<LoadedResponse>("OnProviderLoaded", 0, request).await;
+        let hooks =
+            answer.map_err(|failure| failure.to_string()).and_then(|answer| Hooks::parse(answer.hooks));
+        self.change_health(|health| {
+            *health = Health::default();
+            health.load_error = hooks.as_ref().err().cloned();
+        });
+        hooks.ok()
+    }
+
+    pub async fn unload(&self, request: &[u8]) {
+        if let Err(why) = self.exchange::<()>("OnProviderUnloaded", 0, request).await {
+            tracing::info!(server = self.name, %why, "a hook server could not be told of its unload");
+        }
+    }
+
+    /// Calls a hook on the connection of the client with this key.
+    pub async fn call<A: prost::Message + Default>(
+        &self,
+        hook: Hook,
+        key: u64,
+        request: &[u8],
+    ) -> Result<A, Failure> {
+        if self.health.lock().is_paused(Instant::now()) {
+            return Err(Failure::TimedOut);
+        }
+        self.counts[hook as usize].fetch_add(1, Ordering::Relaxed);
+        let answer = self.exchange(hook.method(), key, request).await;
+        self.change_health(|health| health.note(hook.method(), answer.as_ref().err(), Instant::now()));
+        if let Err(Failure::Unreached(_) | Failure::Refused(UNAVAILABLE, _)) = answer {
+            self.lost.notify_waiters();
+        }
+        answer
+    }
+
+    pub fn error(&self) -> Option<String> {
+        self.health.lock().error()
+    }
+
+    async fn exchange<A: prost::Message + Default>(
+        &self,
+        method: &str,
+        key: u64,
+        request: &[u8],
+    ) -> Result<A, Failure> {
+        let channel = &self.channels[(key % self.channels.len() as u64) as usize];
+        let answer = channel.call(&format!("{SERVICE}/{method}"), &[], request, self.timeout).await?;
+        A::decode(answer).map_err(|why| Failure::Refused(INTERNAL, why.to_string()))
+    }
+
+    fn change_health(&self, change: impl FnOnce(&mut Health)) {
+        let mut health = self.health.lock();
+        let before = health.error();
+        change(&mut health);
+        if health.error() != before {
+            self.error_changed.notify_one();
+        }
+    }
+
+    async fn notify(&self, record: &Record) -> Outcome {
+        let Some((hook, request)) = parts(&record.data) else {
+            return Outcome::Rejected("it names no hook".into());
+        };
+        let Err(failure) = self.call::<()>(hook, record.key, request).await else {
+            return Outcome::Delivered;
+        };
+        let why = format!("{}: {failure}", hook.method());
+        match failure {
+            Failure::Unreached(_) | Failure::Refused(UNAVAILABLE, _) => Outcome::Retry(why),
+            Failure::TimedOut | Failure::Refused(RESOURCE_EXHAUSTED, _) => Outcome::Failed(why),
+            Failure::Refused(..) => Outcome::Rejected(why),
+        }
+    }
+}
+
+/// The data of a notification. It never leaves the memory.
+pub(super) fn record_data(hook: Hook, mut request: Vec<u8>) -> Vec<u8> {
+    request.push(hook as u8);
+    request
+}
+
+fn parts(data: &[u8]) -> Option<(Hook, &[u8])> {
+    let (hook, request) = data.split_last()?;
+    Some((*Hook::ALL.get(usize::from(*hook))?, request))
+}
+
+impl Sink for Server {
+    fn send<'a>(&'a self, _: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(futures_util::future::join_all(batch.iter().map(|record| self.notify(record))))
+    }
+
+    /// The service has no call without an effect, so the last calls have to tell.
+    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async { self.error().map_or(Ok(()), Err) })
+    }
+
+    fn limits(&self) -> SinkLimits {
+        SinkLimits { lanes: NOTIFICATIONS_MAX, batch_max: 1, order: Order::ByKey }
+    }
+
+    fn describe(&self, data: &[u8]) -> serde_json::Value {
+        let (target, request) =
+            parts(data).map(|(hook, request)| (hook.method(), request)).unwrap_or_default();
+        json!({"target": target, "payload": request.escape_ascii().to_string()})
+    }
+}
