@@ -5,6 +5,7 @@ use serde_json::json;
 use crate::client::prop;
 use crate::node::{Node, until};
 use crate::web_hooks::{Receiver, rest};
+use crate::wire::Wire;
 
 /// Starts a web server, and makes a rule that posts all messages and events of the cluster to it.
 fn record_events(node: &Node) -> Receiver {
@@ -48,6 +49,8 @@ fn events_of_clients_have_the_facts_of_their_packets() {
     }
     receiver.gets(json!({"event": "client.disconnected", "reason": "unspecified_error", "sockname": sockname, "disconn_props": {"Reason-String": "low"}}));
 
+    Wire::bare(node.mqtt()).send("10 * 'MQTT' 09 02 003c 'future'").packet();
+    receiver.gets(json!({"clientid": "", "reason_code": "unsupported_protocol_version"}));
     node.connect("wild").username("a/#").refused();
     receiver.gets(json!({"clientid": "wild", "username": "a/#", "reason_code": "bad_username_or_password"}));
 }
@@ -83,4 +86,18 @@ fn a_queued_message_keeps_its_id_and_its_publisher_with_each_durability() {
             receiver.gets(json!({"event": event, "id": id, "username": "screens", "from_clientid": "sensor", "from_username": "sensors"}));
         }
     }
+}
+
+#[test]
+fn a_message_that_expires_in_a_replicated_queue_is_read_for_its_event() {
+    let mut node = Node::new();
+    node.set("mqtt.session_durability", "quorum");
+    let receiver = record_events(node.start());
+    let mut display = node.connect("display").expiry(600).open();
+    display.subscribe("t", 1);
+    display.close();
+    node.client("sensor").publish_with("t", "stale", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(1))]);
+    receiver.gets(
+        json!({"event": "delivery.dropped", "reason": "expired", "clientid": "display", "payload": "stale"}),
+    );
 }

@@ -135,7 +135,9 @@ fn all_events_are_posted_in_the_order_of_each_client() {
         EVENTS,
         "web.hook.headers.X_Api_Key = k\nweb.hook.headers.content-type = text/plain",
     );
-    let mut lamp = node.connect("lamp").username("lights").keep_alive(600).open();
+    // The check of a password queues the login a second time.
+    rest(&node, "POST /auth_username", json!({"username": "lights", "password": "p"}));
+    let mut lamp = node.connect("lamp").login("lights", "p").keep_alive(600).open();
     lamp.subscribe_code("$share/hall/cmd/+", 0x29, vec![(prop::SUBSCRIPTION_ID, prop::varint(12))]);
     let mut switch =
         node.connect("switch").level(Level::V31).username("wall").will("gone", "bye", 0, false).open();

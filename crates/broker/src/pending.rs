@@ -45,7 +45,7 @@ pub(crate) struct ExclusiveFilter {
     pub(crate) filter: Arc<str>,
     pub(crate) options: Options,
     pub(crate) retain_handling: RetainHandling,
-    /// Those of the SUBSCRIBE, if an observer wants them.
+    /// The properties of the SUBSCRIBE, if an observer wants them.
     pub(crate) properties: Box<[u8]>,
 }
 

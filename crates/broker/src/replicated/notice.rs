@@ -8,7 +8,7 @@ use mqtt::Message;
 use super::id_filter::IdFilter;
 use super::item::{Delivery, Item};
 use super::request::{Address, Handle, Subscription};
-use crate::{Cause, DropReason, OwnedProfile, SessionChange};
+use crate::{Cause, DropReason, EventKind, OwnedProfile, Selection, SessionChange};
 
 /// Dropped messages that wait to be read for observers, at most. Further ones are only counted.
 pub(crate) const UNREAD_DROPS_MAX: usize = 10_000;
@@ -75,6 +75,24 @@ pub(crate) enum Counted {
     TakenOver,
     Discarded,
     Terminated,
+}
+
+/// The events that observers of this node want.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Wanted {
+    pub sessions: bool,
+    pub wills: bool,
+    pub drops: bool,
+}
+
+impl From<&Selection> for Wanted {
+    fn from(selection: &Selection) -> Wanted {
+        Wanted {
+            sessions: selection.has(EventKind::Session),
+            wills: selection.has(EventKind::Published) || selection.has(EventKind::Dropped),
+            drops: selection.has(EventKind::DroppedOnDisk),
+        }
+    }
 }
 
 /// An event of a session that no shard has.

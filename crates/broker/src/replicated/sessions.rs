@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use super::filters::{Filters, Subscriber};
 use super::image::{Image, Loader, format_1};
-use super::notice::Notice;
+use super::notice::{Notice, Wanted};
 use super::queue::PACKET_IDS;
 use super::request::{Change, Extension, Handle, Request, Subscription};
 use super::run::Requests;
@@ -94,7 +94,7 @@ pub struct Sessions {
     /// Sessions of this node's connections whose backlog has changed.
     pub(super) backlogs: BTreeSet<u32>,
     pub(super) loans: Loans,
-    pub(super) wanted: events::Wanted,
+    pub(super) wanted: Wanted,
     work: Work,
     /// Behind lost entries sessions may get other slots than their handles say. These are the new ones, by attachment.
     slots_after_gap: Option<BTreeMap<u64, u32>>,
@@ -132,7 +132,7 @@ impl Sessions {
             notices: (0..shards).map(|_| Vec::new()).collect(),
             backlogs: BTreeSet::new(),
             loans: Loans::default(),
-            wanted: events::Wanted::default(),
+            wanted: Wanted::default(),
             work: Work::default(),
             slots_after_gap: None,
             new_blobs: Vec::new(),

@@ -8,25 +8,7 @@ use crate::replicated::item::Item;
 use crate::replicated::notice::{Errand, Notice, SessionEvent, UNREAD_DROPS_MAX};
 use crate::replicated::request::{Change, Facts};
 use crate::replicated::session::Session;
-use crate::{ClientIdentity, DropReason, Endpoint, EventKind, OwnedProfile, Selection, SessionChange};
-
-/// The events that observers of this node want.
-#[derive(Clone, Copy, Default)]
-pub(in crate::replicated) struct Wanted {
-    sessions: bool,
-    wills: bool,
-    drops: bool,
-}
-
-impl From<&Selection> for Wanted {
-    fn from(selection: &Selection) -> Wanted {
-        Wanted {
-            sessions: selection.has(EventKind::Session),
-            wills: selection.has(EventKind::Published) || selection.has(EventKind::Dropped),
-            drops: selection.has(EventKind::DroppedOnDisk),
-        }
-    }
-}
+use crate::{ClientIdentity, DropReason, Endpoint, OwnedProfile, SessionChange};
 
 impl Sessions {
     /// Tells a shard of this node of a change. A session without an expiry is left out, as the shard of its connection reports it.
