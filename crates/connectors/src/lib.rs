@@ -1,4 +1,4 @@
-//! Clients of databases, directories and web services: connections, pools, time limits, failover and the classes of errors.
+//! Clients of databases, directories, MQTT brokers and web services: connections, pools, time limits, failover and the classes of errors.
 //!
 //! A client connects at its first request, on the runtime of its caller. This crate does not know the purpose of a request.
 #![forbid(unsafe_code)]
@@ -10,6 +10,7 @@ pub mod http;
 pub mod ldap;
 #[cfg(feature = "mongo")]
 pub mod mongo;
+pub mod mqtt;
 mod multiplexed;
 pub mod mysql;
 pub mod pgsql;

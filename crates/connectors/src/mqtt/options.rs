@@ -1,0 +1,115 @@
+//! The options of a client, and the limits that its broker sets.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use config::value::Secret;
+use mqtt::codec::PACKET_BYTES_MAX;
+use mqtt::packet::{Connect, SubscriptionOptions};
+use mqtt::{Properties, Property, QoS, Reason, Version};
+
+/// Unacknowledged messages that a broker of 5.0 may send.
+const RECEIVE_MAX: u16 = 1_024;
+
+/// The options of each filter. Before 5.0 only the QoS counts.
+pub type Subscriptions = BTreeMap<String, SubscriptionOptions>;
+
+#[derive(Clone)]
+pub struct Options {
+    pub version: Version,
+    pub client_id: String,
+    /// An empty name or password is not sent.
+    pub username: String,
+    pub password: Secret,
+    /// Without it the broker keeps the session for ever, in all versions.
+    pub clean_start: bool,
+    /// Sets the top bit of the protocol level. 5.0 has subscription options for that purpose.
+    pub bridge_mode: bool,
+    /// Zero sends no pings.
+    pub keep_alive: Duration,
+    pub inflight_max: u16,
+    /// The longest pause between two attempts to connect.
+    pub reconnect_max: Duration,
+}
+
+impl Options {
+    /// # Errors
+    /// The option that does not fit into a CONNECT.
+    pub fn check(&self) -> Result<(), String> {
+        let texts = [("clientid", &*self.client_id), ("username", &self.username), ("password", self.password.reveal())];
+        match texts.iter().find(|(_, text)| text.len() > usize::from(u16::MAX) || text.contains('\0')) {
+            Some((name, _)) => Err(format!("{name} must have at most 65,535 bytes, and no U+0000")),
+            None => Ok(()),
+        }
+    }
+
+    fn keep_alive_secs(&self) -> u16 {
+        u16::try_from(self.keep_alive.as_millis().div_ceil(1_000)).unwrap_or(u16::MAX)
+    }
+
+    pub(super) fn encode_connect(&self, out: &mut Vec<u8>) {
+        let mut properties = Vec::new();
+        if self.version.is_v5() {
+            Property::ReceiveMax(RECEIVE_MAX).write(&mut properties);
+            if !self.clean_start {
+                Property::SessionExpiry(u32::MAX).write(&mut properties);
+            }
+        }
+        let password = Some(self.password.reveal().as_bytes()).filter(|password| !password.is_empty());
+        // Before 5.0 a password needs a user name. [MQTT-3.1.2-22]
+        let needs_name = password.is_some() && !self.version.is_v5();
+        let connect = Connect {
+            version: self.version,
+            clean_start: self.clean_start,
+            keep_alive: self.keep_alive_secs(),
+            client_id: &self.client_id,
+            username: Some(&*self.username).filter(|name| needs_name || !name.is_empty()),
+            password,
+            will: None,
+            properties: Properties::trusted(&properties),
+            bridge: self.bridge_mode && !self.version.is_v5(),
+        };
+        connect.encode(out);
+    }
+}
+
+/// The rules of one connection: the options, lowered by the CONNACK.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub version: Version,
+    pub window: u16,
+    pub qos_max: QoS,
+    pub retains: bool,
+    pub packet_bytes_max: u32,
+    pub keep_alive_secs: u16,
+}
+
+impl Limits {
+    pub fn new(options: &Options, connack: Properties<'_>) -> Limits {
+        let mut limits = Limits {
+            version: options.version,
+            // Packet identifiers must stay free for interrupted exchanges and subscriptions.
+            window: options.inflight_max.clamp(1, 16_000),
+            qos_max: QoS::ExactlyOnce,
+            retains: true,
+            packet_bytes_max: PACKET_BYTES_MAX,
+            keep_alive_secs: options.keep_alive_secs(),
+        };
+        for property in connack.iter() {
+            match property {
+                Property::ReceiveMax(max) => limits.window = limits.window.min(max),
+                Property::MaxQos(max) => limits.qos_max = QoS::from_bits(max).unwrap_or_default(),
+                Property::RetainAvailable(flag) => limits.retains = flag == 1,
+                Property::MaxPacketSize(max) => limits.packet_bytes_max = max.min(PACKET_BYTES_MAX),
+                Property::ServerKeepAlive(seconds) => limits.keep_alive_secs = seconds,
+                _ => {}
+            }
+        }
+        limits
+    }
+}
+
+/// A reason code for people, such as `not_authorized (0x87)`.
+pub(super) fn reason_text(code: u8) -> String {
+    format!("{} ({code:#04x})", Reason::from_code(code).map_or("unknown", Reason::name))
+}

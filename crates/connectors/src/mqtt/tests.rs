@@ -1,0 +1,177 @@
+//! The session with hand-made packets. `tests/it/bridges.rs` has real connections.
+
+use std::time::Duration;
+
+use config::value::Secret;
+use mqtt::codec::Writer;
+use mqtt::packet::{Connack, Publish, SubscriptionOptions};
+use mqtt::{Epoch, Message, MessageRef, Now, Packet, Properties, Property, QoS, Reason, Version};
+
+use super::session::{End, PACKET_BYTES_MAX, Session};
+use super::{Options, PublishError};
+
+const PINGRESP: &[u8] = &[0xd0, 0];
+
+fn options() -> Options {
+    Options {
+        version: Version::V5,
+        client_id: "c".into(),
+        username: String::new(),
+        password: Secret::new(String::new()),
+        clean_start: false,
+        bridge_mode: false,
+        keep_alive: Duration::from_secs(10),
+        inflight_max: 8,
+        reconnect_max: Duration::ZERO,
+    }
+}
+
+fn message(payload: &str, qos: QoS) -> Message {
+    let (payload, properties) = (payload.as_bytes(), Properties::NONE);
+    MessageRef { topic: "t", payload, properties, qos, retain: true, created: Epoch(0), expiry: None, publisher: b"" }.to_message()
+}
+
+fn publish(packet_id: u16, qos: QoS, payload: &[u8]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Publish { dup: false, qos, retain: false, topic: "t", packet_id, properties: Properties::NONE, payload }.encode(Version::V5, &mut bytes);
+    bytes
+}
+
+impl Session {
+    fn with(limits: &[Property<'_>]) -> Session {
+        let mut session = Session::new(&options(), 20_000, 0);
+        session.resume(limits);
+        session
+    }
+
+    fn resume(&mut self, limits: &[Property<'_>]) {
+        let mut list = Vec::new();
+        limits.iter().for_each(|limit| limit.write(&mut list));
+        let connack = Connack { session_present: true, reason: Reason::Success, properties: Properties::trusted(&list) };
+        self.connected(&options(), &connack, Now(0));
+    }
+
+    /// Takes input, and returns the packets that follow it.
+    fn after(&mut self, input: &[u8]) -> String {
+        assert_eq!(self.receive(input, Now(0), Epoch(0)), Ok(input.len()));
+        self.sent_at(0)
+    }
+
+    fn sent_at(&mut self, ms: u64) -> String {
+        self.advance(Now(ms), Epoch(0)).unwrap();
+        let (mut rest, mut packets) = (&self.out[..], Vec::new());
+        while let Some(frame) = mqtt::frame(rest, usize::MAX).unwrap() {
+            packets.push(match Packet::decode(Version::V5, &frame).unwrap() {
+                Packet::Publish(it) => format!("{} {} {:04b}", String::from_utf8_lossy(it.payload), it.packet_id, frame.flags),
+                Packet::Ack(it) => format!("{:?} {}", it.kind, it.packet_id),
+                other => format!("{other:?}").split('(').next().unwrap().to_owned(),
+            });
+            rest = &rest[frame.length..];
+        }
+        self.written(self.out.len(), Now(ms));
+        self.advance(Now(ms), Epoch(0)).unwrap();
+        packets.join(", ")
+    }
+}
+
+#[test]
+fn the_limits_of_the_broker_hold_and_each_message_has_its_outcome() {
+    use PublishError::{Failed, Refused};
+    let mut session = Session::with(&[Property::ReceiveMax(2), Property::MaxQos(1), Property::RetainAvailable(0), Property::MaxPacketSize(12)]);
+    session.outgoing.begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
+    assert_eq!(session.after(&[]), "a 1 0010, b 2 0010");
+    assert_eq!(session.after(&[0x40, 3, 0, 2, 0x95]), "c 3 0010");
+    assert_eq!(session.outgoing.finish(), None);
+    session.after(&[0x40, 3, 0, 1, 0x10, 0x40, 3, 0, 3, 0x97]);
+    assert!(matches!(session.outgoing.finish().unwrap()[..], [Ok(()), Err(Refused(_)), Err(Refused(_)), Err(Failed(_))]));
+}
+
+#[test]
+fn qos_2_goes_on_where_the_connection_has_ended() {
+    let (mut session, batch) = (Session::with(&[]), ["a", "b"].map(|payload| message(payload, QoS::ExactlyOnce)));
+    session.outgoing.begin(batch.to_vec());
+    session.after(&publish(7, QoS::ExactlyOnce, b"in"));
+    assert_eq!(session.after(&[0x50, 2, 0, 1]), "Pubrel 1");
+    assert!(session.outgoing.abort("lost").iter().all(Result::is_err));
+    session.incoming.disconnected();
+    session.resume(&[]);
+    session.outgoing.begin(batch.to_vec());
+    assert_eq!(session.after(&publish(7, QoS::ExactlyOnce, b"in")), "Pubrel 1, b 2 1101");
+    assert_eq!(session.incoming.take().unwrap().len(), 1);
+    session.consumed(Now(0));
+    assert_eq!(session.after(&[0x62, 2, 0, 7]), "Pubrec 7, Pubcomp 7");
+}
+
+#[test]
+fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
+    let mut session = Session::with(&[]);
+    let mut attempt = |input: &[u8], closed_at| {
+        session.resume(&[]);
+        session.outgoing.begin(["bad", "good"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
+        session.after(input);
+        session.outgoing.blame("closed", Now(closed_at));
+        session.outgoing.abort("closed").iter().position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
+    };
+    assert!((0..9).all(|_| attempt(&[], 0).is_none() && attempt(PINGRESP, 5_000).is_none()));
+    assert_eq!([(); 3].map(|()| attempt(PINGRESP, 0)), [None, None, Some(0)]);
+}
+
+#[test]
+fn a_broker_that_answers_no_ping_or_only_pings_is_left() {
+    let silence = Err(End::Other("no answer in 20 s".into()));
+    let mut idle = Session::with(&[Property::ServerKeepAlive(1)]);
+    assert_eq!((idle.wake_at(), &*idle.sent_at(900)), (Some(Now(900)), "Pingreq"));
+    assert_eq!(idle.advance(Now(20_900), Epoch(0)), silence);
+
+    let mut busy = Session::with(&[]);
+    busy.outgoing.begin(vec![message("a", QoS::AtLeastOnce)]);
+    busy.sent_at(0);
+    busy.sent_at(9_000);
+    busy.receive(&[PINGRESP, &[0x40, 2, 0, 99]].concat(), Now(19_000), Epoch(0)).unwrap();
+    assert_eq!(busy.advance(Now(20_000), Epoch(0)), silence);
+}
+
+#[test]
+fn a_slow_consumer_delays_input_and_acknowledgements_but_no_ping() {
+    let mut session = Session::with(&[]);
+    assert_eq!(session.after(&publish(1, QoS::AtLeastOnce, &vec![0; 9 << 20])), "");
+    assert!(session.incoming.take().is_some() && !session.wants_input());
+    assert!((1..20).all(|round| session.sent_at(round * 9_000) == "Pingreq"));
+    session.consumed(Now(171_000));
+    assert_eq!((&*session.sent_at(171_000), session.wants_input()), ("Puback 1", true));
+}
+
+#[test]
+fn a_huge_message_is_skipped_without_being_buffered() {
+    let (mut session, mut head, piece) = (Session::with(&[]), vec![0x32], vec![0; PACKET_BYTES_MAX / 32]);
+    head.put_varint(PACKET_BYTES_MAX + 5);
+    session.after(&[&head[..], &[0, 1, b't', 0, 4], &piece].concat());
+    (1..32).for_each(|_| assert_eq!(session.after(&piece), ""));
+    session.after(&publish(5, QoS::AtLeastOnce, b"next"));
+    assert_eq!(session.incoming.take().unwrap().len(), 1);
+    session.consumed(Now(0));
+    assert_eq!(session.after(&[]), "Puback 4, Puback 5");
+}
+
+#[test]
+fn invalid_packets_end_the_connection_and_unread_answers_stop_the_input() {
+    for bytes in [&[0, 0][..], &[0x20, 3, 0, 0, 0], &[0x90, 0xff, 0xff, 0xff, 0x7f], &[0x30, 3, 0, 0, 0], &[0x40, 1, 0], &[0x90, 4, 0, 1, 0, 0]] {
+        assert!(Session::with(&[]).receive(bytes, Now(0), Epoch(0)).is_err(), "{bytes:?}");
+    }
+    let mut session = Session::with(&[]);
+    session.receive(&[0x62, 2, 0, 1].repeat(1 << 18), Now(0), Epoch(0)).unwrap();
+    assert!(!session.wants_input());
+}
+
+#[test]
+fn messages_wait_for_the_subscriptions_and_a_refusal_is_reported() {
+    let mut session = Session::with(&[]);
+    session.subscribe(&[("f".to_owned(), SubscriptionOptions::default())].into());
+    session.outgoing.begin(vec![message("a", QoS::AtMostOnce)]);
+    assert_eq!((&*session.after(&[]), session.take_grants()), ("Subscribe", None));
+    assert_eq!(session.after(&[0x90, 4, 0xea, 0x61, 0, 0x87]), "a 0 0001");
+    assert!(session.take_grants().unwrap()["f"].as_ref().unwrap_err().contains("not_authorized"));
+    session.resume(&[]);
+    session.subscribe(&[].into());
+    assert_eq!(session.after(&[]), "Unsubscribe");
+}
