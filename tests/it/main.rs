@@ -11,6 +11,7 @@ mod access;
 mod alarms;
 mod authority;
 mod back_end_faults;
+mod bridges;
 mod carriers;
 mod certificates;
 mod chaos;

@@ -46,6 +46,9 @@ PUT resources/web {"description":"refuses all"}
 POST rules {"id":"r","rawsql":"SELECT * FROM ruled","actions":[{"name":"data_to_webserver","params":{"$resource":"web"}},{"name":"do_nothing"}]}
 POST rules {"test":true,"rawsql":"SELECT qos FROM t","ctx":{"topic":"t"}}
 POST mqtt/publish {"topic":"ruled"}
+PUT nodes/SELF/plugins/emqx_bridge_mqtt/load
+POST nodes/SELF/bridges/b/forwards {"topic":"up"}
+POST nodes/SELF/bridges/b/subscriptions {"topic":"down","qos":1}
 POST data/export
 POST data/file {"filename":"mine.json","file":"{\"version\":\"4.4\",\"users\":[]}"}
 "##;
@@ -93,6 +96,10 @@ GET retainer
 GET retainer/topics
 GET retainer/messages/kept
 GET delayed
+GET bridges
+GET nodes/SELF/bridges
+GET nodes/SELF/bridges/b
+GET nodes/SELF/bridges/b/dead_letters
 GET web_hook
 GET web_hook/dead_letters
 GET banned
@@ -232,6 +239,12 @@ DELETE web_hook/dead_letters
 DELETE messages/trace
 DELETE trace/door
 DELETE trace
+DELETE nodes/SELF/bridges/b/forwards/up
+DELETE nodes/SELF/bridges/b/subscriptions/down
+PUT nodes/SELF/bridges/b/start
+PUT nodes/SELF/bridges/b/stop
+POST nodes/SELF/bridges/b/dead_letters/resend
+DELETE nodes/SELF/bridges/b/dead_letters
 DELETE data/file/mine.json
 DELETE clients/c1
 DELETE nodes/SELF/clients/c1
@@ -246,6 +259,8 @@ fn every_path_answers_as_the_document_says() {
     let (mut node, mut other) = (Node::new(), Node::new());
     std::fs::write(node.root.join("data/loaded_modules"), MODULES).unwrap();
     node.set("module.slow_subs.threshold", "1ms");
+    let bridge = format!("bridge.mqtt.b.address = {}\nbridge.mqtt.b.start_type = manual", other.mqtt());
+    crate::plugins::configure(&node, "emqx_bridge_mqtt", &bridge);
     // Their listeners raise alarms.
     let taken = [0, node.port(8)].map(|port| TcpListener::bind(("127.0.0.1", port)).unwrap());
     node.set("listener.tcp.taken", &taken[0].local_addr().unwrap().to_string());
@@ -279,7 +294,9 @@ fn every_path_answers_as_the_document_says() {
             let answer = ask(&format!("{method} {path}"), body);
             let types = &document["paths"][&template][method.to_lowercase()]["responses"]["200"]["content"];
             // No web server refuses events here.
-            let has_items = method == "GET" && !path.ends_with("web_hook/dead_letters");
+            let has_items = method == "GET"
+                && !path.ends_with("web_hook/dead_letters")
+                && !path.ends_with("/b/dead_letters");
             let fault = answer_fault(&document, types, &answer, has_items);
             faults.extend(fault.map(|fault| {
                 format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())

@@ -208,6 +208,9 @@ pub trait Effects {
     /// refusals, `Connected`, `Disconnected`, `Denied` and `ExclusiveLost`.
     fn event(&mut self, event: Event<'_>);
 
+    /// Takes a message for a subscription of [`crate::Shard::subscribe_feature`].
+    fn feature_message(&mut self, _id: u64, _message: &mqtt::MessageRef<'_>) {}
+
     /// Takes the next *follow-up*: a message that an observer publishes because of an event. `cause` is the connection whose PUBLISH
     /// is being handled.
     fn follow_up(&mut self, _cause: Option<ConnId>) -> Option<Message> {

@@ -143,7 +143,7 @@ impl Selection {
             Scope::Topics(_) => false,
             Scope::Client(id) => {
                 client.is_some_and(|client| client.client_id == id)
-                    || message.is_some_and(|message| message.publisher == id.as_bytes())
+                    || message.is_some_and(|message| message.publisher_id() == id.as_bytes())
             }
             Scope::Addresses(test) => client.is_some_and(|client| test(client.peer.ip().to_canonical())),
         };

@@ -32,6 +32,7 @@ mod dispatch;
 mod ending;
 mod events;
 mod exclusive;
+mod features;
 mod fetch;
 mod forward;
 mod handoff;
@@ -112,6 +113,8 @@ pub struct Shard {
     is_stopping: bool,
     /// By slot, see [`Shard::spares_consumer`].
     spared: BTreeMap<u32, publish::Spared>,
+    /// By slot.
+    features: BTreeMap<u32, features::Feature>,
     registry: Registry,
     publications: PublicationMarks,
     dedup: MigrationDedup,
@@ -161,6 +164,7 @@ impl Shard {
             unreported_bytes: BTreeMap::new(),
             is_stopping: false,
             spared: BTreeMap::new(),
+            features: BTreeMap::new(),
             registry: Registry::new(rng.next()),
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),

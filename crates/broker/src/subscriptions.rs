@@ -2,6 +2,7 @@
 //! have to know go out as [`InterestChange`]s.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -140,12 +141,17 @@ impl Subscriptions {
         let subscription = Subscription::new(inserted.id, None, options);
         self.note_persistent(client, before, Some(subscription), filter, fx);
         let is_new = inserted.replaced.is_none();
-        let plain = self.index.members(inserted.id).iter().filter(|t| t.group().is_none());
-        let is_first = is_new && plain.take(2).count() == 1;
-        if is_first && let Some(filter) = self.index.shared_filter(inserted.id) {
+        (subscription, Added { is_new, is_announced: is_new && self.announce_if_first(inserted.id, fx) })
+    }
+
+    /// Tells the other destinations of a filter that has just got its first plain subscriber.
+    #[inline]
+    fn announce_if_first(&self, id: FilterId, fx: &mut impl Effects) -> bool {
+        let is_first = self.index.members(id).iter().filter(|t| t.group().is_none()).take(2).count() == 1;
+        if is_first && let Some(filter) = self.index.shared_filter(id) {
             fx.interest_changed(InterestChange::Add(filter));
         }
-        (subscription, Added { is_new, is_announced: is_first })
+        is_first
     }
 
     fn add_member(
@@ -202,22 +208,66 @@ impl Subscriptions {
         let Some(number) = ended.group() else {
             let Some(filter) = self.index.shared_filter(ended.filter).cloned() else { return };
             self.release_exclusive(slot, ended.filter, fx);
-            self.index.remove(ended.filter, Target::key_of_session(slot));
-            if !self.index.members(ended.filter).iter().any(|t| t.group().is_none()) {
-                fx.interest_changed(InterestChange::Remove(&filter));
-            }
+            self.remove_plain(slot, ended.filter, &filter, fx);
             self.note_persistent(client, Some(ended), None, &filter, fx);
             return;
         };
         self.shared_count -= 1;
         let key = self.groups.group(number).map(Group::key).unwrap_or_default();
         self.note_persistent(client, Some(ended), None, &key, fx);
+        self.remove_member(slot, ended.filter, number, fx);
+    }
+
+    /// Adds a new subscription of a feature. It has no session, and is not counted.
+    pub(crate) fn add_feature(
+        &mut self,
+        slot: u32,
+        group: Option<&str>,
+        filter: &str,
+        fx: &mut impl Effects,
+    ) {
+        let target = Target::new(slot, Options { qos: 2, ..Options::default() }.pack());
+        let Some(name) = group else {
+            let id = self.index.insert(filter, target).id;
+            self.announce_if_first(id, fx);
+            return;
+        };
+        let number = self.groups.find(name, filter).unwrap_or_else(|| self.groups.create(name, filter));
+        self.index.insert(filter, Target::of_group(number));
+        if self.groups.group_mut(number).is_some_and(|group| group.insert(target, true)) {
+            self.announce_members(number, fx);
+        }
+    }
+
+    pub(crate) fn remove_feature(
+        &mut self,
+        slot: u32,
+        group: Option<&str>,
+        filter: &str,
+        fx: &mut impl Effects,
+    ) {
+        let Some(id) = self.index.find(filter) else { return };
+        match group.and_then(|name| self.groups.find(name, filter)) {
+            Some(number) => self.remove_member(slot, id, number, fx),
+            None => self.remove_plain(slot, id, &filter.into(), fx),
+        }
+    }
+
+    #[inline]
+    fn remove_plain(&mut self, slot: u32, id: FilterId, filter: &Arc<str>, fx: &mut impl Effects) {
+        self.index.remove(id, Target::key_of_session(slot));
+        if !self.index.members(id).iter().any(|t| t.group().is_none()) {
+            fx.interest_changed(InterestChange::Remove(filter));
+        }
+    }
+
+    fn remove_member(&mut self, slot: u32, id: FilterId, number: u32, fx: &mut impl Effects) {
         if let Some(group) = self.groups.group_mut(number) {
             group.remove(slot);
             let is_empty = group.is_empty();
             self.announce_members(number, fx);
             if is_empty {
-                self.index.remove(ended.filter, Target::key_of_group(number));
+                self.index.remove(id, Target::key_of_group(number));
                 self.groups.remove(number);
             }
         }

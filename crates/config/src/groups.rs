@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use crate::settings::back_ends::BackEnds;
 use crate::settings::back_ends::table::BACK_ENDS;
 use crate::settings::{
-    access, alarms, bridges, broker, cluster, exhook, gateways, listener, log, management, modules,
+    access, alarms, bridge, broker, cluster, exhook, gateways, listener, log, management, modules,
     monitoring, node, retainer, rule_engine, zone,
 };
 use crate::table::{Effect, Row, split_words};
@@ -50,7 +50,7 @@ pub(crate) static GROUPS: LazyLock<Vec<Group>> = LazyLock::new(|| {
     }
     methods.sort_by_key(|(plugin, ..)| *plugin);
     let others = [
-        ("emqx_bridge_mqtt", "Bridges", later(bridges::MQTT, "bridges to other brokers are not there yet")),
+        ("emqx_bridge_mqtt", "Bridges", [&bridge::Bridge::rows(), bridge::IGNORED].concat()),
         ("emqx_exhook", "Hook servers", exhook::rows()),
         ("emqx_rule_engine", "Rules", rule_engine::RuleEngine::rows()),
         ("emqx_web_hook", "Web hooks", crate::WebHook::rows()),

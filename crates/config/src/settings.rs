@@ -5,7 +5,7 @@
 pub(crate) mod access;
 pub(crate) mod alarms;
 pub(crate) mod back_ends;
-pub(crate) mod bridges;
+pub(crate) mod bridge;
 pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod exhook;
@@ -88,6 +88,8 @@ pub struct Settings {
     pub rule_engine: RuleEngine,
     /// `opentelemetry.*`; `None`: nothing is sent.
     pub opentelemetry: Option<OpenTelemetry>,
+    /// `bridge.mqtt.*`.
+    pub bridges: Vec<bridge::Bridge>,
     /// `web.hook.*`.
     pub web_hook: WebHook,
     /// `alarm.*`.
@@ -121,6 +123,7 @@ impl Settings {
             log: Log::read(reader),
             backups: Some(Backups::read(reader)).filter(|backups| !backups.interval.is_zero()),
             revocation: RevocationPace::read(reader),
+            bridges: bridge::bridges(reader),
             broker: Broker::read(reader),
             rule_engine: RuleEngine::read(reader),
             access: Access::read(reader),

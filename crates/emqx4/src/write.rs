@@ -130,7 +130,7 @@ fn retained(message: &Message) -> Value {
         "qos": view.qos as u8,
         "created_at": view.created.0,
         "expiry": view.expiry,
-        "publisher": BASE64_STANDARD.encode(view.publisher),
+        "publisher": BASE64_STANDARD.encode(view.publisher_id()),
         "properties": BASE64_STANDARD.encode(view.properties.raw()),
     })
 }

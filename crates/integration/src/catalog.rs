@@ -2,11 +2,12 @@
 
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::form::{Field, Kind};
-use crate::sinks::http;
+use crate::sinks::{http, mqtt};
 
-pub static RESOURCE_TYPES: &[&ResourceType] = &[&http::WEB_HOOK];
+pub static RESOURCE_TYPES: &[&ResourceType] = &[&mqtt::BRIDGE_MQTT, &http::WEB_HOOK];
 
-pub static ACTION_TYPES: &[&ActionType] = &[&http::DATA_TO_WEBSERVER, &DO_NOTHING, &INSPECT, &REPUBLISH];
+pub static ACTION_TYPES: &[&ActionType] =
+    &[&mqtt::DATA_TO_MQTT_BROKER, &http::DATA_TO_WEBSERVER, &DO_NOTHING, &INSPECT, &REPUBLISH];
 
 pub fn resource_type(name: &str) -> Result<&'static ResourceType, String> {
     RESOURCE_TYPES.iter().copied().find(|row| row.name == name).ok_or_else(|| match name {

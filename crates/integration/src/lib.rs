@@ -2,6 +2,7 @@
 
 pub mod rewriting;
 
+pub mod bridge;
 pub mod catalog;
 pub mod component;
 pub mod definition;

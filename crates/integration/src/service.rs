@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use node::Node;
 
+use crate::bridge::Bridges;
 use crate::delivery::Delivery;
 use crate::engine::Engine;
 use crate::exhook::ExHook;
@@ -12,6 +13,7 @@ use crate::web_hook::WebHook;
 
 /// A part that nobody has configured has no observer and no thread.
 pub struct Integration {
+    pub bridges: Bridges,
     pub delivery: Delivery,
     pub engine: Arc<Engine>,
     pub exhook: Arc<ExHook>,
@@ -31,6 +33,7 @@ impl Integration {
         Ok(Arc::new(Integration {
             engine: Engine::start(node, &delivery),
             exhook: ExHook::start(node, &delivery)?,
+            bridges: Bridges::new(node, &delivery),
             delivery,
             web_hook,
             rewriter: Module::start(node),
@@ -40,13 +43,15 @@ impl Integration {
 
     /// The counters that the plugins of 4.4 add to the metrics of the node.
     pub fn counters(&self) -> Vec<(String, u64)> {
-        [self.web_hook.counters(), self.exhook.counters()].concat()
+        [self.bridges.counters(), self.web_hook.counters(), self.exhook.counters()].concat()
     }
 
     /// Sends or stores the last records. The clients have left, and the shards still run.
     pub async fn stop(&self) {
         self.web_hook.apply(None).await;
         self.exhook.apply(None).await;
+        self.bridges.stop_forwarding().await;
         self.delivery.stop().await;
+        self.bridges.disconnect().await;
     }
 }

@@ -1,3 +1,4 @@
 //! The systems that records go to. Each has a type of resource and a type of action, which `catalog.rs` lists.
 
 pub mod http;
+pub mod mqtt;

@@ -50,12 +50,17 @@ pub struct MessageRef<'a> {
     pub created: Epoch,
     /// Lifetime in seconds, starting at `created`.
     pub expiry: Option<u32>,
-    /// Client id of the publisher, at most 65,535 bytes; empty for messages of the node itself. It is only compared,
-    /// never displayed, so it is not checked for valid UTF-8.
+    /// Client id of the publisher, at most 65,535 bytes; empty for messages of the node itself. It is not checked for valid
+    /// UTF-8. A feature may append U+0000 and a mark of its own, which no client can forge.
     pub publisher: &'a [u8],
 }
 
-impl MessageRef<'_> {
+impl<'a> MessageRef<'a> {
+    /// Returns the client id of the publisher, without a mark.
+    pub fn publisher_id(&self) -> &'a [u8] {
+        self.publisher.split(|byte| *byte == 0).next().unwrap_or_default()
+    }
+
     /// Returns the remaining lifetime in seconds: `Some(0)` if the message has expired, `None` if it never expires.
     pub fn seconds_left(&self, epoch: Epoch) -> Option<u32> {
         let expiry = self.expiry?;

@@ -23,7 +23,7 @@ pub mod shard;
 pub mod status;
 
 pub use events::NodeEvent;
-pub use handle::observe::Observation;
+pub use handle::observe::{Observation, Subscriber};
 pub use handle::{Busy, Node, Phase, Publisher, Receipt};
 pub use shard::message::Admission;
 pub use shard::observers::Observer;

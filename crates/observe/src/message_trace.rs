@@ -313,7 +313,7 @@ fn step(word: &'static str, client: Option<&str>, text: impl Into<String>) -> Re
 
 /// `None`: the node itself.
 fn publisher<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
-    str::from_utf8(message.publisher).ok().filter(|id| !id.is_empty()).map(cut)
+    str::from_utf8(message.publisher_id()).ok().filter(|id| !id.is_empty()).map(cut)
 }
 
 /// Returns the number of a message, the same on every node: its encoding does not change on the way (ADR 0003).

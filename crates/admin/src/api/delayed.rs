@@ -65,7 +65,7 @@ async fn local_delayed(node: &Node, part: Part) -> Slice<DelayedMessage> {
                 topic: view.topic.to_owned(),
                 qos: view.qos as u8,
                 size: view.payload.len(),
-                publisher: String::from_utf8_lossy(view.publisher).into_owned(),
+                publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
                 at: node::delayed::due(key).0,
             }
         };

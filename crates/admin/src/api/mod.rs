@@ -9,6 +9,7 @@ pub mod acl;
 pub mod alarms;
 pub mod audit;
 pub mod bans;
+pub(crate) mod bridges;
 pub mod certificates;
 pub mod clients;
 pub mod cluster;

@@ -84,7 +84,7 @@ async fn message(admin: &Admin, request: Request) -> Result<Answer> {
         qos: view.qos as u8,
         payload: base64::engine::general_purpose::STANDARD.encode(view.payload),
         size: view.payload.len(),
-        publisher: String::from_utf8_lossy(view.publisher).into_owned(),
+        publisher: String::from_utf8_lossy(view.publisher_id()).into_owned(),
         at: view.created.0,
         expires_at,
         properties: properties_json(view.properties),

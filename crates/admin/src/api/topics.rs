@@ -3,10 +3,11 @@
 use serde_json::Value;
 
 use super::{
-    accounts, acl, alarms, audit, bans, certificates, clients, cluster, cluster_traces, dashboard_sessions,
-    data, dead_letters, delayed, durable, explain, health, history, hook_servers, limits, links, listeners,
-    log, measured, message_trace, metrics, modules, monitor, nodes, openapi, publish, resources, retained,
-    rule_types, rules, settings, shared, subscriptions, telemetry, traces, users, web_hook,
+    accounts, acl, alarms, audit, bans, bridges, certificates, clients, cluster, cluster_traces,
+    dashboard_sessions, data, dead_letters, delayed, durable, explain, health, history, hook_servers, limits,
+    links, listeners, log, measured, message_trace, metrics, modules, monitor, nodes, openapi, publish,
+    resources, retained, rule_types, rules, settings, shared, subscriptions, telemetry, traces, users,
+    web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -53,6 +54,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("cluster", cluster::ENDPOINTS, &[]),
     Topic("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
     Topic("hook_servers", hook_servers::ENDPOINTS, &[]),
+    Topic("bridges", bridges::ENDPOINTS, bridges::QUERIES),
     Topic("links", links::ENDPOINTS, links::QUERIES),
     Topic("data", data::ENDPOINTS, data::QUERIES),
     Topic("audit", audit::ENDPOINTS, audit::QUERIES),
@@ -109,6 +111,7 @@ mod tests {
             r#"{"DeleteDelayed":"7"}"#,
             r#"{"SharedMembers":["$share/g/t"]}"#,
             &json!({"DashboardSession": [vec![7; 32], null]}).to_string(),
+            r#"{"BridgeEchoes":{"broker":1,"listener":{"name":"e@h/b","filters":["t"]},"echoes":[2]}}"#,
             r#""Echo""#,
             r#""ApplyTraces""#,
             r#""ApplyRules""#,

@@ -12,6 +12,7 @@ mod acl;
 mod alarms;
 mod api_client;
 mod bans;
+mod bridges;
 mod clients;
 mod cluster;
 mod command;
@@ -70,6 +71,7 @@ static TOPICS: &[&[Command]] = &[
     traces::COMMANDS,
     message_trace::COMMANDS,
     retained::COMMANDS,
+    bridges::COMMANDS,
 ];
 
 fn commands() -> impl Iterator<Item = &'static Command> {

@@ -20,6 +20,11 @@ pub(super) fn retainer<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Chang
     }))
 }
 
+pub(super) fn bridges<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+    let setups = integration::bridge::Bridges::prepare(&change.after).collect::<Result<_, _>>()?;
+    Ok(Box::pin(admin.integration.bridges.apply(setups)))
+}
+
 pub(super) fn delayed<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     Ok(Box::pin(async move {
         admin.node.shared.delayed.set_limit(change.after.modules.max_delayed_messages);

@@ -13,7 +13,7 @@ use super::{Change, Plugins, Prepared, access, features};
 pub struct Plugin {
     pub name: &'static str,
     pub description: &'static str,
-    /// `auth` or `feature`; `None` for modules.
+    /// `auth`, `bridge` or `feature`; `None` for modules.
     pub kind: Option<&'static str>,
     /// The settings that a load or reload reads again.
     pub section: Section,
@@ -34,6 +34,7 @@ pub static ROWS: LazyLock<Vec<Plugin>> = LazyLock::new(|| {
 #[rustfmt::skip]
 const OTHERS: &[Plugin] = &[
     plugin("emqx_auth_mnesia", "auth", "Users and ACL rules in the cluster", access::built_in),
+    plugin("emqx_bridge_mqtt", "bridge", "Bridges to other MQTT brokers", features::bridges),
     plugin("emqx_dashboard", "feature", "Dashboard and its HTTP API", features::dashboard),
     plugin("emqx_exhook", "feature", "Hook servers by gRPC", access::hook_servers),
     plugin("emqx_management", "feature", "HTTP API for applications", features::management),

@@ -249,7 +249,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) -> bool {
         let options = target.options();
-        let Some(client) = self.clients.get_mut(target.session()) else { return true };
+        let Some(client) = self.clients.get_mut(target.session()) else { return false };
         if client.is_replicated && granted(options.qos, first.qos, &client.zone) > 0 {
             // It comes through the Raft log.
             return true;

@@ -114,7 +114,8 @@ impl Shard {
 
     fn has_capacity_for(&self, slot: u32, message: &MessageRef<'_>) -> bool {
         let client = self.clients.get(slot);
-        client.is_some_and(|c| c.mailbox.has_capacity(message.topic, &c.zone))
+        // A feature has no mailbox.
+        client.is_none_or(|c| c.mailbox.has_capacity(message.topic, &c.zone))
     }
 
     /// Puts a message into the output of a session, or where the session gets it from later. `options.retain_as_published` is the
@@ -129,7 +130,9 @@ impl Shard {
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
     ) {
-        let Some(client) = self.clients.get_mut(slot) else { return };
+        let Some(client) = self.clients.get_mut(slot) else {
+            return self.deliver_to_feature(slot, via.publication, message, fx);
+        };
         options.qos = granted(options.qos, message.qos, &client.zone);
         if options.qos > 0 && client.is_replicated {
             // It comes through the Raft log.

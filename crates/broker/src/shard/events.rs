@@ -172,7 +172,7 @@ impl Shard {
     ) {
         let client = slot.and_then(|slot| self.clients.get(slot)).map(Profile);
         if !reason.alarm().is_empty() {
-            let name = client.map(Profile::id).or_else(|| str::from_utf8(message?.publisher).ok());
+            let name = client.map(Profile::id).or_else(|| str::from_utf8(message?.publisher_id()).ok());
             self.drops.add(name.unwrap_or_default(), reason, count);
         }
         if self.wants(EventKind::Dropped) {

@@ -29,7 +29,7 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &impl Effects,
     ) -> Rewritten<Message> {
-        let client_id = str::from_utf8(message.publisher).unwrap_or_default();
+        let client_id = str::from_utf8(message.publisher_id()).unwrap_or_default();
         let by = client.map_or(ClientNames { client_id, username: "" }, Into::into);
         let new = self.rewritten_topic(message.topic, by, fx)?;
         Ok(new.map(|topic| MessageRef { topic: &topic, ..*message }.to_message()))

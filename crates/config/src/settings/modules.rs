@@ -105,6 +105,7 @@ const SUPPORTED: &[&str] = &[
     "emqx_auth_mnesia",
     "emqx_auth_username",
     "emqx_auth_clientid",
+    "emqx_bridge_mqtt",
     "emqx_dashboard",
     "emqx_exhook",
     "emqx_management",

@@ -66,10 +66,24 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub fn new(server: Server, options: Options, consumer: Option<Arc<dyn Consumer>>, channels: Channels) -> Driver {
+    pub fn new(
+        server: Server,
+        options: Options,
+        consumer: Option<Arc<dyn Consumer>>,
+        channels: Channels,
+    ) -> Driver {
         let random = u16::from_ne_bytes(platform::random::bytes());
         let session = Session::new(&options, server.limits.answer.as_millis() as u64, random);
-        Driver { server, options, session, channels, reply: None, consumer, consuming: None, began: Instant::now() }
+        Driver {
+            server,
+            options,
+            session,
+            channels,
+            reply: None,
+            consumer,
+            consuming: None,
+            began: Instant::now(),
+        }
     }
 
     fn now(&self) -> Now {
@@ -83,7 +97,11 @@ impl Driver {
             let end = match greeted {
                 Err(why) => End::Other(why),
                 Ok((stream, mut input)) => match self.accept(&mut input) {
-                    Ok(()) => self.serve(stream, input).await.err().unwrap_or_else(|| End::Other("this node has disconnected".into())),
+                    Ok(()) => self
+                        .serve(stream, input)
+                        .await
+                        .err()
+                        .unwrap_or_else(|| End::Other("this node has disconnected".into())),
                     Err(why) => {
                         pause_max = self.options.reconnect_max;
                         End::Other(why)
@@ -118,14 +136,21 @@ impl Driver {
     /// Takes the CONNACK out of the input.
     fn accept(&mut self, input: &mut Vec<u8>) -> Result<(), String> {
         let frame = mqtt::frame_of(self.options.version, input, CONNACK_BYTES_MAX).ok().flatten();
-        let Some((Ok(Packet::Connack(connack)), length)) = frame.map(|frame| (Packet::decode(self.options.version, &frame), frame.length)) else {
+        let Some((Ok(Packet::Connack(connack)), length)) =
+            frame.map(|frame| (Packet::decode(self.options.version, &frame), frame.length))
+        else {
             return Err("the answer is no CONNACK of this MQTT version".into());
         };
         if connack.reason.is_error() {
-            return Err(format!("the broker has refused the connection: {}", reason_text(connack.reason.code())));
+            return Err(format!(
+                "the broker has refused the connection: {}",
+                reason_text(connack.reason.code())
+            ));
         }
         self.session.connected(&self.options, &connack, self.now());
-        self.session.subscribe(&self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?);
+        self.session.subscribe(
+            &self.channels.wanted.borrow_and_update().clone().ok_or("this node has disconnected")?,
+        );
         input.drain(..length);
         Ok(())
     }
@@ -156,7 +181,8 @@ impl Driver {
                     self.reply = Some(reply);
                 }
                 changed = self.channels.wanted.changed(), if close_at.is_none() => {
-                    match changed.ok().and(self.channels.wanted.borrow_and_update().clone()) {
+                    let wanted = self.channels.wanted.borrow_and_update().clone();
+                    match changed.ok().and(wanted) {
                         Some(wanted) => self.session.subscribe(&wanted),
                         None => close_at = Some(self.now().plus(CLOSE_MS)),
                     }
@@ -165,7 +191,8 @@ impl Driver {
             }
         }
         let mut last = std::mem::take(&mut self.session.out);
-        Disconnect { reason: Reason::Success, properties: Properties::NONE }.encode(self.options.version, &mut last);
+        Disconnect { reason: Reason::Success, properties: Properties::NONE }
+            .encode(self.options.version, &mut last);
         // Closing a socket with unread input would reset it, and the broker could lose the last acknowledgements.
         let leave = async {
             writer.write_all(&last).await?;

@@ -86,7 +86,13 @@ impl Outgoing {
         }
     }
 
-    fn start(&mut self, owned: &Message, limits: &Limits, epoch: Epoch, out: &mut Vec<u8>) -> Result<(), String> {
+    fn start(
+        &mut self,
+        owned: &Message,
+        limits: &Limits,
+        epoch: Epoch,
+        out: &mut Vec<u8>,
+    ) -> Result<(), String> {
         let (message, version) = (&owned.view(), limits.version);
         let mut packet = ForwardedPublish {
             message,
@@ -134,14 +140,23 @@ impl Outgoing {
     fn next_id(&mut self) -> u16 {
         loop {
             self.last_id = self.last_id % MESSAGE_ID_MAX + 1;
-            if !self.inflight.contains_key(&self.last_id) && self.interrupted.iter().all(|(id, ..)| *id != self.last_id) {
+            if !self.inflight.contains_key(&self.last_id)
+                && self.interrupted.iter().all(|(id, ..)| *id != self.last_id)
+            {
                 return self.last_id;
             }
         }
     }
 
     /// Takes a PUBACK, PUBREC or PUBCOMP. Returns false if no message waits for it.
-    pub fn acknowledged(&mut self, kind: AckKind, id: u16, code: u8, version: Version, out: &mut Vec<u8>) -> bool {
+    pub fn acknowledged(
+        &mut self,
+        kind: AckKind,
+        id: u16,
+        code: u8,
+        version: Version,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let Some((at, awaited)) = self.inflight.get_mut(&id).filter(|(_, awaited)| *awaited == kind) else {
             // Mosquitto repeats the PUBREC of an exchange that this node has forgotten in a restart.
             if kind == AckKind::Pubrec && self.interrupted.iter().all(|(other, ..)| *other != id) {
@@ -153,7 +168,9 @@ impl Outgoing {
         if code >= 0x80 && kind != AckKind::Pubcomp {
             let why = format!("the broker has answered {}", reason_text(code));
             self.outcomes[*at] = Err(match Reason::from_code(code) {
-                Some(Reason::QuotaExceeded | Reason::PacketIdInUse | Reason::ReceiveMaximumExceeded) => PublishError::Failed(why),
+                Some(Reason::QuotaExceeded | Reason::PacketIdInUse | Reason::ReceiveMaximumExceeded) => {
+                    PublishError::Failed(why)
+                }
                 _ => PublishError::Refused(why),
             });
         } else if kind == AckKind::Pubrec {
@@ -186,7 +203,8 @@ impl Outgoing {
             self.suspect = Some((self.batch[at].clone(), strikes));
         } else {
             self.inflight.clear();
-            self.outcomes[at] = Err(PublishError::Refused(format!("this message ends each connection: {why}")));
+            self.outcomes[at] =
+                Err(PublishError::Refused(format!("this message ends each connection: {why}")));
         }
         true
     }

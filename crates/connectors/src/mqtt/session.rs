@@ -94,7 +94,8 @@ impl Session {
     /// Notes the differences from the subscriptions that the broker has confirmed on this connection.
     pub fn subscribe(&mut self, wanted: &Subscriptions) {
         let conn = &mut self.conn;
-        conn.grants.retain(|filter, grant| grant.is_ok() && wanted.get(filter) == self.subscribed.get(filter));
+        conn.grants
+            .retain(|filter, grant| grant.is_ok() && wanted.get(filter) == self.subscribed.get(filter));
         let gone = self.subscribed.keys().filter(|filter| !wanted.contains_key(*filter));
         let new = wanted.keys().filter(|filter| !conn.grants.contains_key(*filter));
         conn.changes = gone.chain(new).map(|filter| (filter.clone(), wanted.get(filter).copied())).collect();
@@ -107,7 +108,8 @@ impl Session {
 
     /// Returns the answers once after each [`Session::subscribe`], when all have come.
     pub fn take_grants(&mut self) -> Option<Grants> {
-        (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants)).then(|| self.conn.grants.clone())
+        (!self.is_subscribing() && std::mem::take(&mut self.conn.has_new_grants))
+            .then(|| self.conn.grants.clone())
     }
 
     pub fn wants_input(&self) -> bool {
@@ -128,7 +130,9 @@ impl Session {
                     rest = &rest[frame.length..];
                 }
                 Err(FrameError(Reason::PacketTooLarge)) if rest[0] >> 4 == kind::PUBLISH => {
-                    let Some(bytes) = announced_bytes(rest).filter(|_| rest.len() >= HEAD_BYTES_MAX) else { break };
+                    let Some(bytes) = announced_bytes(rest).filter(|_| rest.len() >= HEAD_BYTES_MAX) else {
+                        break;
+                    };
                     let topic = self.incoming.skip(rest)?;
                     tracing::error!(topic, bytes, "a message of another broker is too large, and is dropped");
                     self.conn.skipping = bytes;
@@ -144,21 +148,27 @@ impl Session {
         let version = self.limits.version;
         // Reason codes are read without the codec, because brokers send some that the standard does not allow in the packet.
         let (frame, code) = match (frame.kind, frame.body) {
-            (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => (Frame { body: &frame.body[..2], ..*frame }, *code),
+            (kind::PUBACK..=kind::PUBCOMP, [_, _, code, ..]) => {
+                (Frame { body: &frame.body[..2], ..*frame }, *code)
+            }
             (kind::DISCONNECT, body) => return Err(disconnection(body.first().copied().unwrap_or_default())),
             _ => (*frame, 0),
         };
         match Packet::decode(version, &frame)? {
             Packet::Publish(packet) => self.incoming.receive(&packet, epoch)?,
-            Packet::Ack(ack) if ack.kind == AckKind::Pubrel => self.incoming.release(ack.packet_id, version, &mut self.out),
+            Packet::Ack(ack) if ack.kind == AckKind::Pubrel => {
+                self.incoming.release(ack.packet_id, version, &mut self.out)
+            }
             Packet::Ack(ack) => {
                 if self.outgoing.acknowledged(ack.kind, ack.packet_id, code, version, &mut self.out) {
                     self.conn.waiting = None;
                 }
             }
             Packet::Suback(suback) => {
-                let (filter, code) = (self.answered(suback.packet_id)?, *suback.codes.first().ok_or(Reason::ProtocolError)?);
-                let refusal = || format!("the broker has refused the subscription {filter}: {}", reason_text(code));
+                let (filter, code) =
+                    (self.answered(suback.packet_id)?, *suback.codes.first().ok_or(Reason::ProtocolError)?);
+                let refusal =
+                    || format!("the broker has refused the subscription {filter}: {}", reason_text(code));
                 self.conn.grants.insert(filter.clone(), (code < 0x80).then_some(()).ok_or_else(refusal));
             }
             Packet::Unsuback(unsuback) => {
@@ -229,8 +239,18 @@ impl Session {
         for id in MESSAGE_ID_MAX + 1..=u16::MAX {
             let Some((filter, options)) = self.conn.changes.pop_first() else { return };
             if let Some(all) = options {
-                let options = if version.is_v5() { all } else { SubscriptionOptions { qos: all.qos, ..Default::default() } };
-                Subscribe::encode_for(version, id, Properties::NONE, &[SubscribeFilter { filter: &filter, options }], &mut self.out);
+                let options = if version.is_v5() {
+                    all
+                } else {
+                    SubscriptionOptions { qos: all.qos, ..Default::default() }
+                };
+                Subscribe::encode_for(
+                    version,
+                    id,
+                    Properties::NONE,
+                    &[SubscribeFilter { filter: &filter, options }],
+                    &mut self.out,
+                );
                 self.subscribed.insert(filter.clone(), all);
             } else {
                 Unsubscribe::encode_for(version, id, &[&filter], &mut self.out);
@@ -247,7 +267,8 @@ impl Session {
 
     /// Pings do not pause for other traffic: messages of QoS 0 would hide a dead broker.
     fn next_ping(&self) -> Option<Now> {
-        (self.limits.keep_alive_secs > 0).then(|| self.conn.last_ping.plus(u64::from(self.limits.keep_alive_secs) * 900))
+        (self.limits.keep_alive_secs > 0)
+            .then(|| self.conn.last_ping.plus(u64::from(self.limits.keep_alive_secs) * 900))
     }
 
     fn deadline(&self) -> Option<Now> {

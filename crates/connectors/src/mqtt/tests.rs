@@ -28,12 +28,23 @@ fn options() -> Options {
 
 fn message(payload: &str, qos: QoS) -> Message {
     let (payload, properties) = (payload.as_bytes(), Properties::NONE);
-    MessageRef { topic: "t", payload, properties, qos, retain: true, created: Epoch(0), expiry: None, publisher: b"" }.to_message()
+    MessageRef {
+        topic: "t",
+        payload,
+        properties,
+        qos,
+        retain: true,
+        created: Epoch(0),
+        expiry: None,
+        publisher: b"",
+    }
+    .to_message()
 }
 
 fn publish(packet_id: u16, qos: QoS, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    Publish { dup: false, qos, retain: false, topic: "t", packet_id, properties: Properties::NONE, payload }.encode(Version::V5, &mut bytes);
+    Publish { dup: false, qos, retain: false, topic: "t", packet_id, properties: Properties::NONE, payload }
+        .encode(Version::V5, &mut bytes);
     bytes
 }
 
@@ -47,7 +58,11 @@ impl Session {
     fn resume(&mut self, limits: &[Property<'_>]) {
         let mut list = Vec::new();
         limits.iter().for_each(|limit| limit.write(&mut list));
-        let connack = Connack { session_present: true, reason: Reason::Success, properties: Properties::trusted(&list) };
+        let connack = Connack {
+            session_present: true,
+            reason: Reason::Success,
+            properties: Properties::trusted(&list),
+        };
         self.connected(&options(), &connack, Now(0));
     }
 
@@ -62,7 +77,9 @@ impl Session {
         let (mut rest, mut packets) = (&self.out[..], Vec::new());
         while let Some(frame) = mqtt::frame(rest, usize::MAX).unwrap() {
             packets.push(match Packet::decode(Version::V5, &frame).unwrap() {
-                Packet::Publish(it) => format!("{} {} {:04b}", String::from_utf8_lossy(it.payload), it.packet_id, frame.flags),
+                Packet::Publish(it) => {
+                    format!("{} {} {:04b}", String::from_utf8_lossy(it.payload), it.packet_id, frame.flags)
+                }
                 Packet::Ack(it) => format!("{:?} {}", it.kind, it.packet_id),
                 other => format!("{other:?}").split('(').next().unwrap().to_owned(),
             });
@@ -77,18 +94,29 @@ impl Session {
 #[test]
 fn the_limits_of_the_broker_hold_and_each_message_has_its_outcome() {
     use PublishError::{Failed, Refused};
-    let mut session = Session::with(&[Property::ReceiveMax(2), Property::MaxQos(1), Property::RetainAvailable(0), Property::MaxPacketSize(12)]);
-    session.outgoing.begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
+    let mut session = Session::with(&[
+        Property::ReceiveMax(2),
+        Property::MaxQos(1),
+        Property::RetainAvailable(0),
+        Property::MaxPacketSize(12),
+    ]);
+    session
+        .outgoing
+        .begin(["a", "too long", "b", "c"].map(|payload| message(payload, QoS::ExactlyOnce)).into());
     assert_eq!(session.after(&[]), "a 1 0010, b 2 0010");
     assert_eq!(session.after(&[0x40, 3, 0, 2, 0x95]), "c 3 0010");
     assert_eq!(session.outgoing.finish(), None);
     session.after(&[0x40, 3, 0, 1, 0x10, 0x40, 3, 0, 3, 0x97]);
-    assert!(matches!(session.outgoing.finish().unwrap()[..], [Ok(()), Err(Refused(_)), Err(Refused(_)), Err(Failed(_))]));
+    assert!(matches!(
+        session.outgoing.finish().unwrap()[..],
+        [Ok(()), Err(Refused(_)), Err(Refused(_)), Err(Failed(_))]
+    ));
 }
 
 #[test]
 fn qos_2_goes_on_where_the_connection_has_ended() {
-    let (mut session, batch) = (Session::with(&[]), ["a", "b"].map(|payload| message(payload, QoS::ExactlyOnce)));
+    let (mut session, batch) =
+        (Session::with(&[]), ["a", "b"].map(|payload| message(payload, QoS::ExactlyOnce)));
     session.outgoing.begin(batch.to_vec());
     session.after(&publish(7, QoS::ExactlyOnce, b"in"));
     assert_eq!(session.after(&[0x50, 2, 0, 1]), "Pubrel 1");
@@ -110,7 +138,11 @@ fn only_a_message_that_alone_ends_healthy_connections_is_refused() {
         session.outgoing.begin(["bad", "good"].map(|payload| message(payload, QoS::AtLeastOnce)).into());
         session.after(input);
         session.outgoing.blame("closed", Now(closed_at));
-        session.outgoing.abort("closed").iter().position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
+        session
+            .outgoing
+            .abort("closed")
+            .iter()
+            .position(|outcome| matches!(outcome, Err(PublishError::Refused(_))))
     };
     assert!((0..9).all(|_| attempt(&[], 0).is_none() && attempt(PINGRESP, 5_000).is_none()));
     assert_eq!([(); 3].map(|()| attempt(PINGRESP, 0)), [None, None, Some(0)]);
@@ -155,7 +187,14 @@ fn a_huge_message_is_skipped_without_being_buffered() {
 
 #[test]
 fn invalid_packets_end_the_connection_and_unread_answers_stop_the_input() {
-    for bytes in [&[0, 0][..], &[0x20, 3, 0, 0, 0], &[0x90, 0xff, 0xff, 0xff, 0x7f], &[0x30, 3, 0, 0, 0], &[0x40, 1, 0], &[0x90, 4, 0, 1, 0, 0]] {
+    for bytes in [
+        &[0, 0][..],
+        &[0x20, 3, 0, 0, 0],
+        &[0x90, 0xff, 0xff, 0xff, 0x7f],
+        &[0x30, 3, 0, 0, 0],
+        &[0x40, 1, 0],
+        &[0x90, 4, 0, 1, 0, 0],
+    ] {
         assert!(Session::with(&[]).receive(bytes, Now(0), Epoch(0)).is_err(), "{bytes:?}");
     }
     let mut session = Session::with(&[]);

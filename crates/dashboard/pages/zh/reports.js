@@ -16,6 +16,7 @@ export const reports = {
   "Users and ACL rules in the cluster": "集群内置的用户和访问规则",
   "Dashboard and its HTTP API": "Dashboard 及其 HTTP API",
   "HTTP API for applications": "供应用使用的 HTTP API",
+  "Bridges to other MQTT brokers": "到其他 MQTT 服务器的桥接",
   "Events of clients and messages for a web server": "向 Web 服务器发送客户端和消息事件",
   "Metrics for a push gateway of Prometheus": "向 Prometheus Pushgateway 推送指标",
   "Authentication and ACL by a web service": "HTTP 认证与授权",

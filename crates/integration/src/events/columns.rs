@@ -228,7 +228,7 @@ pub fn publisher_id<'a>(message: &MessageRef<'a>) -> Option<&'a str> {
     if is_sys(message) {
         return Some("emqx_sys");
     }
-    str::from_utf8(message.publisher).ok().filter(|id| !id.is_empty())
+    str::from_utf8(message.publisher_id()).ok().filter(|id| !id.is_empty())
 }
 
 /// A filter without `$share/GROUP/` or `$queue/`.

@@ -27,7 +27,7 @@ impl HookObserver {
         if receivers.peek().is_some()
             && let Some(request) = self.chain.requests.notification(event, &self.state, now)
         {
-            let client_id = client.map(|it| it.client_id.as_bytes()).or(message.map(|it| it.publisher));
+            let client_id = client.map(|it| it.client_id.as_bytes()).or(message.map(|it| it.publisher_id()));
             let (key, data) = (order_key(client_id.unwrap_or_default()), record_data(hook, request));
             receivers.for_each(|member| member.notifications.push(Record::new(key, now, &data)));
         }

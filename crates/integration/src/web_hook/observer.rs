@@ -68,8 +68,9 @@ impl Observer for Poster {
             self.state.note(event);
         }
         let (client, message) = event.about();
-        let id =
-            client.map(|client| client.client_id.as_bytes()).or(message.map(|message| message.publisher));
+        let id = client
+            .map(|client| client.client_id.as_bytes())
+            .or(message.map(|message| message.publisher_id()));
         self.bodies.of(event, now, &self.state, |hook, body| {
             self.counts[hook].fetch_add(1, Ordering::Relaxed);
             body.write_json(&mut self.json);

@@ -101,7 +101,7 @@ async fn remove_when(receipt: Receipt, node: &Node, keys: Vec<Key>) {
 
 /// True if the publisher was banned meanwhile. Its messages are dropped, as in 4.4.
 fn is_banned(access_control: &AccessControl, message: &Message) -> bool {
-    let publisher = std::str::from_utf8(message.view().publisher);
+    let publisher = std::str::from_utf8(message.view().publisher_id());
     publisher
         .is_ok_and(|id| access_control.lists().is_banned_as(Kind::ClientId, id, Clock::epoch().0 / 1_000))
 }

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
 use super::Node;
-use crate::shard::message::{ShardHandle, ShardMessage, to_all};
+use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage, to_all};
 use crate::shard::observers::{Observer, Observers};
 
 /// The copies of an observer on all shards. Dropping it removes them.
@@ -21,15 +21,50 @@ pub struct Observation<O: Observer> {
 impl Node {
     /// Gives each shard a copy of an observer.
     pub fn observe<O: Observer + Clone>(&self, observer: O) -> Observation<O> {
-        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
-        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
-        let observation = Observation { id, shards: self.shards.clone(), observer: PhantomData };
-        observation.change(move |all| all.list.push((id, Box::new(observer))));
-        observation
+        Observation::new(self.shards.clone(), observer)
+    }
+
+    /// Puts an observer on one shard, where it can subscribe to the messages of the whole cluster.
+    pub fn subscriber<O: Observer + Clone>(&self, observer: O) -> Subscriber<O> {
+        Subscriber(Observation::new(vec![self.next_shard().clone()], observer))
+    }
+}
+
+/// A subscriber without a session (ADR 0041): no ACL, no mailbox and no retained messages. Dropping it unsubscribes.
+#[must_use]
+pub struct Subscriber<O: Observer>(Observation<O>);
+
+impl<O: Observer + Clone> Subscriber<O> {
+    /// Replaces the observer and its filters, without a gap. Waits as a SUBACK does: until all nodes know the filters.
+    pub async fn subscribe(&self, observer: O, filters: Vec<String>) {
+        self.0.update(|old| *old = observer);
+        let _ =
+            self.0.shards[0].ask(|routed| ShardCommand::Subscribe { id: self.0.id, filters, routed }).await;
+    }
+}
+
+impl<O: Observer> Drop for Subscriber<O> {
+    fn drop(&mut self) {
+        drop(self.0.shards[0].ask(|routed| ShardCommand::Subscribe {
+            id: self.0.id,
+            filters: Vec::new(),
+            routed,
+        }));
     }
 }
 
 impl<O: Observer> Observation<O> {
+    fn new(shards: Vec<ShardHandle>, observer: O) -> Observation<O>
+    where
+        O: Clone,
+    {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        let observation = Observation { id, shards, observer: PhantomData };
+        observation.change(move |all| all.list.push((id, Box::new(observer))));
+        observation
+    }
+
     /// Queries each copy. Shards that are stopping do not answer.
     pub async fn ask<T: Send + 'static>(&self, query: fn(&O) -> T) -> Vec<T> {
         let (id, (reply, mut replies)) = (self.id, mpsc::channel(self.shards.len()));

@@ -223,7 +223,7 @@ impl ShardEffects {
 
     /// Counts and reports a message that the driver drops while the machine runs.
     fn dropped(&mut self, message: Option<&MessageRef<'_>>, peer: Option<u64>, reason: DropReason) {
-        let publisher = message.and_then(|message| str::from_utf8(message.publisher).ok());
+        let publisher = message.and_then(|message| str::from_utf8(message.publisher_id()).ok());
         self.drops.add(publisher.unwrap_or_default(), reason, 1);
         self.event(Event::Dropped { client: None, message, peer, reason, count: 1 });
     }
@@ -516,6 +516,10 @@ impl Effects for ShardEffects {
 
     fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
         self.shared.retained.read().matches(search, self.epoch, into)
+    }
+
+    fn feature_message(&mut self, id: u64, message: &mqtt::MessageRef<'_>) {
+        self.observers.message(id, message, self.epoch);
     }
 
     fn follow_up(&mut self, cause: Option<ConnId>) -> Option<Message> {

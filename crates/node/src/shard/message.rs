@@ -212,6 +212,8 @@ pub enum ClientCommand {
 pub enum ShardCommand {
     /// The messages that were dropped or refused since the last such command.
     TakeDrops(Reply<broker::Drops>),
+    /// Replaces the filters of an observer. `routed` is dropped when all nodes know them.
+    Subscribe { id: u64, filters: Vec<String>, routed: Reply<()> },
     /// Checks the permissions of all clients again.
     RecheckAcl,
     /// Takes the sources of authentication and authorization that are in force now.

@@ -67,6 +67,9 @@ pub trait Observer: Any + Send {
         None
     }
 
+    /// Takes a message of its subscriptions, see [`crate::Node::subscriber`].
+    fn message(&mut self, _message: &MessageRef<'_>, _now: Epoch) {}
+
     /// Called at the end of a turn with events: the time to hand a batch to another thread.
     fn end_turn(&mut self) {}
 
@@ -99,6 +102,8 @@ pub struct Observers {
     pub(super) may_follow_up: bool,
     /// The topics of the last follow-ups of each connection, while a lane is full. Back-pressure counts them as its own.
     pub(super) follow_up_topics: BTreeMap<u32, Vec<String>>,
+    /// Subscribers that wait until all nodes know their filters.
+    pub(super) unrouted: Vec<(broker::Ticket, tokio::sync::oneshot::Sender<()>)>,
     /// The time of the last message, while times have to be distinct.
     last_time: Option<u64>,
     /// Clients whose [`Event::Closed`] is wanted, by connection. The machine knows a client only while it is connected.
@@ -138,6 +143,13 @@ impl Observers {
                 let texts: Vec<_> = selected.iter().flat_map(|at| self.list[*at].1.rules_run()).collect();
                 texts.iter().for_each(|text| self.notify(&Event::RuleRan { message, text }, now));
             }
+        }
+    }
+
+    pub(super) fn message(&mut self, id: u64, message: &MessageRef<'_>, now: Epoch) {
+        if let Some((_, observer)) = self.list.iter_mut().find(|(other, _)| *other == id) {
+            observer.message(message, now);
+            self.has_events = true;
         }
     }
 

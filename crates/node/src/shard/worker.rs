@@ -348,6 +348,7 @@ impl Worker {
                 self.replica_mut().map_or((), |replica| replica.routes_in())
             }
             ShardMessage::RoutesIn(ticket) => {
+                self.effects.observers.unrouted.retain(|(other, _)| *other != ticket);
                 if !self.effects.release_output(ticket) {
                     self.shard.routes_in(ticket, now, &mut self.effects);
                 }

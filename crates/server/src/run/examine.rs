@@ -34,6 +34,7 @@ pub fn examine(settings: &Settings) -> Result<Findings, String> {
         Some(Ok(file)) => warnings = file.warnings,
         Some(Err(why)) => wrong.push(why),
     }
+    warnings.extend(integration::bridge::Bridges::prepare(settings).filter_map(Result::err));
     if wrong.is_empty() {
         Ok(Findings { warnings, closed, login: login_order(settings) })
     } else {

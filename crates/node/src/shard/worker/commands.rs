@@ -38,6 +38,10 @@ impl Worker {
             ShardCommand::ReplicatedRoutes(reply) => {
                 answer(reply, self.host.as_ref().and_then(|host| host.routes()))
             }
+            ShardCommand::Subscribe { id, filters, routed } => {
+                let ticket = shard.subscribe_feature(id, &filters, fx);
+                fx.observers.unrouted.extend(ticket.zip(Some(routed)));
+            }
             ShardCommand::RecheckAcl => shard.recheck(now, fx),
             ShardCommand::RenewSources(reply) => {
                 self.renew_sources();

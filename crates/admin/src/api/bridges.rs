@@ -1,0 +1,138 @@
+//! The bridges of the plugin `emqx_bridge_mqtt`. Each node has its own.
+
+use std::time::Duration;
+
+use integration::bridge::{BridgeStatus, BridgeSubscription, Change, ChangeError};
+use integration::delivery::DeadLetter;
+use integration::sinks::mqtt::echoes::Claim;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{
+    Answer, Code, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
+
+/// A change may wait for the other broker.
+const CHANGE_LIMIT: Duration = Duration::from_secs(25);
+/// A dead letter shows so many bytes of its payload.
+const PAYLOAD_BYTES_MAX: usize = 16 << 10;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/bridges" list, "Lists the bridges of all running nodes, with their backlogs and errors." -> Vec<BridgeStatus>;
+    GET "/api/v4/nodes/{node}/bridges" list, "Lists the bridges of a node." -> Vec<BridgeStatus>;
+    GET "/api/v4/nodes/{node}/bridges/{name}" show, "Returns one bridge of a node." -> BridgeStatus;
+    PUT "/api/v4/nodes/{node}/bridges/{name}/start" change(Change::Start), "Starts a bridge. If it cannot connect, the answer says why, and it keeps trying." -> Done;
+    PUT "/api/v4/nodes/{node}/bridges/{name}/stop" change(Change::Stop), "Disconnects a bridge. It still queues messages." -> Done;
+    POST "/api/v4/nodes/{node}/bridges/{name}/forwards" add_forward, "Forwards one more filter, until the plugin is reloaded." (BridgeForward) -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/forwards/{topic}" delete(Change::DeleteForward), "Ends the forwarding of a filter." -> Done;
+    POST "/api/v4/nodes/{node}/bridges/{name}/subscriptions" add_subscription, "Subscribes at the other broker, until the plugin is reloaded." (BridgeSubscription) -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/subscriptions/{topic}" delete(Change::DeleteSubscription), "Unsubscribes at the other broker." -> Done;
+    GET "/api/v4/nodes/{node}/bridges/{name}/dead_letters" dead_letters, "Lists the messages that the other broker has refused, the newest first." -> Listing<RefusedMessage>;
+    POST "/api/v4/nodes/{node}/bridges/{name}/dead_letters/resend" change(Change::ResendDeadLetters), "Queues the refused messages again." -> Done;
+    DELETE "/api/v4/nodes/{node}/bridges/{name}/dead_letters" change(Change::DeleteDeadLetters), "Deletes the refused messages." -> Done;
+};
+
+query_table! {
+    "Bridges" ListBridges -> Vec<BridgeStatus> = |admin| admin.integration.bridges.list().await;
+    "ChangeBridge" ChangeBridge(name: String, change: Change) -> std::result::Result<bool, ChangeError> =
+        |admin| admin.integration.bridges.change(&name, change).await;
+    "BridgeDeadLetters" ListRefused(name: String, part: Part) -> Slice<RefusedMessage> = |admin| local_refused(admin, &name, part).await;
+    /// The bridges of other nodes send this query.
+    "BridgeEchoes" ClaimEchoes(claim: Claim) -> Option<Vec<bool>> = |_| claim.answer();
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct BridgeForward {
+    /// A topic filter, which may be shared.
+    topic: String,
+}
+
+/// A dead letter of a bridge.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RefusedMessage {
+    pub id: u64,
+    /// Time of the refusal, in milliseconds since 1970.
+    pub time: u64,
+    pub error: String,
+    /// The topic at the other broker.
+    pub target: String,
+    /// The first 16 KiB.
+    pub payload: String,
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let nodes = query::all(admin, request.scope(), ListBridges).await?;
+    Answer::data(&nodes.into_iter().flat_map(|(_, bridges)| bridges).collect::<Vec<_>>())
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&find(admin, &request).await?)
+}
+
+async fn find(admin: &Admin, request: &Request) -> Result<BridgeStatus> {
+    let (name, all) = (request.path_part("name"), query::one(admin, request.one_node(), ListBridges).await?);
+    all.into_iter().find(|bridge| bridge.name == name).ok_or_else(|| not_found(&name))
+}
+
+fn not_found(name: &str) -> Refusal {
+    Refusal::not_found(format!("there is no bridge {name}, or emqx_bridge_mqtt is not loaded"))
+}
+
+async fn add_forward(admin: &Admin, request: Request) -> Result<Answer> {
+    change(admin, Change::AddForward(request.body::<BridgeForward>()?.topic), request).await
+}
+
+async fn add_subscription(admin: &Admin, request: Request) -> Result<Answer> {
+    change(admin, Change::AddSubscription(request.body()?), request).await
+}
+
+async fn delete(admin: &Admin, of_topic: fn(String) -> Change, request: Request) -> Result<Answer> {
+    change(admin, of_topic(request.path_part("topic")), request).await
+}
+
+async fn change(admin: &Admin, change: Change, request: Request) -> Result<Answer> {
+    let name = request.path_part("name");
+    let mut outcomes =
+        query::try_all(admin, request.one_node(), CHANGE_LIMIT, ChangeBridge(name.clone(), change)).await?;
+    let (node, outcome) = outcomes.pop().ok_or_else(Refusal::stopping)?;
+    match outcome.map_err(|_| Refusal::node_down(&node))? {
+        Ok(is_new) => Answer::ok_if(
+            is_new,
+            Refusal::new(Code::Unknown, "already_started", format!("{name} is connected already")),
+        ),
+        Err(ChangeError::NotFound) => Err(not_found(&name)),
+        Err(ChangeError::Failed(why)) => Err(Refusal::new(Code::Unknown, "failed", why)),
+    }
+}
+
+async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
+    let (page, name) = (request.page()?, find(admin, &request).await?.name);
+    Answer::list(
+        &paging::collect(admin, request.one_node(), page, |part| ListRefused(name.clone(), part)).await?,
+        page,
+    )
+}
+
+async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMessage> {
+    let letters =
+        admin.integration.bridges.queue(name).await.map(|queue| queue.dead_letters()).unwrap_or_default();
+    let refused = |letter: &DeadLetter| {
+        let data = &*letter.record.data;
+        let (topic, payload) =
+            mqtt::message::decode(data).map_or(("", data), |message| (message.topic, message.payload));
+        RefusedMessage {
+            id: letter.id,
+            time: letter.time.0,
+            error: letter.error.to_string(),
+            target: topic.to_owned(),
+            payload: String::from_utf8_lossy(&payload[..payload.len().min(PAYLOAD_BYTES_MAX)]).into_owned(),
+        }
+    };
+    Slice::new(
+        letters.iter().rev().skip(part.skip).take(part.limit).map(refused).collect(),
+        letters.len(),
+        part,
+    )
+}

@@ -1,0 +1,141 @@
+//! Commands about the bridges of this node: `bridges`.
+
+use hyper::Method;
+use integration::bridge::{BridgeState, BridgeStatus};
+use serde_json::{Value, json};
+
+use super::api_client::path_part;
+use super::command::{Call, Command, command_table};
+use super::failure::{Failure, Outcome};
+use super::term::plain;
+use super::users;
+use crate::api::bridges::RefusedMessage;
+
+const BRIDGES: &str = "/api/v4/nodes/self/bridges";
+
+pub(super) const COMMANDS: &[Command] = command_table! {
+    "bridges list" => list, "List the bridges of this node";
+    "bridges start <Name>" => |call| switch(call, "Start"), "Connect a bridge";
+    "bridges stop <Name>" => |call| switch(call, "Stop"), "Disconnect a bridge; it still queues messages";
+    "bridges forwards <Name>" => forwards, "List the filters that go to the other broker";
+    "bridges add-forward <Name> <Topic>" => |call| add(call, "forward"), "Forward a filter, until the next reload";
+    "bridges del-forward <Name> <Topic>" => |call| delete(call, "forward"), "End the forwarding of a filter";
+    "bridges subscriptions <Name>" => subscriptions, "List the filters that come from the other broker";
+    "bridges add-subscription <Name> <Topic> <Qos>" => |call| add(call, "subscription"), "Subscribe there, until the next reload";
+    "bridges del-subscription <Name> <Topic>" => |call| delete(call, "subscription"), "Unsubscribe there";
+    "bridges show <Name>" => show, "Show the backlog and the last error";
+    "bridges dead-letters <Name>" => dead_letters, "List the messages that were refused";
+    "bridges dead-letters <Name> resend" => |call| users::change(call, Method::POST, &path(call, "/dead_letters/resend"), None), "Queue them again";
+    "bridges dead-letters <Name> delete" => |call| users::change(call, Method::DELETE, &path(call, "/dead_letters"), None), "Delete them";
+};
+
+fn path(call: &Call<'_>, rest: &str) -> String {
+    format!("{BRIDGES}/{}{rest}", path_part(&call.arg(0)))
+}
+
+fn find(call: &mut Call<'_>) -> Result<BridgeStatus, Failure> {
+    call.api.get(&path(call, ""))
+}
+
+fn list(call: &mut Call<'_>) -> Outcome {
+    let all: Vec<BridgeStatus> = call.api.get(BRIDGES)?;
+    let line = |bridge: &BridgeStatus| {
+        let status = if bridge.status == BridgeState::Connected { "Running" } else { "Stopped" };
+        format!("name: {}     status: {status}\n", bridge.name)
+    };
+    call.print(&all, all.iter().map(line).collect::<String>())
+}
+
+fn show(call: &mut Call<'_>) -> Outcome {
+    let bridge = find(call)?;
+    let (queue, error) = (&bridge.queue, bridge.error.as_ref().or(bridge.queue.last_error.as_ref()));
+    let rows = [
+        ("address", bridge.address.clone()),
+        ("status", format!("{:?}", bridge.status).to_lowercase()),
+        (
+            "queued",
+            format!(
+                "{} messages, {} bytes, the oldest for {} s",
+                queue.queued,
+                queue.queued_bytes,
+                queue.oldest_ms / 1_000
+            ),
+        ),
+        ("sent", queue.success.to_string()),
+        ("dropped", queue.dropped.to_string()),
+        ("dead letters", queue.dead_letters.to_string()),
+        ("last error", error.map_or("none", String::as_str).to_owned()),
+    ];
+    call.print(&bridge, rows.map(|(name, value)| format!("{name:<13}: {}\n", plain(&value))).concat())
+}
+
+fn forwards(call: &mut Call<'_>) -> Outcome {
+    let all = find(call)?.forwards;
+    call.print(
+        &all,
+        all.iter().map(|filter| format!("topic:   {}\n", plain(filter))).collect::<Vec<_>>().concat(),
+    )
+}
+
+fn subscriptions(call: &mut Call<'_>) -> Outcome {
+    let all = find(call)?.subscriptions;
+    call.print(
+        &all,
+        all.iter()
+            .map(|it| format!("topic: {}, qos: {}\n", plain(&it.topic), it.qos))
+            .collect::<Vec<_>>()
+            .concat(),
+    )
+}
+
+fn dead_letters(call: &mut Call<'_>) -> Outcome {
+    call.print_list(&path(call, "/dead_letters"), |it: &RefusedMessage| {
+        format!(
+            "DeadLetter(topic={}, time={}, error={}, payload={})\n",
+            plain(&it.target),
+            it.time,
+            it.error,
+            plain(&it.payload)
+        )
+    })
+}
+
+fn switch(call: &mut Call<'_>, verb: &str) -> Outcome {
+    match call.api.send::<Value>(Method::PUT, &path(call, &format!("/{}", verb.to_lowercase())), None) {
+        Err(Failure::Refused(it)) if it.error == "already_started" => {
+            call.print(&json!({"result": it.error}), "Bridge already started.\n")
+        }
+        Err(Failure::Refused(it)) => {
+            let cause = if it.error == "not_found" { String::new() } else { format!("{}\n", it.message) };
+            Err(Failure::message(&it.error, &it.message, format!("{verb} bridge failed.\n{cause}")))
+        }
+        done => call.print(&done?, format!("{verb} bridge successfully.\n")),
+    }
+}
+
+fn add(call: &mut Call<'_>, kind: &str) -> Outcome {
+    let mut body = json!({"topic": call.arg(1)});
+    if let Some(qos) = call.args.get(2) {
+        // The node says which values are valid.
+        body["qos"] = qos.parse().unwrap_or(u8::MAX).into();
+    }
+    let done = call.api.send(Method::POST, &path(call, &format!("/{kind}s")), Some(body));
+    report(call, &format!("Add-{kind}"), done)
+}
+
+fn delete(call: &mut Call<'_>, kind: &str) -> Outcome {
+    let done =
+        call.api.send(Method::DELETE, &path(call, &format!("/{kind}s/{}", path_part(&call.arg(1)))), None);
+    report(call, &format!("Del-{kind}"), done)
+}
+
+fn report(call: &mut Call<'_>, change: &str, done: Result<Value, Failure>) -> Outcome {
+    match done {
+        Err(Failure::Refused(it)) => Err(Failure::message(
+            &it.error,
+            &it.message,
+            format!("{change} failed reason: {}.\n", it.message),
+        )),
+        done => call.print(&done?, format!("{change} topic successfully.\n")),
+    }
+}

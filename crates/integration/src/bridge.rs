@@ -1,0 +1,150 @@
+//! The plugin `emqx_bridge_mqtt` (ADR 0041).
+//!
+//! ```text
+//! out: any node → Forwarder on one shard → Queue → MqttSink → Client → other broker
+//! in:  other broker → Client → Receiver: drops echoes, marks → Publisher → acknowledgement
+//! ```
+
+mod forwarder;
+mod instance;
+mod link;
+mod receiver;
+mod setup;
+mod status;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use config::Settings;
+use futures_util::future::join_all;
+use node::Node;
+use node::shard::message::ShardCommand;
+use tokio::sync::Mutex;
+
+use crate::delivery::{Delivery, Queue};
+use instance::Bridge;
+use link::Services;
+pub use setup::Setup;
+pub use status::{BridgeState, BridgeStatus, BridgeSubscription, Change, ChangeError};
+
+const PLUGIN: &str = "emqx_bridge_mqtt";
+
+/// The bridges of this node. One that was never started has no subscription, no queue and no task.
+pub struct Bridges {
+    services: Services,
+    /// They stay while the plugin is unloaded, for their queues.
+    all: Mutex<BTreeMap<String, Bridge>>,
+    /// The bridges that had invalid settings when the node started, with the causes.
+    invalid: parking_lot::Mutex<Vec<(String, String)>>,
+}
+
+impl Bridges {
+    pub(crate) fn new(node: &Arc<Node>, delivery: &Delivery) -> Bridges {
+        let services = Services { node: node.clone(), delivery: delivery.clone(), counters: Arc::default() };
+        Bridges { services, all: Mutex::default(), invalid: Default::default() }
+    }
+
+    /// Checks the settings of each bridge. There is none while the plugin is off.
+    pub fn prepare(settings: &Settings) -> impl Iterator<Item = Result<Setup, String>> {
+        let all = settings.bridges.iter().filter(|_| settings.modules.plugins.is_on(PLUGIN));
+        all.map(|bridge| {
+            Setup::new(bridge, &settings.node.name)
+                .map_err(|why| format!("bridge.mqtt.{}: {why}", bridge.name))
+        })
+    }
+
+    /// Starts the bridges before clients can connect. An invalid one raises its alarm, and the node goes on.
+    pub async fn start(&self) {
+        let (settings, mut valid) = (self.services.node.settings(), Vec::new());
+        let mut invalid = Vec::new();
+        for (bridge, setup) in settings.bridges.iter().zip(Bridges::prepare(&settings)) {
+            match setup {
+                Ok(setup) => valid.push(setup),
+                Err(why) => {
+                    tracing::error!(why, "a bridge cannot start");
+                    self.services.set_alarm(&bridge.name, Some(&why));
+                    invalid.push((bridge.name.clone(), why));
+                }
+            }
+        }
+        self.apply(valid).await;
+        *self.invalid.lock() = invalid;
+    }
+
+    /// Puts settings in force. A running bridge connects anew, and its queue misses no message meanwhile.
+    pub async fn apply(&self, setups: Vec<Setup>) {
+        let mut all = self.all.lock().await;
+        self.invalid.lock().drain(..).for_each(|(name, _)| self.services.set_alarm(&name, None));
+        let stays = |name: &String| setups.iter().any(|setup| setup.name == *name);
+        join_all(all.iter_mut().filter(|(name, _)| !stays(name)).map(|(_, bridge)| bridge.unload())).await;
+        all.retain(|name, _| stays(name) || !self.is_loaded());
+        for setup in setups {
+            all.entry(setup.name.clone())
+                .or_insert_with(|| Bridge::new(setup.clone(), self.services.clone()))
+                .configure(setup)
+                .await;
+        }
+    }
+
+    fn is_loaded(&self) -> bool {
+        self.services.node.settings().modules.plugins.is_on(PLUGIN)
+    }
+
+    pub async fn list(&self) -> Vec<BridgeStatus> {
+        let mut list: Vec<_> =
+            self.all.lock().await.values().filter(|_| self.is_loaded()).map(Bridge::status).collect();
+        for (name, why) in self.invalid.lock().clone() {
+            list.push(BridgeStatus {
+                node: self.services.node.name.clone(),
+                name,
+                error: Some(why),
+                ..BridgeStatus::default()
+            });
+        }
+        list
+    }
+
+    pub async fn queue(&self, name: &str) -> Option<Queue> {
+        self.all.lock().await.get(name)?.queue.clone()
+    }
+
+    /// Makes a change, and waits until it is in force at the other broker. Returns false if the bridge was started already.
+    pub async fn change(&self, name: &str, change: Change) -> Result<bool, ChangeError> {
+        if let Some((_, why)) = self.invalid.lock().iter().find(|(other, _)| other == name) {
+            return Err(ChangeError::Failed(why.clone()));
+        }
+        let mut all = self.all.lock().await;
+        let bridge = all.get_mut(name).filter(|_| self.is_loaded()).ok_or(ChangeError::NotFound)?;
+        if change == Change::Start && bridge.status().status == BridgeState::Connected {
+            return Ok(false);
+        }
+        bridge.change(&change).await.map_err(ChangeError::Failed)?;
+        let confirmation = bridge.link.as_ref().map(|link| link.confirm(change));
+        // Other commands do not wait for the other broker.
+        drop(all);
+        let Some(confirmation) = confirmation else { return Ok(true) };
+        confirmation
+            .await
+            .unwrap_or_else(|_| Err("the node stops".into()))
+            .map(|()| true)
+            .map_err(ChangeError::Failed)
+    }
+
+    pub(crate) fn counters(&self) -> Vec<(String, u64)> {
+        if self.is_loaded() { self.services.counters.named() } else { Vec::new() }
+    }
+
+    /// Queues the last messages of clients and their wills, and ends the subscriptions.
+    pub(crate) async fn stop_forwarding(&self) {
+        // The second answer of a shard comes after its turn has ended, and so after its frames to the others.
+        for _ in 0..2 {
+            self.services.node.ask_all(ShardCommand::Barrier).await;
+        }
+        self.all.lock().await.values_mut().for_each(|bridge| bridge.forwarder = None);
+        self.services.node.ask_all(ShardCommand::Barrier).await;
+    }
+
+    pub(crate) async fn disconnect(&self) {
+        join_all(self.all.lock().await.values_mut().map(Bridge::unload)).await;
+    }
+}

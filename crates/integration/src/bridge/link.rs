@@ -1,0 +1,152 @@
+//! The connection of a started bridge, with its alarm.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use connectors::mqtt::{Client, Status, Subscriptions};
+use node::Node;
+use serde_json::json;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use super::receiver::Receiver;
+use super::setup::Setup;
+use super::status::{BridgeState, Change, Counters};
+use crate::delivery::Delivery;
+use crate::sinks::mqtt::MqttSink;
+use crate::sinks::mqtt::echoes::Echoes;
+
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
+/// A command waits so long for the other broker.
+const CONFIRM_LIMIT: Duration = Duration::from_secs(15);
+
+/// The parts of the node that all bridges use.
+#[derive(Clone)]
+pub(super) struct Services {
+    pub node: Arc<Node>,
+    pub delivery: Delivery,
+    pub counters: Arc<Counters>,
+}
+
+impl Services {
+    pub fn set_alarm(&self, bridge: &str, error: Option<&str>) {
+        let (control, name) = (&self.node.control, format!("bridge_down/{bridge}"));
+        let Some(error) = error else { return control.deactivate(&name) };
+        control.update_alarm(
+            &name,
+            json!({"bridge": bridge, "error": error}),
+            format!("The bridge {bridge} does not work: {error}"),
+        );
+    }
+}
+
+pub(super) struct Link {
+    pub sink: Arc<MqttSink>,
+    client: Arc<Client>,
+    receiver: Arc<Receiver>,
+    delivery: Delivery,
+    announcing: JoinHandle<()>,
+    watching: JoinHandle<()>,
+}
+
+impl Link {
+    pub fn open(setup: &Setup, services: &Services) -> Link {
+        let Services { node, delivery, counters } = services;
+        let listener = format!("{}/{}", node.name, setup.name);
+        let receiver = Arc::new(Receiver::new(setup, listener.clone(), node, counters.clone()));
+        let client =
+            Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
+        let sink = Arc::new(MqttSink {
+            clients: vec![client.clone()],
+            echoes: Echoes::of(setup.broker),
+            no_local: (setup.options.version.is_v5() || setup.options.bridge_mode).then_some(listener),
+            sent: counters.sent.clone(),
+        });
+        subscribe(&client, &receiver, &setup.subscriptions);
+        let announcing = delivery.spawn(keep_announced(receiver.clone()));
+        let watching = delivery.spawn(watch(client.clone(), setup.name.clone(), services.clone()));
+        Link { sink, client, receiver, delivery: delivery.clone(), announcing, watching }
+    }
+
+    pub fn subscribe(&self, all: &Subscriptions) {
+        subscribe(&self.client, &self.receiver, all);
+    }
+
+    pub fn state(&self) -> (BridgeState, Option<String>) {
+        let status = self.client.status().borrow().clone();
+        let state = if matches!(status, Status::Connected(_)) {
+            BridgeState::Connected
+        } else {
+            BridgeState::Connecting
+        };
+        (state, trouble(&status))
+    }
+
+    /// Waits until the peers and the other broker know of a change.
+    pub fn confirm(&self, change: Change) -> JoinHandle<Result<(), String>> {
+        let (client, receiver) = (self.client.clone(), self.receiver.clone());
+        let confirmed = async move {
+            let (filter, is_wanted) = match change {
+                Change::Start => return tokio::join!(client.check(), receiver.announce()).0,
+                Change::AddSubscription(added) => (added.topic, true),
+                Change::DeleteSubscription(filter) => (filter, false),
+                _ => return Ok(()),
+            };
+            receiver.announce().await;
+            // Without a connection the change takes effect on the next one.
+            let is_open = |status: &Status| matches!(status, Status::Connected(grants) if grants.contains_key(&filter) != is_wanted);
+            match client.status().wait_for(|status| !is_open(status)).await.as_deref() {
+                Ok(Status::Connected(grants)) => grants.get(&filter).cloned().unwrap_or(Ok(())),
+                _ => Ok(()),
+            }
+        };
+        self.delivery.spawn(async {
+            timeout(CONFIRM_LIMIT, confirmed).await.map_err(|_| "the other broker has not answered yet")?
+        })
+    }
+
+    pub async fn close(self) {
+        for task in [self.announcing, self.watching] {
+            task.abort();
+            let _ = task.await;
+        }
+        self.client.close().await;
+        self.receiver.listen(Vec::new());
+    }
+}
+
+fn subscribe(client: &Client, receiver: &Receiver, all: &Subscriptions) {
+    receiver.listen(all.keys().cloned().collect());
+    client.subscribe(all.clone());
+}
+
+async fn keep_announced(receiver: Arc<Receiver>) {
+    loop {
+        receiver.announce().await;
+        sleep(ANNOUNCE_EVERY).await;
+    }
+}
+
+/// Connects, and keeps the alarm up to date.
+async fn watch(client: Arc<Client>, bridge: String, services: Services) {
+    let (mut status, mut reported) = (client.status(), None);
+    let _ = client.connected().await;
+    while status.changed().await.is_ok() {
+        let error = trouble(&status.borrow_and_update());
+        if error.is_none() {
+            tracing::info!(bridge, "a bridge is connected");
+        }
+        if error != reported {
+            services.set_alarm(&bridge, error.as_deref());
+            reported = error;
+        }
+    }
+}
+
+fn trouble(status: &Status) -> Option<String> {
+    match status {
+        Status::Connecting => None,
+        Status::Connected(grants) => grants.values().find_map(|grant| grant.clone().err()),
+        Status::Down(why) => Some(why.clone()),
+    }
+}

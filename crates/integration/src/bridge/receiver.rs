@@ -1,0 +1,154 @@
+//! Publishes the messages of the other broker in this cluster, without the echoes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use cluster::NodeName;
+use connectors::mqtt::Consumer;
+use futures_util::future::join_all;
+use mqtt::{Message, MessageRef};
+use node::control::message::ControlCommand;
+use node::{Admission, Node, Phase, Publisher};
+use parking_lot::Mutex;
+use serde_json::json;
+
+use super::setup::Setup;
+use super::status::Counters;
+use crate::delivery::BoxFuture;
+use crate::sinks::mqtt::echoes::{Claim, Listener};
+use crate::sinks::mqtt::mark;
+use crate::sinks::mqtt::target::Mountpoint;
+
+const BUSY_PAUSE: Duration = Duration::from_millis(20);
+const PEER_LIMIT: Duration = Duration::from_secs(3);
+/// A peer is not asked for echoes for so long after it had no sink for the broker, and after it was silent.
+const SKIP_IDLE: Duration = Duration::from_millis(100);
+const SKIP_SILENT: Duration = Duration::from_secs(10);
+
+pub(super) struct Receiver {
+    name: String,
+    broker: u64,
+    mountpoint: Mountpoint,
+    node: Arc<Node>,
+    publisher: Publisher,
+    counters: Arc<Counters>,
+    listener: Mutex<Listener>,
+    /// The running peers, each with the time from which it is asked.
+    peers: Mutex<BTreeMap<String, Instant>>,
+}
+
+impl Receiver {
+    pub fn new(setup: &Setup, listener: String, node: &Arc<Node>, counters: Arc<Counters>) -> Receiver {
+        Receiver {
+            name: setup.name.clone(),
+            broker: setup.broker,
+            mountpoint: setup.receive_mountpoint.clone(),
+            node: node.clone(),
+            publisher: node.publisher(),
+            counters,
+            listener: Mutex::new(Listener { name: listener, filters: Vec::new() }),
+            peers: Mutex::default(),
+        }
+    }
+
+    /// This node expects echoes for these filters at once, and the peers after the next announcement.
+    pub fn listen(&self, filters: Vec<String>) {
+        self.listener.lock().filters = filters;
+        self.claim(&[]).answer();
+    }
+
+    fn claim(&self, messages: &[Message]) -> Claim {
+        let listener = self.listener.lock().clone();
+        Claim {
+            broker: self.broker,
+            echoes: messages.iter().map(|message| listener.echo_of(&message.view())).collect(),
+            listener,
+        }
+    }
+
+    /// Tells all nodes the filters. They forget them without the next announcement.
+    pub async fn announce(&self) {
+        let claim = self.claim(&[]);
+        claim.answer();
+        let is_needed =
+            !claim.listener.filters.is_empty() && self.node.shared.has_peers.load(Ordering::Relaxed);
+        let running = if is_needed { self.node.status().await.running_nodes } else { Vec::new() };
+        self.peers.lock().retain(|peer, _| running.contains(peer));
+        join_all(running.iter().filter(|peer| **peer != self.node.name).map(|peer| self.ask(peer, &claim)))
+            .await;
+    }
+
+    /// `admin/src/api/bridges.rs` answers this query.
+    async fn ask(&self, peer: &str, claim: &Claim) -> Option<Vec<bool>> {
+        let (name, body) =
+            (NodeName::parse(peer).ok()?, json!({"BridgeEchoes": claim}).to_string().into_bytes());
+        let asked =
+            self.node.control.ask(|reply| ControlCommand::AskMember { name, body, limit: PEER_LIMIT, reply });
+        let answer: Option<Option<_>> =
+            asked.await.ok()?.ok().and_then(|body| serde_json::from_slice(&body).ok());
+        let skip = match answer {
+            Some(Some(_)) => Duration::ZERO,
+            Some(None) => SKIP_IDLE,
+            None => SKIP_SILENT,
+        };
+        self.peers.lock().insert(peer.to_owned(), Instant::now() + skip);
+        answer?
+    }
+
+    /// Asks one node after the other, so that an echo uses up only one of several equal expectations.
+    async fn drop_echoes(&self, messages: &mut Vec<Message>) {
+        let remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
+            let (before, mut is_echo) = (messages.len(), answer.into_iter().flatten());
+            messages.retain(|_| is_echo.next() != Some(true));
+            self.counters.looped.fetch_add((before - messages.len()) as u64, Ordering::Relaxed);
+        };
+        let answer = self.claim(messages).answer();
+        remove(messages, answer);
+        let peers = self.peers.lock().clone();
+        for (peer, from) in peers {
+            if !messages.is_empty() && from <= Instant::now() {
+                let answer = self.ask(&peer, &self.claim(messages)).await;
+                remove(messages, answer);
+            }
+        }
+    }
+
+    fn mount_and_mark(&self, message: &MessageRef<'_>) -> Option<Message> {
+        let Some(topic) = &self.mountpoint.mount(message.topic) else {
+            tracing::error!(
+                bridge = self.name,
+                "a message is dropped, as receive_mountpoint makes its topic too long"
+            );
+            return None;
+        };
+        let publisher = mark::publisher(self.broker, &self.name, message.topic);
+        Some(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
+    }
+
+    /// A node that starts or stops takes nothing, so the other broker keeps the messages.
+    async fn try_publish(&self, messages: &[Message]) -> bool {
+        if self.node.phase() != Phase::Running {
+            return false;
+        }
+        let Ok(receipt) = self.publisher.publish(messages.to_vec(), Admission::New).await else {
+            return false;
+        };
+        receipt.confirmed().await
+    }
+}
+
+impl Consumer for Receiver {
+    fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.drop_echoes(&mut messages).await;
+            let messages: Vec<_> =
+                messages.into_iter().filter_map(|message| self.mount_and_mark(&message.view())).collect();
+            while !messages.is_empty() && !self.try_publish(&messages).await {
+                tokio::time::sleep(BUSY_PAUSE).await;
+            }
+            self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
+        })
+    }
+}

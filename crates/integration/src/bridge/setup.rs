@@ -1,0 +1,138 @@
+//! The checked settings of a bridge.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use connectors::Server;
+use connectors::mqtt::{Options, Subscriptions};
+use mqtt::packet::SubscriptionOptions;
+use mqtt::topic::ParsedFilter;
+use mqtt::{QoS, Version};
+
+use crate::delivery::{QueueOptions, Storage};
+use crate::sinks::mqtt::BATCH_MAX;
+use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, with_random_suffix};
+
+const DISK_BYTES_DEFAULT: u64 = 2 << 30;
+
+#[derive(Clone)]
+pub struct Setup {
+    pub(super) name: String,
+    pub(super) address: String,
+    /// See [`Address::key`].
+    pub(super) broker: u64,
+    pub(super) server: Server,
+    pub(super) options: Options,
+    pub(super) starts_itself: bool,
+    pub(super) forwards: Vec<String>,
+    pub(super) forward_mountpoint: Mountpoint,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) receive_mountpoint: Mountpoint,
+    pub(super) queue: QueueOptions,
+    queue_dir: Option<PathBuf>,
+}
+
+impl Setup {
+    pub(super) fn new(bridge: &config::Bridge, node: &str) -> Result<Setup, String> {
+        let address = Address::parse(&bridge.address)?;
+        let options = Options {
+            version: [Version::V31, Version::V5]
+                .into_iter()
+                .find(|version| version.level() == bridge.level)
+                .unwrap_or(Version::V311),
+            client_id: match &*bridge.client_id {
+                "" => with_random_suffix("bridge"),
+                id => id.replace("${node}", node),
+            },
+            username: bridge.username.clone(),
+            password: bridge.password.clone(),
+            clean_start: bridge.clean_start,
+            bridge_mode: bridge.bridge_mode,
+            keep_alive: bridge.keep_alive,
+            inflight_max: if bridge.inflight_max == 0 { INFLIGHT_DEFAULT } else { bridge.inflight_max },
+            reconnect_max: bridge.reconnect_interval,
+        };
+        options.check()?;
+        let mut setup = Setup {
+            name: bridge.name.clone(),
+            address: address.0.to_string(),
+            broker: address.key(),
+            server: address.server(bridge.tls.clone(), bridge.retry_interval)?,
+            options,
+            starts_itself: bridge.starts_itself,
+            forwards: Vec::new(),
+            forward_mountpoint: Mountpoint::new(&bridge.forward_mountpoint, node)?,
+            subscriptions: Subscriptions::new(),
+            receive_mountpoint: Mountpoint::new(&bridge.receive_mountpoint, node)?,
+            queue: queue_options(bridge),
+            queue_dir: bridge.queue_dir.clone(),
+        };
+        bridge.forwards.iter().try_for_each(|filter| setup.add_forward(filter))?;
+        bridge.subscriptions.iter().try_for_each(|(filter, qos)| setup.add_subscription(filter, *qos))?;
+        Ok(setup)
+    }
+
+    pub(super) fn add_forward(&mut self, filter: &str) -> Result<(), String> {
+        if matches!(parse(filter)?, ParsedFilter::Exclusive(_)) {
+            return Err(format!("{filter:?} cannot be forwarded: use $share/GROUP/ instead of $exclusive/"));
+        }
+        if !self.forwards.iter().any(|other| other == filter) {
+            self.forwards.push(filter.to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn add_subscription(&mut self, filter: &str, qos: u8) -> Result<(), String> {
+        let options = SubscriptionOptions {
+            qos: QoS::from_bits(qos).ok_or_else(|| format!("the QoS of {filter:?} must be 0, 1 or 2"))?,
+            // A shared subscription must not have this option. [MQTT-3.8.3-4]
+            no_local: !matches!(parse(filter)?, ParsedFilter::Shared { .. }),
+            retain_as_published: self.options.bridge_mode,
+            ..SubscriptionOptions::default()
+        };
+        self.subscriptions.insert(filter.to_owned(), options);
+        Ok(())
+    }
+
+    /// EMQ X 4.4 has its files in a directory with the name of the node.
+    pub(super) fn warn_of_old_queue(&self) {
+        let entries = |dir: &Path| dir.read_dir().into_iter().flatten().flatten().map(|entry| entry.path());
+        let mut files = self
+            .queue_dir
+            .as_deref()
+            .into_iter()
+            .flat_map(entries)
+            .flat_map(|path| entries(&path).chain([path]));
+        let has_messages = |file: &PathBuf| {
+            file.extension() == Some("replaylog".as_ref()) && file.metadata().is_ok_and(|it| it.len() > 0)
+        };
+        if let Some(file) = files.find(has_messages) {
+            tracing::warn!(
+                bridge = self.name,
+                file = %file.display(),
+                "a bridge does not send the queue of EMQ X 4.4: let 4.4 send these messages, or delete its files"
+            );
+        }
+    }
+}
+
+fn parse(filter: &str) -> Result<ParsedFilter<'_>, String> {
+    let fits = filter.len() <= usize::from(u16::MAX) && !filter.contains('\0');
+    ParsedFilter::parse(filter, None).filter(|_| fits).ok_or_else(|| format!("{filter:?} is no topic filter"))
+}
+
+fn queue_options(bridge: &config::Bridge) -> QueueOptions {
+    // Batches form while the last one is in flight, so a single message does not wait.
+    let usual = QueueOptions { batch_size: BATCH_MAX, batch_time: Duration::ZERO, ..QueueOptions::default() };
+    let bytes_max = bridge.queue_bytes_max.unwrap_or(DISK_BYTES_DEFAULT);
+    match &bridge.queue_dir {
+        // Files often have the same line for all bridges.
+        Some(dir) => QueueOptions {
+            storage: Storage::Directory(dir.join(format!("bridge-{}", bridge.name))),
+            bytes_max,
+            ..usual
+        },
+        // 4.4 applies the size only to a disk, and its file has 5GB.
+        None => QueueOptions { bytes_max: bytes_max.min(usual.bytes_max), ..usual },
+    }
+}

@@ -1,0 +1,83 @@
+//! The sink for another MQTT broker, of bridges and of rules. The data of a record is a message in its canonical encoding.
+
+mod action;
+pub mod echoes;
+pub(crate) mod mark;
+pub(crate) mod target;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use connectors::mqtt::{Client, PublishError};
+use mqtt::Message;
+use serde_json::{Value, json};
+
+use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+pub use action::{BRIDGE_MQTT, DATA_TO_MQTT_BROKER};
+use echoes::Echoes;
+
+/// The window slides within a batch, and runs empty at its end.
+pub(crate) const BATCH_MAX: usize = 4_096;
+
+pub(crate) struct MqttSink {
+    /// One for each lane.
+    pub clients: Vec<Arc<Client>>,
+    pub echoes: Arc<Echoes>,
+    /// The bridge on this connection, if the other broker does not return its messages to it.
+    pub no_local: Option<String>,
+    pub sent: Arc<AtomicU64>,
+}
+
+impl MqttSink {
+    async fn publish(&self, client: &Client, messages: Vec<Message>) -> Vec<Outcome> {
+        // An echo may come before the acknowledgement.
+        let expected = self.echoes.expect(&messages, self.no_local.as_deref());
+        let results = client.publish(messages).await;
+        self.echoes
+            .withdraw(expected.into_iter().filter(|(at, _)| results[*at].is_err()).map(|(_, echo)| echo));
+        self.sent.fetch_add(results.iter().flatten().count() as u64, Ordering::Relaxed);
+        let outcome = |result| match result {
+            Ok(()) => Outcome::Delivered,
+            Err(PublishError::Failed(why)) => Outcome::Retry(why),
+            Err(PublishError::Refused(why)) => Outcome::Rejected(why),
+        };
+        results.into_iter().map(outcome).collect()
+    }
+}
+
+impl Sink for MqttSink {
+    fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(async move {
+            let client = &self.clients[lane % self.clients.len()];
+            if let Err(why) = client.connected().await {
+                return vec![Outcome::Retry(why); batch.len()];
+            }
+            let messages: Vec<_> = batch.iter().map(|record| Message::from_bytes(&record.data)).collect();
+            let mut outcomes =
+                self.publish(client, messages.iter().flatten().cloned().collect()).await.into_iter();
+            let outcome = |(record, message): (&Record, Result<Message, _>)| match message {
+                Ok(_) => outcomes.next().unwrap_or(Outcome::Skipped),
+                // The action has left out a message that came from this broker.
+                Err(_) if record.data.is_empty() => Outcome::Delivered,
+                Err(_) => {
+                    Outcome::Rejected("the record is no valid MQTT message; its topic may be too long".into())
+                }
+            };
+            batch.iter().zip(messages).map(outcome).collect()
+        })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.clients[0].check())
+    }
+
+    fn limits(&self) -> SinkLimits {
+        SinkLimits { lanes: self.clients.len(), batch_max: BATCH_MAX, order: Order::ByLane }
+    }
+
+    fn describe(&self, data: &[u8]) -> Value {
+        let (topic, payload) =
+            mqtt::message::decode(data).map_or(("", data), |message| (message.topic, message.payload));
+        json!({"target": topic, "payload": String::from_utf8_lossy(payload)})
+    }
+}

@@ -1,0 +1,170 @@
+//! The resource `bridge_mqtt` and the action `data_to_mqtt_broker`.
+
+use std::sync::Arc;
+
+use config::value::Secret;
+use connectors::mqtt::{Client, Options};
+use mqtt::{Epoch, MessageRef, Properties, QoS, Version};
+use rules::{Escape, Template, Value};
+
+use super::echoes::Echoes;
+use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, with_random_suffix};
+use super::{MqttSink, mark};
+use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
+use crate::delivery::Sink;
+use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
+use crate::form::{Field, Kind, Params};
+
+/// The default of `ciphers`. EMQ X 4.4 uses it after an import.
+const CIPHERS: &str = "ECDHE-ECDSA-AES256-GCM-SHA384,ECDHE-RSA-AES256-GCM-SHA384,ECDHE-ECDSA-AES128-GCM-SHA256,ECDHE-RSA-AES128-GCM-SHA256";
+
+#[rustfmt::skip]
+pub const BRIDGE_MQTT: ResourceType = ResourceType {
+    name: "bridge_mqtt",
+    provider: "emqx_bridge_mqtt",
+    title: ["MQTT broker", "MQTT 服务器"],
+    description: ["Connections to another MQTT broker.", "到另一个 MQTT 服务器的连接。"],
+    fields: &[
+        Field::new("address", Kind::Text, ["Address", "地址"], ["HOST:PORT of the other broker.", "对端服务器的 HOST:PORT。"]).default("127.0.0.1:1883").required(),
+        Field::new("pool_size", Kind::Number(1, 1_024), ["Connections", "连接数"],
+            ["The most connections of each node. Without a random suffix there is one.", "每个节点的最大连接数。不加随机后缀时只有一个连接。"]).default("8"),
+        Field::new("clientid", Kind::Text, ["Client id", "客户端 ID"], ["`${node}` is the name of the node.", "`${node}` 表示节点名称。"]).default("client"),
+        Field::new("append", Kind::Flag, ["Random suffix", "随机后缀"], ["Gives each connection a client id of its own.", "使每个连接拥有自己的客户端 ID。"]).default("true"),
+        Field::new("username", Kind::Text, ["User name", "用户名"], ["The login at the other broker.", "登录对端服务器的用户名。"]).default(""),
+        Field::new("password", Kind::Password, ["Password", "密码"], ["The password of that login.", "该用户的密码。"]).default(""),
+        Field::new("mountpoint", Kind::Text, ["Mount point", "挂载点"],
+            ["A prefix of each topic. `${node}` is the name of the node.", "每个主题的前缀。`${node}` 表示节点名称。"]).default("bridge/aws/${node}/"),
+        Field::new("disk_cache", Kind::Choice(&["on", "off"]), ["Buffer on disk", "磁盘缓冲"],
+            ["Waiting messages survive a restart.", "等待中的消息在重启后仍然保留。"]).default("off"),
+        Field::new("proto_ver", Kind::Choice(&["mqttv3", "mqttv4", "mqttv5"]), ["MQTT version", "MQTT 版本"],
+            ["3.1, 3.1.1 or 5.0.", "3.1、3.1.1 或 5.0。"]).default("mqttv4"),
+        Field::new("keepalive", Kind::Duration, ["Keep-alive", "保活时间"], ["The keep-alive of each connection.", "每个连接的保活时间。"]).default("60s"),
+        Field::new("reconnect_interval", Kind::Duration, ["Reconnect interval", "重连间隔"],
+            ["The longest pause between attempts to connect.", "两次连接尝试之间的最长间隔。"]).default("30s"),
+        Field::new("retry_interval", Kind::Duration, ["Retry interval", "重试间隔"],
+            ["Without an answer in this time, messages are repeated on a new connection.", "超过此时间没有应答，则通过新连接重发消息。"]).default("20s"),
+        Field::new("bridge_mode", Kind::Flag, ["Bridge mode", "桥接模式"],
+            ["Tells the other broker that the client is a bridge. Some brokers refuse it.", "告知对端此客户端是桥接。部分服务器会拒绝。"]).default("false"),
+        Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Connects with TLS 1.2 or 1.3.", "使用 TLS 1.2 或 1.3 连接。"]).default("false"),
+        CACERTFILE.default(EXAMPLE_FILES[0]),
+        CERTFILE.default(EXAMPLE_FILES[1]),
+        KEYFILE.default(EXAMPLE_FILES[2]),
+        Field::new("ciphers", Kind::Text, ["Cipher suites", "加密套件"],
+            ["No effect: the node offers its safe suites.", "不起作用：节点使用自身的安全套件。"]).default(CIPHERS),
+        VERIFY,
+        SERVER_NAME,
+    ],
+    open,
+};
+
+#[rustfmt::skip]
+pub const DATA_TO_MQTT_BROKER: ActionType = ActionType {
+    name: "data_to_mqtt_broker",
+    app: "emqx_bridge_mqtt",
+    category: "data_forward",
+    for_events: "message.publish",
+    title: ["Send to an MQTT broker", "发送到 MQTT 服务器"],
+    description: ["Publishes the result at another broker.", "将结果发布到另一个服务器。"],
+    resource_types: &["bridge_mqtt"],
+    fields: &[
+        Field::new("forward_topic", Kind::Text, ["Topic", "主题"],
+            ["A template. Empty: the topic of the message. The mount point goes in front.", "模板。留空则使用消息的主题。挂载点加在其前。"]).default(""),
+        Field::new("payload_tmpl", Kind::LongText, ["Payload", "消息内容"],
+            ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
+        Field::new("qos", Kind::Choice(&["inherited_from_source_msg", "0", "1", "2"]), ["QoS", "QoS"],
+            ["The QoS at the other broker.", "发往对端服务器的 QoS。"]).default("inherited_from_source_msg").advanced(),
+    ],
+    behaviour: Behaviour::Send(compile),
+};
+
+fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let address = Address::parse(config.text("address"))?;
+    Mountpoint::new(config.text("mountpoint"), &environment.node)?;
+    let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
+    let server = address.server(tls, config.duration("retry_interval"))?;
+    let (client_id, appends) =
+        (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
+    let client = |_| {
+        let options = Options {
+            version: match config.text("proto_ver") {
+                "mqttv3" => Version::V31,
+                "mqttv5" => Version::V5,
+                _ => Version::V311,
+            },
+            client_id: if appends { with_random_suffix(&client_id) } else { client_id.clone() },
+            username: config.text("username").to_owned(),
+            password: Secret::new(config.text("password").to_owned()),
+            clean_start: true,
+            bridge_mode: config.flag("bridge_mode"),
+            keep_alive: config.duration("keepalive"),
+            inflight_max: INFLIGHT_DEFAULT,
+            reconnect_max: config.duration("reconnect_interval"),
+        };
+        options.check().map(|()| Arc::new(Client::new(server.clone(), options, None)))
+    };
+    // Connections with the same client id would take over each other.
+    let count = if appends { config.number("pool_size") } else { 1 };
+    let clients = (0..count).map(client).collect::<Result<_, _>>()?;
+    Ok(Arc::new(MqttSink {
+        clients,
+        echoes: Echoes::of(address.key()),
+        no_local: None,
+        sent: Arc::default(),
+    }))
+}
+
+struct Forward {
+    broker: u64,
+    mountpoint: Mountpoint,
+    topic: Option<Template>,
+    payload: Template,
+    qos: Option<QoS>,
+}
+
+fn compile(
+    params: &Params,
+    resource: &Params,
+    environment: &Environment,
+) -> Result<Box<dyn Encoder>, String> {
+    let template =
+        |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+    Ok(Box::new(Forward {
+        broker: Address::parse(resource.text("address"))?.key(),
+        mountpoint: Mountpoint::new(resource.text("mountpoint"), &environment.node)?,
+        topic: (!params.text("forward_topic").is_empty())
+            .then(|| template("forward_topic", Escape::Topic))
+            .transpose()?,
+        payload: template("payload_tmpl", Escape::Body)?,
+        qos: params.text("qos").parse().ok().and_then(QoS::from_bits),
+    }))
+}
+
+impl Encoder for Forward {
+    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let original = origin.message.as_ref();
+        match &self.topic {
+            Some(template) => template.render(result, out)?,
+            None => out.extend(
+                original.ok_or("forward_topic is empty, and the event has no message")?.topic.bytes(),
+            ),
+        }
+        let topic = &self.mountpoint.mount(&String::from_utf8_lossy(out)).ok_or("the topic is too long")?;
+        out.clear();
+        if original.is_some_and(|message| mark::would_return(message, self.broker, None, topic)) {
+            return Ok(());
+        }
+        // The properties of the original describe another payload.
+        let message = MessageRef {
+            topic,
+            payload: b"",
+            properties: Properties::NONE,
+            qos: self.qos.or(original.map(|message| message.qos)).unwrap_or(QoS::AtLeastOnce),
+            retain: original.is_some_and(|message| message.retain),
+            created: original.map_or(Epoch(0), |message| message.created),
+            expiry: None,
+            publisher: b"",
+        };
+        message.encode_head(out);
+        self.payload.render(result, out)
+    }
+}

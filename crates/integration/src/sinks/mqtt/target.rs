@@ -1,0 +1,107 @@
+//! The settings that a bridge and a resource share: address, TLS and mount points.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use config::{BackEndTls, ServerAddress};
+use connectors::{Server, TimeLimits};
+use xxhash_rust::xxh3::xxh3_64;
+
+pub const INFLIGHT_DEFAULT: u16 = 32;
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+const ANSWER_LIMIT_DEFAULT: Duration = Duration::from_secs(20);
+/// The defaults of 4.4 name these example files, which an installation need not have.
+pub const EXAMPLE_FILES: [&str; 3] =
+    ["etc/certs/cacert.pem", "etc/certs/client-cert.pem", "etc/certs/client-key.pem"];
+
+/// The address of another broker.
+pub struct Address(pub ServerAddress);
+
+impl Address {
+    /// An error does not quote the text, which may be a URL with a password.
+    pub fn parse(text: &str) -> Result<Address, String> {
+        if text.contains('@') && !text.contains([':', '/']) {
+            return Err("address names a node, but FlockMQ does not speak Erlang RPC: use HOST:PORT of an MQTT listener of the other broker".into());
+        }
+        let address = ServerAddress::parse(text.trim(), 1883)
+            .filter(|address| !address.host.contains(['/', '@', ' ', ',', '"']));
+        address.map(Address).ok_or_else(|| "address must be HOST or HOST:PORT, without a scheme".into())
+    }
+
+    /// Identifies the broker on all nodes.
+    pub fn key(&self) -> u64 {
+        xxh3_64(self.0.to_string().to_lowercase().replace("localhost:", "127.0.0.1:").as_bytes())
+    }
+
+    /// Reads the files of TLS.
+    pub fn server(&self, mut tls: Option<BackEndTls>, retry_interval: Duration) -> Result<Server, String> {
+        let is_missing_example = |file: &mut PathBuf| {
+            EXAMPLE_FILES.iter().any(|example| file.ends_with(example)) && !file.exists()
+        };
+        if let Some(tls) = &mut tls {
+            // A missing file of authorities stays an error: those of the system must not silently replace it.
+            tls.certfile.take_if(is_missing_example);
+            tls.keyfile.take_if(is_missing_example);
+        }
+        let answer = if retry_interval.is_zero() {
+            ANSWER_LIMIT_DEFAULT
+        } else {
+            retry_interval.max(Duration::from_secs(1))
+        };
+        Ok(Server::all(
+            std::slice::from_ref(&self.0),
+            tls.as_ref(),
+            TimeLimits { connect: CONNECT_LIMIT, answer },
+        )?
+        .remove(0))
+    }
+}
+
+/// A prefix of topics. It is empty, or ends with a slash.
+#[derive(Clone)]
+pub struct Mountpoint(String);
+
+impl Mountpoint {
+    pub fn new(text: &str, node: &str) -> Result<Mountpoint, String> {
+        let slash = if text.is_empty() || text.ends_with('/') { "" } else { "/" };
+        let prefix = text.replace("${node}", node) + slash;
+        if prefix.contains(['+', '#', '\0']) {
+            return Err(format!("the mountpoint {text:?} must have no wildcards"));
+        }
+        Ok(Mountpoint(prefix))
+    }
+
+    /// `None` if the result is too long for a topic.
+    pub fn mount(&self, topic: &str) -> Option<String> {
+        Some([&self.0, topic].concat()).filter(|topic| topic.len() <= usize::from(u16::MAX))
+    }
+}
+
+/// Twelve digits leave ten characters of the 23 that MQTT 3.1 allows.
+pub fn with_random_suffix(client_id: &str) -> String {
+    format!("{client_id}_{:012x}", u64::from_ne_bytes(platform::random::bytes()) >> 16)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_a_host_and_no_node_or_url() {
+        assert_eq!(
+            Address::parse("LocalHost").unwrap().key(),
+            Address::parse("127.0.0.1:1883").unwrap().key()
+        );
+        assert!(Address::parse("edge@plant.example").err().unwrap().contains("Erlang RPC: use HOST:PORT"));
+        for text in ["", "h:0", "h:port", "mqtt://h:1883", "u:secret@h:1", "a:1,b:2"] {
+            assert!(Address::parse(text).err().unwrap().starts_with("address must be"), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_mountpoint_gets_one_slash() {
+        let mount = |text, topic: &str| Mountpoint::new(text, "n@h").ok()?.mount(topic);
+        assert_eq!(["", "a", "${node}/"].map(|text| mount(text, "t").unwrap()), ["t", "a/t", "n@h/t"]);
+        assert_eq!((mount("a/#", "t"), mount("a", &"t".repeat(65_534))), (None, None));
+    }
+}

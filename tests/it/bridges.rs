@@ -1,0 +1,313 @@
+//! Bridges and the action `data_to_mqtt_broker`, with Mosquitto as the other broker.
+
+use std::fs;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+use crate::authority::Authority;
+use crate::client::{Client, Connect, Publish, prop};
+use crate::http_api::{API, send};
+use crate::node::{CommandOutput, Node};
+use crate::plugins::{change, configure};
+use crate::process::{Process, wait_for};
+
+const PLUGIN: &str = "emqx_bridge_mqtt";
+const BOTH_WAYS: &str = "forwards = both/#,both/+; subscription.1.topic = both/#; subscription.1.qos = 2";
+
+/// Starts Mosquitto on a spare port of a node.
+fn mosquitto(node: &Node, lines: &str) -> Process {
+    let port = node.port(6);
+    let text = format!(
+        "user root\nallow_anonymous true\nmax_queued_messages 0\nset_tcp_nodelay true\n{lines}\nlistener {port} 127.0.0.1\n"
+    );
+    fs::write(node.root.join("mosquitto.conf"), text).unwrap();
+    let program = Some("/usr/sbin/mosquitto").filter(|path| fs::exists(path).unwrap()).unwrap_or("mosquitto");
+    Process::start(program, &["-c", "mosquitto.conf"], &node.root, "mosquitto").listening(port)
+}
+
+fn far(node: &Node, id: &str) -> Connect {
+    Connect::new(([127, 0, 0, 1], node.port(6)).into(), id)
+}
+
+/// The lines of a bridge. `settings` are separated by semicolons.
+fn lines(name: &str, port: u16, settings: &str) -> String {
+    let all = format!(
+        "address = 127.0.0.1:{port}; clientid = {name}-${{node}}; reconnect_interval = 200ms; {settings}"
+    );
+    all.split("; ").map(|line| format!("bridge.mqtt.{name}.{line}\n")).collect::<Vec<_>>().concat()
+}
+
+/// A node with two shards and the plugin, not started.
+fn new_node() -> Node {
+    let node = Node::new();
+    node.set("node.shards", "2");
+    let plugins = ["emqx_management", "emqx_retainer", "emqx_rule_engine", PLUGIN]
+        .map(|name| format!("{{{name}, true}}.\n"));
+    fs::write(node.root.join("data/loaded_plugins"), plugins.concat()).unwrap();
+    node
+}
+
+fn bridges(node: &Node, words: &str) -> CommandOutput {
+    node.ctl(&format!("bridges {words}").split(' ').collect::<Vec<_>>())
+}
+
+fn api(node: &Node, request: &str, body: &str) -> Value {
+    let mut answer = send(node, API, "admin:public", &request.replacen(' ', " /api/v4/", 1), body).json();
+    assert_eq!(answer["code"], 0, "{request}: {answer}");
+    answer["data"].take()
+}
+
+/// Waits until a field of all bridges of the cluster has a value.
+fn reaches(node: &Node, field: &str, value: Value) {
+    let has_it = |bridge: &Value| bridge.pointer(field) == Some(&value);
+    wait_for(&format!("{field} {value}"), || {
+        api(node, "GET bridges", "").as_array().unwrap().iter().all(has_it)
+    });
+}
+
+fn reload(node: &Node, lines: &str) {
+    configure(node, PLUGIN, lines);
+    change(node, "reload", PLUGIN).ok();
+    reaches(node, "/status", json!("connected"));
+}
+
+fn has_alarm(node: &Node) -> bool {
+    api(node, "GET alarms/activated", "").to_string().contains("bridge_down/b")
+}
+
+fn next(client: &mut Client) -> Publish {
+    client.message_within(Duration::from_secs(30)).expect("a message")
+}
+
+/// Both sides publish in turn. A copy of one message would arrive before one of the next.
+fn each_arrives_once(sides: &mut [Client; 2], case: &str) {
+    for number in 0..12 {
+        let text = format!("{case} {number}");
+        sides[number % 2].publish("both/x", &text, (number % 3) as u8);
+        assert_eq!(sides.each_mut().map(|side| next(side).text()), [&*text; 2]);
+    }
+}
+
+fn subscribed(connect: Connect, filter: &str) -> Client {
+    let mut client = connect.open();
+    client.subscribe(filter, 1);
+    client
+}
+
+#[test]
+fn a_topic_that_goes_both_ways_arrives_once_on_each_side() {
+    let mut node = new_node();
+    let _broker = mosquitto(&node, "");
+    node.start();
+    let mut sides = [node.connect("here"), far(&node, "there")].map(|side| subscribed(side, "both/#"));
+    for mode in [
+        "proto_ver = mqttv3",
+        "proto_ver = mqttv4",
+        "bridge_mode = true",
+        "proto_ver = mqttv5; bridge_mode = true",
+    ] {
+        reload(&node, &lines("b", node.port(6), &format!("{BOTH_WAYS}; {mode}")));
+        each_arrives_once(&mut sides, mode);
+        // An equal message of the other side is no echo.
+        for side in [0, 1] {
+            sides[side].publish("both/x", "equal", 1);
+            assert_eq!(sides.each_mut().map(|side| next(side).text()), ["equal"; 2]);
+        }
+    }
+    for side in [0, 1] {
+        let properties = vec![(prop::USER, prop::pair("unit", "bar"))];
+        sides[side].publish_with(&format!("both/{side}"), "kept", 1, true, properties.clone());
+        assert!(sides.iter_mut().all(|side| next(side).props == properties));
+    }
+    assert!(next(&mut subscribed(far(&node, "late"), "both/0")).retain);
+    wait_for("the retained messages", || node.retained() == ["both/0", "both/1"]);
+    assert_eq!(api(&node, "GET retainer/messages/both%2F1", "")["publisher"], "bridge");
+
+    let relay = lines(
+        "a",
+        node.port(6),
+        "subscription.1.topic = relay; receive_mountpoint = in; forwards = in/#; forward_mountpoint = both/never",
+    );
+    reload(
+        &node,
+        &(relay + &lines("b", node.port(6), "forwards = in/#; forward_mountpoint = both/${node}/")),
+    );
+    for text in ["1", "2"] {
+        sides[1].publish("relay", text, 1);
+        assert_eq!(next(&mut sides[1]).line(), format!("both/{}/in/relay {text}", node.name));
+    }
+}
+
+#[test]
+fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
+    let (mut first, mut second) = (new_node(), new_node());
+    let (_broker, port) = (mosquitto(&first, ""), first.port(6));
+    configure(&first, PLUGIN, &lines("b", port, BOTH_WAYS));
+    configure(&second, PLUGIN, "");
+    first.start().join(second.start());
+    let mut sides = [second.connect("here"), far(&first, "there")].map(|side| subscribed(side, "both/#"));
+    for (node, other) in [(&first, &second), (&second, &first)] {
+        node.sees(&[&first, &second], &[]);
+        node.routes("both/#", other);
+    }
+    reaches(&first, "/status", json!("connected"));
+    each_arrives_once(&mut sides, "after a join");
+
+    for version in ["mqttv4", "mqttv5"] {
+        for node in [&first, &second] {
+            reload(node, &lines("b", port, &format!("proto_ver = {version}; forwards = $share/g/both/#")));
+            bridges(node, "add-subscription b $share/g/both/# 1").ok();
+        }
+        each_arrives_once(&mut sides, version);
+    }
+
+    change(&second, "unload", PLUGIN).ok();
+    reload(&first, &lines("b", port, "proto_ver = mqttv5"));
+    let config = json!({"address": format!("localhost:{port}"), "mountpoint": ""});
+    api(
+        &first,
+        "POST resources",
+        &json!({"id": "resource:far", "type": "bridge_mqtt", "config": config}).to_string(),
+    );
+    for (filter, topic, payload) in
+        [("both/#", "", "${payload}"), ("both/ask", "answer/${clientid}", "re: ${payload}")]
+    {
+        let action = json!({"name": "data_to_mqtt_broker", "params": {"$resource": "resource:far", "forward_topic": topic, "payload_tmpl": payload}});
+        api(
+            &first,
+            "POST rules",
+            &json!({"rawsql": format!("SELECT * FROM \"{filter}\""), "actions": [action]}).to_string(),
+        );
+    }
+    bridges(&first, "add-subscription b both/# 1").ok();
+    each_arrives_once(&mut sides, "rule");
+    let mut asker = subscribed(far(&first, "asker"), "answer/#");
+    asker.publish("both/ask", "time?", 1);
+    assert_eq!(next(&mut asker).line(), "answer/bridge re: time?");
+}
+
+#[test]
+fn no_message_is_lost_in_an_outage_a_reload_or_a_restart() {
+    let mut node = new_node();
+    let (broker, port) = (mosquitto(&node, "persistence true"), node.port(6));
+    let settings = "forwards = up; clean_start = false; subscription.1.topic = down; subscription.1.qos = 1";
+    configure(&node, PLUGIN, &lines("b", port, settings));
+    subscribed(far(&node, "reader").expiry(600), "up").close();
+    reaches(node.start(), "/status", json!("connected"));
+    broker.signal("TERM");
+    wait_for("the alarm", || has_alarm(&node) && node.root.join("mosquitto.db").exists());
+    drop(broker);
+
+    // More than the queue of a session takes. The id is that of the bridge's messages, and takes nothing over.
+    let mut device = node.connect("bridge").will("up", "2001", 1, false).open();
+    (0..100)
+        .for_each(|round| assert_eq!(device.publish_burst("up", round * 20 + 1..=round * 20 + 20), [0; 20]));
+    reaches(&node, "/queue/queued", json!(2_000));
+    assert_eq!(
+        api(&node, &format!("GET nodes/{}/metrics", node.name), "")["bridge.mqtt.message_received"],
+        2_000
+    );
+    change(&node, "unload", PLUGIN).ok();
+    configure(&node, PLUGIN, &lines("b", port, &format!("{settings}; queue.replayq_dir = data/replayq/")));
+    change(&node, "load", PLUGIN).ok();
+    change(&node, "reload", PLUGIN).ok();
+    bridges(&node, "start b").has("Start bridge failed.").has("refused");
+    subscribed(node.connect("pump").expiry(600), "down").close();
+    node.stop();
+
+    let old = node.root.join("data/replayq/emqx@old");
+    fs::create_dir_all(&old).and_then(|()| fs::write(old.join("0000000001.replaylog"), "x")).unwrap();
+    let _broker = mosquitto(&node, "persistence true");
+    let mut reader = far(&node, "reader").expiry(600).open();
+    reader.publish("down", "while the node was away", 1);
+    node.start();
+    (1..=2_001).for_each(|number| assert_eq!(next(&mut reader).text(), number.to_string()));
+    assert_eq!(next(&mut node.connect("pump").expiry(600).open()).text(), "while the node was away");
+    wait_for("the warning", || {
+        node.console().contains("does not send the queue of EMQ X 4.4") && !has_alarm(&node)
+    });
+}
+
+#[test]
+fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
+    let mut node = new_node();
+    fs::write(node.root.join("acl"), "topic readwrite t/open\n").unwrap();
+    let broker = mosquitto(&node, "acl_file acl\nmax_packet_size 300");
+    let (mut device, mut reader) =
+        (node.start().client("device"), subscribed(far(&node, "reader"), "t/open"));
+    // Before 5.0 Mosquitto acknowledges a denied message, and closes the connection after a large one.
+    for (version, count, cause) in [("mqttv5", 4, "not_authorized"), ("mqttv4", 1, "ends each connection")] {
+        reload(
+            &node,
+            &lines(
+                "b",
+                node.port(6),
+                &format!("forwards = t/#; max_inflight_size = 2; proto_ver = {version}"),
+            ),
+        );
+        [1, 2, 1].into_iter().for_each(|qos| device.publish("t/closed", "denied", qos));
+        device.publish("t/open", &"large".repeat(100), 1);
+        device.publish("t/open", version, 1);
+        assert_eq!(next(&mut reader).text(), version);
+        reaches(&node, "/queue/queued", json!(0));
+        bridges(&node, "show b").has(&format!("dead letters : {count}"));
+        bridges(&node, "dead-letters b").has(cause).has("payload=largelarge");
+        bridges(&node, "dead-letters b delete").ok();
+    }
+    reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));
+    broker.signal("STOP");
+    device.publish("t/open", "late", 1);
+    wait_for("the alarm", || has_alarm(&node));
+    broker.signal("CONT");
+    assert_eq!(next(&mut reader).text(), "late");
+    wait_for("the end of the alarm", || !has_alarm(&node));
+}
+
+#[test]
+fn the_shipped_file_works_with_tls_and_the_commands() {
+    let mut node = new_node();
+    let authority = Authority::new(&node.root, "plant");
+    let (server, own) = (authority.issue("far", &["far.example"]), authority.issue("edge", &[]));
+    let files = format!("cafile {}\ncertfile {}\nkeyfile {}", authority.file(), server.cert(), server.key());
+    let _broker =
+        mosquitto(&node, &format!("listener {} 127.0.0.1\nrequire_certificate true\n{files}", node.port(7)));
+    let shipped = fs::read_to_string(node.root.join(format!("etc/plugins/{PLUGIN}.conf"))).unwrap();
+    configure(&node, PLUGIN, &format!("{shipped}\nbridge.mqtt.b.address = hub@plant.example"));
+    node.emqx(&["check_conf"]).has("Erlang RPC");
+    bridges(node.start(), "start b").has("Erlang RPC: use HOST:PORT");
+    change(&node, "reload", PLUGIN).has("Erlang RPC").fails();
+    wait_for("the alarm", || has_alarm(&node));
+
+    for (name, outcome) in [("other.example", "TLS: "), ("far.example", "Start bridge successfully.")] {
+        let files =
+            format!("cacertfile = {}; certfile = {}; keyfile = {}", authority.file(), own.cert(), own.key());
+        let tls = lines(
+            "aws",
+            node.port(7),
+            &format!("ssl = on; verify = true; server_name_indication = {name}; {files}"),
+        );
+        configure(&node, PLUGIN, &format!("{shipped}\n{tls}"));
+        change(&node, "reload", PLUGIN).ok();
+        assert_eq!(bridges(&node, "list").ok(), "name: aws     status: Stopped");
+        bridges(&node, "start aws").has(outcome);
+        bridges(&node, "stop aws").ok();
+    }
+    let (mut here, mut there) =
+        (subscribed(node.connect("here"), "set/#"), subscribed(far(&node, "there"), "bridge/#"));
+    for words in ["add-forward aws extra/+", "del-forward aws topic1/#", "add-subscription aws set/a 1"] {
+        bridges(&node, words).ok();
+    }
+    ["topic1/a", "extra/a"].into_iter().for_each(|topic| here.publish(topic, "while stopped", 1));
+    for words in ["start aws", "add-subscription aws set/b 2", "del-subscription aws set/a"] {
+        bridges(&node, words).ok();
+    }
+    assert_eq!(next(&mut there).topic, format!("bridge/aws/{}/extra/a", node.name));
+    ["set/a", "set/b"].into_iter().for_each(|topic| there.publish(topic, "on", 2));
+    assert_eq!(next(&mut here).topic, "set/b");
+    bridges(&node, "start aws").has("already started");
+    bridges(&node, "add-forward aws a/#/b").has("is no topic filter").fails();
+    bridges(&node, "add-subscription aws a 3").has("0, 1 or 2").fails();
+    assert_eq!(bridges(&node, "stop none").fails(), "Stop bridge failed.");
+    assert!(!has_alarm(&node));
+}
