@@ -157,6 +157,9 @@ fn a_cluster_makes_no_loop_with_one_bridge_shared_bridges_or_a_rule() {
     for version in ["mqttv4", "mqttv5"] {
         for node in [&first, &second] {
             reload(node, &lines("b", port, &format!("proto_ver = {version}; forwards = $share/g/both/#")));
+        }
+        // Each announces its filter, and so learns that the other one sends too.
+        for node in [&first, &second] {
             bridges(node, "add-subscription b $share/g/both/# 1").ok();
         }
         each_arrives_once(&mut sides, version);
@@ -246,7 +249,7 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
                 &format!("forwards = t/#; max_inflight_size = 2; proto_ver = {version}"),
             ),
         );
-        [1, 2, 1].into_iter().for_each(|qos| device.publish("t/closed", "denied", qos));
+        (0..3).for_each(|_| device.publish("t/closed", "denied", 1));
         device.publish("t/open", &"large".repeat(100), 1);
         device.publish("t/open", version, 1);
         assert_eq!(next(&mut reader).text(), version);

@@ -190,10 +190,10 @@ impl RunningNode {
             }
         }
         self.admin.apply_rules().await;
+        self.integration.bridges.start().await;
         self.restore_sessions(settings, stored_sessions).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.create_configured_users().await;
-        self.integration.bridges.start().await;
         // Without its revocation lists a listener refuses valid clients.
         crl::fetch(&self.node.listeners, settings.revocation).await
     }
