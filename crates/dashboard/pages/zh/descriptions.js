@@ -847,8 +847,40 @@ export const descriptions = {
     "列出各运行节点到其他成员的连接，及其延迟和积压的消息。",
   "Lists the last 100 events of the cluster that this node has seen, the latest first.":
     "列出本节点看到的最近 100 个集群事件，最新的在前。",
-  "Writes users, ACL rules, bans and accounts to a file in data/backup. With ?retained=true also the retained messages.":
-    "把用户、访问规则、封禁和账号写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
+  "Creates a rule. Fields: rawsql, actions, id, enabled, on_action_failed, description. With test=true it only runs rawsql on the columns in ctx.":
+    "创建规则。字段：rawsql、actions、id、enabled、on_action_failed、description。带 test=true 时仅用 ctx 中的列运行 rawsql。",
+  "Lists the rules with their counters, the newest first.": "列出规则及其计数，最新的在前。",
+  "Returns a rule with its counters.": "返回一条规则及其计数。",
+  "Changes the given fields of a rule.": "修改规则的指定字段。",
+  "Deletes a rule and the records in its buffers.": "删除规则及其缓冲区中的记录。",
+  "Sets the counters of a rule to 0.": "将规则的计数清零。",
+  "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test.":
+    "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
+  "Lists the refused records of a rule, the newest of each node first.": "列出规则被拒绝的记录，每个节点最新的在前。",
+  "Sends the refused records of a rule again.": "重新发送规则被拒绝的记录。",
+  "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
+  "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":
+    "创建资源。字段：type、config、id、description。带 test=true 时仅由本节点尝试连接。",
+  "Lists the resources. With status=nodes each has its status on each node.":
+    "列出资源。带 status=nodes 时包含各节点上的状态。",
+  "Returns a resource, and checks it on each node.": "返回一个资源，并在每个节点上检查它。",
+  "Replaces config or description of a resource that no enabled rule uses.":
+    "替换资源的 config 或 description；该资源不能被已启用的规则使用。",
+  "Connects a resource again on all nodes.": "在所有节点上重新连接资源。",
+  "Deletes a resource that no enabled rule uses.": "删除未被已启用规则使用的资源。",
+  "Checks a resource on this node.": "在本节点上检查资源。",
+  "Lists the resources of a type.": "列出某一类型的资源。",
+  "Lists the types of actions with their parameters.": "列出动作类型及其参数。",
+  "Returns a type of action.": "返回一种动作类型。",
+  "Lists the types of resources with their parameters.": "列出资源类型及其参数。",
+  "Returns a type of resource.": "返回一种资源类型。",
+  "Lists the events that rules can select, with their columns.": "列出规则可选择的事件及其列。",
+  "Rules skip the messages of the broker under `$SYS`, even if they name these topics.":
+    "规则跳过 Broker 在 `$SYS` 下的消息，即使规则指定了这些主题。",
+  "With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names: client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked, message_dropped.":
+    "设为 `on` 或 `on, qos0` 至 `on, qos2` 时，规则使用的事件还会以 JSON 发布到 `$events/NAME`。名称：client_connected、client_disconnected、session_subscribed、session_unsubscribed、message_delivered、message_acked、message_dropped。",
+  "Writes users, ACL rules, bans, accounts, rules and resources to a file in data/backup. With ?retained=true also the retained messages.":
+    "把用户、访问规则、封禁、账号、规则和资源写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
   "Returns the text of a file of this node.": "返回本节点某文件的内容。",
   "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",

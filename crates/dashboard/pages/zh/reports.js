@@ -24,6 +24,7 @@ export const reports = {
   "Authentication and ACL from {name}": "{name} 认证与授权",
   "{why}. Nothing has changed": "{why}。未做任何更改",
   "Hook servers by gRPC": "gRPC 钩子服务器",
+  "Rules and their actions": "规则及其动作",
   "Pre-shared keys": "预共享密钥",
   "Retained messages": "保留消息",
 
