@@ -7,9 +7,15 @@ use serde_json::{Value, json};
 
 use crate::http_api::{API, Answer, DASHBOARD, send};
 use crate::node::{Node, until};
+use crate::rules::receiver::Receiver;
 
 /// An export as EMQ X 4.4.19 writes it: a line, lists of all plugins, addresses as character codes. The hashes are of `public`.
-const OF_4_4: &str = r#"{"version":"4.4","rules":[{"id":"rule:837208","rawsql":"SELECT * FROM \"t/#\"","actions":[{"id":"inspect_1","name":"inspect","fallbacks":[],"args":{}}],"enabled":true,"description":""}],"resources":[{"id":"resource:1","type":"web_hook","config":{"url":"http://localhost:9910"},"created_at":null,"description":""}],"blacklist":[{"who":{"peerhost":[49,57,50,46,48,46,50,46,55]},"by":"user","reason":"stolen","at":1600000000,"until":4000000000},{"who":{"clientid":"thief"},"by":"user","reason":"","at":1600000000,"until":4000000000}],"apps":[{"id":"ci","secret":"plain-secret","name":"CI","desc":"Builds","status":true,"expired":"undefined"}],"users":[{"username":"night","password":"c2FsdMkehZc87uBfAFmWWE8GenI=","tags":"on call"}],"auth_mnesia":[{"login":"joe","type":"username","password":"c2FsdGYyZWY3ZjlhZWRiMmMzYjUwNDBiYzE2NjkxYTExNzc3NThhOTJhZDkxZTFlZTc3NzcwMjE1YTMzMmJmNjA5OWY=","created_at":1600000000001}],"acl_mnesia":[{"type":"username","type_value":"joe","topic":"plant/#","action":"pubsub","access":"deny","created_at":1600000000002},{"type":"all","topic":"free/#","action":"pub","access":"allow","created_at":1600000000003}],"date":"2020-09-13 12:26:40"}"#;
+const OF_4_4: &str = r#"{"version":"4.4","rules":[{"id":"rule:837208","rawsql":"SELECT * FROM \"t/#\"","actions":[{"id":"inspect_1","name":"inspect","fallbacks":[],"args":{}}],"enabled":true,"description":""}],"resources":[{"id":"resource:1","type":"web_hook","config":{"url":"RECEIVER"},"created_at":null,"description":""}],"blacklist":[{"who":{"peerhost":[49,57,50,46,48,46,50,46,55]},"by":"user","reason":"stolen","at":1600000000,"until":4000000000},{"who":{"clientid":"thief"},"by":"user","reason":"","at":1600000000,"until":4000000000}],"apps":[{"id":"ci","secret":"plain-secret","name":"CI","desc":"Builds","status":true,"expired":"undefined"}],"users":[{"username":"night","password":"c2FsdMkehZc87uBfAFmWWE8GenI=","tags":"on call"}],"auth_mnesia":[{"login":"joe","type":"username","password":"c2FsdGYyZWY3ZjlhZWRiMmMzYjUwNDBiYzE2NjkxYTExNzc3NThhOTJhZDkxZTFlZTc3NzcwMjE1YTMzMmJmNjA5OWY=","created_at":1600000000001}],"acl_mnesia":[{"type":"username","type_value":"joe","topic":"plant/#","action":"pubsub","access":"deny","created_at":1600000000002},{"type":"all","topic":"free/#","action":"pub","access":"allow","created_at":1600000000003}],"date":"2020-09-13 12:26:40"}"#;
+
+/// The node connects to an imported resource, so the test starts one.
+fn of_4_4() -> String {
+    OF_4_4.replace("RECEIVER", &Receiver::start().url)
+}
 
 fn files(node: &Node) -> Vec<String> {
     let entries = fs::read_dir(node.root.join("data/backup")).into_iter().flatten().flatten();
@@ -27,9 +33,7 @@ fn an_export_of_4_4_comes_in_whole_and_goes_on_to_another_cluster() {
     let (mut node, mut other) = (Node::new(), Node::named("other"));
     node.start();
     let post = |request: &str, body: &str| send(&node, API, "admin:public", request, body).json();
-    let receiver = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    let export = OF_4_4.replace("localhost:9910", &receiver.local_addr().unwrap().to_string());
-    let imported = post("POST /api/v4/data/import", &export);
+    let imported = post("POST /api/v4/data/import", &of_4_4());
     assert_eq!(imported["code"], 0, "{imported}");
     assert_eq!(imported["data"]["skipped"], json!({}));
     assert_eq!(imported["data"]["imported"]["rights"], 3, "publishing and subscribing are separate");
@@ -83,7 +87,7 @@ fn files_go_to_and_from_a_node_by_name_only() {
     let upload = |filename: &str, file: &str| {
         call("POST /api/v4/data/file", json!({"filename": filename, "file": file}))
     };
-    assert_eq!(upload("copy.json", OF_4_4), json!({"code": 0, "data": {"node": node.name}}));
+    assert_eq!(upload("copy.json", &of_4_4()), json!({"code": 0, "data": {"node": node.name}}));
     for name in ["../copy.json", "/tmp/copy.json", "copy.txt"] {
         assert_eq!(upload(name, "{}"), json!({"message": "bad_filename"}), "{name}");
     }
