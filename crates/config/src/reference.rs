@@ -86,7 +86,13 @@ pub fn shipped_lines(row: &Row) -> Vec<(&'static str, &'static str)> {
 
 fn table_line(row: &Row) -> String {
     let line = |(key, value)| if key == row.key { code(value) } else { code(&format!("{key} = {value}")) };
-    let shipped: Vec<String> = shipped_lines(row).into_iter().map(line).collect();
+    let lines = shipped_lines(row);
+    let shipped: Vec<String> = match lines[..] {
+        [(_, first), ..] if lines.len() > 5 && lines.iter().all(|(_, value)| *value == first) => {
+            vec![format!("{} for each", code(first))]
+        }
+        _ => lines.into_iter().map(line).collect(),
+    };
     let default = row.default.map(code).unwrap_or_default();
     let cells = [code(row.key), kind_name(row.kind), default, shipped.join("<br>"), row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))

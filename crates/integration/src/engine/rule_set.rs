@@ -36,7 +36,8 @@ impl Member for Position {
 /// The events other than `message.publish` that the topics of `FROM` match.
 pub(super) fn events_of(topics: &[String]) -> impl Iterator<Item = EventType> {
     let filters: Vec<_> = topics.iter().filter(|filter| filter.starts_with("$events/")).collect();
-    let is_named = move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
+    let is_named =
+        move |event: &EventType| filters.iter().any(|filter| topic::matches(filter, event.topic()));
     EventType::ALL.into_iter().filter(|event| *event != EventType::MessagePublish).filter(is_named)
 }
 

@@ -13,6 +13,16 @@ const DISCONNECTED_LINE: &str = "Client(gone\\nline, username=undefined, peernam
     session_expiry_interval=7200, subscriptions=1, inflight=2, awaiting_rel=3, delivered_msgs=4, enqueued_msgs=5, \
     dropped_msgs=6, connected=false, created_at=1582249657001, connected_at=1582249657002, disconnected_at=1582249658000)\n";
 
+const RULE_LINE: &str = concat!(
+    r#"rule(id='r', for='[<<"t">>]', rawsql='S', "#,
+    r#"actions=<<"[{\"params\":{},\"name\":\"inspect\",\"metrics\":[],\"id\":\"a\",\"fallbacks\":\"[]\"}]">>, "#,
+    "on_action_failed='stop', metrics=[], enabled='true', description='d')\n"
+);
+const ACTION_LINE: &str = "action(name='a', app='p', for='$any', types=[w], title ='T', description='D')\n";
+const RESOURCE_LINE: &str = "resource(id='s', type='w', config=#{<<\"a\">> => <<>>,<<\"b\">> => 1}, \
+    status=[#{is_alive => true,node => e@h}], description='')\n";
+const TYPE_LINE: &str = "resource_type(name='w', provider='p', title ='T', description='D')\n";
+
 const NO_RESTRICTION: &str = "Error: \"qos\" is no list of qos0, qos1, qos2, and retained or unretained\n";
 
 const ACL_LINES: &str = "Acl(username = <<\"joe\">> topic = <<\"t/#\">> action = pubsub access = deny)\n\
@@ -210,6 +220,24 @@ const CASES: &[(&str, u8, &str)] = &[
     ("exhook server stats", 0, "a.client.connect                   :7\n"),
     ("exhook server enable a", 1, "a is enabled, but cannot be loaded: no answer in time\n"),
     ("exhook server disable a", 0, "ok\n"),
+    ("rules list", 0, RULE_LINE),
+    ("rules show r", 0, RULE_LINE),
+    ("rules create S [] -i r", 0, "Rule r created\n"),
+    ("rules update r -g stop", 0, "Rule r updated\n"),
+    ("rules delete r", 0, "ok\n"),
+    ("rules dead-letters r", 0, ""),
+    ("rules dead-letters r resend", 0, "ok\n"),
+    ("rules dead-letters r delete", 0, "ok\n"),
+    ("rule-actions list", 0, ACTION_LINE),
+    ("rule-actions show a", 0, ACTION_LINE),
+    ("resources create w", 0, "Resource s created\n"),
+    ("resources test w -c {}", 0, "Test creating resource successfully (dry-run)\n"),
+    ("resources list -t w", 0, RESOURCE_LINE),
+    ("resources show s", 0, RESOURCE_LINE),
+    ("resources delete s", 0, "ok\n"),
+    ("resources update s -d x", 0, "Resource update successfully\n"),
+    ("resource-types list", 0, TYPE_LINE),
+    ("resource-types show w", 0, TYPE_LINE),
     ("retainer info", 0, "retained/total: 3\n"),
     ("retainer topics", 0, "a\nb/c\nevil\\x{1B}[2J\\nline\n"),
     ("retainer clean", 0, "Cleaned 3 retained messages\n"),
