@@ -20,7 +20,7 @@ pub(super) struct Forwarder {
     mountpoint: Mountpoint,
     queue: Queue,
     counters: Arc<Counters>,
-    /// Those of this turn.
+    /// The queue gets the records of a turn together.
     records: Vec<Record>,
 }
 
