@@ -87,7 +87,7 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk
+bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk, ONLY=rules for rules
 	@tools/setup.sh bench
 	@tools/bench.sh
 

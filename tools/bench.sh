@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
-# passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed.
+# passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=rules
+# runs `emqx_bench rules`, which a full run includes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -13,6 +14,10 @@ if [[ ${ONLY:-} == durable ]]; then
 	done
 	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} \
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
+fi
+if [[ ${ONLY:-rules} == rules ]]; then
+	"$(target_dir)/release/emqx_bench" rules --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} --rounds "${ROUNDS:-9}"
+	[[ -z ${ONLY:-} ]] || exit 0
 fi
 # docs/performance.md takes its figures from this report.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \

@@ -221,6 +221,7 @@ image)
 bench)
 	mosquitto_broker
 	command -v valgrind >/dev/null || apt valgrind
+	[[ -x /usr/sbin/nginx ]] || without_service nginx
 	;;
 install) lab; install ;;
 test) clients; browser; lab; install; back_ends ;;

@@ -13,7 +13,7 @@ use crate::scenarios::{Metrics, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
-use crate::{Fallible, chaos, compare, durable, guard, process, relay, tables, tls};
+use crate::{Fallible, chaos, compare, durable, guard, process, relay, rules, tables, tls};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -133,6 +133,25 @@ fn command() -> Command {
         .subcommand(compare_command())
         .subcommand(chaos_command())
         .subcommand(durable_command())
+.subcommand(rules_command())
+}
+
+fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {
+    parts.iter().map(|(name, _)| *name).collect()
+}
+
+/// It has the options of `durable` that do not concern sessions.
+fn rules_command() -> Command {
+    durable_command()
+        .name("rules")
+        .about("Measures the cost of rules and actions, with nodes and an nginx that it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_value("cpu,hang,instructions").value_parser(part_names(rules::PARTS)),
+            "against" => arg.help("another build, for the part instructions"),
+            "scale" => arg.help("multiplies rules, counted messages and the time of the hang"),
+            "peer" | "backlog" | "size" | "windows" => arg.hide(true),
+            _ => arg,
+        })
 }
 
 fn durable_command() -> Command {
@@ -146,7 +165,7 @@ fn durable_command() -> Command {
         .arg(
             option("parts", None, "rate,peers,fail-over,fan-out,size,queue,restart,backlog-1,backlog-3,returning,new-node,connect", "the parts, with commas between")
                 .value_delimiter(',')
-                .value_parser(durable::part_names()),
+                .value_parser(part_names(durable::PARTS)),
         )
         .arg(option("against", None, "", "another build, for the parts against and instructions"))
         .arg(number_option(option("rounds", None, "3", "turns of each side of a comparison")))
@@ -279,7 +298,8 @@ pub fn main() -> ExitCode {
         }
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
-        Some(("durable", m)) => run_durable(m),
+        Some(("durable", m)) => run_parts(m, durable::PARTS),
+ Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
     };
@@ -474,7 +494,7 @@ fn run_chaos(m: &ArgMatches) -> Fallible<()> {
     })
 }
 
-fn run_durable(m: &ArgMatches) -> Fallible<()> {
+fn run_parts(m: &ArgMatches, all: &[(&str, durable::Part)]) -> Fallible<()> {
     let path = |name| {
         let path = text(m, name).unwrap_or_default();
         std::fs::canonicalize(path).map_err(|e| format!("--{name} {path}: {e}"))
@@ -493,7 +513,7 @@ fn run_durable(m: &ArgMatches) -> Fallible<()> {
         scale: m.get_one("scale").copied().unwrap_or(1.0),
     };
     let parts: Vec<String> = m.get_many("parts").into_iter().flatten().cloned().collect();
-    durable::run(&options, &parts)
+    durable::run(&options, all, &parts)
 }
 
 fn compare_brokers(m: &ArgMatches) -> Fallible<()> {

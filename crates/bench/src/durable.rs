@@ -13,17 +13,20 @@ mod setup;
 mod size;
 
 use crate::{Fallible, report};
+pub(crate) use clean::PUBLISHES;
+pub(crate) use cluster::{Cluster, retry};
 pub(crate) use options::Options;
+pub(crate) use setup::{Kind, Setup};
 
-fn median(values: impl Iterator<Item = f64>) -> f64 {
+pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
     let mut all: Vec<f64> = values.collect();
     all.sort_by(f64::total_cmp);
     all.get(all.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
-type Part = fn(&Options) -> Fallible<()>;
+pub(crate) type Part = fn(&Options) -> Fallible<()>;
 
-const PARTS: &[(&str, Part)] = &[
+pub(crate) const PARTS: &[(&str, Part)] = &[
     ("rate", rate::ours),
     ("peers", rate::peers),
     ("fail-over", failover::run),
@@ -40,19 +43,14 @@ const PARTS: &[(&str, Part)] = &[
     ("instructions", clean::instructions),
 ];
 
-/// Returns the names of all parts.
-pub(crate) fn part_names() -> Vec<&'static str> {
-    PARTS.iter().map(|(name, _)| *name).collect()
-}
-
 /// Runs the parts with these names. A part that fails does not stop the others.
-pub(crate) fn run(options: &Options, names: &[String]) -> Fallible<()> {
+pub(crate) fn run(options: &Options, parts: &[(&str, Part)], names: &[String]) -> Fallible<()> {
     let syncs = disk::sync_times(&options.dir)?;
     let (p50, p99) = (syncs.quantile(0.5), syncs.quantile(0.99));
     println!("machine: {}", report::machine());
     println!("fdatasync after appending 4 KiB in {}: p50 {p50:.2?}, p99 {p99:.2?}", options.dir.display());
     let mut failed = Vec::new();
-    for (name, part) in PARTS.iter().filter(|(name, _)| names.iter().any(|wanted| wanted == name)) {
+    for (name, part) in parts.iter().filter(|(name, _)| names.iter().any(|wanted| wanted == name)) {
         println!("\n## {name}\n");
         if let Err(e) = part(options) {
             println!("FAILED: {e}");

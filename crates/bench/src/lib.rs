@@ -18,6 +18,7 @@ mod plot;
 pub mod process;
 mod relay;
 mod report;
+mod rules;
 pub mod scenarios;
 mod socket_options;
 pub mod stream;

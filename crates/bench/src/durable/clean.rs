@@ -25,7 +25,7 @@ const CONNECTS: [Load; 4] = [
     ("CONNECT with a will, 100 at a time", 5_000, |node, count| connect(node, count, 100, Some(WILL))),
 ];
 
-const PUBLISHES: [Load; 3] = [
+pub(crate) const PUBLISHES: [Load; 3] = [
     ("PUBLISH of QoS 0, 100 at a time", 1_000_000, |node, count| echo(node, count, 100, 0)),
     ("PUBLISH of QoS 1, 100 at a time", 200_000, |node, count| echo(node, count, 100, 1)),
     ("PUBLISH of QoS 1, one at a time", 20_000, |node, count| echo(node, count, 1, 1)),

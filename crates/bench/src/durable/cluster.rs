@@ -20,7 +20,7 @@ use crate::{Fallible, guard};
 const READY_LIMIT: Duration = Duration::from_secs(20);
 
 /// One node or several. Their processes and files are removed when this value is dropped.
-pub(super) struct Cluster {
+pub(crate) struct Cluster {
     pub nodes: Vec<Node>,
 }
 
@@ -100,7 +100,7 @@ fn distinct_ports(nodes: usize) -> Fallible<Vec<Ports>> {
     Ok(all)
 }
 
-fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {
+pub(crate) fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {
     let begun = Instant::now();
     loop {
         match attempt() {
@@ -110,7 +110,7 @@ fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {
     }
 }
 
-pub(super) struct Node {
+pub(crate) struct Node {
     home: PathBuf,
     ports: Ports,
     command: Command,
@@ -172,7 +172,7 @@ impl Node {
         Ok(())
     }
 
-    fn control(&self, words: &[&str]) -> Fallible<Vec<u8>> {
+    pub fn control(&self, words: &[&str]) -> Fallible<Vec<u8>> {
         let output = Command::new(self.home.join("bin/emqx_ctl")).args(words).output()?;
         if output.status.success() {
             return Ok(output.stdout);

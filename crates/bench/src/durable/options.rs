@@ -26,7 +26,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(super) fn scaled(&self, count: usize) -> usize {
+    pub fn scaled(&self, count: usize) -> usize {
         ((count as f64 * self.scale) as usize).max(2)
     }
 }

@@ -9,7 +9,7 @@ use crate::Fallible;
 use crate::contender::{MOSQUITTO, Ports, node_name, version_of};
 
 /// A broker with one choice of settings.
-pub(super) struct Setup {
+pub(crate) struct Setup {
     pub name: String,
     pub kind: Kind,
     pub nodes: usize,
@@ -21,7 +21,7 @@ pub(super) struct Setup {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Memory,
     Local,
     Quorum,
