@@ -24,8 +24,8 @@ listen() {
 	die "the subscriber did not get ready: $(cat "$file")"
 }
 
-# connected PID : succeeds if the process has a socket.
-connected() { ls -l "/proc/$1/fd" | grep -q socket && sleep 0.2; }
+# connected FILE : succeeds if the client with the will has written a test message to the file.
+connected() { pub -t "dying/$run" -m ready && grep -q ready "$1"; }
 
 # retained VERSION : succeeds if a new subscriber on A gets the message with the retain flag.
 retained() { [[ $(sub -V "$1" -W 1 -t "r/$run" -C 1 -F '%r %p') == "1 kept" ]]; }
@@ -59,9 +59,9 @@ for v in mqttv31 mqttv311 mqttv5; do
 	echo "-- $v will"
 	listen "$tmp/out" -V $v -q 1 -t "w/$run/$v" -v
 	routed "w/$run/$v"
-	mosquitto_sub -h "$(host "$B")" -p "$(port "$B")" -V $v -t "none/$run" --will-topic "w/$run/$v" --will-payload gone --will-qos 1 &
+	mosquitto_sub -h "$(host "$B")" -p "$(port "$B")" -V $v -t "dying/$run" --will-topic "w/$run/$v" --will-payload gone --will-qos 1 >"$tmp/$v" &
 	dying=$!
-	until_ok 10 connected "$dying"
+	until_ok 10 connected "$tmp/$v"
 	kill -KILL "$dying"; wait "$dying" 2>/dev/null || true
 	until_ok 10 grep -q gone "$tmp/out"
 	kill "$listener"; wait "$listener" || true

@@ -22,6 +22,8 @@ container() {
 inside() { local name=$1; shift; "$DIR/$name/exec" "$@"; }
 said() { grep -qF "$2" "$DIR/$1/said" || { cat "$DIR/$1/said"; return 1; }; }
 healthy() { "$DIR/$1/health"; }
+# serve NAME... : waits until the nodes take clients. The health check passes before that.
+serve() { local name; for name; do until_ok 30 said "$name" "is running now!" || fail "$name does not serve"; done; }
 # ends NAME CODE WORDS : waits for the end of the container, and expects this exit code and these words.
 ends() {
 	local rc=0
@@ -56,8 +58,7 @@ container bad-setting s3 '{"environment": {"EMQX_LISTENER__TCP__EXTERNAL": "nowh
 ends bad-setting 1 listener.tcp.external
 container moved s3 '{"user": "0", "volumes": ["of-root:/opt/emqx/data", "emqx.conf:/opt/emqx/etc/emqx.conf:ro"]}'
 for name in plain any-user moved; do until_ok 20 healthy $name || fail "$name is not healthy: $(cat "$DIR/$name/said")"; done
-# The health check passes while a new node still waits for a cluster that knows its name.
-for name in plain any-user moved; do until_ok 20 said $name "is running now!" || fail "$name does not serve"; done
+serve plain any-user moved
 says "Node 'broker@$($NET addr s1)'" inside plain emqx_ctl status
 says "uid=1000(emqx)" inside plain sh -c id
 says 1884 inside moved emqx_ctl listeners
@@ -106,6 +107,7 @@ service() {
 for n in 1 2 3; do service $n; done
 three() { healthy emqx$1 && [[ $(inside emqx$1 emqx_ctl cluster status) == "$(status emqx@emqx1 emqx@emqx2 emqx@emqx3)" ]]; }
 for n in 1 2 3; do until_ok 30 three $n || fail "emqx$n is not in the cluster: $(cat "$DIR/emqx$n/said")"; done
+serve emqx1 emqx2 emqx3
 passes emqx1 s1 s3
 
 echo "-- new containers, one by one, keep the messages for a device"
@@ -118,5 +120,6 @@ for n in 1 2 3; do
 	service $n
 	until_ok 30 healthy emqx$n || fail "emqx$n is not healthy: $(cat "$DIR/emqx$n/said")"
 done
+serve emqx1 emqx2 emqx3
 [[ $(device -C 1500 -W 30) == "$(seq 1500)" ]] || fail "the device lacks messages"
 for n in 1 2 3; do stops emqx$n; done

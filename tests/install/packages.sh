@@ -163,14 +163,14 @@ prints active inside systemctl is-active emqx
 echo "-- upgrade"
 apt install /packages/new.deb
 serves edited
-has_retained s1 kept "from the first version" || fail "the data is gone"
+until_ok 10 has_retained s1 kept "from the first version" || fail "the data is gone"
 ! inside grep older /etc/emqx/acl.conf || fail "a file that nobody has edited is not updated"
 
 echo "-- remove and purge"
 apt remove emqx
 apt install /packages/new.deb
 serves edited
-has_retained s1 kept "from the first version" || fail "removing the package deletes the data"
+until_ok 10 has_retained s1 kept "from the first version" || fail "removing the package deletes the data"
 apt purge emqx
 is_gone
 

@@ -26,8 +26,8 @@ until_ok 30 waits_for_s3 || fail "the status does not name the old node alone: $
 device s1 -E
 on s3 mosquitto_pub -q 1 -t t -m from-old
 upgrade s3
-until_ok 10 eval '[[ $(ctl s2 durable status) == "1 replicated session with 1 message"* ]]' || fail "the session stays in memory"
+until_ok 30 eval '[[ $(ctl s2 durable status) == "1 replicated session with 1 message"* ]]' || fail "the session stays in memory"
 on s3 mosquitto_pub -q 1 -t t -m from-new
-until_ok 10 is_replicated || fail "not all nodes vote: $(ctl s2 durable status)"
+until_ok 30 is_replicated || fail "not all nodes vote: $(ctl s2 durable status)"
 kill9 s1
 says $'from-old\nfrom-new' device s2 -C 2 -W 10

@@ -173,7 +173,7 @@ fn old_tls_versions_and_suites_work_if_they_are_configured() {
     listener(&node, &[("tls_versions", "tlsv1.3,tlsv1.2,tlsv1.1,tlsv1")]);
     node.start();
     assert_eq!(spoken(&node), [true; 4]);
-    assert!(node.console().contains("TLS below 1.2"), "{}", node.console());
+    until("the log warns of old versions", || node.console().contains("TLS below 1.2"));
     for suite in
         ["AES128-SHA", "AES256-SHA", "AES128-GCM-SHA256", "ECDHE-RSA-AES128-SHA", "ECDHE-RSA-AES256-SHA384"]
     {

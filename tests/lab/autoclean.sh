@@ -13,21 +13,25 @@ retain s1 kept yes
 until_ok 5 has_retained s3 kept yes
 
 echo "-- 8 s to 1.25 times 8 s after it went down"
-kill9 s3
+p=$(pid s3)
+# The node goes down between these two times.
+killed=$(date +%s%3N)
+kill -KILL "$p"
+until_ok 30 gone "$p"
 began=$(date +%s%3N)
 all_see "s1 s2" "$(status "$(name s1)" "$(name s2)" -- "$(name s3)")"
 until_ok 20 sees s1 "$(status "$(name s1)" "$(name s2)")"
 took=$(($(date +%s%3N) - began))
 echo "cleaned after $took ms"
 # Failure detection and polling may take half a second.
-((took >= 7900 && took <= 10500)) || fail "cleaned after $took ms"
+((took + began - killed >= 7900 && took <= 10500)) || fail "cleaned after $took ms"
 all_see "s1 s2" "$(status "$(name s1)" "$(name s2)")"
-grep -hq "\[warning\].*no longer a member.*$(name s3)" "$DIR/s1/log/emqx.log.1" || fail "the log of s1 has no warning"
+until_ok 10 grep -hq "\[warning\].*no longer a member.*$(name s3)" "$DIR/s1/log/emqx.log.1" || fail "the log of s1 has no warning"
 
 echo "-- back with its data, and with what was written meanwhile"
 retain s2 meanwhile too
 start s3
 all_see "$all" "$whole"
-has_retained s3 kept yes || fail "its data is gone"
+until_ok 10 has_retained s3 kept yes || fail "its data is gone"
 until_ok 5 has_retained s3 meanwhile too
 arrives s3 s1 s2

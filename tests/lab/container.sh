@@ -13,10 +13,11 @@ until_ok 20 serves || fail "it does not serve: $(cat "$DIR/said")"
 first=$(for p in /proc/[0-9]*; do if [[ $(readlink "$p/exe") == "$DIR/s1/bin/emqx" ]]; then echo "${p#/proc/}"; fi; done 2>/dev/null)
 
 # An aborted health check leaves such orphans: their parent ends before they do.
-for _ in 1 2 3; do nsenter -t "$first" -p -m sh -c 'sleep 0.1 & sleep 0.2 &'; done
+for _ in 1 2 3; do nsenter -t "$first" -p -m sh -c 'sleep 300 & sleep 300 &'; done
 inherited() { [[ -n $(ps --ppid "$first" -o pid=) ]]; }
 all_reaped() { local left; left=$(ps --ppid "$first" -o pid=,stat=,comm=); [[ -z $left ]] || { echo "left: $left"; return 1; }; }
 inherited || fail "the node has no orphans to reap, so the test shows nothing"
+kill -KILL $(ps --ppid "$first" -o pid=)
 until_ok 5 all_reaped || fail "orphans that have ended are not reaped"
 echo "ok: orphans are reaped"
 

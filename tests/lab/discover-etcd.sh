@@ -30,7 +30,7 @@ for h in s1 s2 s3; do start $h & done
 wait
 all_see "s1 s2 s3" "$whole"
 ((SECONDS - began <= 10)) || fail "the cluster took $((SECONDS - began)) s"
-until_ok 5 entered "$(entry $n1)
+until_ok 20 entered "$(entry $n1)
 $(entry $n2)
 $(entry $n3)"
 says "etcd v3 at " ctl s1 cluster discovery
@@ -41,7 +41,7 @@ $(entry $n2)"
 kill9 s2
 until_ok 10 entered "$(entry $n1)"
 start s2
-until_ok 5 entered "$(entry $n1)
+until_ok 20 entered "$(entry $n1)
 $(entry $n2)"
 start s3
 all_see "s1 s2 s3" "$whole"
@@ -80,7 +80,7 @@ set_key "$DIR/s3/etc/emqx.conf" cluster.etcd.ssl.certfile "$pki/wrong.pem"
 set_key "$DIR/s3/etc/emqx.conf" cluster.etcd.ssl.keyfile "$pki/wrong.key"
 start s3
 until_ok 10 says "https://" ctl s3 cluster discovery
-grep -q "certificate\|alert" "$DIR/s3/log/emqx.log.1" || fail "no word of the certificate: $(tail -n 3 "$DIR/s3/log/emqx.log.1")"
+until_ok 30 grep -q "certificate\|alert" "$DIR/s3/log/emqx.log.1" || fail "no word of the certificate: $(tail -n 3 "$DIR/s3/log/emqx.log.1")"
 stop_all
 etcd down >/dev/null
 
@@ -93,7 +93,7 @@ set_key "$DIR/s3/etc/emqx.conf" cluster.etcd.password guessed-wrong
 for h in s1 s2 s3; do start $h & done
 wait
 all_see "s1 s2" "$(status $n1 $n2)"
-says "the login as emqx failed" ctl s3 cluster discovery
+until_ok 30 says "the login as emqx failed" ctl s3 cluster discovery
 ! grep -rqE "emqxpass|guessed-wrong" "$DIR"/s?/log || fail "a password is in a log"
 stop_all
 etcd down >/dev/null

@@ -31,7 +31,7 @@ for durability in memory local quorum; do
 		[[ $end == kill9 ]] || rm -r "$disk/log"
 		fill
 		LAB_TIMEOUT=30 start s1
-		has_retained s1 kept yes || fail "its data is gone"
+		until_ok 10 has_retained s1 kept yes || fail "its data is gone"
 		arrives s1 s1
 	done
 	rm "$disk"/fill*

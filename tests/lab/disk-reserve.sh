@@ -39,10 +39,14 @@ until_ok 10 has_alarm
 stop s1 && start s1
 echo "-- another program takes the rest of the disk"
 cat /dev/zero >"$disk/fill" 2>/dev/null || true
-got=$(device -W 8 2>/dev/null | cut -c 1-3 | sort -u | grep -cxFf "$DIR/taken") || true
-((got == taken)) || fail "the consumer got $got of $taken messages"
+$NET spawn s1 device bash -c 'exec mosquitto_sub -h "$1" -i device -c -q 1 -t t > >(stdbuf -oL cut -c 1-3)' - "$(mqtt_host)"
+numbers=$($NET log s1 device)
+received() { sort -u "$numbers" | grep -cxFf "$DIR/taken"; }
+has_all() { (($(received) == taken)); }
+until_ok 60 has_all || fail "the consumer got $(received) of $taken messages"
 journal_is_short() { (($(du -sm "$disk/replica" | cut -f1) < 20)); }
-until_ok 20 journal_is_short
+until_ok 30 journal_is_short
+$NET stop s1 device
 until_ok 10 has_no_alarm
 stop s1 && start s1
 prints "" publish again

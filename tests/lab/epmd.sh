@@ -19,6 +19,7 @@ names() { $NET exec "$1" epmd -names 2>&1 | sed 1d | sort; }
 echo "-- a real epmd, and a firewall that allows only 4369, the port range and clients"
 for h in s1 s2 s3; do $NET firewall $h allow 1883 4369 6369 6370; done
 $NET exec s1 epmd -daemon
+until_ok 10 $NET exec s1 epmd -names
 start s1 WITH_EPMD=1
 start s2 WITH_EPMD=0
 [[ $(names s1) == "name emqx at port 6369" ]] || fail "epmd on s1 says $(names s1)"

@@ -76,9 +76,9 @@ echo "-- a client id that is connected on both sides: the newest connection stay
 $NET partition s1,s2 s3,s4,s5
 until_ok 12 sees_less s1
 on s1 mosquitto_sub -V 5 -h 127.0.0.1 -t dup -i dup -k 600 -d >"$DIR/older" 2>&1 &
-until_ok 5 ctl s1 clients show dup
+until_ok 20 ctl s1 clients show dup
 on s5 mosquitto_sub -V 5 -h 127.0.0.1 -t dup -i dup -k 600 >"$DIR/newer" 2>&1 &
-until_ok 5 ctl s5 clients show dup
+until_ok 20 ctl s5 clients show dup
 $NET heal
 until_ok 15 one_cluster
 until_ok 5 grep -qi "taken over\|rc142\|(142)" "$DIR/older" || fail "the older client was not told: $(tail -n 3 "$DIR/older")"

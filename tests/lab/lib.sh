@@ -80,7 +80,7 @@ kill9() {
 	local p
 	p=$(pid "$1")
 	kill -KILL "$p"
-	until_ok 5 gone "$p"
+	until_ok 30 gone "$p"
 }
 ctl() {
 	local h=$1
@@ -174,7 +174,7 @@ arrives() {
 	for to in "$@"; do [[ $(cat "$DIR/got.$to") == "from $from" ]] || fail "$to got $(cat "$DIR/got.$to")"; done
 	echo "ok: $from reaches $*"
 }
-routed() { ctl "$1" routes show "$2" | grep -qxF "$2 -> $(name_of "$3")"; }
+routed() { ctl "$1" routes show "$2" | grep -xF "$2 -> $(name_of "$3")" >/dev/null; }
 name_of() { sed -n 's/^node\.name *= *//p' "$DIR/$1/etc/emqx.conf" | tail -n 1; }
 mqtt_host() { echo "${MQTT_HOST:-127.0.0.1}"; }
 

@@ -18,8 +18,9 @@ all_see "s1 s2 s3" "$(status $s1 $s2 $s3)"
 arrives s3 s1 s2
 all_see s4 "$(status emqx@s4.emqx.io)"
 all_see s5 "$(status emqx@s5.emqx.io)"
-says "with another cookie (node.cookie) were heard from" ctl s5 cluster discovery
-says "with another cluster.name were heard from" ctl s4 cluster discovery
+# Foreign nodes are heard only in their own rounds, which may be 30 s apart, and are reported after the next round here.
+until_ok 70 says "with another cookie (node.cookie) were heard from" ctl s5 cluster discovery
+until_ok 70 says "with another cluster.name were heard from" ctl s4 cluster discovery
 
 echo "-- garbage"
 for i in 1 2 3 4 5; do

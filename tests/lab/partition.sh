@@ -16,7 +16,7 @@ since() { ctl "$1" clients show "stays-$1" | grep -o ' connected_at=[0-9]*'; }
 before=$(for h in s1 s2 s3; do since $h; done)
 
 on s2 mosquitto_sub -h 127.0.0.1 -t '$SYS/brokers/+/alarms/#' -i watcher -v >"$DIR/alarms" &
-until_ok 10 ctl s2 clients show watcher || fail "no watcher"
+until_ok 10 says "watcher ->" ctl s2 subscriptions show watcher || fail "no watcher"
 
 for cut in "partition s1 s2,s3" "oneway s1 s2,s3"; do
 	echo "-- $cut"

@@ -46,11 +46,10 @@ $NET heal
 all_see "s1 s2 s3" "$whole"
 until_ok 10 has_none s1 worker || fail "the session that was left behind is there still"
 has_session s2 worker || fail "the newer session has gone"
-read_all s2 worker "$DIR/jobs"
-read_all s3 other "$DIR/jobs"
-has "$DIR/jobs" 60 || fail "of 60 jobs came: $(sort -un "$DIR/jobs" | xargs)"
-read_all s1 away "$DIR/plain"
-[[ $(cat "$DIR/plain") == "$(seq 1 20)" ]] || fail "of 20 messages for a session out of reach came: $(xargs <"$DIR/plain")"
+has_jobs() { read_all s2 worker "$DIR/jobs"; read_all s3 other "$DIR/jobs"; has "$DIR/jobs" 60; }
+until_ok 30 has_jobs || fail "of 60 jobs came: $(sort -un "$DIR/jobs" | xargs)"
+has_plain() { read_all s1 away "$DIR/plain"; [[ $(cat "$DIR/plain") == "$(seq 1 20)" ]]; }
+until_ok 30 has_plain || fail "of 20 messages for a session out of reach came: $(xargs <"$DIR/plain")"
 echo "ok: all that was acknowledged has come"
 
 echo "-- a node stops right after a session has moved there"

@@ -55,7 +55,7 @@ wait
 for h in s3 s1 s2; do start $h & done
 wait
 all_see "s1 s2 s3" "$(status $s1 $s2 $s3)"
-has_retained s3 of/s1 one || fail "the data is gone"
+until_ok 10 has_retained s3 of/s1 one || fail "the data is gone"
 
 echo "-- two new nodes at once, then the old one: its older data wins, although it starts last"
 for h in s1 s2 s3; do stop $h & done

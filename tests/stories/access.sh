@@ -58,6 +58,7 @@ for h in s1 s2; do
 done
 shows "$accepted" valve first
 restart_in_turn s1 s2
+await_listeners s2
 shows "$accepted" valve first
 shows "Not authorized" valve second
 printf second >"$DIR/jwt-secret"

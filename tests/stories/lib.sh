@@ -70,6 +70,9 @@ restart_in_turn() {
 	for h; do stop_nodes "$h"; start_nodes "$h"; await_members "$h"; done
 }
 
+# await_listeners HOST... : a starting node answers commands and lists its members before it takes clients.
+await_listeners() { local h; for h; do eventually shows "is started" ctl "$h" status; done; }
+
 # unplug HOST... : the host no longer answers, as a machine that is switched off or a pod that is deleted.
 unplug() { local h; for h; do $NET port "$h" down; done; }
 plug() { local h; for h; do $NET port "$h" up; done; }

@@ -4,6 +4,7 @@ set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 5 backup.interval=1h
 cluster s1 s2 s3
+await_listeners s1
 says ok ctl s1 users add pump-7 secret
 says ok ctl s1 banned add clientid intruder
 mqtt pub s1 -r -t plant/state -m on

@@ -10,10 +10,12 @@ clients archive away
 step "one after the other, with delayed messages"
 for h in s1 s2 s3; do says "" ctl $h modules load emqx_mod_delayed; done
 restart_in_turn s1 s2 s3
+await_listeners s1 s3
 mqtt sub s1 -i device -c -x 3600 -t orders -E
 mqtt pub s3 -t '$delayed/2/orders' -m later
 restart_in_turn s3 s2 s1
 clients settle
+await_listeners s2
 prints later mqtt sub s2 -i device -c -x 3600 -t orders -C 1
 expect_healthy
 
