@@ -133,7 +133,7 @@ fn command() -> Command {
         .subcommand(compare_command())
         .subcommand(chaos_command())
         .subcommand(durable_command())
-.subcommand(rules_command())
+        .subcommand(rules_command())
 }
 
 fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {
@@ -299,7 +299,7 @@ pub fn main() -> ExitCode {
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
         Some(("durable", m)) => run_parts(m, durable::PARTS),
- Some(("rules", m)) => run_parts(m, rules::PARTS),
+        Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
     };

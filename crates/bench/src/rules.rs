@@ -20,7 +20,10 @@ const WARM: Duration = Duration::from_millis(500);
 const BUFFER_MB: u64 = 64;
 
 fn setup(options: &Options) -> Setup {
-    Setup { settings: "node.shards = 1\nmqtt.ignore_loop_deliver = false\n", ..Setup::ours(options, Kind::Memory, 1) }
+    Setup {
+        settings: "node.shards = 1\nmqtt.ignore_loop_deliver = false\n",
+        ..Setup::ours(options, Kind::Memory, 1)
+    }
 }
 
 /// A node with its load.
@@ -30,10 +33,16 @@ struct Case {
 }
 
 impl Case {
-    fn start(options: &Options, nginx: &Nginx, rule: Option<(&str, Value)>, filter: Option<&str>) -> Fallible<Case> {
+    fn start(
+        options: &Options,
+        nginx: &Nginx,
+        rule: Option<(&str, Value)>,
+        filter: Option<&str>,
+    ) -> Fallible<Case> {
         let cluster = Cluster::start(options, &setup(options))?;
         if let Some((sql, action)) = rule {
-            let (node, config) = (&cluster.nodes[0], json!({"url": format!("http://127.0.0.1:{}", nginx.port)}));
+            let (node, config) =
+                (&cluster.nodes[0], json!({"url": format!("http://127.0.0.1:{}", nginx.port)}));
             node.control(&["resources", "create", "web_hook", "-i", "web", "-c", &config.to_string()])?;
             node.control(&["rules", "create", sql, &json!([action]).to_string(), "-i", "rule"])?;
         }
@@ -45,9 +54,15 @@ impl Case {
     /// Waits until a counter of the rule has all messages.
     fn verify(&self, pointer: &str) -> Fallible<()> {
         retry(|| {
-            let rule: Value = serde_json::from_slice(&self.cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?)?;
+            let rule: Value = serde_json::from_slice(
+                &self.cluster.nodes[0].control(&["rules", "show", "rule", "--json"])?,
+            )?;
             let sent = self.devices.sent;
-            if rule.pointer(pointer) == Some(&sent.into()) { Ok(()) } else { Err(format!("{pointer} is not {sent}: {rule}").into()) }
+            if rule.pointer(pointer) == Some(&sent.into()) {
+                Ok(())
+            } else {
+                Err(format!("{pointer} is not {sent}: {rule}").into())
+            }
         })
     }
 }
@@ -59,7 +74,8 @@ fn to_web_server() -> Option<(&'static str, Value)> {
 
 fn cpu(options: &Options) -> Fallible<()> {
     let nginx = Nginx::start(&options.dir)?;
-    let republish = json!({"name": "republish", "params": {"target_topic": "out/${clientid}", "target_qos": 1}});
+    let republish =
+        json!({"name": "republish", "params": {"target_topic": "out/${clientid}", "target_qos": 1}});
     let start = |rule, filter| Case::start(options, &nginx, rule, filter);
     let mut cases = [
         ("no rule, one subscriber", start(None, Some("in/+"))?),
@@ -73,7 +89,8 @@ fn cpu(options: &Options) -> Fallible<()> {
     cases[3].1.verify("/actions/0/metrics/0/success")?;
     println!("CPU time for a message, and the messages per CPU-second in relation to the first row:");
     for (at, (name, _)) in cases.iter().enumerate() {
-        let (time, ratio) = (median(rounds.iter().map(|all| all[at])), median(rounds.iter().map(|all| all[0] / all[at])));
+        let (time, ratio) =
+            (median(rounds.iter().map(|all| all[at])), median(rounds.iter().map(|all| all[0] / all[at])));
         println!("- {name}: {time:.1}µs, ratio {ratio:.2}");
     }
     Ok(())
@@ -87,11 +104,22 @@ fn hang(options: &Options) -> Fallible<()> {
     let (before, seconds) = (process::resident(pid)?, options.scaled(60));
     hanging.hang()?;
     println!("A receiver hangs through {seconds} s of load:");
-    let second = |_| cases.iter_mut().map(|case| Ok(case.devices.run(Duration::from_secs(1))?.p99.as_secs_f64() * 1e3)).collect();
+    let second = |_| {
+        cases
+            .iter_mut()
+            .map(|case| Ok(case.devices.run(Duration::from_secs(1))?.p99.as_secs_f64() * 1e3))
+            .collect()
+    };
     let turns = (0..seconds).map(second).collect::<Fallible<Vec<Vec<f64>>>>()?;
     let [usual, hung] = [0, 1].map(|side| median(turns.iter().map(|turn| turn[side])));
-    println!("- p99 of a subscriber: {hung:.2} ms; with a receiver that answers {usual:.2} ms, ratio {:.2} (goal 1.2)", hung / usual);
-    println!("- memory grows by {} MB, with a buffer of {BUFFER_MB} MB", process::resident_peak(pid)?.saturating_sub(before) >> 20);
+    println!(
+        "- p99 of a subscriber: {hung:.2} ms; with a receiver that answers {usual:.2} ms, ratio {:.2} (goal 1.2)",
+        hung / usual
+    );
+    println!(
+        "- memory grows by {} MB, with a buffer of {BUFFER_MB} MB",
+        process::resident_peak(pid)?.saturating_sub(before) >> 20
+    );
     cases[1].verify("/actions/0/metrics/0/taken")
 }
 
@@ -115,7 +143,12 @@ fn instructions(options: &Options) -> Fallible<()> {
     let (base, none) = (count_all(base.clone(), 0)?, count_all(options.ours.clone(), 0)?);
     let many = count_all(options.ours.clone(), rules)?;
     for (at, (name, ..)) in PUBLISHES.iter().enumerate() {
-        println!("- {name}: {:.0}; no rule {:.3}; {rules} other rules {:.3}", base[at], none[at] / base[at], many[at] / base[at]);
+        println!(
+            "- {name}: {:.0}; no rule {:.3}; {rules} other rules {:.3}",
+            base[at],
+            none[at] / base[at],
+            many[at] / base[at]
+        );
     }
     Ok(())
 }

@@ -52,12 +52,19 @@ impl Devices {
         let message = |n| PublishTemplate::new(Version::V4, &format!("in/{n}"), 1, false, READING.as_bytes());
         // A prime step keeps neighbours in memory from following one another.
         let senders = (0..DEVICES).map(|n| (ids[n * 7_919 % DEVICES], message(n))).collect();
-        Ok(Devices { connections, senders, has_subscriber: filter.is_some(), pid: cluster.nodes[0].pid(), sent: 0 })
+        Ok(Devices {
+            connections,
+            senders,
+            has_subscriber: filter.is_some(),
+            pid: cluster.nodes[0].pid(),
+            sent: 0,
+        })
     }
 
     /// Sends for a time, and waits for each acknowledgement and delivery.
     pub fn run(&mut self, time: Duration) -> Fallible<Measurement> {
-        let (count, cpu, began) = ((time.as_secs_f64() * RATE as f64) as u64, process::cpu(self.pid)?, self.connections.now());
+        let (count, cpu, began) =
+            ((time.as_secs_f64() * RATE as f64) as u64, process::cpu(self.pid)?, self.connections.now());
         let (mut answers, mut events, mut sent) = (Answers::default(), Events::with_capacity(1024), 0);
         let due = |number: u64| began + number * (1_000_000_000 / RATE);
         while answers.acknowledged < count || (self.has_subscriber && answers.latencies.count() < count) {
@@ -69,7 +76,11 @@ impl Devices {
                 sent += 1;
             }
             self.connections.turn(&mut events, Duration::ZERO, &mut answers)?;
-            if let Some(why) = answers.failure.take().or((now > due(count) + DRAIN_NANOS).then(|| "messages are missing".into())) {
+            if let Some(why) = answers
+                .failure
+                .take()
+                .or((now > due(count) + DRAIN_NANOS).then(|| "messages are missing".into()))
+            {
                 return Err(why.into());
             }
         }
