@@ -1,6 +1,7 @@
 //! Rules and resources of the real program, by the HTTP API and `emqx_ctl`.
 
 mod administration;
+mod buffers;
 pub mod receiver;
 mod replication;
 mod republish;

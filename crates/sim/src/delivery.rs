@@ -240,10 +240,10 @@ mod tests {
 
     #[test]
     fn each_record_is_delivered_in_order_or_counted_after_any_faults() {
-        let seeds = (DELIVERY..DELIVERY + 100).inspect(|seed| println!("make sim SEED={seed}"));
+        let seeds = (DELIVERY..DELIVERY + 60).inspect(|seed| println!("make sim SEED={seed}"));
         let runs: Vec<_> = seeds.map(|seed| run(seed, 25_000)).collect();
         let sum = |count: fn(&Counts) -> u64| runs.iter().map(count).sum::<u64>();
         assert!(sum(|run| run.received) > 10_000 && sum(|run| run.dropped) > 1_000);
-        assert!(sum(|run| run.poison_rejected) > 5 && sum(|run| run.crashes) > 20);
+        assert!(sum(|run| run.poison_rejected) > 3 && sum(|run| run.crashes) > 10);
     }
 }

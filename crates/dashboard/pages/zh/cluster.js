@@ -247,6 +247,17 @@ export const cluster = {
   "A hook server does not answer": "钩子服务器无响应",
   "Logins and operations that it decides may be refused. Messages are published unchanged.":
     "由它决定的登录和操作可能被拒绝。消息将原样发布。",
+  "A buffer drops records": "缓冲区正在丢弃记录",
+  "Data of a rule, web hook or bridge does not reach its receiver.": "规则、WebHook 或桥接的数据未能送达接收方。",
+  "Repair the receiver, or raise the limits of the buffer.": "请修复接收方，或调高缓冲区的上限。",
+  "A buffer cannot use its disk": "缓冲区无法使用磁盘",
+  "New records wait in memory, and would not survive a restart.": "新记录暂存在内存中，重启后会丢失。",
+  "Free some space, or correct the rights of the directory.": "请释放磁盘空间，或修正目录权限。",
+  "A buffer is nearly full": "缓冲区即将写满",
+  "A full buffer drops its oldest records.": "缓冲区写满后会丢弃最早的记录。",
+  "A receiver takes no records": "接收方不接收记录",
+  "Records for it wait in their buffers.": "发往它的记录在缓冲区中等待。",
+  "A resource cannot be reached": "资源无法连接",
   "An authentication back end does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":
     "只有该系统认识的客户端会被拒绝，已连接的客户端不受影响。",

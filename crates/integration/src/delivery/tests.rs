@@ -124,6 +124,8 @@ fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
         let working = sink(Some(Outcome::Delivered));
         queue.reconfigure(options, working.clone());
         until(|| queue.metrics().queued == 0);
+        // The inbox and the driver drop on different threads.
+        failed.lock().sort_unstable();
         assert_eq!(
             [failed.lock().clone(), working.received.lock().clone()].concat(),
             Vec::from_iter(0..1_000)

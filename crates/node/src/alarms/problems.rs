@@ -42,6 +42,9 @@ pub static ROWS: &[Row] = &[
     // Only a client's login tries the back end again, so the node has to stay ready.
     row("login_back_end_down", Loss, "a login back end does not answer"),
     row("hook_server_down", Loss, "a hook server does not answer"),
+    row("buffer_dropping", Loss, "records for other systems are dropped"),
+    row("buffer_high", AtRisk, "a buffer for another system is nearly full"),
+    row("buffer_disk_failed", AtRisk, "a buffer for another system cannot use its disk"),
     row("sessions_queue_high", AtRisk, "the queue of a persistent session is nearly full"),
     row("sessions_damaged", AtRisk, "queued messages were damaged on the disk"),
     row("sessions_alone", AtRisk, "one of two nodes goes on alone"),

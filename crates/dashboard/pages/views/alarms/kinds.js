@@ -173,6 +173,31 @@ function kinds() {
       text: t("Less than a tenth of the disk with the node's data is free, and less than 5 GB."),
       todo: t("Free some space: old logs, backups and traces first."),
     },
+    buffer_dropping: {
+      title: t("A buffer drops records"),
+      text: t("Data of a rule, web hook or bridge does not reach its receiver."),
+      todo: t("Repair the receiver, or raise the limits of the buffer."),
+    },
+    buffer_disk_failed: {
+      title: t("A buffer cannot use its disk"),
+      text: t("New records wait in memory, and would not survive a restart."),
+      todo: t("Free some space, or correct the rights of the directory."),
+    },
+    buffer_high: {
+      title: t("A buffer is nearly full"),
+      text: t("A full buffer drops its oldest records."),
+      todo: t("Repair the receiver, or raise the limits of the buffer."),
+    },
+    receiver_failing: {
+      title: t("A receiver takes no records"),
+      text: t("Records for it wait in their buffers."),
+      todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+    },
+    resource: {
+      title: t("A resource cannot be reached"),
+      text: t("Records for it wait in their buffers."),
+      todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+    },
     login_back_end_down: {
       title: t("An authentication back end does not answer"),
       text: t("Clients that only this system knows are refused. Connected ones stay."),
