@@ -15,10 +15,11 @@ export const account = store(/** @type {{ username: string, role: string } | nul
 
 /** A request that failed. Its message is for operators. */
 export class ApiError extends Error {
-  /** @param {string} message @param {number} status */
-  constructor(message, status) {
+  /** @param {string} message @param {number} status @param {Record<string, any>} [answer] */
+  constructor(message, status, answer = {}) {
     super(message);
     this.status = status;
+    this.answer = answer;
   }
 }
 
@@ -26,11 +27,13 @@ export class ApiError extends Error {
  * Sends a request. Path parameters have to be encoded: see `segment`.
  * @param {string} method
  * @param {string} path Without `/api/v4/`.
- * @param {{ query?: Record<string, string | number | boolean | undefined>, body?: unknown, signal?: AbortSignal, hasCode?: boolean }} [options]
- *   `hasCode` is false for the few answers that have no `code` if they are good.
+ * @param {{ query?: Record<string, string | number | boolean | undefined>, body?: unknown, signal?: AbortSignal, hasCode?: boolean,
+ *   isExact?: boolean }} [options]
+ *   `hasCode` is false for the few answers that have no `code` if they are good. With `isExact`, `JSON.stringify` writes the
+ *   numbers of the answer as the node did.
  * @returns {Promise<Answer<any>>}
  */
-export async function request(method, path, { query = {}, body, signal, hasCode = true } = {}) {
+export async function request(method, path, { query = {}, body, signal, hasCode = true, isExact = false } = {}) {
   const given = Object.entries(query).filter(([, value]) => value !== undefined && value !== "");
   const text = new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
   /** @type {Response} */
@@ -51,14 +54,22 @@ export async function request(method, path, { query = {}, body, signal, hasCode 
   /** @type {any} */
   let json;
   try {
-    json = JSON.parse(answer);
+    json = JSON.parse(answer, isExact ? exactNumber : undefined);
   } catch {
     throw new ApiError(sentence(answer || `HTTP ${response.status}`), response.status);
   }
   if (json.code === 0 || (!hasCode && !json.message)) return json;
   // Some refusals have a word as code, and no sentence.
-  throw new ApiError(sentence(json.code === "unsupported_version" ? json.code : (json.message ?? answer)), response.status);
+  throw new ApiError(
+    sentence(json.code === "unsupported_version" ? json.code : (json.cause ?? json.message ?? answer)),
+    response.status,
+    json,
+  );
 }
+
+/** Keeps `1.0` and long integers, where the browser can. @param {string} _ @param {unknown} value @param {{ source: string }} [read] */
+const exactNumber = (_, value, read) =>
+  typeof value === "number" && read && read.source !== String(value) ? Reflect.get(JSON, "rawJSON")(read.source) : value;
 
 /** The API answers many mistakes with one word, as EMQ X 4.4 does. @param {string} word */
 function sentence(word) {
@@ -78,6 +89,8 @@ function sentence(word) {
     "0 < Length =< 256": names,
     "required: ^[A-Za-z0-9]+[A-Za-z0-9-_]*$": names,
     "Name should be ^[0-9A-Za-z]+[A-Za-z0-9-_]*$": names,
+    "Already Exists": t("There is one of that name already."),
+    "Not Found": t("It does not exist any more."),
     already_existed: t("There is one of that name already."),
     existed: t("There is one of that name already."),
     noexisted: t("It does not exist any more."),
@@ -107,7 +120,9 @@ function sentence(word) {
     node_not_in_cluster: t("There is no such member, or this node is alone."),
     "Bad Request": t("The node cannot read the request. It may be larger than 8 MB."),
   };
-  return sentences[word] ?? translated(word);
+  const rules = word.match(/^Found rules \[(.*)\] depends on this resource/s)?.[1].replace(/<<|(\/utf8)?>>/g, "");
+  if (rules) return t("Switch these rules off first, as they use the resource: {rules}", { rules });
+  return sentences[word] ?? translated(String(word).replace(/^Bad Arguments: /, ""));
 }
 
 /** Encodes a name from a user or a device as one segment of a path. Browsers would remove `.` and `..`. @param {string} name */

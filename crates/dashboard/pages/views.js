@@ -10,6 +10,7 @@ import { Cluster } from "./views/cluster.js";
 import { Listeners } from "./views/listeners.js";
 import { Overview } from "./views/overview.js";
 import { Plugins } from "./views/plugins.js";
+import { Rules } from "./views/rules.js";
 import { Settings } from "./views/settings.js";
 import { Topics } from "./views/topics.js";
 import { Traces } from "./views/traces.js";
@@ -24,6 +25,7 @@ export const views = [
   { path: "", title: () => t("Overview"), page: Overview },
   { path: "clients", title: () => t("Clients"), page: Clients },
   { path: "topics", title: () => t("Topics"), page: Topics },
+  { path: "rules", title: () => t("Rules"), page: Rules },
   { path: "traces", title: () => t("Traces"), page: Traces },
   { path: "try", title: () => t("Try MQTT"), page: Try },
   { path: "cluster", title: () => t("Cluster"), page: Cluster },

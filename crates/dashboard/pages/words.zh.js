@@ -3,7 +3,8 @@
 import { clients } from "./zh/clients.js";
 import { cluster } from "./zh/cluster.js";
 import { messages } from "./zh/messages.js";
+import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
 
 /** @type {Record<string, string>} */
-export const chinese = { ...shared, ...clients, ...messages, ...cluster };
+export const chinese = { ...shared, ...clients, ...messages, ...cluster, ...rules };

@@ -130,6 +130,13 @@ export async function act(button, within, values) {
   await confirm(values);
 }
 
+/** The faults of accessibility that axe finds on the page. */
+export async function violations() {
+  // The policy of the pages allows no foreign script, so it runs outside of it.
+  if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
+  return page.evaluate(`axe.run({ resultTypes: ["violations"] }).then((result) => result.violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
+}
+
 export async function logIn(username = "admin", password = "public") {
   await fill({ username, password }, page.locator("main.login"));
   await page.keyboard.press("Enter");

@@ -1,7 +1,6 @@
 // The login, and the form of all pages.
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { a, b, connect, heading, loaded, ODD, page, require, step } from "./browser.js";
+import { a, b, connect, heading, loaded, ODD, page, step, violations } from "./browser.js";
 
 const WIDTHS = [360, 1280, 2560];
 
@@ -23,8 +22,6 @@ await step("each page fits, and has no fault that axe finds", async () => {
   await odd.publishAsync("building/7/door", "open", { retain: true, qos: 1 });
   const worker = await connect(b, "worker");
   await worker.subscribeAsync("$share/workers/jobs/#", { qos: 1 });
-  // The policy of the pages allows no foreign script, so it runs outside of it.
-  await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
   const titles = await page.locator("aside nav a").allTextContents();
   assert.ok(titles.length > 10);
   for (const colorScheme of ["light", "dark"]) {
@@ -34,8 +31,7 @@ await step("each page fits, and has no fault that axe finds", async () => {
       await page.locator("aside nav").getByRole("link", { name: title, exact: true }).click();
       await heading(title).waitFor();
       await loaded();
-      const found = await page.evaluate(`axe.run({ resultTypes: ["violations"] }).then((result) => result.violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
-      assert.deepEqual(found, [], `${title}, ${colorScheme}`);
+      assert.deepEqual(await violations(), [], `${title}, ${colorScheme}`);
       for (const width of colorScheme === "light" ? WIDTHS : []) {
         await page.setViewportSize({ width, height: 900 });
         const excess = await page.evaluate(() => document.documentElement.scrollWidth - innerWidth);

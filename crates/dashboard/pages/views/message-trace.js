@@ -13,6 +13,7 @@ import { translated } from "../reported.js";
 import { href } from "../route.js";
 import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { ruleLink } from "./rules/flow.js";
 
 /**
  * @typedef {{ at: number, node: string, step: string, client: string | null, text: string }} Step
@@ -131,6 +132,7 @@ const nameOf = (step) =>
     dropped: t("dropped"),
     expired: t("expired"),
     retained: t("retained"),
+    rule: t("rule"),
     no_subscribers: t("no subscribers"),
   })[step] ?? step;
 
@@ -142,6 +144,8 @@ function Result({ steps }) {
     const count = steps.filter((one) => one.step === step && isEnd(one)).length;
     return count ? [html`<${Badge} kind=${kind}>${nameOf(step)}${count > 1 && ` × ${number(count)}`}<//> `] : [];
   });
+  const rules = steps.filter((one) => one.step === "rule").length;
+  if (rules) badges.push(html`<${Badge}>${t("rule")}${rules > 1 && ` × ${number(rules)}`}<//>`);
   return badges.length ? badges : html`<${Badge}>${t("in flight")}<//>`;
 }
 
@@ -159,7 +163,7 @@ export function TracedMessage({ id }) {
     { title: t("After"), cell: (one) => t("{n} ms", { n: (atOf(one) - atOf(steps[0])).toFixed(2) }) },
     ...nodes.map((node) => ({
       title: node,
-      cell: (/** @type {Step} */ one) => one.node === node && html`<${StepText} step=${one} />`,
+      cell: (/** @type {Step} */ one) => one.node === node && html`<${one.step === "rule" ? RuleStep : StepText} step=${one} />`,
     })),
   ];
   return html`
@@ -193,3 +197,9 @@ const StepText = ({ step }) => html`
     .split(/(\s+)/)
     .map((word) => (word === step.client ? clientLink(word) : word))}
 `;
+
+/** The step of a rule, with a link to it. @param {{ step: Step }} props */
+function RuleStep({ step }) {
+  const [, id, rest = step.text, verb] = step.text.match(/^rule (.+?) (has (passed|failed|no result).*)/s) ?? [];
+  return html`<${Badge} kind=${{ passed: "good", failed: "bad" }[verb ?? ""]}>${nameOf(step.step)}<//> ${id && ruleLink(id)} ${translated(rest)}`;
+}

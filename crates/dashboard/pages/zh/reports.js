@@ -451,4 +451,49 @@ export const reports = {
   "{strategy}: the first round goes on": "{strategy}：第一轮发现进行中",
   "it found nobody to be in a cluster with: check what was asked, and that the names it gave are node names that answer":
     "未发现可组成集群的节点：请检查查询内容，以及返回的名称是否为有响应的节点",
+
+  // Rules
+  "has no result": "没有结果",
+  "has passed": "已通过",
+  "has passed it to {actions}": "已将其交给 {actions}",
+  "has failed: {+why}": "执行失败：{+why}",
+  "line {n}, column {column}: {+what}": "第 {n} 行第 {column} 列：{+what}",
+  "expected {+expected}, found {+found}": "应为 {+expected}，实为 {+found}",
+  "the end": "语句结尾",
+  "a topic in quotes": "带引号的主题",
+  "AND, OR or the end": "AND、OR 或语句结尾",
+  "a comma, WHERE or the end": "逗号、WHERE 或语句结尾",
+  "\"{name}\" is a column, and is always missing; a text has single quotes: '{text}'":
+    "\"{name}\" 是字段名，且始终不存在；文本须用单引号：'{text}'",
+  "`{name}` is neither a column of the event nor an earlier alias, so it is always missing":
+    "`{name}` 既不是事件的字段也不是之前的别名，因此始终不存在",
+  "`{name}` is a missing column, not JSON null; use is_null(x) for a missing value and x = 'null' for JSON null":
+    "`{name}` 是不存在的字段，而非 JSON null；判断缺失请用 is_null(x)，判断 JSON null 请用 x = 'null'",
+  "`-{name}` is a subtraction; a key with a hyphen needs quotes": "`-{name}` 是减法；含连字符的键须加引号",
+  "this is also true for JSON null, which is greater than every number; is_num(x) excludes it":
+    "JSON null 大于任何数字，也满足此条件；可用 is_num(x) 排除",
+  "the payload is a text and has no elements; write json_decode(payload)": "payload 是文本，没有元素；请写 json_decode(payload)",
+  "this field gets a made-up name; name it with AS": "此字段的名称将自动生成；请用 AS 命名",
+  "a doubled quote stays doubled in the text": "连续两个引号在文本中仍是两个",
+  "clientid() is always missing; use the column clientid": "clientid() 始终没有值；请使用字段 clientid",
+  "payload(path) does not decode JSON; write payload.a.b": "payload(path) 不解码 JSON；请写 payload.a.b",
+  "two texts are compared by their bytes, so '15' is less than '9'; write the number without quotes":
+    "文本按字节比较，因此 '15' 小于 '9'；数字请勿加引号",
+  "arrays count from 1, so [0] is always missing": "数组下标从 1 开始，[0] 始终不存在",
+  "the index `{name}` is looked up within the payload; give the array an alias first":
+    "下标 `{name}` 会在 payload 中查找；请先为数组取别名",
+  '"{topic}" is not a valid topic filter, so it matches nothing': '"{topic}" 不是有效的主题过滤器，不会匹配任何消息',
+  '"{topic}" is a shared subscription; a rule takes the filter without the prefix':
+    '"{topic}" 是共享订阅；规则中的过滤器不带此前缀',
+  '"{topic}" never occurs; a topic filter such as "#" selects published messages':
+    '"{topic}" 不会发生；请用 "#" 之类的主题过滤器选择消息',
+  '"{topic}" starts no event by itself; name each event': '"{topic}" 本身不会启用事件；请逐个写出事件',
+  '"{topic}" is not the name of an event': '"{topic}" 不是事件名称',
+  "{host} cannot be reached: {why}": "无法连接 {host}：{why}",
+  "TLS with {host} failed: {why}": "与 {host} 的 TLS 握手失败：{why}",
+  "{host} took no connection within {limit}": "{host} 在 {limit} 内未接受连接",
+  "{host} gave no answer within {limit}": "{host} 在 {limit} 内未应答",
+  "{host} gave no answer: {why}": "{host} 未应答：{why}",
+  "{host} gave no valid answer: {why}": "{host} 的应答无效：{why}",
+  "the answer is {n} {reason}": "应答为 {n} {reason}",
 };

@@ -1,0 +1,84 @@
+/** The forms of the actions of a rule, and of their fallbacks. */
+
+import { html } from "../../html.js";
+import { reported } from "../../reported.js";
+import { t } from "../../words.js";
+import { local, targetOf, titleOf } from "./data.js";
+import { Field, initialValues, Params } from "./form.js";
+import { editResource } from "./resources.js";
+
+/**
+ * @import { Action, Catalog, Type, Values } from "./data.js"
+ * @typedef {Action & { key?: number }} Edited A new action has a key instead of an id.
+ */
+
+let lastKey = 0;
+
+/** The actions as the API takes them. With its id an action keeps its backlog. @param {Action[]} actions @returns {Action[]} */
+export const forRequest = (actions) =>
+  actions.map(({ id, name, params, fallbacks }) => ({ id, name, params, fallbacks: forRequest(fallbacks) }));
+
+/** @param {{ actions: Edited[], catalog: Catalog, areFallbacks?: boolean, onChange: (actions: Edited[]) => void }} props */
+export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
+  const add = (/** @type {Type} */ type) =>
+    onChange([...actions, { key: ++lastKey, name: type.name, params: initialValues(type), fallbacks: [] }]);
+  const form = (/** @type {Edited} */ action, /** @type {number} */ at) => {
+    const type = catalog.actions.find((one) => one.name === action.name);
+    const title = titleOf(catalog.actions, action.name);
+    const update = (/** @type {Partial<Action>} */ changes) => onChange(actions.with(at, { ...action, ...changes }));
+    const setParams = (/** @type {Values} */ changes) => update({ params: { ...action.params, ...changes } });
+    return html`
+      <div key=${action.key ?? action.id} class="card action" role="group" aria-label=${title}>
+        <header>
+          <h3>${at + 1}. ${title}</h3>
+          <span class="note">${type && reported(local(type.description))}</span>
+          <div class="actions">
+            ${at > 0 && html`<button type="button" onClick=${() => onChange(actions.toSpliced(at - 1, 2, action, actions[at - 1]))}>${t("Move up")}</button>`}
+            <button type="button" onClick=${() => onChange(actions.toSpliced(at, 1))}>${t("Remove")}</button>
+          </div>
+        </header>
+        ${
+          Boolean(type?.types?.length) &&
+          html`<${ResourceChoice} names=${type?.types} catalog=${catalog} id=${action.params.$resource}
+            onChange=${(/** @type {string} */ $resource) => setParams({ $resource })} />`
+        }
+        ${type && html`<${Params} type=${type} values=${action.params} onChange=${setParams} />`}
+        ${
+          (!areFallbacks || action.fallbacks.length > 0) &&
+          html`<details>
+            <summary>${t("Fallbacks ({n})", { n: action.fallbacks.length })}</summary>
+            <div class="fallbacks">
+              <p class="note">${t("They get a result when this action has finally failed.")}</p>
+              <${ActionForms} areFallbacks actions=${action.fallbacks} catalog=${catalog} onChange=${(/** @type {Edited[]} */ fallbacks) => update({ fallbacks })} />
+            </div>
+          </details>`
+        }
+      </div>
+    `;
+  };
+  return html`
+    <div class="state">${actions.map(form)}</div>
+    <div class="filters" role="group" aria-label=${areFallbacks ? t("Add a fallback") : t("Add an action")}>
+      ${catalog.actions.map((type) => html`<button type="button" value=${type.name} onClick=${() => add(type)}>+ ${local(type.title)}</button>`)}
+    </div>
+  `;
+}
+
+/** @param {{ names: string[], catalog: Catalog, id?: string, onChange: (id: string) => void }} props `names` are the types that fit. */
+function ResourceChoice({ names, catalog, id = "", onChange }) {
+  const types = catalog.resourceTypes.filter((one) => names.includes(one.name));
+  const choices = (catalog.resources.data ?? [])
+    .filter((one) => names.includes(one.type))
+    .map((one) => ({ value: one.id, label: `${one.id} · ${targetOf(types, one.type, one.config)}` }));
+  if (!choices.some((one) => one.value === id)) choices.unshift({ value: id, label: id || t("Choose…") });
+  const created = (/** @type {string} */ id) => {
+    catalog.resources.reload();
+    onChange(id);
+  };
+  return html`
+    <div class="filters">
+      <${Field} name="resource" label=${t("Resource")} required choices=${choices} value=${id} onChange=${onChange} />
+      <button type="button" disabled=${!types.length} onClick=${() => editResource(types, created)}>${t("New resource")}</button>
+    </div>
+  `;
+}

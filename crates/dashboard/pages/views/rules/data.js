@@ -1,0 +1,58 @@
+/** Rules, resources and their forms as the API gives them. */
+
+import { useAnswer } from "../../answer.js";
+import { language } from "../../words.js";
+
+/**
+ * @typedef {Record<string, string>} Label A text by language.
+ * @typedef {Record<string, any>} Values The parameters of an action or a resource.
+ * @typedef {{ type: string | string[], title: Label, description: Label, order?: number, required?: boolean, advanced?: boolean,
+ *   default?: unknown, enum?: unknown[], input?: string }} Param
+ * @typedef {{ name: string, title: Label, description: Label, params: Record<string, Param>, types?: string[] }} Type
+ *   A type of action or resource. `types` are the resource types of an action.
+ * @typedef {{ node: string, last_error?: string | null } & Record<string, any>} OfNode Counters or state on one node.
+ * @typedef {{ id?: string, name: string, params: Values, fallbacks: Action[], metrics?: OfNode[] }} Action
+ * @typedef {{ id: string, rawsql: string, description: string, on_action_failed: string, actions: Action[] }} Draft
+ * @typedef {Draft & { enabled: boolean, for: string[], metrics: OfNode[], warnings?: string[] }} Rule
+ * @typedef {{ id: string, type: string, description: string, config: Values, status?: OfNode[] }} Resource
+ * @typedef {{ event: string, title: Label, description: Label, columns: string[], test_columns: Values, sql_example: string }} RuleEvent
+ * @typedef {{ actions: Type[], resourceTypes: Type[], resources: import("../../answer.js").Live<Resource[]> }} Catalog
+ */
+
+/** Types change only with the program. They are fetched again in case that the first request has failed. */
+export const SELDOM = { every: 30_000 };
+
+/** Everything that a rule can use. @returns {Catalog} */
+export const useCatalog = () => ({
+  actions: useAnswer("actions", {}, SELDOM).data ?? [],
+  resourceTypes: useAnswer("resource_types", {}, SELDOM).data ?? [],
+  resources: useAnswer("resources", { status: "nodes" }),
+});
+
+/** @param {Label} label */
+export const local = (label) => label[language.value] ?? label.en;
+
+/** @param {Type[]} types @param {string} name */
+export const titleOf = (types, name) => local(types.find((one) => one.name === name)?.title ?? { en: name });
+
+/** The sum of a counter over all nodes. @param {{ metrics?: OfNode[] }} owner @param {string} name @returns {number} */
+export const total = ({ metrics = [] }, name) => metrics.reduce((sum, node) => sum + (node[name] ?? 0), 0);
+
+/** Each action, followed by its fallbacks. @param {Action[]} actions @returns {Action[]} */
+export const withFallbacks = (actions) => actions.flatMap((one) => [one, ...withFallbacks(one.fallbacks)]);
+
+/** The sum of a counter over all actions of a rule. @param {Rule} rule @param {string} name */
+export const actionTotal = (rule, name) => withFallbacks(rule.actions).reduce((sum, one) => sum + total(one, name), 0);
+
+/** The parameters that a form shows, in their order. @param {Type} type */
+export const paramsOf = (type) =>
+  Object.entries(type.params)
+    .filter(([name]) => name !== "$resource")
+    .sort(([, a], [, b]) => (a.order ?? 0) - (b.order ?? 0));
+
+/** The first required value, such as the address of a server. @param {Type[]} types @param {string} name @param {Values} values */
+export function targetOf(types, name, values) {
+  const type = types.find((one) => one.name === name);
+  const first = type && paramsOf(type).find(([, param]) => param.required && param.type === "string");
+  return first ? String(values[first[0]] ?? "") : "";
+}

@@ -1,0 +1,115 @@
+/** The way of the data of one rule: from topics through the rule to its actions and their resources. */
+
+import { bytes, duration, number } from "../../format.js";
+import { html } from "../../html.js";
+import { nodeNames, topicText } from "../../parts/names.js";
+import { Badge } from "../../parts/page.js";
+import { translated } from "../../reported.js";
+import { href } from "../../route.js";
+import { t } from "../../words.js";
+import { actionTotal, targetOf, titleOf, total, withFallbacks } from "./data.js";
+
+/** @import { Action, Catalog, OfNode, Resource, Rule } from "./data.js" */
+
+/** Age of the oldest waiting record from which an action counts as delayed, in milliseconds. */
+const LATE = 5000;
+
+/** @param {Action} action */
+const oldest = ({ metrics = [] }) => Math.max(0, ...metrics.map((node) => node.oldest_ms ?? 0));
+
+/** @param {string} id */
+export const ruleLink = (id) => html`<a href=${href(["rules", "list", id])}>${id}</a>`;
+
+/** @param {{ rule: Rule }} props */
+export const RuleState = ({ rule }) => html`
+  <div class="badges">
+    <${Badge} kind=${rule.enabled ? "good" : "plain"}>${rule.enabled ? t("on") : t("off")}<//>
+    ${withFallbacks(rule.actions).some((one) => oldest(one) > LATE) && html`<${Badge} kind="warn">${t("backlog")}<//>`}
+    ${total(rule, "exception") + actionTotal(rule, "failed") > 0 && html`<${Badge} kind="bad">${t("errors")}<//>`}
+  </div>
+`;
+
+/** @param {{ resource: Resource }} props */
+export function ResourceState({ resource: { status = [] } }) {
+  const [n, all] = [status.filter((node) => node.is_alive).length, status.length];
+  if (n === 0) return html`<${Badge} kind="bad">${t("unreachable")}<//>`;
+  if (n < all) return html`<${Badge} kind="warn">${t("{n} of {all} nodes", { n, all })}<//>`;
+  return html`<${Badge} kind="good">${t("reachable")}<//>`;
+}
+
+/** Each different error once. It names its nodes unless all have it. @param {{ nodes?: OfNode[] }} props */
+export function LastErrors({ nodes = [] }) {
+  const line = (/** @type {string} */ error) => {
+    const names = nodes.filter((one) => one.last_error === error).map((one) => one.node);
+    const label = names.length < nodes.length ? t("Last error on {nodes}", { nodes: nodeNames(names) }) : t("Last error");
+    return html`<p class="last-error"><small>${label}</small>${translated(error)}</p>`;
+  };
+  return html`<div class="state">${[...new Set(nodes.flatMap((one) => one.last_error ?? []))].map(line)}</div>`;
+}
+
+/** @param {{ label: string, rows?: (false | [string, string])[], errors?: OfNode[], children?: unknown }} props */
+const Stage = ({ label, rows = [], errors, children }) => html`
+  <div class="stage">
+    <span class="label">${label}</span>
+    ${children}
+    ${rows.length > 0 && html`<dl>${rows.map((row) => row && html`<div><dt>${row[0]}</dt><dd>${row[1]}</dd></div>`)}</dl>`}
+    <${LastErrors} nodes=${errors} />
+  </div>
+`;
+
+/** Rows for the counters that are not zero. @param {Rule | Action} owner @param {Record<string, string>} labels */
+const counted = (owner, labels) =>
+  Object.entries(labels).map(([name, label]) => total(owner, name) > 0 && [label, number(total(owner, name))]);
+
+/** @param {{ rule: Rule, catalog: Catalog }} props */
+export const Flow = ({ rule, catalog }) => html`
+  <div class="flow">
+    <${Stage} label=${t("Topic or event")} rows=${[
+      [t("Per second"), number(total(rule, "speed"))],
+      [t("Matched"), number(total(rule, "matched"))],
+    ]}>${rule.for.map(topicText)}<//>
+    <${Stage} label=${t("Rule")} errors=${rule.metrics} rows=${[
+      [t("Passed"), number(total(rule, "passed"))],
+      ...counted(rule, { no_result: t("Filtered out"), exception: t("SQL errors") }),
+    ]}><strong>${ruleLink(rule.id)}</strong><${RuleState} rule=${rule} /><//>
+    <ol>
+      ${rule.actions.map(
+        (action) => html`<li key=${action.id}>
+          ${withFallbacks([action]).map((one) => html`<${Branch} action=${one} isFallback=${one !== action} catalog=${catalog} />`)}
+        </li>`,
+      )}
+      ${rule.actions.length === 0 && html`<li><div class="branch"><${Stage} label=${t("Rule action")}>${t("none")}<//></div></li>`}
+    </ol>
+  </div>
+`;
+
+/** @param {{ action: Action, isFallback: boolean, catalog: Catalog }} props */
+function Branch({ action, isFallback, catalog }) {
+  const id = action.params.$resource;
+  const resource = catalog.resources.data?.find((one) => one.id === id);
+  const target = !id && targetOf(catalog.actions, action.name, action.params);
+  const queued = total(action, "queued");
+  const rows = [
+    [t("Per second"), number(total(action, "speed"))],
+    [t("Succeeded"), number(total(action, "success"))],
+    queued > 0 && [t("Backlog"), `${number(queued)} · ${bytes(total(action, "queued_bytes"))}`],
+    queued > 0 && [t("Longest wait"), duration(oldest(action))],
+    ...counted(action, { retried: t("Retries"), failed: t("Failed"), dropped: t("Dropped"), dead_letters: t("Dead letters") }),
+  ];
+  return html`
+    <div class=${isFallback ? "branch fallback" : "branch"}>
+      <${Stage} label=${isFallback ? t("Fallback") : t("Rule action")} rows=${rows} errors=${action.metrics}>
+        <strong>${titleOf(catalog.actions, action.name)}</strong>
+      <//>
+      ${target && html`<${Stage} label=${t("Target")}>${topicText(target)}<//>`}
+      ${
+        id &&
+        html`<${Stage} label=${t("Resource")} errors=${resource?.status}>
+          <strong><a href=${href(["rules", "resources"])}>${id}</a></strong>
+          ${resource && html`<span class="code">${targetOf(catalog.resourceTypes, resource.type, resource.config)}</span><p><${ResourceState} resource=${resource} /></p>`}
+          ${!resource && catalog.resources.data && t("It does not exist any more.")}
+        <//>`
+      }
+    </div>
+  `;
+}

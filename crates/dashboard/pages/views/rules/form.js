@@ -1,0 +1,145 @@
+/** Forms that the node describes, so that a new type of action or resource needs no page. */
+
+import { html } from "../../html.js";
+import { note } from "../../parts/dialog.js";
+import { reported } from "../../reported.js";
+import { useState } from "../../vendor/preact.js";
+import { t } from "../../words.js";
+import { local, paramsOf } from "./data.js";
+
+/**
+ * @import { Param, Type, Values } from "./data.js"
+ * @typedef {{ currentTarget: HTMLInputElement }} Typed
+ * @typedef {{ name: string, param: Param, value: any, onChange: (value: any) => void }} ParamProps
+ */
+
+const FILE_BYTES_MAX = 1 << 20;
+let lastList = 0;
+
+/**
+ * A field whose value belongs to its owner. With `choices` it is a selection, and with `rows` a text of several lines.
+ * @param {{ label: string, help?: unknown, onChange: (value: string) => void, choices?: { value: string, label: string }[],
+ *   rows?: number }} props Further properties go to the element.
+ */
+export function Field({ label, help, onChange, choices, rows, ...rest }) {
+  const onInput = (/** @type {Typed} */ event) => onChange(event.currentTarget.value);
+  const all = { autocomplete: "off", autocapitalize: "off", spellcheck: false, onInput, ...rest };
+  return html`
+    <label class=${rows ? "field wide" : "field"}>
+      <span>${label}</span>
+      ${
+        choices
+          ? html`<select ...${all}>${choices.map((one) => html`<option key=${one.value} value=${one.value}>${one.label}</option>`)}</select>`
+          : rows
+            ? html`<textarea class="code" rows=${rows} ...${all}></textarea>`
+            : html`<input ...${all} />`
+      }
+      ${help && html`<small>${help}</small>`}
+    </label>
+  `;
+}
+
+/** The values of a new form. The node adds the defaults of optional fields. @param {Type} type @returns {Values} */
+export const initialValues = (type) =>
+  Object.fromEntries(
+    paramsOf(type).flatMap(([name, param]) => (param.required ? [[name, param.default ?? param.enum?.[0]]] : [])),
+  );
+
+/** @param {{ type: Type, values: Values, onChange: (changes: Values) => void }} props */
+export function Params({ type, values, onChange }) {
+  const [usual, advanced] = [false, true].map((isAdvanced) =>
+    paramsOf(type)
+      .filter(([, param]) => Boolean(param.advanced) === isAdvanced)
+      .map(
+        ([
+          name,
+          param,
+        ]) => html`<${ParamField} key=${name} name=${name} param=${param} value=${values[name] ?? param.default ?? ""}
+          onChange=${(/** @type {unknown} */ value) => onChange({ [name]: value })} />`,
+      ),
+  );
+  return html`
+    ${usual.length > 0 && html`<div class="fields">${usual}</div>`}
+    ${advanced.length > 0 && html`<details><summary>${t("Advanced")}</summary><div class="fields">${advanced}</div></details>`}
+  `;
+}
+
+/** @param {ParamProps} props */
+function ParamField(props) {
+  const { name, param, value, onChange } = props;
+  const [list] = useState(() => `suggestions-${++lastList}`);
+  if (param.type === "file") return html`<${FileField} ...${props} />`;
+  if (param.type === "object") return html`<${PairsField} ...${props} />`;
+  const known = param.type === "boolean" ? [false, true] : param.enum;
+  const field = {
+    name,
+    label: local(param.title),
+    help: reported(local(param.description)),
+    required: param.required,
+    value: String(value),
+    onChange: (/** @type {string} */ text) => onChange(known?.find((one) => String(one) === text) ?? text),
+  };
+  if (param.input === "editable_select") {
+    return html`<${Field} ...${field} list=${list} /><datalist id=${list}>${known?.map((one) => html`<option value=${String(one)} />`)}</datalist>`;
+  }
+  if (known) {
+    const label = (/** @type {string} */ text) =>
+      param.type === "boolean" && text ? (text === "true" ? t("on") : t("off")) : text;
+    const texts = new Set([...known.map(String), String(param.default ?? ""), field.value]);
+    return html`<${Field} ...${field} choices=${[...texts].map((text) => ({ value: text, label: label(text) }))} />`;
+  }
+  if (param.input === "textarea") return html`<${Field} ...${field} rows=${2} />`;
+  if (param.type === "password") return html`<${Field} ...${field} type="password" autocomplete="new-password" />`;
+  return html`<${Field} ...${field} inputmode=${param.type === "number" ? "numeric" : undefined} />`;
+}
+
+/** A path on the nodes, or an uploaded file. @param {ParamProps} props */
+function FileField({ name, param, value, onChange }) {
+  const label = local(param.title);
+  const isUploaded = Boolean(value.file);
+  const upload = () => {
+    const input = Object.assign(document.createElement("input"), { type: "file" });
+    input.addEventListener("change", async () => {
+      const file = input.files?.[0];
+      if (file && file.size > FILE_BYTES_MAX) note(t("The file is larger than 1 MiB."), { isError: true });
+      else if (file) onChange({ filename: file.name, file: await file.text() });
+    });
+    input.click();
+  };
+  return html`
+    <div class="field" role="group" aria-label=${label}>
+      <span>${label}</span>
+      <div class="inline">
+        <input name=${name} aria-label=${label} readonly=${isUploaded} placeholder=${t("Path on each node")}
+          value=${typeof value === "string" ? value : (value.filename ?? "")} onInput=${(/** @type {Typed} */ event) => onChange(event.currentTarget.value)} />
+        <button type="button" onClick=${isUploaded ? () => onChange("") : upload}>${isUploaded ? t("Remove") : t("Upload")}</button>
+      </div>
+      <small>${reported(local(param.description))}</small>
+    </div>
+  `;
+}
+
+/** Names with values, such as HTTP headers. The last row is always empty, and rows without a name do not count. @param {ParamProps} props */
+function PairsField({ param, value, onChange }) {
+  const [pairs, setPairs] = useState(() => /** @type {string[][]} */ (Object.entries(value)));
+  const rows = pairs.at(-1)?.join("") === "" ? pairs : [...pairs, ["", ""]];
+  const update = (/** @type {string[][]} */ next) => {
+    setPairs(next);
+    onChange(Object.fromEntries(next.filter(([name]) => name)));
+  };
+  return html`
+    <div class="field wide" role="group" aria-label=${local(param.title)}>
+      <span>${local(param.title)}</span>
+      ${rows.map(
+        (pair, row) => html`<div class="inline">
+          ${[t("Name"), t("Value")].map(
+            (label, at) => html`<input aria-label=${label} placeholder=${label} value=${pair[at]} spellcheck=${false}
+              onInput=${(/** @type {Typed} */ event) => update(rows.with(row, pair.with(at, event.currentTarget.value)))} />`,
+          )}
+          <button type="button" aria-label=${t("Remove")} disabled=${row === rows.length - 1} onClick=${() => update(rows.toSpliced(row, 1))}>×</button>
+        </div>`,
+      )}
+      <small>${reported(local(param.description))}</small>
+    </div>
+  `;
+}

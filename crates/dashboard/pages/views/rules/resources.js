@@ -1,0 +1,115 @@
+/** Resources: the servers to which actions send. */
+
+import { may, request, segment } from "../../api.js";
+import { html } from "../../html.js";
+import { ask, change } from "../../parts/dialog.js";
+import { Rows } from "../../parts/list.js";
+import { store, useStore } from "../../store.js";
+import { useState } from "../../vendor/preact.js";
+import { t } from "../../words.js";
+import { local, targetOf, titleOf } from "./data.js";
+import { LastErrors, ResourceState } from "./flow.js";
+import { Field, initialValues, Params } from "./form.js";
+
+/** @import { Catalog, Resource, Type, Values } from "./data.js" */
+
+/** @param {Resource} resource */
+const bodyOf = ({ id, type, description, config }) => ({ id: id || undefined, type, description, config });
+
+/** The node uses the stored secrets of the resource with this id. @param {Resource} resource */
+const test = (resource) => request("POST", "resources", { query: { test: true }, body: bodyOf(resource) });
+
+/** @param {{ catalog: Catalog }} props */
+export function Resources({ catalog: { resources, resourceTypes } }) {
+  const send = (/** @type {string} */ method, /** @type {Resource} */ one) =>
+    request(method, `resources/${segment(one.id)}`).finally(resources.reload);
+  const remove = (/** @type {Resource} */ one) =>
+    ask({
+      title: t("Delete the resource {id}?", { id: one.id }),
+      yes: t("Delete"),
+      isDanger: true,
+      action: () => send("DELETE", one),
+    });
+  /** @type {import("../../parts/table.js").Column<Resource>[]} */
+  const columns = [
+    { title: t("Resource"), by: (one) => one.id, cell: (one) => html`${one.id}<p class="note">${one.description}</p>` },
+    {
+      title: t("Server"),
+      cell: (one) =>
+        html`<span class="code">${targetOf(resourceTypes, one.type, one.config)}</span><p class="note">${titleOf(resourceTypes, one.type)}</p>`,
+    },
+    { title: t("State"), cell: (one) => html`<${ResourceState} resource=${one} /><${LastErrors} nodes=${one.status} />` },
+    {
+      title: "",
+      cell: (one) =>
+        may("administrator") &&
+        html`<div class="actions">
+          <button onClick=${() => change(test(one), t("The connection works."))}>${t("Test connection")}</button>
+          <button onClick=${() => change(send("POST", one), t("The nodes have connected again."))}>${t("Reconnect")}</button>
+          <button onClick=${() => editResource(resourceTypes, resources.reload, one)}>${t("Change")}</button>
+          <button class="danger" onClick=${() => remove(one)}>${t("Delete")}</button>
+        </div>`,
+    },
+  ];
+  return html`<${Rows} of=${resources} caption=${t("Resources")} columns=${columns} id=${(/** @type {Resource} */ one) => one.id}
+    empty=${t("There are no resources yet. A resource is a server to which the actions of rules send.")} />`;
+}
+
+/** Opens the form of a resource, or of a new one. @param {Type[]} types @param {(id: string) => void} onSaved @param {Resource} [old] */
+export function editResource(types, onSaved, old) {
+  const draft = store(old ?? { id: "", type: types[0].name, description: "", config: initialValues(types[0]) });
+  ask({
+    title: old ? t("Change the resource {id}", { id: old.id }) : t("New resource"),
+    text: html`<${ResourceForm} types=${types} draft=${draft} isNew=${!old} />`,
+    yes: t("Save"),
+    action: async () => {
+      const body = bodyOf(draft.value);
+      const answer = await (old
+        ? request("PUT", `resources/${segment(old.id)}`, { body })
+        : request("POST", "resources", { body }));
+      onSaved(old?.id ?? answer.data.id);
+    },
+  });
+}
+
+/** @param {{ types: Type[], draft: import("../../store.js").Store<Resource>, isNew: boolean }} props */
+function ResourceForm({ types, draft, isNew }) {
+  const resource = useStore(draft);
+  const [outcome, setOutcome] = useState({ text: "", kind: "" });
+  const type = types.find((one) => one.name === resource.type);
+  const update = (/** @type {Partial<Resource>} */ changes) => {
+    draft.set({ ...draft.value, ...changes });
+    setOutcome({ text: "", kind: "" });
+  };
+  const setType = (/** @type {string} */ name) =>
+    update({ type: name, config: initialValues(types.find((one) => one.name === name) ?? types[0]) });
+  const runTest = async () => {
+    setOutcome({ text: t("Connecting…"), kind: "" });
+    const result = await test(resource).then(
+      () => ({ text: t("The connection works."), kind: "good" }),
+      (error) => ({ text: error.message, kind: "bad" }),
+    );
+    if (draft.value === resource) setOutcome(result);
+  };
+  return html`
+    <div class="fields resource">
+      <${Field} name="type" label=${t("Type")} disabled=${!isNew} value=${resource.type} onChange=${setType}
+        choices=${types.map((one) => ({ value: one.name, label: local(one.title) }))} />
+      <${Field} name="id" label=${t("Name")} disabled=${!isNew} placeholder=${t("automatic")} value=${resource.id}
+        onChange=${(/** @type {string} */ id) => update({ id })} />
+      <${Field} name="description" label=${t("Description")} value=${resource.description}
+        onChange=${(/** @type {string} */ description) => update({ description })} />
+    </div>
+    <div class="state">
+      ${
+        type &&
+        html`<${Params} key=${type.name} type=${type} values=${resource.config}
+          onChange=${(/** @type {Values} */ changes) => update({ config: { ...draft.value.config, ...changes } })} />`
+      }
+    </div>
+    <div class="banner">
+      <button type="button" onClick=${runTest}>${t("Test connection")}</button>
+      <span class="message ${outcome.kind}" role="status">${outcome.text}</span>
+    </div>
+  `;
+}
