@@ -8,6 +8,7 @@ mod groups;
 mod limits;
 mod members;
 mod merging;
+mod republish;
 mod restoring;
 mod room;
 mod seen;

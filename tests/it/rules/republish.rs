@@ -81,3 +81,31 @@ fn the_plugin_unloads_loads_and_reads_its_file_again() {
     let event = client.message();
     assert!(event.qos == 0 && event.text().contains(r#""clientid":"late""#), "{}", event.text());
 }
+
+#[test]
+fn rules_that_report_deliveries_do_not_feed_each_other() {
+    let node = started();
+    for id in ["a", "b", "c"] {
+        data(&node, "POST rules", copying(id, "$events/message_delivered", "t"));
+    }
+    let mut client = node.client("c");
+    client.subscribe("t", 0).publish("t", "x", 0);
+    becomes(json!([1, 3]), || counters(&node, "a", "/actions/0", &["success", "failed"]));
+}
+
+#[test]
+fn values_are_kept_for_the_connection_and_for_the_node() {
+    let node = started();
+    let sql = "SELECT proc_dict_get('k') AS own, kv_store_get('k') AS any, proc_dict_put('k', payload) AS a, kv_store_put('k', payload) AS b FROM t";
+    let mut action = republish_to("out");
+    action["params"]["payload_tmpl"] = json!("${own} ${any}");
+    data(&node, "POST rules", json!({"rawsql": sql, "actions": [action]}));
+    let mut subscriber = node.client("subscriber");
+    subscriber.subscribe("out", 1);
+    let mut first = node.client("device");
+    first.publish("t", "1", 1);
+    first.publish("t", "2", 1);
+    first.close();
+    node.client("device").publish("t", "3", 1);
+    assert_eq!([(); 3].map(|()| subscriber.message().text()), ["undefined undefined", "1 1", "undefined 2"]);
+}

@@ -257,6 +257,7 @@ export const cluster = {
   "A full buffer drops its oldest records.": "缓冲区写满后会丢弃最早的记录。",
   "A receiver takes no records": "接收方不接收记录",
   "Records for it wait in their buffers.": "发往它的记录在缓冲区中等待。",
+  "A bridge is down": "桥接已断开",
   "A resource cannot be reached": "资源无法连接",
   "An authentication back end does not answer": "认证系统无响应",
   "Clients that only this system knows are refused. Connected ones stay.":

@@ -193,6 +193,11 @@ function kinds() {
       text: t("Records for it wait in their buffers."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
     },
+    bridge_down: {
+      title: t("A bridge is down"),
+      text: t("Records for it wait in their buffers."),
+      todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+    },
     resource: {
       title: t("A resource cannot be reached"),
       text: t("Records for it wait in their buffers."),
