@@ -57,6 +57,11 @@ pub trait Encoder: Send + Sync {
     /// # Errors
     /// The value that cannot be written safely. The action has failed then.
     fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String>;
+
+    /// The sink for its records. It may add the parts that waiting records take from the latest version of the action.
+    fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
+        resource
+    }
 }
 
 /// The event behind a result.

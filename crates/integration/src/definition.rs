@@ -3,6 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::catalog;
 use crate::form::Params;
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -54,13 +55,16 @@ impl Rule {
         std::iter::from_fn(move || stack.pop().inspect(|action| stack.extend(action.fallbacks.iter().rev())))
     }
 
-    /// Gives an id to each action without one. After a change it inherits the id of an `earlier` action of the same type and
-    /// resource, so that the records which wait are not dropped.
+    /// Gives an id to each action without one. After a change it inherits the id of an `earlier` action of the same type, the
+    /// most similar one, so that the records which wait are not dropped.
     pub fn name_actions(&mut self, earlier: Option<&Rule>) {
         let is_free = |old: &&Action| self.all_actions().all(|new| new.id != old.id);
         let mut free: Vec<_> = earlier.into_iter().flat_map(Rule::all_actions).filter(is_free).collect();
-        let tests: [fn(&Action, &Action) -> bool; 2] =
-            [|old, new| old.params == new.params, |old, new| old.resource() == new.resource()];
+        let tests: [fn(&Action, &Action) -> bool; 3] = [
+            |old, new| old.plain_params() == new.plain_params(),
+            |old, new| old.resource() == new.resource(),
+            |_, _| true,
+        ];
         for is_heir in tests {
             visit(&mut self.actions, &mut |new| {
                 let found = free.iter().position(|old| old.name == new.name && is_heir(old, new));
@@ -78,6 +82,14 @@ impl Rule {
 }
 
 impl Action {
+    /// The parameters with their defaults, and without the headers, whose secrets a request may have masked.
+    fn plain_params(&self) -> Option<Params> {
+        let mut all =
+            self.params.complete(catalog::fields_of(catalog::action_type(&self.name).ok()?)).ok()?;
+        all.0.remove("headers");
+        Some(all)
+    }
+
     /// The id of its resource.
     pub fn resource(&self) -> Option<&str> {
         Some(self.params.text("$resource")).filter(|id| !id.is_empty())
@@ -101,18 +113,19 @@ mod tests {
     fn rule(actions: &[(&str, &str)]) -> Rule {
         let action = |(resource, path): &(&str, &str)| {
             let params = serde_json::from_value(json!({"$resource": resource, "path": path})).unwrap();
-            Action { name: "web".into(), params, ..Action::default() }
+            Action { name: "data_to_webserver".into(), params, ..Action::default() }
         };
         Rule { actions: actions.iter().map(action).collect(), ..Rule::default() }
     }
 
     #[test]
-    fn a_changed_action_keeps_its_id_unless_its_resource_changes() {
+    fn a_changed_action_inherits_the_id_of_the_most_similar_one() {
         let mut old = rule(&[("a", "/1"), ("a", "/2"), ("b", "/3")]);
         old.name_actions(None);
-        let mut new = rule(&[("a", "/changed"), ("a", "/1"), ("c", "/3")]);
+        old.actions[0].params.0.insert("method".into(), "POST".into());
+        let mut new = rule(&[("a", "/changed"), ("a", "/1"), ("c", "/3"), ("c", "/4")]);
         new.name_actions(Some(&old));
         let origin = |new: &Action| old.actions.iter().position(|old| old.id == new.id);
-        assert_eq!(new.actions.iter().map(origin).collect::<Vec<_>>(), [Some(1), Some(0), None]);
+        assert_eq!(new.actions.iter().map(origin).collect::<Vec<_>>(), [Some(1), Some(0), Some(2), None]);
     }
 }

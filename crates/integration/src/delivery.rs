@@ -121,7 +121,14 @@ impl Delivery {
 
     /// Closes all queues, and waits until they have sent or stored their records.
     pub async fn stop(&self) {
-        let queues = self.0.queues.lock().clone();
+        let mut queues = self.0.queues.lock().clone();
+        queues.sort_by_cached_key(|queue| queue.setup().options.level);
+        for level in queues.chunk_by(|a, b| a.setup().options.level == b.setup().options.level) {
+            Delivery::close(level).await;
+        }
+    }
+
+    async fn close(queues: &[Arc<Shared>]) {
         queues.iter().for_each(|queue| queue.change(|state| state.phase = state.phase.max(Phase::Closing)));
         let deadline = tokio::time::Instant::now() + Duration::from_millis(CLOSE_MS) + SYNC_LIMIT;
         for queue in queues {

@@ -14,6 +14,7 @@ mod republish;
 mod resource;
 mod rule;
 mod rule_set;
+mod run;
 mod runner;
 mod sample;
 mod status;
@@ -24,7 +25,7 @@ use std::time::{Duration, Instant};
 
 use node::{Node, Observation};
 use parking_lot::Mutex;
-use rules::{Column, Fault, Statement};
+use rules::{Fault, Statement};
 use tokio::sync::Notify;
 
 use crate::definition::{Resource, Rule};
@@ -33,8 +34,8 @@ use crate::environment::Environment;
 use crate::events::EventState;
 use host::{EventHost, Memories};
 use resource::{CHECK_INTERVAL, RunningResource};
-use rule::{Builder, IndirectActions, RunningRule};
-use rule_set::{RuleSet, events_of};
+use rule::{Builder, RunningRule};
+use rule_set::RuleSet;
 use runner::Runner;
 
 pub use check::{Invalid, check_resource, check_rule};
@@ -48,7 +49,6 @@ pub struct Engine {
     delivery: Delivery,
     publisher: node::Publisher,
     memories: Memories,
-    indirect: IndirectActions,
     /// Locked during a change. `None` while no rule is enabled.
     observation: tokio::sync::Mutex<Option<Observation<Runner>>>,
     running: Mutex<Running>,
@@ -68,7 +68,6 @@ impl Engine {
             delivery: delivery.clone(),
             publisher: node.publisher(),
             memories: Memories::new(),
-            indirect: IndirectActions::default(),
             observation: Default::default(),
             running: Mutex::default(),
             has_changed: Notify::new(),
@@ -172,8 +171,7 @@ impl Engine {
             _ if set.rules.is_empty() => *observation = None,
             Some(observation) => observation.update(|runner| runner.replace_rules(set)),
             None => {
-                let runner =
-                    Runner::new(set, EventState::new(&self.node.name), self.indirect.clone(), &self.memories);
+                let runner = Runner::new(set, EventState::new(&self.node.name), &self.memories);
                 *observation = Some(self.node.observe(runner));
             }
         }
@@ -214,14 +212,9 @@ impl Engine {
         rules: Vec<Rule>,
         changed: &BTreeSet<String>,
     ) -> Vec<Arc<RunningRule>> {
-        let Engine { delivery, publisher, indirect, .. } = self;
-        let builder = Builder {
-            resources: &running.resources,
-            environment: &self.environment(),
-            delivery,
-            publisher,
-            indirect,
-        };
+        let Engine { delivery, publisher, .. } = self;
+        let builder =
+            Builder { resources: &running.resources, environment: &self.environment(), delivery, publisher };
         let mut before = std::mem::take(&mut running.rules);
         for new in rules {
             let id = new.id.clone();
@@ -230,14 +223,6 @@ impl Engine {
             let same = if is_same { before.remove(&id) } else { None };
             let rule = same.unwrap_or_else(|| Arc::new(builder.rule(new, before.get(&id).map(|old| &**old))));
             running.rules.insert(id, rule);
-        }
-        let mut indirect = indirect.0.write();
-        indirect.clear();
-        for rule in running.rules.values() {
-            let mut events = rule.statement.iter().flat_map(|statement| events_of(statement.topics()));
-            let own = if events.any(|event| event.has(Column::Payload)) { &rule.actions[..] } else { &[] };
-            let fallbacks = rule.all_actions().flat_map(|action| action.fallbacks.iter());
-            indirect.extend(own.iter().chain(fallbacks).map(|action| action.id.clone().into_bytes()));
         }
         before.into_values().collect()
     }

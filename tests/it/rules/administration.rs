@@ -209,3 +209,36 @@ fn a_rule_whose_resource_is_down_is_enabled_and_buffers() {
     assert_eq!(get(&node, "resources")[0]["status"], false);
     assert_eq!(api(&node, "POST resources/shop", Value::Null)["code"], 400);
 }
+
+#[test]
+fn waiting_records_outlive_their_resource_and_follow_a_new_one_with_its_token() {
+    let (node, refusing, standby) = (started(), Receiver::start(), Receiver::start());
+    for (id, receiver) in [("main", &refusing), ("standby", &standby)] {
+        data(&node, "POST resources", json!({"id": id, "type": "web_hook", "config": {"url": receiver.url}}));
+    }
+    let to = |id: &str| json!([{"name": "data_to_webserver", "params": {"$resource": id, "headers": {"authorization": id}}}]);
+    data(&node, "POST rules", json!({"id": "r", "rawsql": "SELECT payload FROM t", "actions": to("main")}));
+    refusing.answer_with(401);
+    node.client("till").publish("t", "tea", 1);
+    refusing.gets(&["authorization: main", "tea"]);
+    data(&node, "PUT rules/r", json!({"enabled": false}));
+    data(&node, "DELETE resources/main", Value::Null);
+    data(&node, "PUT rules/r", json!({"actions": to("standby")}));
+    standby.gets(&["authorization: standby", "tea"]);
+}
+
+#[test]
+fn a_stop_hands_the_records_in_memory_to_a_fallback_on_disk() {
+    let (mut node, receiver) = (started(), Receiver::start());
+    data(&node, "POST resources", json!({"id": "shop", "type": "web_hook", "config": {"url": receiver.url}}));
+    let to = |mode: &str| json!({"name": "data_to_webserver", "params": {"$resource": "shop", "path": mode, "buffer_mode": mode}});
+    let mut action = to("memory");
+    action["fallbacks"] = json!([to("disk")]);
+    data(&node, "POST rules", json!({"rawsql": "SELECT payload FROM t", "actions": [action]}));
+    receiver.answer_with(503);
+    node.client("till").publish("t", "tea", 1);
+    node.stop();
+    receiver.answer_with(200);
+    node.start();
+    receiver.gets(&["200 POST /disk", "tea"]);
+}

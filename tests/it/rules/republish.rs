@@ -109,3 +109,14 @@ fn values_are_kept_for_the_connection_and_for_the_node() {
     node.client("device").publish("t", "3", 1);
     assert_eq!([(); 3].map(|()| subscriber.message().text()), ["undefined undefined", "1 1", "undefined 2"]);
 }
+
+#[test]
+fn a_loop_through_a_subscriber_ends() {
+    let node = started();
+    for rule in [copying("audit", "$events/message_delivered", "a"), copying("relay", "a", "t")] {
+        data(&node, "POST rules", rule);
+    }
+    let mut client = node.client("c");
+    client.subscribe("t", 0).publish("t", "x", 0);
+    becomes(json!([1, 1]), || counters(&node, "audit", "/actions/0", &["success", "failed"]));
+}

@@ -115,14 +115,13 @@ fn add<T: Definition>(
     }
 }
 
-/// Names the actions of a rule. A given id counts only if the earlier rule has it for the same type and resource, as the records in
-/// its buffer were made for these.
+/// Names the actions of a rule. A given id counts only if the earlier rule has it for the same type, as the records in
+/// its buffer were made for that.
 pub(crate) fn inherit_action_ids(rule: &mut Rule, earlier: Option<&Rule>) {
     let mut taken = BTreeSet::new();
     visit(&mut rule.actions, &mut |new| {
         let mut known = earlier.into_iter().flat_map(Rule::all_actions);
-        let is_known =
-            known.any(|old| (&old.id, &old.name, old.resource()) == (&new.id, &new.name, new.resource()));
+        let is_known = known.any(|old| (&old.id, &old.name) == (&new.id, &new.name));
         if !is_known || !taken.insert(new.id.clone()) {
             new.id.clear();
         }

@@ -66,6 +66,12 @@ struct Disk {
     has_read_failed: bool,
 }
 
+impl Disk {
+    fn new(buffer: DiskBuffer) -> Disk {
+        Disk { buffer, running: None, next: Job::default(), is_synced: false, has_read_failed: false }
+    }
+}
+
 /// The step after a turn.
 enum Next {
     Wait(Option<Now>),
@@ -98,6 +104,11 @@ impl Driver {
         let _guard = AbortOnPanic;
         let mut timer = pin!(sleep_until(self.started));
         self.with_state(Driver::configure);
+        // The buffer may have been on disk in the last run.
+        if self.setup.directory.is_none() && self.shared.own_directory.exists() {
+            let opening = DiskBuffer::open(self.shared.own_directory.clone(), self.setup.options.bytes_max);
+            self.disk = opening.await.ok().map(Disk::new);
+        }
         // The files are opened first, so that even a queue that is deleted at once removes them.
         self.change_storage().await;
         loop {
@@ -338,14 +349,7 @@ impl Driver {
                 driver.configure(state, time);
             });
         };
-        let new = buffer.map(|buffer| Disk {
-            buffer,
-            running: None,
-            next: Job::default(),
-            is_synced: false,
-            has_read_failed: false,
-        });
-        let old = std::mem::replace(&mut self.disk, new);
+        let old = std::mem::replace(&mut self.disk, buffer.map(Disk::new));
         self.with_state(|driver, state, time| {
             let records = state.machine.take_waiting();
             (state.unread, state.disk_bytes) = (0, None);
@@ -408,6 +412,13 @@ impl Driver {
         match &self.disk_fault {
             _ if records == 0 => {}
             _ if is_deleted => tracing::warn!(buffer, records, "A buffer is deleted with its records"),
+            _ if self.disk.is_none() && self.setup.options.on_failure.is_some() => {
+                tracing::warn!(
+                    buffer,
+                    records,
+                    "A buffer in memory is closed, and its records go to the fallbacks"
+                )
+            }
             _ if self.disk.is_none() => {
                 tracing::error!(buffer, records, "A buffer in memory is closed, and its records are lost")
             }

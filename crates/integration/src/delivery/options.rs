@@ -31,6 +31,8 @@ pub struct QueueOptions {
     pub ttl: Option<Duration>,
     /// Without it, rejected records become dead letters.
     pub on_failure: Option<OnFailure>,
+    /// A stop closes lower levels first, so that the queue of a fallback still takes their records.
+    pub level: usize,
 }
 
 /// The place of the waiting records.
@@ -51,6 +53,7 @@ impl Default for QueueOptions {
             bytes_max: DEFAULT_BYTES_MAX,
             ttl: None,
             on_failure: None,
+            level: 0,
         }
     }
 }

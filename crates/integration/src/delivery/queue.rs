@@ -54,6 +54,10 @@ impl Queue {
         self.0.change(|state| self.0.shared.replace_setup(state, setup.clone()));
     }
 
+    pub fn options(&self) -> QueueOptions {
+        self.0.shared.setup().options.clone()
+    }
+
     pub fn metrics(&self) -> QueueMetrics {
         self.0.shared.metrics()
     }
@@ -122,7 +126,7 @@ impl Drop for Owner {
 /// The locks are taken in the order of the fields.
 pub(super) struct Shared {
     pub name: String,
-    own_directory: PathBuf,
+    pub own_directory: PathBuf,
     pub state: Mutex<State>,
     setup: Mutex<Arc<Setup>>,
     pub inbox: Mutex<Inbox>,

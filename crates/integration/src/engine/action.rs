@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use mqtt::Epoch;
 use platform::log::NOTICE;
 use rules::{Escape, Template, Value};
 
 use super::counters::{Count, Counters};
 use super::output::Output;
 use super::republish::Republish;
+use super::run::Run;
 use crate::catalog;
-use crate::component::{Behaviour, Encoder, Origin};
+use crate::component::{Behaviour, Encoder};
 use crate::definition::{Action, Resource};
 use crate::delivery::{Queue, Record, order_key};
 use crate::environment::Environment;
@@ -31,15 +31,6 @@ pub(super) enum Effect {
     Inspect,
     DoNothing,
     Send { encoder: Box<dyn Encoder>, order_key: Option<Template> },
-}
-
-/// One result of a rule.
-pub(super) struct Run<'a> {
-    pub result: &'a Value<'a>,
-    pub origin: Origin<'a>,
-    pub now: Epoch,
-    /// False if a message would close a loop, see `RuleSet::indirect`.
-    pub may_publish: bool,
 }
 
 impl Effect {
@@ -94,13 +85,8 @@ impl RunningAction {
                 let (client, topic) = (origin.client_id, origin.message.map(|message| message.topic));
                 tracing::warn!(target: NOTICE, action = self.id, client, topic, result = %result.to_json(), "inspect");
             }
-            Effect::Republish(_) if !run.may_publish => {
-                return Err(
-                    "recursively_republish: the message reports a delivery or a failure itself".into()
-                );
-            }
             Effect::Republish(republish) => {
-                let message = republish.message(&self.id, result, origin, *now, scratch)?;
+                let message = republish.message(&self.id, run, scratch)?;
                 output.publish(message)?;
             }
             Effect::Send { encoder, order_key: template } => {
@@ -133,40 +119,12 @@ fn run_fallbacks(fallbacks: &[RunningAction], run: &Run<'_>, output: &mut Output
     fallbacks.iter().for_each(|fallback| drop(fallback.run(run, output)));
 }
 
-/// Runs the fallbacks for a record that has failed in its queue. `may_publish` is asked with the publisher of the original message.
-pub(super) fn run_late(
-    fallbacks: &[RunningAction],
-    record: &Record,
-    may_publish: impl Fn(&Origin<'_>) -> bool,
-    output: &mut Output,
-) {
+/// Runs the fallbacks for a record that has failed in its queue.
+pub(super) fn run_late(fallbacks: &[RunningAction], record: &Record, output: &mut Output) {
     let kept = Value::decode(&record.fallback).unwrap_or_default();
-    let Some(result) = kept.get("result") else {
+    let Some(run) = Run::decode(&kept, platform::Clock::epoch()) else {
         let error = "the record was queued before the action had fallbacks";
         return fallbacks.iter().for_each(|fallback| fallback.counters.fail(&fallback.id, error));
     };
-    let origin = Origin {
-        client_id: kept.get("client").and_then(Value::as_str).unwrap_or_default(),
-        message: kept.get("message").and_then(|head| mqtt::message::decode(head.as_bytes()?).ok()),
-    };
-    run_fallbacks(
-        fallbacks,
-        &Run { result, origin, now: platform::Clock::epoch(), may_publish: may_publish(&origin) },
-        output,
-    );
-}
-
-impl Run<'_> {
-    /// The bytes that [`run_late`] reads. A disk buffer keeps them.
-    fn encode(&self) -> Box<[u8]> {
-        let (mut head, mut bytes) = (Vec::new(), Vec::new());
-        self.origin.message.inspect(|message| message.encode_head(&mut head));
-        let parts = [
-            ("client", self.origin.client_id.into()),
-            ("message", head[..].into()),
-            ("result", self.result.clone()),
-        ];
-        Value::object(parts).encode(&mut bytes);
-        bytes.into()
-    }
+    run_fallbacks(fallbacks, &run, output);
 }

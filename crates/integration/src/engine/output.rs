@@ -1,14 +1,13 @@
-//! The messages and records that actions have made on one thread, until they are handed over. This also bounds loops of `republish`.
+//! The messages and records that actions have made on one thread, until they are handed over. This also bounds the branches of `republish`.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use mqtt::Message;
 
+use super::republish::DEPTH_MAX;
 use crate::delivery::{Queue, Record};
 
-/// The longest chain of messages of which each is republished from the one before.
-const DEPTH_MAX: u8 = 8;
 /// Further messages that all chains together may branch into, beyond [`DEPTH_MAX`] for each.
 const BRANCHES_MAX: usize = 10_000;
 /// Memory of the messages that wait to be published.
@@ -23,11 +22,10 @@ const ENTRY_BYTES: usize = 64;
 pub(super) struct Output {
     /// For rendering.
     pub scratch: Vec<u8>,
-    /// Each with its position in its chain.
-    messages: VecDeque<(Message, u8)>,
+    messages: VecDeque<Message>,
     message_bytes: usize,
-    /// The position of the message that is being published; 0 for any other event.
-    depth: u8,
+    /// One of these messages is being published.
+    is_in_chain: bool,
     /// First messages of chains, and later ones, since the list was last empty.
     roots: usize,
     descendants: usize,
@@ -37,30 +35,25 @@ pub(super) struct Output {
 
 impl Output {
     pub fn publish(&mut self, message: Message) -> Result<(), String> {
-        if self.depth >= DEPTH_MAX {
-            return Err(format!(
-                "the message was republished {DEPTH_MAX} times in a row: the rules form a loop"
-            ));
-        }
         let is_branching =
-            self.depth > 0 && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
+            self.is_in_chain && self.descendants >= BRANCHES_MAX + self.roots * usize::from(DEPTH_MAX);
         if is_branching || self.message_bytes >= MESSAGE_BYTES_MAX {
             return Err("the rules republish too many messages at once".into());
         }
-        *if self.depth == 0 { &mut self.roots } else { &mut self.descendants } += 1;
+        *if self.is_in_chain { &mut self.descendants } else { &mut self.roots } += 1;
         self.message_bytes += message.as_bytes().len() + ENTRY_BYTES;
-        self.messages.push_back((message, self.depth + 1));
+        self.messages.push_back(message);
         Ok(())
     }
 
     /// Takes the next message. Messages that come before the next call continue its chain.
     #[inline]
     pub fn next_message(&mut self) -> Option<Message> {
-        let Some((message, depth)) = self.messages.pop_front() else {
-            (self.depth, self.roots, self.descendants) = (0, 0, 0);
+        let Some(message) = self.messages.pop_front() else {
+            (self.is_in_chain, self.roots, self.descendants) = (false, 0, 0);
             return None;
         };
-        self.depth = depth;
+        self.is_in_chain = true;
         self.message_bytes -= message.as_bytes().len() + ENTRY_BYTES;
         Some(message)
     }
@@ -94,10 +87,10 @@ mod tests {
     use crate::engine::republish::plain_message;
 
     #[test]
-    fn a_loop_ends_whether_or_not_it_branches() {
+    fn each_chain_that_branches_ends() {
         let message = plain_message("a", "t", QoS::AtMostOnce, b"", Epoch(0)).to_message();
         let mut output = Output::default();
-        for (branches, expected) in [(1, 8), (100, 1 + BRANCHES_MAX + 8), (1, 8)] {
+        for (branches, expected) in [(100, 1 + BRANCHES_MAX + 8), (0, 1), (2, 1 + BRANCHES_MAX + 8)] {
             output.publish(message.clone()).unwrap();
             let mut published = 0;
             while let Some(next) = output.next_message() {

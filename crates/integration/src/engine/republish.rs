@@ -3,8 +3,11 @@
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use rules::{Escape, Template, Value};
 
-use crate::component::Origin;
+use super::run::Run;
 use crate::form::Params;
+
+/// The longest chain of messages of which each is republished from the one before.
+pub(super) const DEPTH_MAX: u8 = 8;
 
 pub(super) struct Republish {
     topic: Template,
@@ -36,17 +39,8 @@ impl Republish {
     }
 
     /// Builds the message of the action `id`. `scratch` is empty.
-    pub fn message(
-        &self,
-        id: &str,
-        result: &Value<'_>,
-        origin: &Origin<'_>,
-        now: Epoch,
-        scratch: &mut Vec<u8>,
-    ) -> Result<Message, String> {
-        if origin.message.is_some_and(|message| message.publisher == id.as_bytes()) {
-            return Err("recursively_republish: this action has published the message itself".into());
-        }
+    pub fn message(&self, id: &str, run: &Run<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
+        let (Run { result, origin, now, .. }, mark) = (*run, next_mark(id, run)?);
         let qos = match &self.qos {
             Some(qos) => qos.value(result, scratch)?,
             None => origin.message.map_or(QoS::AtMostOnce, |message| message.qos),
@@ -55,9 +49,31 @@ impl Republish {
         self.topic.render(result, scratch)?;
         let topic_bytes = scratch.len();
         self.payload.render(result, scratch)?;
-        let (topic, payload) = scratch.split_at(topic_bytes);
+        scratch.extend(id.bytes().chain(mark));
+        let (parts, publisher) = scratch.split_at(scratch.len() - id.len() - mark.len());
+        let (topic, payload) = parts.split_at(topic_bytes);
         let topic = str::from_utf8(topic).map_err(|_| "the topic is not UTF-8")?;
-        Ok(MessageRef { retain, ..plain_message(id, topic, qos, payload, now) }.to_message())
+        Ok(MessageRef { retain, publisher, ..plain_message(id, topic, qos, payload, now) }.to_message())
+    }
+}
+
+/// Returns the mark behind the publisher's name, by which a loop ends on any thread and node: U+0000, `i` if the chain has an indirect
+/// step or else `r`, and the position in the chain as a digit. A second indirect step is refused, as each multiplies by the subscribers.
+fn next_mark(id: &str, run: &Run<'_>) -> Result<[u8; 3], String> {
+    let (earlier, was_indirect, depth) = match run.origin.message.map(|message| message.publisher) {
+        Some([earlier @ .., 0, kind @ (b'i' | b'r'), digit @ b'1'..=b'9']) => {
+            (earlier, *kind == b'i', digit - b'0')
+        }
+        _ => (&[][..], false, 0),
+    };
+    if earlier == id.as_bytes() {
+        Err("recursively_republish: this action has published the message itself".into())
+    } else if was_indirect && run.is_indirect {
+        Err("recursively_republish: the message reports a delivery or a failure itself".into())
+    } else if depth >= DEPTH_MAX {
+        Err(format!("the message was republished {DEPTH_MAX} times in a row: the rules form a loop"))
+    } else {
+        Ok([0, if was_indirect || run.is_indirect { b'i' } else { b'r' }, b'1' + depth])
     }
 }
 

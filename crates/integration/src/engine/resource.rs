@@ -41,7 +41,7 @@ struct Alarm {
 }
 
 /// Stands in for a sink that cannot be opened, so that records wait for it.
-struct Unavailable(String);
+pub(super) struct Unavailable(pub String);
 
 pub(super) fn open(resource: &Resource, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
     let kind = catalog::resource_type(&resource.type_name)?;

@@ -1,18 +1,16 @@
 //! A running rule, and how its definition becomes one.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
 use rules::Statement;
 
 use super::action::{Effect, RunningAction, run_late, with_fallbacks};
 use super::counters::Counters;
 use super::output::Output;
-use super::resource::RunningResource;
+use super::resource::{RunningResource, Unavailable};
 use super::status::{ActionMetrics, RuleMetrics, RuleStatus};
-use crate::component::Origin;
 use crate::definition::{Action, Rule};
 use crate::delivery::{Delivery, OnFailure, QueueOptions, Storage};
 use crate::environment::Environment;
@@ -29,18 +27,12 @@ pub(super) struct RunningRule {
     pub counters: Arc<Counters>,
 }
 
-/// The ids of actions that run later than their message, or on another thread: fallbacks, and those for deliveries. The depth of a chain
-/// is unknown there, so such an action does not republish the message of another one.
-#[derive(Clone, Default)]
-pub(super) struct IndirectActions(pub Arc<RwLock<HashSet<Vec<u8>>>>);
-
 pub(super) struct Builder<'a> {
     pub resources: &'a BTreeMap<String, RunningResource>,
     pub environment: &'a Environment,
     pub delivery: &'a Delivery,
     /// For fallbacks, which run outside the shards.
     pub publisher: &'a node::Publisher,
-    pub indirect: &'a IndirectActions,
 }
 
 impl RunningRule {
@@ -70,12 +62,6 @@ impl RunningRule {
     }
 }
 
-impl IndirectActions {
-    pub fn have_published(&self, origin: &Origin<'_>) -> bool {
-        origin.message.is_some_and(|message| self.0.read().contains(message.publisher))
-    }
-}
-
 impl Builder<'_> {
     /// The rule inherits the counters and the waiting records of its `earlier` version.
     pub fn rule(&self, definition: Rule, earlier: Option<&RunningRule>) -> RunningRule {
@@ -83,27 +69,48 @@ impl Builder<'_> {
         let statement = Statement::compile(&definition.rawsql)
             .map_err(|why| counters.fail(&definition.id, &why.to_string()));
         let actions =
-            definition.actions.iter().map(|action| self.action(&definition.id, action, earlier)).collect();
+            definition.actions.iter().map(|action| self.action(&definition.id, action, 0, earlier)).collect();
         RunningRule { statement: statement.ok().map(Arc::new), actions, counters, definition }
     }
 
-    fn action(&self, rule_id: &str, action: &Action, earlier: Option<&RunningRule>) -> RunningAction {
-        let fallbacks: Arc<[_]> =
-            action.fallbacks.iter().map(|fallback| self.action(rule_id, fallback, earlier)).collect();
+    fn action(
+        &self,
+        rule_id: &str,
+        action: &Action,
+        level: usize,
+        earlier: Option<&RunningRule>,
+    ) -> RunningAction {
+        let fallbacks: Arc<[_]> = action
+            .fallbacks
+            .iter()
+            .map(|fallback| self.action(rule_id, fallback, level + 1, earlier))
+            .collect();
         let resource = action.resource().and_then(|id| self.resources.get(id));
         let compiled =
             Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
-        let mut queue = None;
+        let (name, mut queue) = (format!("{rule_id}/{}", action.id), None);
         let effect = compiled.and_then(|(effect, params)| {
-            if let (Effect::Send { .. }, Some(resource)) = (&effect, resource) {
+            if let (Effect::Send { encoder, .. }, Some(resource)) = (&effect, resource) {
                 let options =
                     queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
-                let name = format!("{rule_id}/{}", action.id);
-                queue = Some(Arc::new(self.delivery.open(&name, options, resource.health.sink.clone())?));
+                queue = Some(Arc::new(self.delivery.open(
+                    &name,
+                    QueueOptions { level, ..options },
+                    encoder.sink(resource.health.sink.clone()),
+                )?));
             }
             Ok(effect)
         });
-        let counters = earlier.and_then(|rule| rule.action(&action.id)).map(|action| action.counters.clone());
+        let earlier = earlier.and_then(|rule| rule.action(&action.id));
+        // The records wait for the repair, such as a resource that is deleted and made again.
+        if let (Err(why), Some(kept)) = (&effect, earlier.and_then(|action| action.queue.as_ref())) {
+            queue = self
+                .delivery
+                .open(&name, kept.options(), Arc::new(Unavailable(why.clone())))
+                .ok()
+                .map(Arc::new);
+        }
+        let counters = earlier.map(|action| action.counters.clone());
         RunningAction {
             id: action.id.clone(),
             effect,
@@ -117,11 +124,10 @@ impl Builder<'_> {
         if fallbacks.is_empty() {
             return None;
         }
-        let (fallbacks, publisher, indirect) =
-            (fallbacks.clone(), self.publisher.clone(), self.indirect.clone());
+        let (fallbacks, publisher) = (fallbacks.clone(), self.publisher.clone());
         Some(Arc::new(move |record, _| {
             let mut output = Output::default();
-            run_late(&fallbacks, record, |origin| !indirect.have_published(origin), &mut output);
+            run_late(&fallbacks, record, &mut output);
             std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.send(message));
             output.flush();
         }))
@@ -142,5 +148,6 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         bytes_max: params.bytes("max_buffer_bytes"),
         ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
         on_failure,
+        level: 0,
     }
 }

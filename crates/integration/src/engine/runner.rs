@@ -7,13 +7,13 @@ use mqtt::{Epoch, Message, MessageRef};
 use node::Observer;
 use rules::{EventType, Input};
 
-use super::action::Run;
 use super::counters::Count;
 use super::host::{EventHost, Memories};
 use super::output::Output;
 use super::republish::plain_message;
-use super::rule::{IndirectActions, RunningRule};
+use super::rule::RunningRule;
 use super::rule_set::RuleSet;
+use super::run::Run;
 use crate::component::Origin;
 use crate::definition::OnActionFailed;
 use crate::events::{self, EventColumns, EventState};
@@ -24,7 +24,6 @@ const EVENTS_PUBLISHER: &str = "emqx_events";
 pub(super) struct Runner {
     set: Arc<RuleSet>,
     state: EventState,
-    indirect: IndirectActions,
     memories: Memories,
     output: Output,
     /// The rules of the last event, and the number of results or the first error of each.
@@ -82,22 +81,9 @@ impl Observer for Runner {
 }
 
 impl Runner {
-    pub fn new(
-        set: Arc<RuleSet>,
-        state: EventState,
-        indirect: IndirectActions,
-        memories: &Memories,
-    ) -> Runner {
+    pub fn new(set: Arc<RuleSet>, state: EventState, memories: &Memories) -> Runner {
         let memories = memories.for_another_shard();
-        Runner {
-            set,
-            state,
-            indirect,
-            memories,
-            output: Output::default(),
-            found: Vec::new(),
-            outcomes: Vec::new(),
-        }
+        Runner { set, state, memories, output: Output::default(), found: Vec::new(), outcomes: Vec::new() }
     }
 
     pub fn replace_rules(&mut self, set: Arc<RuleSet>) {
@@ -136,9 +122,8 @@ impl Runner {
                 }
                 Ok(results) => {
                     rule.counters.count(Count::Success);
-                    let may_publish =
-                        event_type == EventType::MessagePublish || !self.indirect.have_published(&origin);
-                    let runs = results.iter().map(|result| Run { result, origin, now, may_publish });
+                    let is_indirect = event_type != EventType::MessagePublish && origin.message.is_some();
+                    let runs = results.iter().map(|result| Run { result, origin, now, is_indirect });
                     run_actions(rule, runs, &mut self.output).map(|()| results.len())
                 }
                 Err(fault) => {
@@ -172,6 +157,6 @@ fn run_actions<'a>(
 /// A copy is for another shard, and has none of the work of this one.
 impl Clone for Runner {
     fn clone(&self) -> Runner {
-        Runner::new(self.set.clone(), self.state.clone(), self.indirect.clone(), &self.memories)
+        Runner::new(self.set.clone(), self.state.clone(), &self.memories)
     }
 }

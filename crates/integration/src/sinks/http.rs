@@ -5,6 +5,7 @@
 
 mod action;
 mod depth;
+mod headers;
 mod request;
 #[cfg(test)]
 mod tests;

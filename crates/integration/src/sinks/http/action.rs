@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use rules::{Escape, Template, Value};
 
+use super::headers::WithHeaders;
 use super::request::Head;
 use super::{HttpOptions, HttpSink, POOL_SIZE_MAX};
 use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
@@ -66,8 +67,10 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
     })?))
 }
 
-struct Templates {
+pub(super) struct Templates {
+    /// Without headers.
     head: Head,
+    pub constant: Head,
     path: Template,
     /// The headers with placeholders.
     headers: Vec<(Name, Template)>,
@@ -82,6 +85,10 @@ enum Name {
 }
 
 fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
+    Ok(Box::new(templates(params)?))
+}
+
+pub(super) fn templates(params: &Params) -> Result<Templates, String> {
     let template =
         |field, text: &str, escape| Template::new(text, escape).map_err(|why| format!("{field}: {why}"));
     let (mut constant, mut headers, mut taken_names) =
@@ -102,7 +109,8 @@ fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<d
             constant.push((name, value));
         }
     }
-    let mut head =
+    let mut head = Head::new(params.text("method"), [])?;
+    let constant =
         Head::new(params.text("method"), constant.iter().map(|(name, value)| (name.as_str(), *value)))?;
     for (name, _) in &headers {
         if let Name::Constant(name) = name {
@@ -111,7 +119,7 @@ fn compile(params: &Params, _resource: &Params, _: &Environment) -> Result<Box<d
     }
     let path = template("path", &normal_path(params.text("path")), Escape::UrlPath)?;
     let body = template("body", params.text("body"), Escape::Body)?;
-    Ok(Box::new(Templates { head, path, headers, taken_names, body }))
+    Ok(Templates { head, constant, path, headers, taken_names, body })
 }
 
 /// As in 4.4, only the first `_` becomes a `-`.
@@ -140,6 +148,10 @@ impl Templates {
 }
 
 impl Encoder for Templates {
+    fn sink(&self, http: Arc<dyn Sink>) -> Arc<dyn Sink> {
+        Arc::new(WithHeaders { head: self.constant.clone(), http })
+    }
+
     fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         self.head.begin(out);
         self.path.render(result, out)?;

@@ -69,6 +69,22 @@ impl Head {
         self.end(start, out);
     }
 
+    /// Adds the headers to the data of a record that a head without them has written.
+    pub(super) fn complete(&self, data: &[u8]) -> Vec<u8> {
+        let Some(Request { flags, method, target, rest }) = Request::parse(data) else {
+            return data.to_vec();
+        };
+        [
+            &[FORMAT, flags | self.flags],
+            method,
+            target,
+            b"\r\n",
+            &self.headers,
+            rest.get(2..).unwrap_or_default(),
+        ]
+        .concat()
+    }
+
     pub(super) fn has_body(&self) -> bool {
         !matches!(&*self.method, "GET" | "DELETE")
     }

@@ -8,9 +8,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Barrier;
 
 use super::*;
-use crate::component::{Behaviour, Origin};
+use crate::component::{Encoder, Origin};
 use crate::delivery::{Delivery, QueueOptions};
-use crate::environment::Environment;
 use crate::form::Params;
 
 const LIMIT: Duration = Duration::from_secs(60);
@@ -28,11 +27,11 @@ fn sink(url: &str) -> Result<HttpSink, String> {
 
 /// The data of the record for a result whose `x` has this value.
 fn encode(params: Value, x: &str) -> Result<Vec<u8>, String> {
-    let Behaviour::Send(compile) = DATA_TO_WEBSERVER.behaviour else { panic!() };
     let params = serde_json::from_value::<Params>(params).unwrap().complete(DATA_TO_WEBSERVER.fields)?;
-    let (directory, mut data) = (tempfile::tempdir().unwrap(), Vec::new());
-    let encoder = compile(&params, &Params::default(), &Environment::new("n@h", directory.path()))?;
-    encoder.encode(&rules::Value::object([("x", x.into())]), &Origin::default(), &mut data).map(|()| data)
+    let (encoder, mut data) = (action::templates(&params)?, Vec::new());
+    encoder
+        .encode(&rules::Value::object([("x", x.into())]), &Origin::default(), &mut data)
+        .map(|()| encoder.constant.complete(&data))
 }
 
 #[test]
