@@ -1,6 +1,6 @@
 //! Unary gRPC calls over hyper's HTTP/2. The callers encode their messages with prost.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use config::SocketOptions;
@@ -11,7 +11,7 @@ use hyper::header::{CONTENT_TYPE, HeaderMap, TE};
 use hyper::{Request, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::TcpStream;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, Notify};
 use tokio::time::timeout;
 
 use crate::dial::{self, AsyncStream};
@@ -51,6 +51,8 @@ pub struct Endpoint {
     pub origin: String,
     /// `None`: the options of [`dial::connect`].
     pub socket: Option<SocketOptions>,
+    /// Signals that the server has closed a connection.
+    pub closed: Arc<Notify>,
     host: String,
     port: u16,
     tls: Option<OutboundTls>,
@@ -78,10 +80,18 @@ impl Endpoint {
             Arc::make_mut(&mut tls.config).alpn_protocols = vec![b"h2".to_vec()];
         }
         let origin = format!("{scheme}://{host}:{port}");
-        Ok(Endpoint { origin, socket: None, host: host.trim_matches(['[', ']']).to_owned(), port, tls })
+        Ok(Endpoint {
+            origin,
+            socket: None,
+            closed: Arc::default(),
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port,
+            tls,
+        })
     }
 
-    async fn connect(&self) -> Result<Sender, String> {
+    /// `in_use` ends when the channel gives the connection up.
+    async fn connect(&self, in_use: Weak<()>) -> Result<Sender, String> {
         let tcp = dial::connect(&self.host, self.port, 0).await?;
         if let Some(options) = self.socket {
             configure(&tcp, options).map_err(|why| why.to_string())?;
@@ -92,8 +102,14 @@ impl Endpoint {
         };
         let (sender, connection) =
             http2::handshake(TokioExecutor::new(), TokioIo::new(io)).await.map_err(|why| explain(&why))?;
+        let closed = self.closed.clone();
         // This task ends when the last sender is dropped.
-        tokio::spawn(connection);
+        tokio::spawn(async move {
+            let _ = connection.await;
+            if in_use.strong_count() > 0 {
+                closed.notify_waiters();
+            }
+        });
         Ok(sender)
     }
 }
@@ -101,7 +117,7 @@ impl Endpoint {
 /// One connection that concurrent calls share. A call opens it if it is closed.
 pub struct Channel {
     endpoint: Endpoint,
-    sender: Mutex<Option<Sender>>,
+    sender: Mutex<Option<(Sender, Arc<()>)>>,
 }
 
 impl Channel {
@@ -145,11 +161,13 @@ impl Channel {
     /// Returns the connection, and whether it is new.
     async fn sender(&self) -> Result<(Sender, bool), Failure> {
         let mut shared = self.sender.lock().await;
-        if let Some(open) = shared.as_ref().filter(|sender| !sender.is_closed()) {
+        if let Some((open, _)) = shared.as_ref().filter(|(sender, _)| !sender.is_closed()) {
             return Ok((open.clone(), false));
         }
-        let new = Box::pin(self.endpoint.connect()).await.map_err(Failure::Unreached)?;
-        Ok((shared.insert(new).clone(), true))
+        let in_use = Arc::new(());
+        let new =
+            Box::pin(self.endpoint.connect(Arc::downgrade(&in_use))).await.map_err(Failure::Unreached)?;
+        Ok((shared.insert((new, in_use)).0.clone(), true))
     }
 
     /// Gives later calls a new connection. Running calls keep theirs.

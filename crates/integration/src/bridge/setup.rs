@@ -88,7 +88,8 @@ impl Setup {
             // A shared subscription must not have this option. [MQTT-3.8.3-4]
             no_local: !matches!(parse(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
-            ..SubscriptionOptions::default()
+            // Retained messages come before the backlog leaves, and would replace newer ones.
+            retain_handling: mqtt::packet::RetainHandling::IfNew,
         };
         self.subscriptions.insert(filter.to_owned(), options);
         Ok(())

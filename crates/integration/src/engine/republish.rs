@@ -40,7 +40,7 @@ impl Republish {
 
     /// Builds the message of the action `id`. `scratch` is empty.
     pub fn message(&self, id: &str, run: &Run<'_>, scratch: &mut Vec<u8>) -> Result<Message, String> {
-        let (Run { result, origin, now, .. }, mark) = (*run, next_mark(id, run)?);
+        let (&Run { result, origin, now, .. }, mark) = (run, next_mark(id, run)?);
         let qos = match &self.qos {
             Some(qos) => qos.value(result, scratch)?,
             None => origin.message.map_or(QoS::AtMostOnce, |message| message.qos),

@@ -17,14 +17,16 @@ pub(super) struct Health {
     unanswered: Option<String>,
     /// Successes of other methods must not hide one that always fails. So each has its failures in a row, and the last cause.
     streaks: BTreeMap<&'static str, (usize, String)>,
-    timeouts: usize,
-    paused_until: Option<Instant>,
+    /// The time-outs in a row of each method, and the time of the last one. A slow notification must not pause logins.
+    timeouts: BTreeMap<&'static str, (usize, Instant)>,
 }
 
 impl Health {
     pub fn note(&mut self, method: &'static str, failure: Option<&Failure>, now: Instant) {
-        self.timeouts = if matches!(failure, Some(Failure::TimedOut)) { self.timeouts + 1 } else { 0 };
-        self.paused_until = (self.timeouts >= STREAK).then(|| now + PAUSE);
+        let earlier = self.timeouts.remove(method).map_or(0, |(count, _)| count);
+        if let Some(Failure::TimedOut) = failure {
+            self.timeouts.insert(method, (earlier + 1, now));
+        }
         self.unanswered = failure.filter(|it| !matches!(it, Failure::Refused(..))).map(Failure::to_string);
         match failure {
             None => drop(self.streaks.remove(method)),
@@ -36,8 +38,8 @@ impl Health {
         }
     }
 
-    pub fn is_paused(&self, now: Instant) -> bool {
-        self.paused_until.is_some_and(|until| now < until)
+    pub fn is_paused(&self, method: &str, now: Instant) -> bool {
+        self.timeouts.get(method).is_some_and(|(count, last)| *count >= STREAK && now < *last + PAUSE)
     }
 
     /// The cause for the alarm.
@@ -65,12 +67,15 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_hangs_gets_a_pause() {
+    fn a_method_that_hangs_gets_a_pause() {
         let (mut health, now) = (Health::default(), Instant::now());
         for _ in 0..STREAK {
-            assert!(!health.is_paused(now));
+            assert!(!health.is_paused("A", now));
             health.note("A", Some(&Failure::TimedOut), now);
         }
-        assert!(health.is_paused(now) && !health.is_paused(now + PAUSE) && health.error().is_some());
+        assert!(
+            health.is_paused("A", now) && !health.is_paused("A", now + PAUSE) && health.error().is_some()
+        );
+        assert!(!health.is_paused("B", now));
     }
 }

@@ -31,7 +31,7 @@ pub(super) struct Server {
     /// Calls for each hook. They outlive a reload.
     pub counts: Arc<[AtomicU64; Hook::ALL.len()]>,
     /// Signals that the connection has failed. The server may come back with other hooks.
-    pub lost: Notify,
+    pub lost: Arc<Notify>,
     /// Signals a change of [`Server::error`].
     pub error_changed: Notify,
     channels: Vec<Channel>,
@@ -53,7 +53,7 @@ impl Server {
             url: endpoint.origin,
             timeout: all.request_timeout,
             counts: Arc::default(),
-            lost: Notify::new(),
+            lost: endpoint.closed,
             error_changed: Notify::new(),
             health: Mutex::default(),
         })
@@ -84,7 +84,7 @@ impl Server {
         key: u64,
         request: &[u8],
     ) -> Result<A, Failure> {
-        if self.health.lock().is_paused(Instant::now()) {
+        if self.health.lock().is_paused(hook.method(), Instant::now()) {
             return Err(Failure::TimedOut);
         }
         self.counts[hook as usize].fetch_add(1, Ordering::Relaxed);
