@@ -563,33 +563,48 @@ export const descriptions = {
     "返回每个运行中节点上 Web 钩子的积压和最近的错误。",
   "Lists the events that the web server has refused, on each node the newest first.":
     "列出被 Web 服务器拒绝的事件，每个节点上最新的在前。",
-  "The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.": "对端服务器，格式为 `HOST` 或 `HOST:PORT`。默认端口为 1883。不接受节点名称。",
-  "MQTT 3.1, 3.1.1 or 5.0. Only 5.0 carries properties, and reports a refused message.": "MQTT 3.1、3.1.1 或 5.0。只有 5.0 会携带属性并报告被拒绝的消息。",
-  "Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and FlockMQ know this mode; some brokers refuse the connection.": "告知对端此客户端是桥接，使其保留 retain 标志且不回传消息。Mosquitto 和 FlockMQ 支持此模式；部分服务器会拒绝连接。",
+  "The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.":
+    "对端服务器，格式为 `HOST` 或 `HOST:PORT`。默认端口为 1883。不接受节点名称。",
+  "MQTT 3.1, 3.1.1 or 5.0. Only 5.0 carries properties, and reports a refused message.":
+    "MQTT 3.1、3.1.1 或 5.0。只有 5.0 会携带属性并报告被拒绝的消息。",
+  "Tells the other broker that this client is a bridge, so that it keeps retain flags and returns no message. Mosquitto and FlockMQ know this mode; some brokers refuse the connection.":
+    "告知对端此客户端是桥接，使其保留 retain 标志且不回传消息。Mosquitto 和 FlockMQ 支持此模式；部分服务器会拒绝连接。",
   "`manual` waits for `emqx_ctl bridges start`.": "`manual` 表示等待 `emqx_ctl bridges start`。",
-  "Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.": "在对端使用的客户端 ID。集群中需包含节点名称 `${node}`。未设置时随机生成。",
-  "With `false` the other broker keeps the messages of the subscriptions while the bridge is away.": "为 `false` 时，对端在桥接离线期间保留订阅的消息。",
+  "Client id at the other broker. In a cluster it needs `${node}`, the name of the node. Without a line it is random.":
+    "在对端使用的客户端 ID。集群中需包含节点名称 `${node}`。未设置时随机生成。",
+  "With `false` the other broker keeps the messages of the subscriptions while the bridge is away.":
+    "为 `false` 时，对端在桥接离线期间保留订阅的消息。",
   "User name at the other broker.": "在对端使用的用户名。",
   "Its password.": "其密码。",
-  "Filters of the messages that go to the other broker, separated by commas. With `$share/GROUP/` before a filter, only one node of a cluster sends each message.": "发往对端的消息的过滤器，以逗号分隔。过滤器前加 `$share/GROUP/` 时，每条消息只由集群中的一个节点发送。",
-  "Prefix of their topics at the other broker. `${node}` is the name of the node.": "这些消息在对端的主题前缀。`${node}` 表示节点名称。",
+  "Filters of the messages that go to the other broker, separated by commas. With `$share/GROUP/` before a filter, only one node of a cluster sends each message.":
+    "发往对端的消息的过滤器，以逗号分隔。过滤器前加 `$share/GROUP/` 时，每条消息只由集群中的一个节点发送。",
+  "Prefix of their topics at the other broker. `${node}` is the name of the node.":
+    "这些消息在对端的主题前缀。`${node}` 表示节点名称。",
   "Filter of messages that come from the other broker.": "来自对端的消息的过滤器。",
   "Prefix of their topics here.": "这些消息在本端的主题前缀。",
   "Connects with TLS 1.2 or 1.3.": "使用 TLS 1.2 或 1.3 连接。",
-  "Certificates of the authorities that may vouch for the other broker. Without a file, those of the system count.": "可为对端担保的 CA 证书。未设置文件时使用系统的 CA。",
+  "Certificates of the authorities that may vouch for the other broker. Without a file, those of the system count.":
+    "可为对端担保的 CA 证书。未设置文件时使用系统的 CA。",
   "Certificate of the node, if the other broker wants one.": "对端要求时，本节点出示的证书。",
   "`true`: the certificate of the other broker is checked.": "`true`：校验对端的证书。",
-  "Name that the certificate must have, if it is not the one in the address. `disable`: any name.": "证书必须具有的名称（若与地址中的不同）。`disable`：任意名称。",
+  "Name that the certificate must have, if it is not the one in the address. `disable`: any name.":
+    "证书必须具有的名称（若与地址中的不同）。`disable`：任意名称。",
   "Keep-alive of the connection.": "连接的保活时间。",
-  "Longest pause between attempts to connect. It is at most 5s unless the other broker refuses the login.": "两次连接尝试之间的最长间隔。除非对端拒绝登录，否则最多为 5s。",
-  "Time limit for an answer. After it the bridge connects again, and repeats the unacknowledged messages.": "等待应答的时限。超时后桥接重新连接，并重发未确认的消息。",
-  "Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.": "未确认消息的最大数量；0 表示 32。对端越远，达到同样速率所需的值越大。",
-  "Directory of the queue, which then outlives a restart. Without a line the queue is in memory.": "队列的目录，队列因此在重启后保留。未设置时队列在内存中。",
-  "Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.": "队列的大小，超出后丢弃最早的消息。未设置时磁盘上为 2GB。内存中最多为 256MB。",
+  "Longest pause between attempts to connect. It is at most 5s unless the other broker refuses the login.":
+    "两次连接尝试之间的最长间隔。除非对端拒绝登录，否则最多为 5s。",
+  "Time limit for an answer. After it the bridge connects again, and repeats the unacknowledged messages.":
+    "等待应答的时限。超时后桥接重新连接，并重发未确认的消息。",
+  "Most messages without an acknowledgement; 0 stands for 32. A distant broker needs more for the same rate.":
+    "未确认消息的最大数量；0 表示 32。对端越远，达到同样速率所需的值越大。",
+  "Directory of the queue, which then outlives a restart. Without a line the queue is in memory.":
+    "队列的目录，队列因此在重启后保留。未设置时队列在内存中。",
+  "Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.":
+    "队列的大小，超出后丢弃最早的消息。未设置时磁盘上为 2GB。内存中最多为 256MB。",
   "Lists the bridges of all running nodes, with their backlogs and errors.": "列出所有运行中节点的桥接及其积压和错误。",
   "Lists the bridges of a node.": "列出一个节点的桥接。",
   "Returns one bridge of a node.": "返回节点的一个桥接。",
-  "Starts a bridge. If it cannot connect, the answer says why, and it keeps trying.": "启动桥接。若无法连接，应答会说明原因，桥接会继续尝试。",
+  "Starts a bridge. If it cannot connect, the answer says why, and it keeps trying.":
+    "启动桥接。若无法连接，应答会说明原因，桥接会继续尝试。",
   "Disconnects a bridge. It still queues messages.": "断开桥接。消息仍会进入队列。",
   "Forwards one more filter, until the plugin is reloaded.": "增加一个转发的过滤器，直到插件重新加载。",
   "Ends the forwarding of a filter.": "停止转发一个过滤器。",
@@ -598,7 +613,8 @@ export const descriptions = {
   "Lists the messages that the other broker has refused, the newest first.": "列出被对端拒绝的消息，最新的在前。",
   "Queues the refused messages again.": "将被拒绝的消息重新放入队列。",
   "Deletes the refused messages.": "删除被拒绝的消息。",
-  "bridges use TLS 1.2 and 1.3 with certificates and their safe cipher suites": "桥接使用基于证书的 TLS 1.2 和 1.3 及其安全的加密套件",
+  "bridges use TLS 1.2 and 1.3 with certificates and their safe cipher suites":
+    "桥接使用基于证书的 TLS 1.2 和 1.3 及其安全的加密套件",
   "only bridges by Erlang RPC have batches": "只有通过 Erlang RPC 的桥接才有批次",
   "the size of the files follows from that of the queue": "文件大小由队列大小决定",
   "Posts the refused events again.": "重新发送被拒绝的事件。",
@@ -861,8 +877,7 @@ export const descriptions = {
   "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
   "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":
     "创建资源。字段：type、config、id、description。带 test=true 时仅由本节点尝试连接。",
-  "Lists the resources. With status=nodes each has its status on each node.":
-    "列出资源。带 status=nodes 时包含各节点上的状态。",
+  "Lists the resources. With status=nodes each has its status on each node.": "列出资源。带 status=nodes 时包含各节点上的状态。",
   "Returns a resource, and checks it on each node.": "返回一个资源，并在每个节点上检查它。",
   "Replaces config or description of a resource that no enabled rule uses.":
     "替换资源的 config 或 description；该资源不能被已启用的规则使用。",
