@@ -137,7 +137,7 @@ fn write_database(dir: &Path) {
             format!("{{delayed_message,{{1700000060,<<0,5,200,1,2,3,4,5,6,7>>}},{}}}.", message("late", "")),
         ),
         ("emqx_rule.DCD", RULE.to_owned()),
-("emqx_resource.DCD", r#"{resource,<<"w">>,web_hook,#{<<"verify">> => true},undefined,<<"shop">>}."#.to_owned()),
+        ("emqx_resource.DCD", r#"{resource,<<"w">>,web_hook,#{<<"verify">> => true},undefined,<<"shop">>}."#.to_owned()),
         ("own_table.DCD", "{own_table,{1,2},x}.".to_owned()),
         ("emqx_telemetry.DCD", "{telemetry,1,<<\"id\">>,true}.".to_owned()),
     ];

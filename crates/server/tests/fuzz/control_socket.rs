@@ -65,6 +65,8 @@ fn reaches_outside(request: &[u8]) -> bool {
         ["/log/traces", "file"],
         ["/data/import", "path"],
         ["/plugins/", "load"],
+        ["resources", "config"],
+        ["resources", "bridge_mqtt"],
     ]
     .iter()
     .any(|words| words.iter().all(|word| text.contains(word)))
