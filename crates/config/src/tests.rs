@@ -105,6 +105,10 @@ fn the_settings_that_work_are_those_that_fill_a_field() {
     let plugins = ["http", "jwt", "ldap", "mongo", "mysql", "pgsql", "redis"]
         .map(|name| format!("{{emqx_auth_{name}, true}}.\n"));
     installation.file("data/loaded_plugins", &(plugins.concat() + "{emqx_exhook, true}.\n"));
+    installation.file(
+        "etc/plugins/emqx_bridge_mqtt.conf",
+        "bridge.mqtt.a.address = h\nbridge.mqtt.a.subscription.1.topic = t\n",
+    );
     installation.file("etc/plugins/emqx_exhook.conf", "exhook.server.a.url = http://h:1\n");
     installation.file(
         "etc/plugins/emqx_auth_http.conf",
