@@ -78,6 +78,7 @@ check: ## format, lints, licences, advisories, layout; writes nothing
 	@tools/advisories.sh
 	$(CARGO) test --locked -q -p flockmq-mqtt --test conformance
 	@tools/pages.sh check
+	git ls-files '*.py' | xargs pyflakes3
 	@tools/tidy.sh
 
 fix: ## formats and applies lint suggestions

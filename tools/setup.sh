@@ -128,14 +128,16 @@ lab() {
 	promtool
 }
 
-# Databases and directories that a node asks for logins. Tests start them themselves.
+# The servers that a node connects to: databases, directories, another broker and gRPC. Tests start them themselves.
 back_ends() {
 	command -v redis-sentinel >/dev/null || { without_service redis-server; without_service redis-sentinel; }
 	[[ -x /usr/sbin/slapd ]] || without_service slapd
 	compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql
 	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
-	apt python3-grpcio python3-grpc-tools python3-protobuf
+	mosquitto_broker
+	# Debian's gRPC imports the last one without depending on it.
+	apt python3-grpcio python3-grpc-tools python3-protobuf python3-pkg-resources
 	dns_server
 	conda databases mongodb=8.0 mysql-server=8.4
 }
@@ -202,7 +204,7 @@ stop_service() {
 build
 case ${1:-} in
 build | fuzz) ;;
-check) deny; pages ;;
+check) deny; pages; apt pyflakes3 ;;
 rust)
 	command -v openssl >/dev/null || apt openssl
 	command -v python3 >/dev/null || apt python3
