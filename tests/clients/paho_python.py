@@ -3,7 +3,6 @@
 import os
 import queue
 import sys
-import time
 
 import paho.mqtt.client as mqtt
 from paho.mqtt.packettypes import PacketTypes
