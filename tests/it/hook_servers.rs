@@ -331,3 +331,14 @@ fn tls_presents_a_certificate_and_checks_that_of_the_server_on_request() {
         assert_eq!(enters(node, "a-yes"), works, "{} {verify}", trusted.file());
     }
 }
+
+#[test]
+fn a_server_that_restarts_between_two_calls_is_asked_for_its_hooks() {
+    let node = &cluster(1)[0];
+    let mut first = server(node, "a", &["session.subscribed"]);
+    reload(node, &["a"], "");
+    assert!(enters(node, "a-no"));
+    first.kill();
+    let _second = server(node, "a", &["client.authenticate"]);
+    until("its new hook counts", || !enters(node, "a-no") && enters(node, "a-yes"));
+}

@@ -221,3 +221,11 @@ async fn a_stop_sends_the_records_that_wait_for_their_batch() {
     rig.until_ended();
     assert_eq!(*working.received.lock(), [0, 1, 2]);
 }
+
+#[test]
+fn a_buffer_in_memory_takes_over_the_files_of_the_last_run() {
+    let rig = Rig::new();
+    push(&rig.open(&stored(Storage::Disk), away()), 0..5);
+    rig.until_ended();
+    assert_eq!(rig.drain(&stored(Storage::Memory)), Vec::from_iter(0..5));
+}
