@@ -2,12 +2,22 @@
 
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::form::{Field, Kind};
-use crate::sinks::{http, mqtt};
+use crate::sinks;
 
-pub static RESOURCE_TYPES: &[&ResourceType] = &[&mqtt::BRIDGE_MQTT, &http::WEB_HOOK];
+#[rustfmt::skip]
+pub static RESOURCE_TYPES: &[&ResourceType] = &[
+    &sinks::mqtt::BRIDGE_MQTT,
+    &sinks::http::WEB_HOOK,
+];
 
-pub static ACTION_TYPES: &[&ActionType] =
-    &[&mqtt::DATA_TO_MQTT_BROKER, &http::DATA_TO_WEBSERVER, &DO_NOTHING, &INSPECT, &REPUBLISH];
+#[rustfmt::skip]
+pub static ACTION_TYPES: &[&ActionType] = &[
+    &sinks::mqtt::DATA_TO_MQTT_BROKER,
+    &sinks::http::DATA_TO_WEBSERVER,
+    &DO_NOTHING,
+    &INSPECT,
+    &REPUBLISH,
+];
 
 pub fn resource_type(name: &str) -> Result<&'static ResourceType, String> {
     RESOURCE_TYPES.iter().copied().find(|row| row.name == name).ok_or_else(|| match name {

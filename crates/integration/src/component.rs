@@ -8,6 +8,7 @@ use rules::Value;
 use crate::delivery::Sink;
 use crate::environment::Environment;
 use crate::form::{Field, Label, Params};
+use crate::record_id::RecordId;
 
 pub struct ResourceType {
     pub name: &'static str,
@@ -70,4 +71,6 @@ pub struct Origin<'a> {
     pub client_id: &'a str,
     /// Its payload is empty for a fallback that runs later: the result has all that the rule selected.
     pub message: Option<MessageRef<'a>>,
+    /// Of the record that is being encoded.
+    pub record_id: RecordId,
 }

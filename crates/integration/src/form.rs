@@ -118,6 +118,10 @@ impl Field {
 pub struct Params(pub Map<String, Value>);
 
 impl Params {
+    pub fn is_at_least_once(&self) -> bool {
+        self.text("delivery") == "at_least_once"
+    }
+
     /// Checks the values, and adds the defaults that are stored.
     ///
     /// # Errors

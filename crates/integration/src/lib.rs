@@ -1,5 +1,6 @@
 //! Data that leaves the broker: rules, web hooks, bridges and hook servers (ADR 0038).
 
+pub mod record_id;
 pub mod rewriting;
 
 pub mod bridge;

@@ -10,11 +10,12 @@ use super::output::Output;
 use super::republish::Republish;
 use super::run::Run;
 use crate::catalog;
-use crate::component::{Behaviour, Encoder};
+use crate::component::{Behaviour, Encoder, Origin};
 use crate::definition::{Action, Resource};
 use crate::delivery::{Queue, Record, order_key};
 use crate::environment::Environment;
 use crate::form::Params;
+use crate::record_id::RecordId;
 
 pub(super) struct RunningAction {
     pub id: String,
@@ -97,7 +98,7 @@ impl RunningAction {
                     }
                     None => order_key(origin.client_id.as_bytes()),
                 };
-                encoder.encode(result, origin, scratch)?;
+                encoder.encode(result, &Origin { record_id: RecordId::next(*now), ..*origin }, scratch)?;
                 let fallback = if self.fallbacks.is_empty() { Box::default() } else { run.encode() };
                 let record = Record { fallback, ..Record::new(key, *now, scratch) };
                 output.send(queue, record);

@@ -20,7 +20,7 @@ impl<'a> Run<'a> {
         let message = mqtt::message::decode(kept.get("message")?.as_bytes()?).ok();
         Some(Run {
             result: kept.get("result")?,
-            origin: Origin { client_id, message },
+            origin: Origin { client_id, message, ..Origin::default() },
             now,
             is_indirect: true,
         })

@@ -49,7 +49,8 @@ impl Observer for Runner {
         {
             self.set.find(event_type, message.map_or("", |message| message.topic), &mut self.found);
             if !self.found.is_empty() {
-                self.run_found(event, event_type, Origin { client_id, message: message.copied() }, now);
+                let origin = Origin { client_id, message: message.copied(), ..Origin::default() };
+                self.run_found(event, event_type, origin, now);
             }
         }
         if self.set.has_connection_memory {
