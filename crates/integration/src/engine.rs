@@ -32,6 +32,7 @@ use crate::definition::{Resource, Rule};
 use crate::delivery::{Delivery, Queue};
 use crate::environment::Environment;
 use crate::events::EventState;
+use crate::source::Sources;
 use host::{EventHost, Memories};
 use resource::{CHECK_INTERVAL, RunningResource};
 use rule::{Builder, RunningRule};
@@ -49,6 +50,7 @@ pub struct Engine {
     delivery: Delivery,
     publisher: node::Publisher,
     memories: Memories,
+    pub(crate) sources: Sources,
     /// Locked during a change. `None` while no rule is enabled.
     observation: tokio::sync::Mutex<Option<Observation<Runner>>>,
     running: Mutex<Running>,
@@ -61,6 +63,12 @@ struct Running {
     resources: BTreeMap<String, RunningResource>,
 }
 
+impl Running {
+    fn is_idle(&self) -> bool {
+        self.rules.is_empty() && self.resources.values().all(|resource| resource.is_open)
+    }
+}
+
 impl Engine {
     pub(crate) fn start(node: &Arc<Node>, delivery: &Delivery) -> Arc<Engine> {
         let engine = Arc::new(Engine {
@@ -68,6 +76,7 @@ impl Engine {
             delivery: delivery.clone(),
             publisher: node.publisher(),
             memories: Memories::new(),
+            sources: Sources::new(node, delivery),
             observation: Default::default(),
             running: Mutex::default(),
             has_changed: Notify::new(),
@@ -199,6 +208,8 @@ impl Engine {
                         self.node.control.clone(),
                     )
                 });
+            resource
+                .switch_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
             running.resources.insert(new.id, resource);
         }
         changed.extend(before.into_keys());
@@ -236,11 +247,11 @@ impl Engine {
         )
     }
 
-    /// Updates the rates, and opens resources whose files were missing. It sleeps while there is no rule.
+    /// Updates the rates, and opens resources whose files were missing. It sleeps while there is neither.
     async fn maintain(self: Arc<Self>) {
         let mut last_attempt = Instant::now();
         loop {
-            while self.running.lock().rules.is_empty() {
+            while self.running.lock().is_idle() {
                 self.has_changed.notified().await;
             }
             let began = Instant::now();

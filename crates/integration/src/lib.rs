@@ -15,6 +15,7 @@ pub mod exhook;
 pub mod form;
 mod service;
 pub mod sinks;
+pub mod source;
 pub mod web_hook;
 
 pub use service::Integration;

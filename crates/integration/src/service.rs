@@ -48,6 +48,7 @@ impl Integration {
 
     /// Sends or stores the last records. The clients have left, and the shards still run.
     pub async fn stop(&self) {
+        self.engine.sources.stop().await;
         self.web_hook.apply(None).await;
         self.exhook.apply(None).await;
         self.bridges.stop_forwarding().await;

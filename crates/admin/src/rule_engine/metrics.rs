@@ -6,6 +6,7 @@ use auth::DefinitionKind;
 use integration::Integration;
 use integration::delivery::{DELAY_BOUNDS_MS, QueueMetrics};
 use integration::engine::{ActionMetrics, ResourceStatus, RuleMetrics};
+use integration::source::SourceMetrics;
 use node::Node;
 use observe::metrics::Kind::{self, Counter, Gauge, Histogram};
 use observe::metrics::{Labels, Metric, Values};
@@ -32,6 +33,15 @@ const OF_RESOURCES: &[Row<ResourceStatus>] =
     &[("resource.up", Gauge, "1 if the last check has reached the resource.", |it| one(it.is_alive.into()))];
 
 #[rustfmt::skip]
+const OF_SOURCES: &[Row<SourceMetrics>] = &[
+    ("source.active", Gauge, "1 if this node takes the messages of the source.", |it| one(it.is_active.into())),
+    ("source.published", Counter, "Messages that were published and are safe.", |it| one(it.published)),
+    ("source.waiting", Gauge, "Messages that were received and are not safe yet.", |it| one(it.waiting)),
+    ("source.skipped", Counter, "Copies, and messages that would loop.", |it| one(it.skipped)),
+    ("source.failed", Counter, "Messages that were dropped because they cannot be published.", |it| one(it.failed)),
+];
+
+#[rustfmt::skip]
 const OF_BUFFERS: &[Row<QueueMetrics>] = &[
     ("buffer.success", Counter, "Records that the receiver has taken.", |it| one(it.success)),
     ("buffer.failed", Counter, "Records that were rejected or dropped.", |it| one(it.failed)),
@@ -50,6 +60,7 @@ pub struct Snapshot {
     rules: Vec<(Labels, RuleMetrics)>,
     actions: Vec<(Labels, ActionMetrics)>,
     resources: Vec<(Labels, ResourceStatus)>,
+    sources: Vec<(Labels, SourceMetrics)>,
     buffers: Vec<(Labels, QueueMetrics)>,
 }
 
@@ -64,13 +75,16 @@ impl Snapshot {
         }
         all.resources
             .extend(engine.resource_statuses().into_iter().map(|(id, it)| (vec![("resource", id)], it)));
+        all.sources
+            .extend(all.resources.iter().filter_map(|(id, it)| Some((id.clone(), it.source.clone()?))));
         all.buffers.extend(delivery.queues().into_iter().map(|(name, it)| (vec![("buffer", name)], it)));
         all
     }
 
     pub fn metrics(&self) -> impl Iterator<Item = Metric> {
         let of_rules = series(OF_RULES, &self.rules).chain(series(OF_ACTIONS, &self.actions));
-        of_rules.chain(series(OF_RESOURCES, &self.resources)).chain(series(OF_BUFFERS, &self.buffers))
+        let of_resources = series(OF_RESOURCES, &self.resources).chain(series(OF_SOURCES, &self.sources));
+        of_rules.chain(of_resources).chain(series(OF_BUFFERS, &self.buffers))
     }
 }
 

@@ -10,7 +10,7 @@ use connectors::mqtt::Consumer;
 use futures_util::future::join_all;
 use mqtt::{Message, MessageRef};
 use node::control::message::ControlCommand;
-use node::{Admission, Node, Phase, Publisher};
+use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
 
@@ -20,8 +20,8 @@ use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::echoes::{Claim, Listener};
 use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::target::Mountpoint;
+use crate::source::publish_safely;
 
-const BUSY_PAUSE: Duration = Duration::from_millis(20);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
 /// A peer is not asked for echoes for so long after it had no sink for the broker, and after it was silent.
 const SKIP_IDLE: Duration = Duration::from_millis(100);
@@ -126,17 +126,6 @@ impl Receiver {
         let publisher = mark::publisher(self.broker, &self.name, message.topic);
         Some(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
-
-    /// A node that starts or stops takes nothing, so the other broker keeps the messages.
-    async fn try_publish(&self, messages: &[Message]) -> bool {
-        if self.node.phase() != Phase::Running {
-            return false;
-        }
-        let Ok(receipt) = self.publisher.publish(messages.to_vec(), Admission::New).await else {
-            return false;
-        };
-        receipt.confirmed().await
-    }
 }
 
 impl Consumer for Receiver {
@@ -145,9 +134,7 @@ impl Consumer for Receiver {
             self.drop_echoes(&mut messages).await;
             let messages: Vec<_> =
                 messages.into_iter().filter_map(|message| self.mount_and_mark(&message.view())).collect();
-            while !messages.is_empty() && !self.try_publish(&messages).await {
-                tokio::time::sleep(BUSY_PAUSE).await;
-            }
+            publish_safely(&self.node, &self.publisher, &messages).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
         })
     }

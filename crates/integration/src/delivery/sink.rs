@@ -1,10 +1,12 @@
 //! The interface to a system that takes records.
 
+use std::any::Any;
+
 use futures_util::future::BoxFuture;
 use pipeline::{Outcome, Record, SinkLimits};
 
 /// The connections of one resource. Its futures run on the thread `sinks`, and may be dropped at any time.
-pub trait Sink: Send + Sync {
+pub trait Sink: Any + Send + Sync {
     /// Makes one attempt within a time limit of its own, and returns an outcome for each record. Queues that share the sink may use the
     /// same lane at the same time.
     fn send<'a>(&'a self, lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>>;

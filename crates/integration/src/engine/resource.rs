@@ -6,6 +6,7 @@ use std::time::Duration;
 use node::control::message::ControlHandle;
 use parking_lot::Mutex;
 use serde_json::json;
+use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use super::status::ResourceStatus;
@@ -13,6 +14,7 @@ use crate::catalog;
 use crate::definition::Resource;
 use crate::delivery::{BoxFuture, Delivery, Order, Outcome, Record, Sink, SinkLimits};
 use crate::environment::Environment;
+use crate::source::{self, RunningSource, Sources};
 
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 /// A query waits so long for a check, and then takes the result of the last one.
@@ -28,7 +30,9 @@ pub(super) struct RunningResource {
 
 pub(super) struct Health {
     pub sink: Arc<dyn Sink>,
-    last: Mutex<ResourceStatus>,
+    last_error: Mutex<Option<String>>,
+    source: Mutex<Option<RunningSource>>,
+    wants_check: Arc<Notify>,
     /// `None` once the resource has been replaced or deleted.
     alarm: Mutex<Option<Alarm>>,
 }
@@ -60,7 +64,9 @@ impl RunningResource {
         let is_open = opened.is_ok();
         let health = Arc::new(Health {
             sink: opened.unwrap_or_else(|why| Arc::new(Unavailable(why))),
-            last: Mutex::new(ResourceStatus { is_alive: false, last_error: Some("no answer yet".into()) }),
+            last_error: Mutex::new(Some("no answer yet".into())),
+            source: Mutex::default(),
+            wants_check: Arc::default(),
             alarm: Mutex::new(Some(Alarm {
                 control,
                 name: format!("resource/{type_name}/{id}/down"),
@@ -72,16 +78,26 @@ impl RunningResource {
         let checking = delivery.spawn(async move {
             loop {
                 watched.check().await;
-                tokio::time::sleep(CHECK_INTERVAL).await;
+                let _ = tokio::time::timeout(CHECK_INTERVAL, watched.wants_check.notified()).await;
             }
         });
         RunningResource { definition, is_open, health, checking }
+    }
+
+    /// If the resource is a source, it runs among `sources` from now on. `None` ends it.
+    pub fn switch_source(&self, sources: Option<&Sources>) {
+        let Health { sink, source, wants_check, .. } = &*self.health;
+        let mut running = source.lock();
+        *running = sources.zip(source::of(&**sink)).map(|(sources, source)| {
+            running.take().unwrap_or_else(|| sources.start(&self.definition.id, source, wants_check.clone()))
+        });
     }
 }
 
 impl Drop for RunningResource {
     fn drop(&mut self) {
         self.checking.abort();
+        self.switch_source(None);
         if let Some(alarm) = self.health.alarm.lock().take() {
             alarm.control.deactivate(&alarm.name);
         }
@@ -90,7 +106,9 @@ impl Drop for RunningResource {
 
 impl Health {
     pub fn last(&self) -> ResourceStatus {
-        self.last.lock().clone()
+        let last_error = self.last_error.lock().clone();
+        let source = self.source.lock().as_ref().map(RunningSource::metrics);
+        ResourceStatus { is_alive: last_error.is_none(), last_error, source }
     }
 
     /// Checks the resource now, if it answers quickly.
@@ -110,7 +128,7 @@ impl Health {
             (Some(alarm), None) => alarm.control.deactivate(&alarm.name),
             (None, _) => {}
         }
-        *self.last.lock() = ResourceStatus { is_alive: last_error.is_none(), last_error };
+        *self.last_error.lock() = last_error;
         self.last()
     }
 }

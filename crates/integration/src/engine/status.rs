@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::counters::Counters;
 use crate::delivery::QueueMetrics;
+use crate::source::SourceMetrics;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,6 +55,9 @@ pub struct ActionMetrics {
 pub struct ResourceStatus {
     pub is_alive: bool,
     pub last_error: Option<String>,
+    /// Only for a source.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<SourceMetrics>,
 }
 
 impl RuleMetrics {
