@@ -13,7 +13,7 @@ FUZZ = SECONDS=$(or $(SECONDS),60) $(if $(SEED),SEED=$(SEED)) $(if $(KEEP),KEEP=
 	-Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares) \
 	-Clink-arg=-Wl,--unresolved-symbols=ignore-all" $(CARGO) test --target host-tuple --profile fuzz --locked
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-install test-clients test-lab check fix bench bench-guard sim chaos stories docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-sinks test-install test-clients test-lab check fix bench bench-guard sim chaos stories docs
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-14s %s\n", a[1], $$2}' Makefile
@@ -53,6 +53,10 @@ test: ## every test: units, sockets, the release, real clients, several hosts, o
 test-rust: ## units and sockets only
 	@tools/setup.sh rust
 	@tools/test.sh rust
+
+test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse and S3
+	@tools/setup.sh sinks
+	@tools/test.sh sinks
 
 test-install: ## each way to install the program
 	@tools/setup.sh install

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|rust|install|packages|image|clients|lab|released|bench|test
+# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|released|bench|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -135,11 +135,22 @@ back_ends() {
 	compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql
 	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
+	command -v influxd >/dev/null || without_service influxdb
+	command -v kcat >/dev/null || apt kcat
+	command -v curl >/dev/null || apt curl
 	mosquitto_broker
 	# Debian's gRPC imports the last one without depending on it.
 	apt python3-grpcio python3-grpc-tools python3-protobuf python3-pkg-resources
 	dns_server
 	conda databases mongodb=8.0 mysql-server=8.4
+}
+
+# The servers that are too large or too slow for `make test`.
+heavy_sinks() {
+	[[ -x /usr/lib/rabbitmq/bin/rabbitmq-server ]] || without_service rabbitmq-server
+	[[ -x /usr/sbin/clickhouse-server ]] || without_service clickhouse-server
+	apt python3-pika
+	conda s3 seaweedfs=4.18
 }
 
 # BIND for tests/lab/dns.sh, and `ip` for the network namespace that it runs in.
@@ -205,11 +216,12 @@ build
 case ${1:-} in
 build | fuzz) ;;
 check) deny; pages; apt pyflakes3 ;;
-rust)
+rust | sinks)
 	command -v openssl >/dev/null || apt openssl
 	command -v python3 >/dev/null || apt python3
 	[[ -x /usr/sbin/nginx ]] || without_service nginx
 	back_ends
+	[[ $1 == rust ]] || heavy_sinks
 	;;
 clients) clients; browser ;;
 lab) lab ;;
@@ -227,5 +239,5 @@ bench)
 	;;
 install) lab; install ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|rust|install|packages|image|clients|lab|released|bench|test" ;;
+*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|released|bench|test" ;;
 esac

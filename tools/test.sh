@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|rust|install|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
+# Usage: tools/test.sh all|rust|sinks|install|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
 #        JOBS=n Rust tests and SCRIPTS=n scripts run at a time.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -73,12 +73,13 @@ tests() {
 	fi
 }
 
+# rust OPTION... : runs the Rust tests, and counts them as one.
 rust() {
 	say "units and sockets"
 	# A Rust test that cannot run here adds a line to this file.
 	export SKIPPED_TESTS=$logs/skipped
 	: >"$SKIPPED_TESTS"
-	if tests --no-fail-fast ${JOBS:+-j "$JOBS"}; then passed=$((passed + 1)); else failed=$((failed + 1)); failures+=("units and sockets"); fi
+	if tests --no-fail-fast ${JOBS:+-j "$JOBS"} "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); failures+=("units and sockets"); fi
 	cat "$SKIPPED_TESTS"
 	skipped=$((skipped + $(wc -l <"$SKIPPED_TESTS")))
 }
@@ -130,8 +131,9 @@ all)
 	say "operator stories"; scripts stories
 	;;
 rust) rust ;;
+sinks) rust -- --include-ignored sinks:: ;;
 install | clients | lab | stories) scripts "$what" "$@" ;;
-*) die "usage: tools/test.sh all|rust|install|clients|lab|stories [NAME...]" ;;
+*) die "usage: tools/test.sh all|rust|sinks|install|clients|lab|stories [NAME...]" ;;
 esac
 if [[ $(untracked) != "$before" ]]; then
 	echo "FAIL the tests left untracked files:"

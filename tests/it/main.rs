@@ -71,6 +71,7 @@ mod rules;
 mod scram;
 mod sessions;
 mod shipped_rights;
+mod sinks;
 mod tls_records;
 mod traces;
 mod upgrade;

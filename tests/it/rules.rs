@@ -20,19 +20,19 @@ pub fn api(node: &Node, request: &str, body: Value) -> Value {
 }
 
 /// Returns the data of a request that must succeed.
-fn data(node: &Node, request: &str, body: Value) -> Value {
+pub fn data(node: &Node, request: &str, body: Value) -> Value {
     let mut answer = api(node, request, body);
     assert_eq!(answer["code"], 0, "{request}: {answer}");
     answer["data"].take()
 }
 
-fn get(node: &Node, path: &str) -> Value {
+pub fn get(node: &Node, path: &str) -> Value {
     data(node, &format!("GET {path}"), Value::Null)
 }
 
 /// Waits until `read` returns the expected value.
 #[track_caller]
-fn becomes(expected: Value, mut read: impl FnMut() -> Value) {
+pub fn becomes(expected: Value, mut read: impl FnMut() -> Value) {
     let end = Instant::now() + Duration::from_secs(30);
     while let Some(found) = Some(read()).filter(|found| *found != expected) {
         assert!(Instant::now() < end, "{found} does not become {expected}");
@@ -41,7 +41,7 @@ fn becomes(expected: Value, mut read: impl FnMut() -> Value) {
 }
 
 /// Returns one field of all items of a list.
-fn column(list: &Value, name: &str) -> Value {
+pub fn column(list: &Value, name: &str) -> Value {
     list.as_array().unwrap().iter().map(|item| item[name].clone()).collect()
 }
 
@@ -54,7 +54,7 @@ fn copying(id: &str, from: &str, to: &str) -> Value {
     json!({"id": id, "rawsql": format!("SELECT * FROM \"{from}\""), "actions": [republish_to(to)]})
 }
 
-fn started() -> Node {
+pub fn started() -> Node {
     let mut node = Node::new();
     node.start();
     node

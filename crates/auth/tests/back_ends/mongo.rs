@@ -1,6 +1,5 @@
 //! Authentication and ACL by real MongoDB servers.
 
-mod server;
 mod srv_record;
 
 use auth::BackEnd;
@@ -8,11 +7,11 @@ use broker::access::Operation;
 use mongodb::bson::spec::BinarySubtype;
 use mongodb::bson::{Binary, Document, doc};
 
+use crate::process::mongo::Server;
 use crate::process::{certificates, connections, openssl};
 use crate::requests::{
     authorize, back_end, client, documented, eventually, fault_of, is_expected, login, try_back_end, within,
 };
-use server::Server;
 
 const PLUGIN: &str = "emqx_auth_mongo";
 const SELECTORS: &str = "auth.mongo.auth_query.password_hash = plain\nauth.mongo.auth_query.selector = username=%u\n\

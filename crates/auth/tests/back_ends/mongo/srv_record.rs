@@ -5,9 +5,9 @@
 
 use std::process::Command;
 
-use super::server::Server;
 use super::{ACCOUNT, PLUGIN, SELECTORS, SHORT_LIMIT, check_fault, check_login, comes_to, fill};
 use crate::process::conda;
+use crate::process::mongo::Server;
 use crate::requests::back_end;
 
 const NAMESPACES: [&str; 6] =

@@ -6,11 +6,16 @@ use std::process::Command;
 
 /// Returns the path of a program; `None`: it is missing, and the test is skipped.
 pub fn program(name: &str) -> Option<String> {
-    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("databases/bin").join(name);
+    program_in("databases", name)
+}
+
+/// The same for another folder of cargo's target directory.
+pub fn program_in(folder: &str, name: &str) -> Option<String> {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name(folder).join("bin").join(name);
     if path.exists() {
         return Some(path.display().to_string());
     }
-    let why = format!("{name} is missing; `make test` installs it if the machine has micromamba");
+    let why = format!("{name} is missing; `tools/setup.sh` installs it if the machine has micromamba");
     let has_micromamba = Command::new("micromamba").arg("--version").output().is_ok();
     let is_required = has_micromamba && std::env::var("CI").is_ok_and(|value| value == "true");
     assert!(!is_required, "{why}");

@@ -2,12 +2,15 @@
 #![allow(dead_code, reason = "each test uses a part of it")]
 
 pub mod conda;
+#[cfg(feature = "mongo")]
+pub mod mongo;
 pub mod mysql;
 pub mod nginx;
 pub mod ports;
 pub mod postgresql;
 pub mod redis;
 pub mod slapd;
+mod tree;
 
 use std::fs::File;
 use std::io::Read;
@@ -20,6 +23,7 @@ pub use ports::free_port;
 
 /// A server process. It ends with the test.
 pub struct Process {
+    command: Command,
     child: Child,
     log: PathBuf,
 }
@@ -27,46 +31,76 @@ pub struct Process {
 impl Process {
     /// Starts a program. Its output goes to `DIR/NAME.log`.
     pub fn start(program: &str, arguments: &[&str], dir: &Path, name: &str) -> Process {
+        let mut command = Command::new(program);
+        command.args(arguments);
+        Process::spawn(command, dir, name)
+    }
+
+    /// The same for a command, which may have environment variables.
+    pub fn spawn(mut command: Command, dir: &Path, name: &str) -> Process {
         let log = dir.join(format!("{name}.log"));
         let output = File::create(&log).expect("creates the log");
-        let child = Command::new(program)
-            .args(arguments)
+        command
             .current_dir(dir)
             .stdin(Stdio::null())
             .stdout(output.try_clone().expect("one more handle"))
-            .stderr(output)
-            .spawn()
-            .unwrap_or_else(|why| panic!("{program} does not start ({why}); `make test` installs it"));
-        Process { child, log }
+            .stderr(output);
+        let child = command.spawn().unwrap_or_else(|why| {
+            panic!("{} does not start ({why}); `make test` installs it", command.get_program().display())
+        });
+        Process { command, child, log }
     }
 
     /// Waits until the server accepts connections.
     pub fn listening(mut self, port: u16) -> Process {
-        wait_for(&format!("port {port}"), || {
-            assert!(self.child.try_wait().expect("a state").is_none(), "the server ended: {}", self.output());
-            TcpStream::connect(("127.0.0.1", port)).is_ok()
-        });
+        self.wait_for_port(port);
         self
+    }
+
+    /// Kills the server if it runs, starts the same command, and waits until it accepts connections.
+    pub fn start_again(&mut self, port: u16) {
+        self.kill();
+        self.child = self.command.spawn().expect("the server starts again");
+        self.wait_for_port(port);
+    }
+
+    fn wait_for_port(&mut self, port: u16) {
+        // RabbitMQ may take a minute.
+        let end = Instant::now() + Duration::from_secs(150);
+        while TcpStream::connect(("127.0.0.1", port)).is_err() {
+            assert!(self.runs(), "the server ended: {}", self.output());
+            assert!(Instant::now() < end, "port {port} stays closed: {}", self.output());
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    fn runs(&mut self) -> bool {
+        self.child.try_wait().is_ok_and(|status| status.is_none())
+    }
+
+    /// Makes the server and its child processes hang. Their connections stay open.
+    pub fn freeze(&self) {
+        tree::freeze(self.child.id());
+    }
+
+    pub fn thaw(&self) {
+        tree::thaw(self.child.id());
     }
 
     /// Sends a signal, such as `STOP` for a server that hangs.
     pub fn signal(&self, name: &str) {
-        let sent = Command::new("kill").args(["-s", name, &self.child.id().to_string()]).status();
-        assert!(sent.expect("kill runs").success(), "{name}");
-        // A server with many threads takes a moment to stop.
-        let tasks = format!("/proc/{}/task", self.child.id());
-        let has_stopped = |task: std::fs::DirEntry| {
-            std::fs::read_to_string(task.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
-        };
-        if name == "STOP" {
-            wait_for("the stop", || {
-                std::fs::read_dir(&tasks).is_ok_and(|mut tasks| tasks.all(|task| task.is_ok_and(has_stopped)))
-            });
+        match name {
+            "STOP" => self.freeze(),
+            "CONT" => self.thaw(),
+            _ => tree::signal(name, &[self.child.id()]),
         }
     }
 
-    /// Kills the server and waits for its end.
+    /// Kills the server and its child processes, and waits for their end.
     pub fn kill(&mut self) {
+        if self.runs() && !tree::children(self.child.id()).is_empty() {
+            tree::kill(self.child.id());
+        }
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

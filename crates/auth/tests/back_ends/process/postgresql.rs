@@ -65,6 +65,11 @@ impl Server {
         self.process = None;
     }
 
+    /// The running server.
+    pub fn process(&self) -> &Process {
+        self.process.as_ref().expect("the server runs")
+    }
+
     /// Returns the words of a command. The server refuses to run as root.
     fn command(&self, program: &str, arguments: &str) -> Vec<String> {
         let user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"];

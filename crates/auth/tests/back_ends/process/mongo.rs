@@ -6,7 +6,7 @@ use mongodb::Client;
 use mongodb::bson::{Document, doc};
 use tempfile::TempDir;
 
-use crate::process::{Process, conda, free_port};
+use super::{Process, conda, free_port};
 
 /// A running server. It ends with this.
 pub struct Server {
@@ -31,17 +31,17 @@ impl Server {
     }
 
     /// Runs a command, without TLS and without an account.
-    async fn try_run(&self, database: &str, command: Document) -> mongodb::error::Result<Document> {
+    pub async fn try_run(&self, database: &str, command: Document) -> mongodb::error::Result<Document> {
         let address = format!("mongodb://127.0.0.1:{}/?directConnection=true", self.port);
         Client::with_uri_str(address).await?.database(database).run_command(command).await
     }
 
-    async fn run(&self, database: &str, command: Document) -> Document {
+    pub async fn run(&self, database: &str, command: Document) -> Document {
         self.try_run(database, command).await.unwrap()
     }
 
     /// Runs a command and waits until its change is on the disks of all members.
-    async fn write(&self, database: &str, mut command: Document) {
+    pub async fn write(&self, database: &str, mut command: Document) {
         let members = self.run("admin", doc! { "hello": 1 }).await.get_array("hosts").map_or(1, Vec::len);
         command.insert(
             "writeConcern",
