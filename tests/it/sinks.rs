@@ -2,6 +2,11 @@
 #![allow(dead_code, unused_imports, reason = "a build without some sinks uses a part of it")]
 
 mod example;
+#[cfg(feature = "mongo")]
+mod mongodb;
+#[cfg(feature = "rabbit")]
+mod rabbitmq;
+mod redis;
 mod story;
 
 use serde_json::Value;

@@ -18,3 +18,6 @@ impl Fault {
         why
     }
 }
+
+/// The result for one item of a batch; `None`: it was not sent, as an earlier one has to be repeated.
+pub type Written = Option<Result<(), Fault>>;

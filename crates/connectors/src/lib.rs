@@ -14,10 +14,12 @@ pub mod mqtt;
 mod multiplexed;
 pub mod mysql;
 pub mod pgsql;
+#[cfg(feature = "rabbit")]
+pub mod rabbit;
 pub mod redis;
 mod server;
 pub mod sql;
 
 pub use circuit_breaker::CircuitBreaker;
-pub use fault::Fault;
+pub use fault::{Fault, Written};
 pub use server::{Server, TimeLimits};

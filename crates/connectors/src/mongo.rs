@@ -1,12 +1,13 @@
 //! MongoDB. Its official driver speaks the protocol, and chooses the server.
 
+mod insert;
 mod tls;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use config::{BackEndTls, MongoServers, Secret, ServerAddress};
-use mongodb::bson::{Bson, Document};
+use mongodb::bson::{Bson, Document, RawDocument, RawDocumentBuf, rawdoc};
 use mongodb::error::ErrorKind;
 use mongodb::event::EventHandler;
 use mongodb::event::sdam::{SdamEvent, TopologyDescription};
@@ -19,6 +20,7 @@ use tokio::time::timeout;
 use crate::fault::Fault;
 use tls::DriverTls;
 
+pub use insert::{Stop, WriteConcern};
 pub use mongodb::bson;
 
 /// Errors that a query has with any filter: `FailedToParse`, `Unauthorized`, `InvalidNamespace`.
@@ -36,12 +38,19 @@ pub struct Options {
     pub auth_source: Option<String>,
     pub database: String,
     pub prefers_secondary: bool,
+    pub connect_limit: Duration,
     pub answer_limit: Duration,
 }
 
 pub struct Client {
     settings: Options,
-    tls: Option<DriverTls>,
+    tls: Option<Arc<DriverTls>>,
+    driver: Mutex<Arc<Driver>>,
+}
+
+/// An instance of the driver, with its connections.
+#[derive(Default)]
+struct Driver {
     /// The first request opens it, as the driver needs the runtime in which it will live.
     database: OnceCell<Database>,
     /// The state of the servers, as the driver has reported it last.
@@ -52,11 +61,11 @@ impl Client {
     /// # Errors
     /// The settings for TLS cannot be used.
     pub fn new(settings: Options, tls: Option<&BackEndTls>) -> Result<Client, String> {
-        let tls = tls.map(DriverTls::new).transpose()?;
-        Ok(Client { settings, tls, database: OnceCell::new(), topology: Arc::default() })
+        let tls = tls.map(DriverTls::new).transpose()?.map(Arc::new);
+        Ok(Client { settings, tls, driver: Mutex::default() })
     }
 
-    async fn open(&self) -> Result<Database, mongodb::error::Error> {
+    async fn open(&self, driver: &Driver) -> Result<Database, mongodb::error::Error> {
         let settings = &self.settings;
         let mut options = match &settings.servers {
             MongoServers::Single(server) => {
@@ -85,18 +94,71 @@ impl Client {
             let preference = ReadPreference::SecondaryPreferred { options: None };
             options.selection_criteria = Some(SelectionCriteria::ReadPreference(preference));
         }
-        options.tls = Some(self.tls.as_ref().map_or(Tls::Disabled, DriverTls::options));
+        options.tls = Some(self.tls.as_deref().map_or(Tls::Disabled, DriverTls::options));
         options.max_pool_size = Some(settings.pool.max(1));
-        options.connect_timeout = Some(settings.answer_limit);
+        options.connect_timeout = Some(settings.connect_limit);
         // Half of the time, so that the reason is known before the request is given up.
         options.server_selection_timeout = Some(settings.answer_limit / 2);
-        let topology = Arc::clone(&self.topology);
+        let topology = Arc::clone(&driver.topology);
         options.sdam_event_handler = Some(EventHandler::callback(move |event| {
             if let SdamEvent::TopologyDescriptionChanged(change) = event {
                 *topology.lock() = Some(change.new_description);
             }
         }));
-        Ok(mongodb::Client::with_options(options)?.database(&settings.database))
+        let client = match self.tls.clone() {
+            None => mongodb::Client::with_options(options),
+            // The driver parses all authorities of the system. The task keeps our files open.
+            Some(files) => {
+                let opening =
+                    tokio::task::spawn_blocking(move || (mongodb::Client::with_options(options), files));
+                opening.await.map_err(std::io::Error::from)?.0
+            }
+        };
+        Ok(client?.database(&settings.database))
+    }
+
+    /// Logs in at the server that takes writes.
+    pub async fn check(&self) -> Result<(), String> {
+        let answer = self.run(rawdoc! { "isMaster": 1 }).await.map_err(|fault| fault.why().to_owned())?;
+        if answer.get_bool("ismaster").unwrap_or(false) {
+            Ok(())
+        } else {
+            Err("the MongoDB server is not a primary".into())
+        }
+    }
+
+    /// Inserts documents in their order, up to the first error.
+    pub async fn insert(
+        &self,
+        collection: &str,
+        documents: &[&RawDocument],
+        concern: WriteConcern,
+    ) -> Result<(), Stop> {
+        let command = insert::command(collection, documents, concern, self.settings.answer_limit);
+        insert::read(&self.run(command).await.map_err(Stop::Unconfirmed)?, documents.len())
+    }
+
+    /// Runs a command on the primary.
+    async fn run(&self, command: RawDocumentBuf) -> Result<Document, Fault> {
+        let driver = self.driver.lock().clone();
+        let running = async {
+            driver.database.get_or_try_init(|| self.open(&driver)).await?.run_raw_command(command).await
+        };
+        let why = match timeout(self.settings.answer_limit, running).await {
+            Ok(Ok(answer)) => return Ok(answer),
+            Ok(Err(why)) => match (&*why.kind, &*driver.topology.lock()) {
+                (ErrorKind::ServerSelection { .. }, Some(topology)) => why_no_server(topology),
+                (ErrorKind::Command(error), _) => return Err(insert::fault(error.code, &error.message)),
+                (kind, _) => return Err(Fault::NoAnswer(format!("MongoDB: {}", shortened(kind)))),
+            },
+            Err(_) => "no answer in time".to_owned(),
+        };
+        // The other connections and the monitors of this instance may hang too, and would each need their own time-out.
+        let mut current = self.driver.lock();
+        if Arc::ptr_eq(&current, &driver) {
+            *current = Arc::default();
+        }
+        Err(Fault::NoAnswer(format!("MongoDB does not answer: {why}")))
     }
 
     /// Returns the documents that match a filter, with these fields only.
@@ -108,8 +170,9 @@ impl Client {
         documents_max: i64,
     ) -> Result<Vec<Document>, Fault> {
         let fields: Document = fields.iter().map(|field| ((*field).to_owned(), Bson::Int32(1))).collect();
+        let driver = self.driver.lock().clone();
         let search = async {
-            let database = self.database.get_or_try_init(|| self.open()).await?;
+            let database = driver.database.get_or_try_init(|| self.open(&driver)).await?;
             let collection = database.collection::<Document>(collection);
             let found = collection.find(filter).projection(fields);
             let mut cursor = found.limit(documents_max).await?;
@@ -125,7 +188,7 @@ impl Client {
                 let documents: Result<_, _> = documents.into_iter().collect();
                 return documents.map_err(|why| Fault::BadAnswer(of_collection(&why.kind)));
             }
-            Ok(Err(why)) => match (&*why.kind, &*self.topology.lock()) {
+            Ok(Err(why)) => match (&*why.kind, &*driver.topology.lock()) {
                 (ErrorKind::ServerSelection { .. }, Some(topology)) => why_no_server(topology),
                 (ErrorKind::Command(error), _) if OF_QUERY.contains(&error.code) => {
                     return Err(Fault::BadQuery(of_collection(&why.kind)));

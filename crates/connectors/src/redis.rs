@@ -2,6 +2,14 @@
 //!
 //! The crate `redis` speaks the protocol. The connections are opened here, as its TLS refuses the certificates that guides create
 //! (see `net/src/tls/server_auth.rs`) and always expects the name of the server's address. So its client for clusters cannot be used either.
+//! [`Client`] reads, and repeats a command after a lost connection. [`Writer`] sends batches, and repeats none.
+
+mod errors;
+mod masters;
+mod pool;
+mod slots;
+mod wire;
+mod writer;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -16,15 +24,14 @@ use crate::failover::Failover;
 use crate::fault::Fault;
 use crate::multiplexed::{Connection, Multiplexed, Open};
 use crate::server::Server;
+use errors::{SERVER_ERRORS, shortened};
+use slots::{named_by, slot};
 
 pub use redis::Value;
+pub use writer::{Writer, WriterOptions};
 
 /// Nodes of a cluster that one command may go to, besides those in the settings.
 const NODES_MAX: usize = 8;
-const SLOTS: u16 = 16_384;
-/// Codes of errors that concern the server, whatever the key is.
-const SERVER_ERRORS: [&str; 9] =
-    ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
 
 pub struct Options<'a> {
     pub servers: &'a RedisServers,
@@ -248,24 +255,6 @@ impl Cluster {
     }
 }
 
-/// Returns the address that a node has named. Without a host it is that of the node itself.
-fn named_by(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
-    let (host, port) = address.rsplit_once(':')?;
-    let host = if host.is_empty() { &node.host } else { host };
-    Some(ServerAddress { host: host.to_owned(), port: port.parse().ok()? })
-}
-
-/// Returns the slot of a key: the CRC16 of its part in braces, or of all of it.
-fn slot(key: &str) -> u16 {
-    let braced = key.split_once('{').and_then(|(_, rest)| rest.split_once('}')).map(|(tag, _)| tag);
-    let tag = braced.filter(|tag| !tag.is_empty()).unwrap_or(key);
-    let crc = tag.bytes().fold(0_u16, |crc, byte| {
-        let mixed = crc ^ (u16::from(byte) << 8);
-        (0..8).fold(mixed, |crc, _| if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 })
-    });
-    crc % SLOTS
-}
-
 /// Returns the server's answer to a command, which may be an error; `Err`: the connection is lost, or the server cannot serve.
 async fn answer(mut handle: MultiplexedConnection, command: &Cmd) -> Result<RedisResult<Value>, String> {
     is_answer(command.query_async(&mut handle).await)
@@ -301,32 +290,10 @@ fn concerns_all_keys(error: &RedisError) -> bool {
     }
 }
 
-/// Returns the text of an error. The arguments of an unknown command may be a password.
 fn reason(error: &RedisError) -> String {
     let text = match (error.code(), error.detail()) {
         (Some(code), Some(detail)) => format!("{code} {detail}"),
         _ => error.to_string(),
     };
-    text.split(", with args").next().unwrap_or_default().chars().take(200).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keys_have_the_slots_of_the_specification() {
-        assert_eq!(slot("123456789"), 0x31C3 % SLOTS);
-        assert_eq!(slot("{user1000}.following"), slot("user1000"));
-        assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
-        assert_eq!(slot("foo{}{bar}"), 8363);
-    }
-
-    #[test]
-    fn nodes_name_others() {
-        let node = |host: &str, port| ServerAddress { host: host.into(), port };
-        assert_eq!(named_by(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
-        assert_eq!(named_by(&node("h", 1), ":7000"), Some(node("h", 7000)));
-        assert_eq!(named_by(&node("h", 1), "x"), None);
-    }
+    shortened(text.as_bytes())
 }

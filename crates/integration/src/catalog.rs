@@ -8,12 +8,28 @@ use crate::sinks;
 pub static RESOURCE_TYPES: &[&ResourceType] = &[
     &sinks::mqtt::BRIDGE_MQTT,
     &sinks::http::WEB_HOOK,
+    &sinks::redis::SINGLE,
+    &sinks::redis::SENTINEL,
+    &sinks::redis::CLUSTER,
+    #[cfg(feature = "mongo")]
+    &sinks::mongo::SINGLE,
+    #[cfg(feature = "mongo")]
+    &sinks::mongo::REPLICA_SET,
+    #[cfg(feature = "mongo")]
+    &sinks::mongo::SHARDED,
+    #[cfg(feature = "rabbit")]
+    &sinks::rabbit::BRIDGE_RABBIT,
 ];
 
 #[rustfmt::skip]
 pub static ACTION_TYPES: &[&ActionType] = &[
     &sinks::mqtt::DATA_TO_MQTT_BROKER,
     &sinks::http::DATA_TO_WEBSERVER,
+    &sinks::redis::DATA_TO_REDIS,
+    #[cfg(feature = "mongo")]
+    &sinks::mongo::DATA_TO_MONGO,
+    #[cfg(feature = "rabbit")]
+    &sinks::rabbit::DATA_TO_RABBIT,
     &DO_NOTHING,
     &INSPECT,
     &REPUBLISH,
@@ -32,6 +48,18 @@ pub fn action_type(name: &str) -> Result<&'static ActionType, String> {
 }
 
 fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
+    let features = [
+        ("kafka", cfg!(feature = "kafka")),
+        ("mongo", cfg!(feature = "mongo")),
+        ("rabbit", cfg!(feature = "rabbit")),
+    ];
+    if let Some((feature, _)) =
+        features.iter().find(|(feature, is_built)| !is_built && name.contains(feature))
+    {
+        return format!(
+            "{name} needs the cargo feature {feature}, which this build lacks; that of `make release` has it"
+        );
+    }
     format!("there is no {what} {name:?}; there are {}", known.collect::<Vec<_>>().join(", "))
 }
 

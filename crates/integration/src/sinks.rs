@@ -2,4 +2,10 @@
 
 pub mod data;
 pub mod http;
+#[cfg(feature = "mongo")]
+pub mod mongo;
 pub mod mqtt;
+#[cfg(feature = "rabbit")]
+pub mod rabbit;
+pub mod redis;
+mod servers;

@@ -287,7 +287,8 @@ struct Lines {
 
 impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
     fn enabled(&self, metadata: &Metadata<'_>, _: Context<'_, S>) -> bool {
-        *metadata.level() <= filter_of(level())
+        // The client of RabbitMQ calls each lost connection an error. Its sink reports the cause.
+        *metadata.level() <= filter_of(level()) && !metadata.target().starts_with("lapin")
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

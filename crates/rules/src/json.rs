@@ -18,6 +18,13 @@ pub(crate) fn parse<'t>(text: &'t [u8], budget: &mut Budget) -> Result<Value<'t>
     Json::root(text, &tape).to_value(budget)
 }
 
+impl<'t> Value<'t> {
+    /// Reads a text that is JSON, within the limits of a rule.
+    pub fn from_json(text: &'t [u8]) -> Option<Value<'t>> {
+        parse(text, &mut Budget::new(text.len())).ok()
+    }
+}
+
 pub(crate) const SCANNED_BYTES_PER_STEP: usize = 4;
 
 pub(crate) fn is_valid(text: &[u8]) -> bool {

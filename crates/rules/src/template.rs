@@ -113,6 +113,20 @@ impl Template {
         filled.and_then(|()| Ok(self.check(&out[start..])?)).inspect_err(|_| out.truncate(start))
     }
 
+    /// Returns the value of a template that is one placeholder, with its type. Any other template gives its text.
+    pub fn value<'a>(&'a self, result: &Value<'a>) -> Result<Value<'a>, String> {
+        match &self.placeholders[..] {
+            [] => Ok(Value::Text(self.end.as_bytes().into())),
+            [only] if only.before.is_empty() && self.end.is_empty() => {
+                path::get(result, &only.path, &mut Budget::new(0)).map_err(|fault| fault.to_string())
+            }
+            _ => {
+                let mut text = Vec::new();
+                self.render(result, &mut text).map(|()| Value::Text(text.into()))
+            }
+        }
+    }
+
     fn fill(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
         let mut budget = Budget::new(0);
         let (start, mut longest) = (out.len(), 0);

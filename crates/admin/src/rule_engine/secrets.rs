@@ -14,7 +14,7 @@ const SECRET_WORDS: [&str; 9] =
     ["auth", "cookie", "credential", "key", "pass", "pwd", "secret", "signature", "token"];
 
 /// The parameters that decide who receives the secrets, beside the origin of `url`.
-const ADDRESS: [&str; 3] = ["$resource", "address", "ssl"];
+const ADDRESS: [&str; 7] = ["$resource", "address", "sentinel", "server", "servers", "srv_record", "ssl"];
 
 pub fn hide_in_resource(mut resource: Resource) -> Resource {
     hide(&mut resource.config, resource_fields(&resource.type_name));
@@ -80,7 +80,7 @@ fn restore(params: &mut Params, stored: Option<&Params>, fields: &[Field]) -> Re
     Ok(())
 }
 
-fn address(params: &Params, fields: &[Field]) -> ([String; 3], String) {
+fn address(params: &Params, fields: &[Field]) -> ([String; ADDRESS.len()], String) {
     let params = params.complete(fields).unwrap_or_else(|_| params.clone());
     let (scheme, rest) = params.text("url").split_once("://").unwrap_or_default();
     let host = rest.split(['/', '?', '#']).next().and_then(|authority| authority.rsplit('@').next());

@@ -39,6 +39,7 @@ impl Mongo {
             auth_source: settings.auth_source.clone(),
             database: settings.database.clone(),
             prefers_secondary: settings.prefers_secondary,
+            connect_limit: settings.answer_limit,
             answer_limit: settings.answer_limit,
         };
         Ok(Mongo {

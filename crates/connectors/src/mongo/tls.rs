@@ -16,6 +16,8 @@ pub(crate) struct DriverTls {
     options: TlsOptions,
     /// The driver wants the path of one file with certificate and key. This one is in memory, so that no copy of the key is on a disk.
     identity: Option<File>,
+    /// A copy in memory, as an uploaded file is gone when the driver reads it.
+    authorities: Option<File>,
 }
 
 impl DriverTls {
@@ -28,9 +30,7 @@ impl DriverTls {
         if settings.verify && name.is_some_and(|name| name != "disable") {
             return Err("ssl.server_name_indication can only be disable".into());
         }
-        if let Some(file) = &settings.cacertfile {
-            certificates(file)?;
-        }
+        let authorities = settings.cacertfile.as_deref().map(authorities).transpose()?;
         let identity = match (&settings.certfile, &settings.keyfile) {
             (Some(certfile), keyfile) => Some(identity(certfile, keyfile.as_ref().unwrap_or(certfile))?),
             (None, Some(_)) => return Err("ssl.keyfile needs ssl.certfile".into()),
@@ -39,17 +39,27 @@ impl DriverTls {
         let mut options = TlsOptions::default();
         options.allow_invalid_certificates = Some(!settings.verify);
         options.allow_invalid_hostnames = Some(!settings.verify || name.is_some());
-        options.ca_file_path.clone_from(&settings.cacertfile);
-        Ok(DriverTls { options, identity })
+        Ok(DriverTls { options, identity, authorities })
     }
 
     /// Returns options that are valid as long as this exists.
     pub fn options(&self) -> Tls {
         let mut options = self.options.clone();
-        options.cert_key_file_path =
-            self.identity.as_ref().map(|file| format!("/proc/self/fd/{}", file.as_raw_fd()).into());
+        let path = |file: &File| format!("/proc/self/fd/{}", file.as_raw_fd()).into();
+        options.cert_key_file_path = self.identity.as_ref().map(path);
+        options.ca_file_path = self.authorities.as_ref().map(path);
         Tls::Enabled(options)
     }
+}
+
+fn authorities(cacertfile: &Path) -> Result<File, TlsError> {
+    certificates(cacertfile)?;
+    let copy = || -> std::io::Result<File> {
+        let mut file = File::from(memfd_create("mongo-authorities", MemfdFlags::CLOEXEC)?);
+        file.write_all(&std::fs::read(cacertfile)?)?;
+        Ok(file)
+    };
+    copy().map_err(|why| TlsError::file(cacertfile, why))
 }
 
 fn identity(certfile: &Path, keyfile: &Path) -> Result<File, TlsError> {

@@ -1,0 +1,287 @@
+//! Publishes to RabbitMQ with confirms. lapin speaks AMQP 0-9-1, and has a thread for each connection. So a client has one connection, and
+//! a channel for each batch in flight.
+
+mod transport;
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use config::Secret;
+use futures_util::FutureExt;
+use futures_util::future::maybe_done;
+use lapin::options::{BasicPublishOptions, ExchangeDeclareOptions};
+use lapin::uri::{AMQPUri, AMQPUserInfo, SASLMechanism};
+use lapin::{BasicProperties, Channel, Confirmation, ErrorKind, ExchangeKind};
+use net::dial::hedge;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout_at};
+
+use crate::server::Server;
+
+/// The limit of AMQP for each text of [`Options`], [`Exchange`] and [`Message`], except the login. lapin panics beyond it.
+pub const NAME_BYTES_MAX: usize = 255;
+/// Silence of a server until the next one is tried too.
+const HEDGE_DELAY: Duration = Duration::from_secs(1);
+const BLOCKED: &str = "RabbitMQ blocks publishers, as it is short of memory or disk space";
+/// Reply codes.
+const NOT_FOUND: u16 = 404;
+const PRECONDITION_FAILED: u16 = 406;
+
+pub struct Options {
+    /// Without a user name the client certificate logs in.
+    pub account: Option<(String, Secret)>,
+    pub virtual_host: String,
+    pub heartbeat: Duration,
+    /// Most batches at a time.
+    pub channels: usize,
+    /// RabbitMQ shows it in its list of connections.
+    pub connection_name: String,
+}
+
+/// It is declared if it does not exist.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Exchange<'a> {
+    pub name: &'a str,
+    pub kind: &'a str,
+    /// Its messages are persistent too.
+    pub is_durable: bool,
+}
+
+#[derive(Clone, Copy)]
+pub struct Message<'a> {
+    /// Unique within a batch.
+    pub id: &'a str,
+    pub routing_key: &'a str,
+    pub payload: &'a [u8],
+}
+
+/// The answer to one message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Confirm {
+    Queued,
+    /// No queue is bound for its routing key.
+    Unroutable,
+    /// A queue is full or away.
+    Refused,
+}
+
+/// The reason why a batch has no confirms. Some of its messages may be in their queues.
+#[derive(Debug)]
+pub enum Error {
+    /// The server is away or busy, or has refused the login.
+    Connection(String),
+    /// The server has closed the channel because of the exchange or a routing key.
+    Channel(String),
+    /// At least the largest message is beyond the limit of the server.
+    TooLarge(String),
+}
+
+pub struct Client {
+    servers: Vec<Server>,
+    options: Options,
+    permits: Semaphore,
+    connection: tokio::sync::Mutex<Option<Arc<Connection>>>,
+}
+
+struct Connection {
+    amqp: lapin::Connection,
+    _socket: transport::Socket,
+    idle: Mutex<Vec<Channel>>,
+    /// Exchanges that are known to exist.
+    exchanges: Mutex<HashSet<String>>,
+    has_timed_out: AtomicBool,
+}
+
+impl Client {
+    /// `servers` is not empty.
+    pub fn new(servers: Vec<Server>, options: Options) -> Client {
+        Client { servers, permits: Semaphore::new(options.channels), options, connection: Default::default() }
+    }
+
+    pub async fn check(&self) -> Result<(), String> {
+        let answer = self.ask(|connection| async move { connection.ping().await }).await;
+        answer.map_err(|(Error::Connection(why) | Error::Channel(why) | Error::TooLarge(why))| why)
+    }
+
+    /// Publishes the messages in their order, and returns a confirm for each.
+    pub async fn publish(
+        &self,
+        exchange: Exchange<'_>,
+        messages: &[Message<'_>],
+    ) -> Result<Vec<Confirm>, Error> {
+        let _permit = self.permits.acquire().await;
+        self.ask(|connection| async move {
+            connection.declare(exchange).await?;
+            connection.publish(exchange, messages).await.inspect_err(|_| connection.exchanges.lock().clear())
+        })
+        .await
+    }
+
+    /// Runs a request within the time limit, which includes that for a new connection.
+    async fn ask<T, Asking>(&self, request: impl FnOnce(Arc<Connection>) -> Asking) -> Result<T, Error>
+    where
+        Asking: Future<Output = lapin::Result<T>>,
+    {
+        let limit = self.servers[0].limits.answer;
+        let end = Instant::now() + limit;
+        let silence = || Error::Connection(format!("RabbitMQ gave no answer within {limit:?}"));
+        let connection =
+            timeout_at(end, self.connection()).await.map_err(|_| silence())?.map_err(Error::Connection)?;
+        // A blocked connection stays: it learns when the alarm ends, and a new one would leave another copy of the batch there.
+        if connection.amqp.status().blocked() {
+            return Err(Error::Connection(BLOCKED.into()));
+        }
+        match timeout_at(end, request(connection.clone())).await {
+            Ok(answer) => answer.map_err(|why| classify(&why)),
+            Err(_) if connection.amqp.status().blocked() => Err(Error::Connection(BLOCKED.into())),
+            Err(_) => {
+                connection.has_timed_out.store(true, Ordering::Relaxed);
+                Err(silence())
+            }
+        }
+    }
+
+    async fn connection(&self) -> Result<Arc<Connection>, String> {
+        let mut current = self.connection.lock().await;
+        current.take_if(|open| !open.amqp.status().connected() || open.has_timed_out.load(Ordering::Relaxed));
+        if let Some(open) = &*current {
+            return Ok(open.clone());
+        }
+        let mut errors = Vec::new();
+        let opened =
+            hedge(self.servers.len(), HEDGE_DELAY, |index| self.open(&self.servers[index]), &mut errors)
+                .await;
+        Ok(current.insert(Arc::new(opened.ok_or_else(|| errors.join("; "))?)).clone())
+    }
+
+    async fn open(&self, server: &Server) -> Result<Connection, String> {
+        let mut uri = AMQPUri { vhost: self.options.virtual_host.clone(), ..AMQPUri::default() };
+        uri.query.heartbeat = Some(u16::try_from(self.options.heartbeat.as_secs()).unwrap_or(u16::MAX))
+            .filter(|seconds| *seconds > 0);
+        match &self.options.account {
+            Some((username, password)) => {
+                uri.authority.userinfo =
+                    AMQPUserInfo { username: username.clone(), password: password.reveal().to_owned() };
+            }
+            None => uri.query.auth_mechanism = Some(SASLMechanism::External),
+        }
+        let opened = transport::connect(server, uri, &self.options.connection_name).await;
+        let (amqp, _socket) =
+            opened.map_err(|why| format!("RabbitMQ at {}: {}", server.address, reason(&why)))?;
+        Ok(Connection {
+            amqp,
+            _socket,
+            idle: Mutex::default(),
+            exchanges: Mutex::default(),
+            has_timed_out: false.into(),
+        })
+    }
+}
+
+impl Connection {
+    /// Returns a channel without outstanding confirms. It closes unless it is put back.
+    async fn channel(&self) -> lapin::Result<Channel> {
+        let idle = self.idle.lock().pop();
+        if let Some(channel) = idle.filter(|channel| channel.status().connected()) {
+            return Ok(channel);
+        }
+        let channel = self.amqp.create_channel().await?;
+        channel.confirm_select(Default::default()).await?;
+        Ok(channel)
+    }
+
+    /// Sends a request that needs no right and changes nothing.
+    async fn ping(&self) -> lapin::Result<()> {
+        let channel = self.channel().await?;
+        channel.basic_qos(0, Default::default()).await?;
+        self.idle.lock().push(channel);
+        Ok(())
+    }
+
+    /// An existing exchange is used as it is, which needs no right to configure it.
+    async fn declare(&self, exchange: Exchange<'_>) -> lapin::Result<()> {
+        if exchange.name.is_empty() || self.exchanges.lock().contains(exchange.name) {
+            return Ok(());
+        }
+        for passive in [true, false] {
+            let (channel, kind) = (self.channel().await?, ExchangeKind::Custom(exchange.kind.to_owned()));
+            let options =
+                ExchangeDeclareOptions { passive, durable: exchange.is_durable, ..Default::default() };
+            match channel.exchange_declare(exchange.name.into(), kind, options, Default::default()).await {
+                Err(why) if passive && reply_code(&why) == Some(NOT_FOUND) => {}
+                Err(why) => return Err(why),
+                Ok(()) => {
+                    self.idle.lock().push(channel);
+                    break;
+                }
+            }
+        }
+        self.exchanges.lock().insert(exchange.name.to_owned());
+        Ok(())
+    }
+
+    async fn publish(&self, exchange: Exchange<'_>, messages: &[Message<'_>]) -> lapin::Result<Vec<Confirm>> {
+        let channel = self.channel().await?;
+        // Without `mandatory`, RabbitMQ confirms and drops a message that no queue takes.
+        let options = BasicPublishOptions { mandatory: true, immediate: false };
+        let properties =
+            BasicProperties::default().with_delivery_mode(if exchange.is_durable { 2 } else { 1 });
+        let mut writes = Vec::with_capacity(messages.len());
+        for &Message { id, routing_key, payload } in messages {
+            let properties = properties.clone().with_message_id(id.into());
+            let write =
+                channel.basic_publish(exchange.name.into(), routing_key.into(), options, payload, properties);
+            // The first poll queues the frames. Waiting here would cost a system call and two wake-ups for each message.
+            let mut write = Box::pin(maybe_done(write));
+            write.as_mut().now_or_never();
+            writes.push(write);
+        }
+        let (mut confirms, mut returned) = (Vec::with_capacity(messages.len()), HashSet::new());
+        for mut write in writes {
+            write.as_mut().await;
+            let confirmation: Confirmation =
+                write.as_mut().take_output().expect("the write has ended")?.await?;
+            confirms.push(if confirmation.is_ack() { Confirm::Queued } else { Confirm::Refused });
+            returned.extend(
+                confirmation.take_message().and_then(|message| message.properties.message_id().clone()),
+            );
+        }
+        // lapin hands a returned message to the next confirm, which may be that of another message.
+        for (confirm, message) in confirms.iter_mut().zip(messages) {
+            if returned.contains(message.id) {
+                *confirm = Confirm::Unroutable;
+            }
+        }
+        self.idle.lock().push(channel);
+        Ok(confirms)
+    }
+}
+
+fn classify(error: &lapin::Error) -> Error {
+    let cause = format!("RabbitMQ: {}", reason(error));
+    match reply_code(error) {
+        Some(PRECONDITION_FAILED) if cause.contains("PRECONDITION_FAILED - message size") => {
+            Error::TooLarge(cause)
+        }
+        _ if error.is_amqp_soft_error() || matches!(error.kind(), ErrorKind::InvalidChannelState(..)) => {
+            Error::Channel(cause)
+        }
+        _ => Error::Connection(cause),
+    }
+}
+
+fn reply_code(error: &lapin::Error) -> Option<u16> {
+    if let ErrorKind::ProtocolError(reply) = error.kind() { Some(reply.get_id()) } else { None }
+}
+
+fn reason(error: &lapin::Error) -> String {
+    match error.kind() {
+        ErrorKind::ProtocolError(reply) => format!("{} {}", reply.get_id(), reply.get_message()),
+        ErrorKind::IOError(why) => why.to_string(),
+        ErrorKind::ParsingError(_) => "the answer is not AMQP 0-9-1".into(),
+        _ => error.to_string(),
+    }
+}

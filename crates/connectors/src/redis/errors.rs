@@ -1,0 +1,55 @@
+//! The classes of the errors of Redis.
+
+use crate::fault::Fault;
+
+/// Codes of errors that concern the server, whatever the key is.
+pub(super) const SERVER_ERRORS: [&str; 9] =
+    ["BUSY", "CLUSTERDOWN", "DENIED", "LOADING", "MASTERDOWN", "MISCONF", "NOAUTH", "OOM", "WRONGPASS"];
+/// Further codes with which a server takes no write for the moment.
+const NOT_NOW: [&str; 6] = ["ASK", "MOVED", "NOREPLICAS", "NOSCRIPT", "READONLY", "TRYAGAIN"];
+/// Beginnings of the errors that no repetition mends. Most errors have the code `ERR`, so the text decides.
+const OF_COMMAND: [&str; 20] = [
+    "CROSSSLOT",
+    "INVALIDOBJ",
+    "WRONGTYPE",
+    "ERR Invalid stream ID",
+    "ERR The ID specified in XADD",
+    "ERR bit ",
+    "ERR decrement would",
+    "ERR hash value is not",
+    "ERR increment ",
+    "ERR index out of range",
+    "ERR invalid ",
+    "ERR no such key",
+    "ERR offset is out of range",
+    "ERR resulting score",
+    "ERR string exceeds",
+    "ERR syntax error",
+    "ERR unknown command",
+    // An error of Lua, in a script or function.
+    "ERR user_",
+    "ERR value is ",
+    "ERR wrong number of arguments",
+];
+
+/// Classifies the error of a write.
+pub(super) fn fault(error: &[u8]) -> Fault {
+    let text = shortened(error);
+    let code = text.split(' ').next().unwrap_or_default();
+    let cause = format!("Redis answers {text}");
+    if SERVER_ERRORS.contains(&code)
+        || NOT_NOW.contains(&code)
+        || text.starts_with("ERR max number of clients")
+    {
+        Fault::NoAnswer(cause)
+    } else if OF_COMMAND.iter().any(|start| text.starts_with(start)) {
+        Fault::BadAnswer(cause)
+    } else {
+        Fault::BadQuery(cause)
+    }
+}
+
+/// Returns the text of an error. The arguments of an unknown command may be a password.
+pub(super) fn shortened(error: &[u8]) -> String {
+    String::from_utf8_lossy(error).split(", with args").next().unwrap_or_default().chars().take(200).collect()
+}

@@ -1,0 +1,142 @@
+//! Finds the server that takes a write: the only one, the one that sentinels name, or the owner of a slot.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use config::{RedisServers, ServerAddress};
+use net::dial::hedge;
+use parking_lot::Mutex;
+use tokio::time::{Instant, timeout};
+
+use super::errors::{fault, shortened};
+use super::pool::Pool;
+use super::wire::{Replies, Request, Token};
+use crate::fault::Fault;
+
+/// Silence of a sentinel or node until the next one is asked too.
+const HEDGE_DELAY: Duration = Duration::from_millis(250);
+/// A replaced master goes on confirming writes for some seconds, and then loses them. So the sentinels are asked often.
+const MASTER_AGE_MAX: Duration = Duration::from_millis(500);
+/// Longest wait for the sentinels while a master is known.
+const SENTINEL_WAIT: Duration = Duration::from_millis(100);
+
+pub(super) type Address = Arc<ServerAddress>;
+
+pub(super) struct Masters {
+    pub kind: RedisServers,
+    /// The addresses in the settings.
+    seeds: Vec<Address>,
+    pub pool: Pool,
+    sentinels: Pool,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// Gets the commands for which `of_slots` has no node. The time is that of the last search.
+    default: Option<(Address, Instant)>,
+    of_slots: HashMap<u16, Address>,
+}
+
+impl Masters {
+    pub fn new(kind: RedisServers, seeds: Vec<Address>, pool: Pool, sentinels: Pool) -> Masters {
+        Masters { kind, seeds, pool, sentinels, known: Mutex::default() }
+    }
+
+    /// Returns the master. In a cluster it is any working node, which redirects the commands for other nodes.
+    pub async fn current(self: &Arc<Self>) -> Result<Address, String> {
+        let is_stale = match (&self.kind, &mut self.known.lock().default) {
+            (RedisServers::Single, _) => return Ok(self.seeds[0].clone()),
+            (RedisServers::Sentinel(_), Some((_, searched))) if searched.elapsed() >= MASTER_AGE_MAX => {
+                *searched = Instant::now();
+                true
+            }
+            _ => false,
+        };
+        if is_stale {
+            // The known master stays in use while the sentinels are slow or away.
+            let masters = self.clone();
+            let _ = timeout(SENTINEL_WAIT, tokio::spawn(async move { masters.search().await })).await;
+        }
+        let default = self.known.lock().default.clone();
+        match default {
+            Some((address, _)) => Ok(address),
+            None => self.search().await,
+        }
+    }
+
+    pub fn of_slot(&self, slot: u16) -> Option<Address> {
+        self.known.lock().of_slots.get(&slot).cloned()
+    }
+
+    pub fn learn(&self, slot: u16, node: ServerAddress) {
+        self.known.lock().of_slots.insert(slot, Arc::new(node));
+    }
+
+    /// Stops using a server that cannot take writes.
+    pub fn forget(&self, address: &Address) {
+        self.pool.forget(address);
+        let mut known = self.known.lock();
+        known.default.take_if(|(default, _)| default == address);
+        known.of_slots.retain(|_, node| node != address);
+    }
+
+    /// Asks the servers until one that takes writes is found.
+    pub async fn search(&self) -> Result<Address, String> {
+        let others: HashSet<_> =
+            self.known.lock().of_slots.values().filter(|node| !self.seeds.contains(node)).cloned().collect();
+        let all: Vec<_> = self.seeds.iter().cloned().chain(others).collect();
+        let mut errors = Vec::new();
+        let found = hedge(all.len(), HEDGE_DELAY, |index| self.search_at(&all[index]), &mut errors).await;
+        let found = found.ok_or_else(|| errors.join("; "))?;
+        self.known.lock().default = Some((found.clone(), Instant::now()));
+        Ok(found)
+    }
+
+    async fn search_at(&self, address: &Address) -> Result<Address, String> {
+        let found = match &self.kind {
+            RedisServers::Single => self.check_master(address).await.map(|()| address.clone()),
+            RedisServers::Cluster => self.check_node(address).await.map(|()| address.clone()),
+            RedisServers::Sentinel(name) => self.ask_sentinel(address, name).await,
+        };
+        found.map_err(|why| format!("Redis at {address}: {why}"))
+    }
+
+    async fn ask_sentinel(&self, sentinel: &ServerAddress, name: &str) -> Result<Address, String> {
+        let bytes = self
+            .sentinels
+            .ask(sentinel, &Request::of(&["SENTINEL", "GET-MASTER-ADDR-BY-NAME", name]))
+            .await?;
+        let mut reply = Replies(&bytes);
+        let master = match (reply.next(), reply.next_text(), reply.next_text().map(str::parse)) {
+            (Some(Token::Error(error)), ..) => return Err(shortened(error)),
+            (_, Some(host), Some(Ok(port))) => ServerAddress { host: host.to_owned(), port },
+            _ => return Err(format!("this sentinel does not know the master {name:?}")),
+        };
+        // A sentinel that has missed a failover names the former master.
+        self.check_master(&master).await.map_err(|why| format!("{master}: {why}"))?;
+        Ok(Arc::new(master))
+    }
+
+    async fn check_master(&self, address: &ServerAddress) -> Result<(), String> {
+        let mut request = Request::of(&["ROLE"]);
+        request.add(&["PING"]);
+        Replies(&self.pool.ask(address, &request).await?).try_for_each(|token| match token {
+            Token::Text(b"slave" | b"sentinel") => Err("it is not a master".into()),
+            // An account needs no right to these commands.
+            Token::Error(error) if matches!(fault(error), Fault::NoAnswer(_)) => Err(shortened(error)),
+            _ => Ok(()),
+        })
+    }
+
+    async fn check_node(&self, address: &ServerAddress) -> Result<(), String> {
+        match Replies(&self.pool.ask(address, &Request::of(&["CLUSTER", "INFO"])).await?).next() {
+            Some(Token::Text(info)) if info.starts_with(b"cluster_state:fail") => {
+                Err("the cluster is down".into())
+            }
+            Some(Token::Error(error)) if !error.starts_with(b"NOPERM") => Err(shortened(error)),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The slots of a cluster, and the addresses in its redirections.
+
+use config::ServerAddress;
+
+const SLOTS: u16 = 16_384;
+
+/// Returns the slot of a key: the CRC16 of its part in braces, or of all of it.
+pub(super) fn slot(key: impl AsRef<[u8]>) -> u16 {
+    let key = key.as_ref();
+    let opened = key.splitn(2, |byte| *byte == b'{').nth(1).unwrap_or_default();
+    let tag =
+        opened.iter().position(|byte| *byte == b'}').filter(|end| *end > 0).map_or(key, |end| &opened[..end]);
+    let crc = tag.iter().fold(0_u16, |crc, byte| {
+        let mixed = crc ^ (u16::from(*byte) << 8);
+        (0..8).fold(mixed, |crc, _| if crc & 0x8000 == 0 { crc << 1 } else { (crc << 1) ^ 0x1021 })
+    });
+    crc % SLOTS
+}
+
+/// Returns the first key of a command. If another argument is the key, the nodes correct this.
+pub(super) fn first_key<'a>(mut words: impl Iterator<Item = &'a [u8]>) -> &'a [u8] {
+    let skipped = match words.next().unwrap_or_default() {
+        b"EVAL" | b"EVALSHA" | b"FCALL" => 2,
+        b"BITOP" | b"LMPOP" | b"XGROUP" | b"ZMPOP" => 1,
+        _ => 0,
+    };
+    words.nth(skipped).unwrap_or_default()
+}
+
+/// Returns the address that a node has named. Without a host it is that of the node itself.
+pub(super) fn named_by(node: &ServerAddress, address: &str) -> Option<ServerAddress> {
+    let (host, port) = address.rsplit_once(':')?;
+    let host = if host.is_empty() { &node.host } else { host };
+    Some(ServerAddress { host: host.to_owned(), port: port.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_the_slots_of_the_specification() {
+        assert_eq!(slot("123456789"), 0x31C3 % SLOTS);
+        assert_eq!(slot("{user1000}.following"), slot("user1000"));
+        assert_eq!(slot("foo{{bar}}zap"), slot("{bar"));
+        assert_eq!(slot("foo{}{bar}"), 8363);
+    }
+
+    #[test]
+    fn nodes_name_others() {
+        let node = |host: &str, port| ServerAddress { host: host.into(), port };
+        assert_eq!(named_by(&node("h", 1), "::1:7000"), Some(node("::1", 7000)));
+        assert_eq!(named_by(&node("h", 1), ":7000"), Some(node("h", 7000)));
+        assert_eq!(named_by(&node("h", 1), "x"), None);
+    }
+}

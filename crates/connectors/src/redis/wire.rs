@@ -1,0 +1,136 @@
+//! Commands and replies in RESP2. Unlike the crate `redis`, this allocates nothing for a command or a reply.
+
+/// Commands for one round trip.
+#[derive(Default)]
+pub(super) struct Request {
+    pub bytes: Vec<u8>,
+    pub commands: usize,
+}
+
+impl Request {
+    pub fn of(words: &[&str]) -> Request {
+        let mut request = Request::default();
+        request.add(words);
+        request
+    }
+
+    pub fn add(&mut self, words: &[&str]) {
+        self.add_bytes(words.iter().map(|word| word.as_bytes()));
+    }
+
+    pub fn add_bytes<'a>(&mut self, words: impl Iterator<Item = &'a [u8]> + Clone) {
+        self.commands += 1;
+        self.add_length(b'*', words.clone().count());
+        for word in words {
+            self.add_length(b'$', word.len());
+            self.bytes.extend_from_slice(word);
+            self.bytes.extend_from_slice(b"\r\n");
+        }
+    }
+
+    fn add_length(&mut self, kind: u8, length: usize) {
+        self.bytes.push(kind);
+        self.bytes.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
+        self.bytes.extend_from_slice(b"\r\n");
+    }
+}
+
+/// A reply, or the beginning of one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Token<'a> {
+    /// A status, a string, or the digits of a number.
+    Text(&'a [u8]),
+    Error(&'a [u8]),
+    Nil,
+    /// So many replies follow as the elements.
+    Array(u32),
+    Invalid,
+}
+
+/// Bytes from a server. The iterator ends before an incomplete token.
+pub(super) struct Replies<'a>(pub &'a [u8]);
+
+impl<'a> Replies<'a> {
+    /// Returns the first token of the next reply, and skips its elements.
+    pub fn next_whole(&mut self) -> Option<Token<'a>> {
+        let first = self.next()?;
+        if let Token::Array(elements) = first {
+            self.pass(elements as usize)?;
+        }
+        Some(first)
+    }
+
+    /// Skips replies. Returns the number of replies and elements that have not arrived yet; `None`: the bytes are not RESP2.
+    pub fn pass(&mut self, mut missing: usize) -> Option<usize> {
+        while missing > 0 {
+            missing = match self.next() {
+                None => break,
+                Some(Token::Invalid) => return None,
+                Some(Token::Array(elements)) => (missing - 1).checked_add(elements as usize)?,
+                Some(_) => missing - 1,
+            };
+        }
+        Some(missing)
+    }
+
+    /// Takes the next token, and returns it if it is a text.
+    pub fn next_text(&mut self) -> Option<&'a str> {
+        if let Token::Text(text) = self.next()? { str::from_utf8(text).ok() } else { None }
+    }
+}
+
+impl<'a> Iterator for Replies<'a> {
+    type Item = Token<'a>;
+
+    fn next(&mut self) -> Option<Token<'a>> {
+        let length = |digits| str::from_utf8(digits).ok()?.parse::<u32>().ok();
+        let (line, mut rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'\n')? + 1);
+        let token = match line.strip_suffix(b"\r\n").unwrap_or_default() {
+            [b'+' | b':', text @ ..] => Token::Text(text),
+            [b'-', text @ ..] => Token::Error(text),
+            b"$-1" | b"*-1" => Token::Nil,
+            [b'*', digits @ ..] => length(digits).map_or(Token::Invalid, Token::Array),
+            [b'$', digits @ ..] => {
+                let text = rest.split_off(..length(digits).map_or(0, |length| length as usize + 2))?;
+                text.strip_suffix(b"\r\n").map_or(Token::Invalid, Token::Text)
+            }
+            _ => Token::Invalid,
+        };
+        self.0 = rest;
+        Some(token)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_line_end_stays_within_its_argument() {
+        assert_eq!(
+            Request::of(&["SET", "", "a\r\nb"]).bytes,
+            b"*3\r\n$3\r\nSET\r\n$0\r\n\r\n$4\r\na\r\nb\r\n"
+        );
+    }
+
+    #[test]
+    fn replies_may_arrive_in_any_two_pieces() {
+        let bytes = b"+OK\r\n*3\r\n$4\r\n-\r\n-\r\n*1\r\n:1\r\n$-1\r\n-ERR no\r\n";
+        for cut in 0..bytes.len() {
+            let mut first = Replies(&bytes[..cut]);
+            let missing = first.pass(3).unwrap();
+            let mut second = Replies(&bytes[cut - first.0.len()..]);
+            assert_eq!((missing > 0, second.pass(missing), second.0.len()), (true, Some(0), 0));
+        }
+        let mut replies = Replies(bytes);
+        let expected = [Token::Text(b"OK"), Token::Array(3), Token::Error(b"ERR no")];
+        assert_eq!(expected.map(|_| replies.next_whole().unwrap()), expected);
+    }
+
+    #[test]
+    fn another_protocol_is_noticed() {
+        for text in ["HTTP/1.1 400\r\n", "\n", "$x\r\n", "$1\r\nabc", "*99999999999\r\n"] {
+            assert_eq!(Replies(text.as_bytes()).pass(1), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The template of a Redis command.
+
+use rules::{Escape, Template, Value};
+
+use crate::component::{Encoder, Origin};
+use crate::sinks::data::{Format, Writer};
+
+/// Commands that an action cannot run, by reason.
+const REFUSED: [(&str, &str); 3] = [
+    (
+        "may block",
+        "BLMOVE BLMPOP BLPOP BRPOP BRPOPLPUSH BZMPOP BZPOPMAX BZPOPMIN WAIT WAITAOF XREAD XREADGROUP",
+    ),
+    (
+        "changes the connection",
+        "ASKING AUTH CLIENT DISCARD EXEC HELLO MONITOR MULTI POST PSUBSCRIBE PSYNC PUNSUBSCRIBE QUIT READONLY READWRITE REPLCONF \
+         RESET SELECT SSUBSCRIBE SUBSCRIBE SUNSUBSCRIBE SYNC UNSUBSCRIBE UNWATCH WATCH",
+    ),
+    (
+        "administers the server",
+        "ACL BGREWRITEAOF BGSAVE CLUSTER CONFIG DEBUG FAILOVER FLUSHALL FLUSHDB FUNCTION MIGRATE MODULE REPLICAOF SAVE SCRIPT \
+         SENTINEL SHUTDOWN SLAVEOF SWAPDB",
+    ),
+];
+
+pub(super) struct Command {
+    /// In capitals.
+    name: String,
+    arguments: Vec<Template>,
+}
+
+impl Command {
+    pub fn new(text: &str) -> Result<Command, String> {
+        let mut words = text.split_ascii_whitespace();
+        let name = words.next().ok_or("the command is empty")?.to_ascii_uppercase();
+        if !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte)) {
+            return Err("the first word must be the name of a command, without a placeholder".into());
+        }
+        if let Some((reason, _)) = REFUSED.iter().find(|(_, names)| names.split(' ').any(|it| it == name)) {
+            return Err(format!("{name} {reason}, so an action cannot run it"));
+        }
+        let runs_code = name.starts_with("EVAL") || name.starts_with("FCALL");
+        if runs_code && words.clone().take(2).any(|word| word.contains("${")) {
+            return Err(format!("the script of {name} and its number of keys cannot have a placeholder"));
+        }
+        // Without quotes, braces are a hash tag and not JSON.
+        let template =
+            |word: &str| Template::new(word, if word.contains('"') { Escape::Body } else { Escape::Plain });
+        Ok(Command { name, arguments: words.map(template).collect::<Result<_, _>>()? })
+    }
+}
+
+impl Encoder for Command {
+    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut data = Writer::new(Format::Redis, out);
+        data.part(self.name.as_bytes());
+        self.arguments.iter().try_for_each(|argument| data.part_with(|out| argument.render(result, out)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::sinks::data::Reader;
+
+    #[test]
+    fn a_value_stays_within_its_argument() {
+        let command = Command::new("hset {${a}:${a}}\n ${empty}  {\"a\":\"${a}\"}").unwrap();
+        let (result, mut data) = (Value::object([("a", "x \"\n".into()), ("empty", "".into())]), Vec::new());
+        command.encode(&result, &Origin::default(), &mut data).unwrap();
+        let words = Vec::from_iter(Reader::new(Format::Redis, &data).unwrap().map(String::from_utf8_lossy));
+        assert_eq!(words, ["HSET", "{x \"\n:x \"\n}", "", r#"{"a":"x \"\n"}"#]);
+    }
+
+    #[test]
+    fn commands_that_endanger_the_connection_or_the_server_are_refused() {
+        for (text, error) in [
+            (" ", "is empty"),
+            ("${payload} k", "the first word"),
+            ("blpop k 0", "BLPOP may block"),
+            ("Reset", "changes the connection"),
+            ("CONFIG SET ${a} ${b}", "administers"),
+            ("EVAL return(${a}) 0", "the script"),
+            ("FCALL store ${n} k", "number of keys"),
+        ] {
+            assert!(Command::new(text).err().unwrap().contains(error), "{text}");
+        }
+        assert!(Command::new("FCALL store 1 ${k}").and(Command::new("TS.ADD ${k} * 1")).is_ok());
+    }
+}
