@@ -217,6 +217,12 @@ pub trait Effects {
         None
     }
 
+    /// Gives `take` the records that observers have made since the last call.
+    fn records(&mut self, _take: impl FnMut(&mut crate::replicated::Records)) {}
+
+    /// Gives a hold to the observers whose records have asked for one. It ends by [`crate::Shard::release`].
+    fn hand_hold(&mut self, _ticket: Ticket) {}
+
     /// Returns true if an observer reviews a message after all interceptions. [`crate::Shard::reviewed`] is then called with the result
     /// of `postpone`. Until then its connection hands in no packet but PINGREQ, whatever [`Effects::resume`] says.
     fn review(

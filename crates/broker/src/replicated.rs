@@ -10,9 +10,12 @@
 //! | `walk`, `image`, `import`, `patrol` | walks through all queues: for checkpoints and snapshots, another history, upkeep |
 //! | `replica`, `route_feed`, `listing` | the machine on one node: towards shards, `Interest` and operators |
 //! | `copies`, `paged` | the wills of clean sessions and the delayed messages, of which the Raft log has copies |
+//! | `records`, `buffers`, `buffer_query` | the buffers of sinks: the way in, and the way out |
 //! | `outbox`, `feed` | the side of a shard, whose inputs are in `attach.rs`, `replicate.rs`, `fetch.rs` and `adopt.rs` of `shard/` |
 
 mod backlog;
+mod buffer_query;
+mod buffers;
 mod copies;
 pub(crate) mod feed;
 mod filters;
@@ -28,6 +31,7 @@ mod pace;
 mod paged;
 mod patrol;
 pub(crate) mod queue;
+mod records;
 mod replica;
 pub(crate) mod request;
 mod route_feed;
@@ -37,6 +41,9 @@ mod sessions;
 mod table;
 mod walk;
 
+pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};
+pub use item::Mark;
+pub use records::{Buffer, Records, Trigger};
 pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
 pub use import::{Import, Known};
 pub use notice::Notices;

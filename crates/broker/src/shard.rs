@@ -39,6 +39,7 @@ mod handoff;
 mod merge;
 mod peers;
 mod publish;
+mod records;
 mod regroup;
 mod replay;
 mod replicate;
@@ -129,6 +130,7 @@ pub struct Shard {
     window_stalls: u64,
     buffers: Buffers,
     source: events::Source,
+    recording: records::Recording,
 }
 
 /// Buffers that are reused, so that a message costs no allocation.
@@ -178,6 +180,7 @@ impl Shard {
             window_stalls: 0,
             buffers: Buffers::default(),
             source: events::Source::default(),
+recording: Default::default(),
             settings,
             rng,
         }

@@ -77,11 +77,15 @@ const RESOURCE: &[Field] =
 /// The parameters of each action with a resource.
 #[rustfmt::skip]
 pub const BUFFER: &[Field] = &[
+    Field::new("delivery", Kind::Choice(&["best_effort", "at_least_once"]), ["Delivery", "投递保证"],
+        ["With `at_least_once` the record is on a quorum of disks before its message is acknowledged. It needs `mqtt.session_durability = quorum`.",
+         "选择 `at_least_once` 时，记录写入多数节点的磁盘后才确认消息。需要 `mqtt.session_durability = quorum`。"]).default("best_effort"),
     Field::new("buffer_mode", Kind::Choice(&["memory", "disk"]), ["Buffer", "缓冲区"],
-        ["Records on disk survive a restart. Empty: memory, or disk if the resource has `disk_cache`.",
-         "磁盘上的记录在重启后仍然保留。留空则使用内存；资源开启 `disk_cache` 时使用磁盘。"]).advanced(),
+        ["Only for `best_effort`. Records on disk survive a restart. Empty: memory, or disk if the resource has `disk_cache`.",
+         "仅用于 `best_effort`。磁盘上的记录在重启后仍然保留。留空则使用内存；资源开启 `disk_cache` 时使用磁盘。"]).advanced(),
     Field::new("max_buffer_bytes", Kind::Bytes, ["Buffer size", "缓冲区大小"],
-        ["The limit on each node. A full buffer drops its oldest records.", "每个节点的上限。缓冲区满时丢弃最早的记录。"]).default("256MB").advanced(),
+        ["On each node; a full buffer drops its oldest records. With `at_least_once` for the cluster; a full buffer refuses publishers.",
+         "每个节点的上限，缓冲区满时丢弃最早的记录。`at_least_once` 时为整个集群的上限，缓冲区满时拒绝发布者。"]).default("256MB").advanced(),
     Field::new("request_ttl", Kind::Duration, ["Time to live", "存活时间"],
         ["A record fails after this time in the buffer; 0 is no limit. Empty: no limit, or 45s if the action has fallbacks.",
          "记录在缓冲区中超过此时间即失败；0 表示不限。留空则不限；动作有备选动作时为 45s。"]).advanced(),
@@ -93,6 +97,9 @@ pub const BUFFER: &[Field] = &[
         ["The most records in a batch.", "一批最多包含的记录数。"]).default("100").advanced(),
     Field::new("batch_time", Kind::Number(0, 3_600_000), ["Batch time", "批量时间"],
         ["Milliseconds that a record may wait for others.", "一条记录等待其他记录的最长毫秒数。"]).default("10").advanced(),
+    Field::new("batch_pool_size", Kind::Number(1, 1_024), ["Parallel batches", "并行批次"],
+        ["The most batches on their way at a time, if the resource has so many connections. Not for web servers.",
+         "同时发送的最大批次数，受资源连接数限制。不适用于 Web 服务器。"]).default("8").advanced(),
 ];
 
 #[rustfmt::skip]

@@ -4,9 +4,15 @@
 //! any thread: Queue::push → inbox → driver ─────────────────→ machine → Sink::send
 //!                                     └→ disk buffer → window ─┘
 //! ```
+//!
+//! Records in the Raft log have a second task and machine, see `replicated.rs`.
 
 mod alarms;
+mod attempts;
 mod disk;
+mod holds;
+mod replicated;
+pub(crate) mod unrendered;
 mod driver;
 mod inbox;
 mod metrics;
@@ -21,7 +27,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use node::Node;
+use broker::replicated::BufferQuery;
+use futures_util::future::OptionFuture;
+use node::{Buffers, Node};
 use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
@@ -34,6 +42,7 @@ pub use options::{OnFailure, QueueOptions, Storage};
 pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, Order, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
 use queue::{Phase, Shared};
+use replicated::consumer::Consumer;
 pub use sink::Sink;
 use thread::SinksThread;
 pub(crate) use thread::pause_before_waiting;
@@ -49,6 +58,7 @@ struct Inner {
     /// The parent of the directories of [`Storage::Disk`].
     buffers: PathBuf,
     set_alarm: SetAlarm,
+    log: Option<Buffers>,
     thread: OnceLock<SinksThread>,
     /// The queues whose drivers have not ended.
     queues: Arc<Mutex<Vec<Arc<Shared>>>>,
@@ -61,11 +71,16 @@ impl Delivery {
             Some((details, message)) => control.update_alarm(name, details, message),
             None => control.deactivate(name),
         });
-        Delivery::without_node(node.settings().node.data_dir.join("buffers"), set_alarm)
+        Delivery::from_parts(node.settings().node.data_dir.join("buffers"), set_alarm, Some(node.buffers()))
     }
 
+    #[cfg(test)]
     pub(crate) fn without_node(buffers: PathBuf, set_alarm: SetAlarm) -> Delivery {
-        Delivery(Arc::new(Inner { buffers, set_alarm, thread: OnceLock::new(), queues: Arc::default() }))
+        Delivery::from_parts(buffers, set_alarm, None)
+    }
+
+    fn from_parts(buffers: PathBuf, set_alarm: SetAlarm, log: Option<Buffers>) -> Delivery {
+        Delivery(Arc::new(Inner { buffers, set_alarm, log, thread: OnceLock::new(), queues: Arc::default() }))
     }
 
     /// Runs a task on the thread `sinks`.
@@ -94,19 +109,28 @@ impl Delivery {
         {
             return Ok(queue);
         }
-        let shared = Arc::new(Shared::new(name, own_directory, setup.clone()));
+        let shared = Arc::new(Shared::new(name, own_directory, setup.clone(), self.0.log.clone()));
         let queue = Queue::attach(&shared, &setup).expect("a new queue is open");
         queues.push(shared.clone());
-        let (queues, alarms) = (self.0.queues.clone(), Alarms::new(name, self.0.set_alarm.clone()));
+        let (queues, set_alarm) = (self.0.queues.clone(), self.0.set_alarm.clone());
         self.spawn(async move {
             for other in earlier {
                 other.ended().await;
             }
-            Driver::new(shared.clone(), alarms).run().await;
+            let alarms = || Alarms::new(&shared.name, set_alarm.clone());
+let consumer = shared.replicated.log.clone().map(|log| tokio::spawn(Consumer::new(shared.clone(), log, alarms()).run()));
+Driver::new(shared.clone(), alarms()).run().await;
+shared.replicated.wake.notify_one();
+OptionFuture::from(consumer).await;
             queues.lock().retain(|other| !Arc::ptr_eq(other, &shared));
             shared.has_ended.send_replace(true);
         });
         Ok(queue)
+    }
+
+    /// Deletes the buffers in the Raft log whose names pass a test, and returns the number of their records and dead letters.
+    pub(crate) async fn delete_replicated(&self, is_wanted: impl Fn(&str) -> bool + Send + 'static) -> Result<usize, String> {
+        replicated::apply(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
     }
 
     /// The names and metrics of the open queues.

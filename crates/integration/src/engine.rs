@@ -21,6 +21,7 @@ mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use node::{Node, Observation};
@@ -86,13 +87,27 @@ impl Engine {
     }
 
     pub fn environment(&self) -> Environment {
-        Environment::new(&self.node.name, &self.node.settings().node.data_dir)
+        let mut environment = Environment::new(&self.node.name, &self.node.settings().node.data_dir);
+environment.lacks_log = !self.node.shared.has_current_log.load(Ordering::Relaxed);
+environment
     }
 
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged ones go on untouched. A disabled rule still
     /// sends the records that wait, and so do all rules while the plugin is unloaded.
     pub async fn apply(&self, rules: Vec<Rule>, resources: Vec<Resource>) {
         self.change(|_| (rules, resources)).await;
+    }
+
+    /// Deletes the buffers in the Raft log of all actions of a rule but the `kept` ones. Only an operator's request may cause this: a node
+    /// also loses its rules when it changes its cluster.
+    pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {
+        let id = rule_id.to_owned();
+        let is_gone = move |name: &str| name.rsplit_once('/').is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action));
+        let deleted = self.delivery.delete_replicated(is_gone).await;
+        if let records @ 1.. = deleted.map_err(|why| format!("The rule is changed, but its former buffers remain: {why}"))? {
+            tracing::warn!(rule = rule_id, records, "A buffer is deleted with its records");
+        }
+        Ok(())
     }
 
     /// Closes the connections of a resource, reads its files again, and checks it. `None` if there is no such resource.

@@ -1,5 +1,6 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
+mod buffers;
 pub(crate) mod observe;
 mod publish;
 
@@ -27,6 +28,7 @@ use crate::shard::message::{ClientCommand, Reply, ShardCommand, ShardHandle, Sha
 use crate::shard::view::ShardView;
 use crate::status::ClusterStatus;
 
+pub use buffers::Buffers;
 pub use publish::{Busy, Publisher, Receipt};
 
 /// Time for clients to take their last bytes when the node stops.
@@ -127,6 +129,10 @@ impl Node {
             }
         });
         signal
+    }
+
+    pub fn buffers(&self) -> Buffers {
+        Buffers { shard: self.shards[0].clone() }
     }
 
     /// Returns a new publisher.

@@ -24,8 +24,8 @@ pub mod status;
 
 pub use events::NodeEvent;
 pub use handle::observe::{Observation, Subscriber};
-pub use handle::{Busy, Node, Phase, Publisher, Receipt};
+pub use handle::{Buffers, Busy, Node, Phase, Publisher, Receipt};
 pub use shard::message::Admission;
-pub use shard::observers::Observer;
+pub use shard::observers::{BlockageOf, Hold, Observer};
 pub use shard::reviews::Review;
 pub use shard::view::ShardView;

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Batch, CopyAnswer, CopyQuery, Output, Replica, Sessions};
+use broker::replicated::{Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions};
 use config::{SessionDurability, Settings};
 use consensus::{Capacity, Fork, Now, Recovery, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
@@ -63,8 +63,8 @@ pub struct Host {
     /// Knows whether a cluster may be out of reach. `None` without automatic discovery, if this node serves without a Raft log, or if an
     /// operator has said that there is none.
     discovery: Option<Arc<DiscoveryHandle>>,
-    /// Waiting for the answers to [`ReplicaMessage::Copies`], by their numbers.
-    copy_queries: BTreeMap<u64, Reply<CopyAnswer>>,
+    copy_queries: Queries<CopyAnswer>,
+    buffer_queries: Queries<BufferAnswer>,
     /// The time of the next turn.
     pub wake_at: Option<u64>,
     pub alarms: Alarms,
@@ -88,7 +88,7 @@ impl Host {
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             importers: VecDeque::new(),
-            copy_queries: BTreeMap::new(),
+            copy_queries: Queries(BTreeMap::new()), buffer_queries: Queries(BTreeMap::new()),
             import: None,
             wake_at: None,
             alarms: Alarms::default(),
@@ -130,21 +130,24 @@ impl Host {
     }
 
     pub fn query_copies(&mut self, query: CopyQuery, reply: Reply<CopyAnswer>, now: Now) {
-        let number = self.copy_queries.last_key_value().map_or(0, |(last, _)| last + 1);
-        if let Some(replica) = self.replica_mut() {
-            replica.query_copies(number, query, now);
-            self.copy_queries.insert(number, reply);
+        if let Some((replica, _)) = &mut self.running {
+            replica.query_copies(self.copy_queries.add(reply), query, now);
+            self.wake_at = Some(0);
+        }
+    }
+
+    pub fn query_buffer(&mut self, query: BufferQuery, reply: Reply<BufferAnswer>, now: Now) {
+        if let Some((replica, _)) = &mut self.running {
+            replica.query_buffer(self.buffer_queries.add(reply), query, now);
+            self.wake_at = Some(0);
         }
     }
 
     /// Called after each turn.
-    pub fn answer_copy_queries(&mut self) {
+    pub fn answer_queries(&mut self) {
         let Some((replica, _)) = &mut self.running else { return };
-        for (number, answer) in replica.take_copy_answers() {
-            if let Some(reply) = self.copy_queries.remove(&number) {
-                crate::shard::message::answer(reply, answer);
-            }
-        }
+        self.copy_queries.answer(replica.take_copy_answers());
+        self.buffer_queries.answer(replica.take_buffer_answers());
     }
 
     pub fn set_view(&mut self, view: View, now: Now) {
@@ -203,8 +206,28 @@ impl Host {
         let Some((replica, _)) = self.running.take() else { return Output::default() };
         let (recovery, output) = replica.wipe(import);
         self.importers.clear();
-        self.copy_queries.clear();
+        self.copy_queries.0.clear();
+self.buffer_queries.0.clear();
         (self.recovery, self.wake_at) = (Some(recovery), None);
         output
+    }
+}
+
+/// The callers that wait for answers of the replica, by the numbers of their queries.
+struct Queries<T>(BTreeMap<u64, Reply<T>>);
+
+impl<T> Queries<T> {
+    fn add(&mut self, reply: Reply<T>) -> u64 {
+        let number = self.0.last_key_value().map_or(0, |(last, _)| last + 1);
+        self.0.insert(number, reply);
+        number
+    }
+
+    fn answer(&mut self, answers: Vec<(u64, T)>) {
+        for (number, answer) in answers {
+            if let Some(reply) = self.0.remove(&number) {
+                crate::shard::message::answer(reply, answer);
+            }
+        }
     }
 }

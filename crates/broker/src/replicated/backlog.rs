@@ -123,6 +123,14 @@ impl Backlog {
         Some(item)
     }
 
+    /// Takes the items before a position, if the positions ascend.
+    pub fn take_before(&mut self, position: u64) -> Backlog {
+        let later = self.since(position).collect();
+        let mut earlier = std::mem::replace(self, later);
+        earlier.retain_in(|block| block.last.position >= position, |item| item.position < position);
+        earlier
+    }
+
     pub fn prepend(&mut self, earlier: Backlog) {
         earlier.blocks.into_iter().rev().for_each(|block| self.blocks.push_front(block));
         (self.len, self.bytes) = (self.len + earlier.len, self.bytes + earlier.bytes);

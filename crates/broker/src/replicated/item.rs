@@ -6,6 +6,7 @@ use std::num::NonZeroU64;
 use consensus::Blob;
 use mqtt::message::EncodedMessage;
 use mqtt::{Message, MessageRef};
+use serde::{Deserialize, Serialize};
 
 use crate::Options;
 
@@ -21,7 +22,18 @@ pub(crate) struct Item {
     pub affinity: u32,
 }
 
+/// Names a record of a buffer. After a change of history another one may have its position, but not its checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Mark {
+    pub position: u64,
+    checksum: [u8; 4],
+}
+
 impl Item {
+    pub fn mark(&self) -> Mark {
+        Mark { position: self.position, checksum: self.stored.map_or(0, |stored| stored.blob.sum as u32).to_le_bytes() }
+    }
+
     pub fn bytes(&self) -> u64 {
         self.stored.map_or(0, |stored| stored.blob.len.into())
     }

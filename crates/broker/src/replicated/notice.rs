@@ -1,5 +1,6 @@
 //! Notices of the replica to the shards of its node.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use consensus::Contents;
@@ -39,6 +40,8 @@ pub(crate) enum Notice {
     Fetched(u64, Contents),
     /// Whether messages for this filter are refused, as a queue is full.
     Refusing(Arc<str>, bool),
+    /// The ids of the buffers that have reached their limits.
+    FullBuffers(BTreeSet<Arc<str>>),
     /// So many queued messages have expired.
     Expired(u64),
     /// For the metrics of the node.

@@ -17,6 +17,7 @@ use super::notice::{Attached, Backlog, Mode};
 use super::request::{
     Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
 };
+use super::records::{self, Buffer};
 use super::run;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
@@ -125,6 +126,9 @@ pub(crate) struct Outbox {
     pub is_short: bool,
     /// The filters of the queues that are full and refuse their publishers, if there are any.
     refusing: Option<Box<Table<Target>>>,
+    pub full_buffers: BTreeSet<Arc<str>>,
+    /// The buffers that the batch has records for.
+    used_buffers: BTreeSet<Arc<str>>,
     pub fetches: Fetches,
     pub wills: WillCopies,
     /// Slots whose [`Feed`] has to go on.
@@ -259,6 +263,18 @@ impl Outbox {
     pub fn lazy_extension(&mut self, extension: &Extension<'_>) {
         self.flush_staged();
         extension.put(&mut self.batch.requests);
+    }
+
+    /// Requests a record, which is never withdrawn. Each batch creates its buffers, as it may be applied in another history.
+    pub fn append_record(&mut self, buffer: &Buffer, message: &[u8]) {
+        if !self.used_buffers.contains(&buffer.id) {
+            self.used_buffers.insert(buffer.id.clone());
+            records::put_create(&mut self.batch.requests, &buffer.id);
+        }
+        // An earlier message must not be taken for the one that waits for this record.
+        self.flush_staged();
+        records::put_append(&mut self.batch.requests, &buffer.id, message);
+        self.is_urgent = true;
     }
 
     /// Without a quorum the wills stay with their clients, and take no further memory.
@@ -416,6 +432,7 @@ impl Outbox {
     fn next(&mut self) -> Batch {
         let bytes = self.batch.requests.len();
         (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
+self.used_buffers.clear();
         self.sizes.push_back(bytes + OVERHEAD_BYTES);
         self.bytes += bytes + OVERHEAD_BYTES;
         // The next batch is likely to be as large, and should not be copied while it grows.

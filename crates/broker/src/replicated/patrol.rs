@@ -24,7 +24,7 @@ const LISTED_MAX: usize = 10;
 /// One queue, for operators.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QueueMetrics {
-    /// A client id, or the key of a shared group.
+    /// A client id, the key of a shared group, or the name of a buffer.
     pub name: String,
     pub messages: u64,
     pub bytes: u64,
@@ -40,7 +40,7 @@ impl QueueMetrics {
         let (messages, bytes, oldest, limits) =
             (queue.len(), queue.bytes(), oldest(queue).unwrap_or(0), queue.limits);
         QueueMetrics {
-            name: name.into(),
+            name: name.trim_start_matches('\0').into(),
             messages,
             bytes,
             bytes_max: limits.bytes,

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use super::backlog::Backlog;
-use super::item::Item;
+use super::item::{Item, Mark};
 use super::pace::Pace;
 
 pub(super) const PACKET_IDS: u64 = 65_535;
@@ -156,6 +156,23 @@ impl Queue {
             self.window.push_back(item);
         }
         item
+    }
+
+    /// Removes records of a buffer by their sorted marks. The records that they have overtaken become the window.
+    pub fn remove_marked(&mut self, marks: &[Mark]) {
+        let mut is_in_window = false;
+        for mark in marks {
+            is_in_window |= mark.position < self.handed;
+            while self.handed <= mark.position && let Some(item) = self.backlog.pop() {
+                self.handed = item.position + 1;
+                if item.mark() != *mark {
+                    self.insert(item);
+                }
+            }
+        }
+        if is_in_window {
+            self.retain_in_window(|item| marks.binary_search(&item.mark()).is_err());
+        }
     }
 
     /// No message from this position on has been sent.

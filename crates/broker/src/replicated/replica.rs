@@ -1,12 +1,14 @@
 //! The replicated sessions on one node: between its shards and the group of all nodes.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use consensus::{
     Bytes, Capacity, Effect, Event, Fork, Group, Machine, Marks, NodeKey, Now, Recovery, Report, Setup,
     Standing, codec,
 };
 
+use super::buffers::Consumers;
 use super::copies::Copying;
 use super::id_filter::IdFilter;
 use super::notice::{Answer, Held, Mode, Notice, Notices};
@@ -37,6 +39,8 @@ pub(super) enum Tag {
     Import,
     Copies { query: u64, removals: usize },
     Upkeep,
+    Buffer { query: u64, count: u64 },
+    Claim(Arc<str>),
 }
 
 /// The results of a turn.
@@ -86,6 +90,7 @@ pub struct Replica {
     pub(super) running: Vec<NodeKey>,
     pub(super) mode: Mode,
     pub(super) copying: Copying,
+    pub(super) consumers: Consumers,
     feed: RouteFeed,
     unrouted: VecDeque<Unrouted>,
     /// A node that starts waits for a leader until then.
@@ -118,6 +123,7 @@ impl Replica {
             running: Vec::new(),
             mode,
             copying: Copying::default(),
+consumers: Consumers::new(setup.seed),
             feed: RouteFeed::default(),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
@@ -287,6 +293,9 @@ impl Replica {
         let is_replaced = |event: &Event| {
             matches!(event, Event::Installed { is_sequel: false, .. } | Event::Diverged | Event::Discarded)
         };
+        if events().any(is_replaced) || !self.sessions().has_current_rules() {
+            self.consumers.change_history();
+        }
         if events().any(is_replaced) || self.is_left_out(now) {
             self.reset();
         } else if events().any(|event| matches!(event, Event::Installed { .. })) && self.group.has_begun() {
@@ -303,6 +312,7 @@ impl Replica {
             self.tell_all(|| Notice::Shortage(is_short));
         }
         self.update_mode(now);
+        self.serve_consumers(now);
         self.share_ids(now);
         let source = self.source(now);
         let routes = self.feed.next(self.group.machine_mut(), source);
@@ -337,7 +347,7 @@ impl Replica {
 
     /// The time of the next turn if no input comes.
     pub fn wake_at(&self, now: Now) -> Option<u64> {
-        self.group.wake_at(now)
+        if self.consumers.needs_turn { Some(now.at) } else { self.group.wake_at(now) }
     }
 
     /// `None` while no node asks for replicated sessions or has any.
@@ -347,7 +357,7 @@ impl Replica {
         let metrics = || ReplicaMetrics {
             group: self.group.report(now),
             is_waiting: self.mode == Mode::Waiting,
-            sessions: self.sessions().len() as u64,
+            sessions: (sessions.len() - sessions.buffers.len()) as u64,
             queued,
             queued_bytes,
             survey: self.patrol.survey.clone(),
@@ -382,6 +392,7 @@ impl Replica {
         let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
         for (ticket, contents) in loaded {
             self.copying.loaded(ticket, &contents);
+self.consumers.loaded(ticket, &contents);
             self.scrubbing.take_if(|own| *own == ticket);
             if let Some((shard, number)) = self.fetches.remove(&ticket) {
                 sessions.tell(shard, Notice::Fetched(number, contents));
@@ -535,6 +546,7 @@ impl Replica {
         let mut imported = 0;
         for tag in self.group.take_confirmed() {
             self.copying.confirm(&tag);
+self.consumers.confirm(&tag);
             imported += usize::from(matches!(tag, Tag::Import));
             let Tag::Shard { shard, batch, has_routes } = tag else { continue };
             self.group.machine_mut().tell(shard, Notice::Confirmed(batch));

@@ -9,7 +9,7 @@ use consensus::{Blob, NodeKey, Written};
 use mqtt::Message;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
-use super::item::Stored;
+use super::item::{Mark, Stored};
 use crate::delayed::Key;
 
 /// The first byte of an [`Extension`]. No frame begins with it.
@@ -87,6 +87,20 @@ pub(crate) enum Extension<'a> {
     Reunited,
     Will(#[serde(borrow)] WillRequest<'a>),
     Delayed(#[serde(borrow)] DelayedRequest<'a>),
+    /// With the id of one of its two sessions.
+    Buffer(&'a str, BufferRequest<'a>),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum BufferRequest<'a> {
+    /// Renews the lease of this node, or takes one that was last `renewed` in this entry.
+    Claim { renewed: u64, is_failing: bool },
+    Release,
+    /// Removes these records. They are sorted.
+    Take(Vec<Mark>),
+    /// Removes the dead letters before a position, and appends them to another session if one is named.
+    Move { before: u64, to: Option<&'a str> },
+    Delete,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

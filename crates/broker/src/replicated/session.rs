@@ -84,6 +84,11 @@ impl Session {
         }
     }
 
+    /// True if it has the records or the dead letters of a sink, and no client.
+    pub fn is_buffer(&self) -> bool {
+        self.id.starts_with('\0')
+    }
+
     pub fn is_attached(&self) -> bool {
         matches!(self.presence, Presence::Attached { .. })
     }

@@ -2,6 +2,7 @@
 //! a request does needs a new version of the rules: [`Sessions::RULES`].
 
 mod adoption;
+pub(super) mod buffers;
 pub(super) mod delayed;
 mod events;
 mod groups;
@@ -70,6 +71,8 @@ pub struct Sessions {
     pub(super) attached: BTreeSet<(NodeKey, u32)>,
     /// The numbers of the other sessions and of their subscriptions, by the node of the last connection.
     pub(super) detached: BTreeMap<NodeKey, (usize, usize)>,
+    /// The sessions of buffers, which are in neither.
+    pub(super) buffers: BTreeSet<u32>,
     pub(super) work_queues: WorkQueues,
     pub(super) wills: wills::Wills,
     pub(super) delayed: delayed::DelayedCopies,
@@ -117,6 +120,7 @@ impl Sessions {
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
+buffers: BTreeSet::new(),
             work_queues: WorkQueues::new(),
             wills: wills::Wills::new(seed),
             delayed: Default::default(),
@@ -308,6 +312,10 @@ impl Sessions {
             self.attached.insert((session.node, slot));
             return;
         }
+        if session.is_buffer() {
+self.buffers.insert(slot);
+return;
+}
         self.timers.extend(session.due_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
@@ -320,6 +328,9 @@ impl Sessions {
             self.attached.remove(&(session.node, slot));
             return;
         }
+        if self.buffers.remove(&slot) {
+return;
+}
         if let Some(at) = session.due_at() {
             self.timers.remove(&Timer { at, slot });
         }

@@ -23,19 +23,31 @@ use crate::targets::{RouteCache, Targets};
 pub(super) type RemotePicks = SmallVec<[(Destination, usize, Pick); 4]>;
 
 /// The recipients of a message.
-#[derive(Default, PartialEq, Eq)]
+#[derive(Default)]
 pub(super) struct Recipients {
     /// Sessions of this shard, other destinations, and members of groups.
     pub(super) count: usize,
     /// The client that has published the message subscribes it too. It gets it after the answer.
     pub(super) include_publisher: bool,
+    pub(super) observed: Observed,
+}
+
+/// The effect of the observers on the answer to a PUBLISH.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Observed {
+    #[default]
+    Done,
+    /// It waits for an observer.
+    Held,
+    /// A buffer has not taken its record, and no subscriber gets the message.
+    Refused,
 }
 
 impl Recipients {
     /// The answer to the PUBLISH. A PUBREC does not tell of missing subscribers, as it does not end the exchange.
     #[inline(always)]
     pub(super) fn reason(&self, qos: QoS) -> Reason {
-        let is_unwanted = *self == Recipients::default() && qos == QoS::AtLeastOnce;
+        let is_unwanted = self.count == 0 && qos == QoS::AtLeastOnce;
         if is_unwanted { Reason::NoMatchingSubscribers } else { Reason::Success }
     }
 }
@@ -54,22 +66,25 @@ impl Shard {
     ) -> Recipients {
         let targets = &mut routes.targets;
         self.look_up(targets, message.topic, fx);
+        let mut observed = Observed::Done;
         if targets.is_observed {
-            self.report_published(from, message, retained.is_some(), fx);
-            // As in 4.4 these go out before the original. So its acknowledgement also waits for their quorum.
-            if from.is_some() && self.publish_follow_ups(from, fx) {
+            let has_follow_ups;
+            (observed, has_follow_ups) = self.observe_published(from, message, retained.is_some(), fx);
+            if observed == Observed::Refused {
+                return Recipients { observed, ..Recipients::default() };
+            } else if has_follow_ups {
                 self.look_up(targets, message.topic, fx);
             }
         }
         if self.settings.clears_unseen && message.retain && message.payload.is_empty() {
             *targets = Targets::default();
-            return Recipients::default();
+            return Recipients { observed, ..Recipients::default() };
         }
         if targets.is_empty() || (message.qos == QoS::AtMostOnce && targets.are_only_absent()) {
             self.dropped(from, message, DropReason::NoSubscribers, fx);
-            return Recipients::default();
+            return Recipients { observed, ..Recipients::default() };
         }
-        self.dispatch_to(message, cache, from, retained, routes, fx)
+        Recipients { observed, ..self.dispatch_to(message, cache, from, retained, routes, fx) }
     }
 
     /// Gives a message to targets that were looked up already. There is at least one.
@@ -88,7 +103,7 @@ impl Shard {
         // Only acknowledged messages wait for destinations out of reach.
         let absent = if message.qos > QoS::AtMostOnce { targets.absent.len() } else { 0 };
         let count = targets.own.len() + targets.destinations.len() + absent;
-        let mut recipients = Recipients { count, include_publisher: false };
+        let mut recipients = Recipients { count, ..Recipients::default() };
         let origin = Origin { publication, from, is_observed: targets.is_observed };
         for target in &targets.own {
             if from.is_some_and(|slot| target.is_session(slot)) {

@@ -46,7 +46,8 @@ impl Shard {
         self.subscriptions.select(selection);
     }
 
-    /// Publishes the messages of [`Effects::follow_up`], and returns whether there were any. The driver passes no client.
+    /// Takes the records of the observers, and publishes the messages of [`Effects::follow_up`]. Returns whether there were messages. The
+    /// driver passes no client.
     #[inline(never)]
     pub fn publish_follow_ups(&mut self, client: Option<u32>, fx: &mut impl Effects) -> bool {
         let cause = client.and_then(|slot| match self.clients[slot].state {
@@ -54,8 +55,10 @@ impl Shard {
             _ => None,
         });
         let mut has_published = false;
+fx.records(|records| self.log_records(records));
         while let Some(message) = fx.follow_up(cause) {
             self.publish_local(&message.view(), fx);
+fx.records(|records| self.log_records(records));
             has_published = true;
         }
         has_published

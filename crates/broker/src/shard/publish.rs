@@ -7,6 +7,7 @@ use mqtt::session::{AckTicket, EncodeCache, Published};
 use mqtt::{Message, MessageRef, Now, QoS, Reason};
 
 use super::deliver::Origin;
+use super::dispatch::Observed;
 use super::{Input, Shard};
 use crate::access::{Operation, Verdict};
 use crate::client::{ConnId, PublisherCache, State};
@@ -137,6 +138,10 @@ impl Shard {
         if self.is_short_of_memory(slot, conn, published, fx) {
             return Err(DropReason::MemoryShort);
         }
+        if let Some(reason) = self.recording.refusal {
+            self.refuse_publish(slot, conn, published.ticket, fx);
+            return Err(reason);
+        }
         if self.clients[slot].zone.has_routing_quota() && !fx.may_pass_on(conn) {
             self.answer_publish(slot, conn, published.ticket, Reason::QuotaExceeded, None, fx);
             return Err(DropReason::Quota);
@@ -230,6 +235,8 @@ impl Shard {
             && routes.targets.has_log
         {
             self.log_burst(slot, published.ticket, burst, message, now, fx);
+        } else if message.qos > QoS::AtMostOnce && recipients.observed != Observed::Done {
+            self.answer_observed(slot, published.ticket, &recipients, ticket, staged, now, fx);
         } else if message.qos > QoS::AtMostOnce {
             let reason = recipients.reason(message.qos);
             let may_wait =

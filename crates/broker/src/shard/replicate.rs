@@ -84,6 +84,7 @@ impl Shard {
                 Notice::Refusing(filter, refuses) => {
                     self.outbox.set_refusing(filter, refuses, self.rng.next())
                 }
+Notice::FullBuffers(ids) => self.outbox.full_buffers = ids,
                 Notice::Expired(count) => self.dropped_many(None, count as usize, DropReason::Expired, fx),
                 Notice::Count(Counted::TakenOver) => self.stats.session_takeovered += 1,
                 Notice::Count(Counted::Discarded) => self.stats.session_discarded += 1,
@@ -496,7 +497,7 @@ impl Shard {
         self.subscriptions.look_up(&mut targets, message.topic, fx.interest());
         if is_in_charge && targets.is_observed {
             self.skip_review(&message, fx);
-            self.report_published(None, &message, is_retained, fx);
+            self.observe_published(None, &message, is_retained, fx);
         }
         if is_in_charge && targets.is_empty() {
             self.dropped(None, &message, DropReason::NoSubscribers, fx);

@@ -158,7 +158,7 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let PostponedPacket { conn, slot, ack, .. } = packet;
+        let PostponedPacket { slot, ack, .. } = packet;
         let (mut publisher, mut unused) = (self.clients[slot].publisher.take(), RouteCache::default());
         let routes = publisher.as_mut().map_or(&mut unused, |publisher| &mut publisher.routes);
         let mut cache = self.take_cache();
@@ -166,9 +166,8 @@ impl Shard {
             if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
         let staged = self.outbox.staged_count;
         let recipients = self.dispatch(message, &mut cache, Some(slot), retained, routes, fx);
-        let reason = recipients.reason(qos);
-        if qos > QoS::AtMostOnce && !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
-            self.answer_publish(slot, conn, ack, reason, ticket, fx);
+        if qos > QoS::AtMostOnce {
+            self.answer_observed(slot, ack, &recipients, ticket, staged, now, fx);
         }
         if recipients.include_publisher {
             self.deliver_to_publisher(slot, &routes.targets, message, &mut cache, fx);

@@ -1,50 +1,40 @@
 //! The task of one queue. It moves records between inbox, disk buffer, machine and sink.
 
 use std::borrow::Cow;
-use std::future::poll_fn;
 use std::mem::take;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, OptionFuture};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt, StreamExt};
-use mqtt::Now;
+use futures_util::future::OptionFuture;
+use mqtt::{Epoch, Now};
 use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, Outcome, Record, Time};
 use platform::Clock;
 use platform::abort_on_panic::AbortOnPanic;
-use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::alarms::{Alarms, Sample};
 use super::disk::{DiskBuffer, Job, Report, joined};
-use super::options::{Setup, WINDOW_BYTES};
+use super::attempts::Attempts;
+use super::holds::Holds;
+use super::options::{READ_BYTES_MIN, Setup, WINDOW_BYTES};
 use super::queue::{CLOSED, Phase, Shared, State};
-use super::sink::Sink;
 
 /// Time for which a closed queue goes on sending.
 pub(super) const CLOSE_MS: u64 = 5_000;
 /// Interval of syncs and of the checks for alarms, while there is something to do.
 const TICK_MS: u64 = 1_000;
-/// While records keep coming the driver fetches them at this interval, so that a push need not wake it.
-const FETCH_MS_MAX: u64 = 10;
 /// Time until a directory that could not be opened is tried again.
 const REOPEN_MS: u64 = 5_000;
-/// Less room in the window is not worth a read.
-const READ_BYTES_MIN: u64 = WINDOW_BYTES / 32;
 
 pub(super) struct Driver {
     shared: Arc<Shared>,
     setup: Arc<Setup>,
     started: Instant,
     effects: Effects,
-    attempts: FuturesUnordered<BoxFuture<'static, (Batch, Vec<Outcome>)>>,
-    /// Ends the attempts.
-    cancel: watch::Sender<()>,
+    attempts: Attempts,
+    holds: Holds,
     /// For the next record of a buffer in memory. A disk buffer numbers its records itself.
     next_number: u64,
     disk: Option<Disk>,
@@ -86,8 +76,7 @@ impl Driver {
             shared,
             started: Instant::now(),
             effects: Effects::default(),
-            attempts: FuturesUnordered::new(),
-            cancel: watch::Sender::new(()),
+            attempts: Attempts::new(), holds: Holds::default(),
             next_number: 0,
             disk: None,
             disk_fault: None,
@@ -178,16 +167,17 @@ impl Driver {
         }
         self.fetch(state, time);
         if !is_moving {
-            state.machine.set_limits(self.setup.sink.limits());
+            state.machine.set_limits(self.setup.limits());
             state.machine.advance(time, &mut self.effects);
         }
         for batch in self.effects.batches.drain(..) {
-            self.attempts.push(attempt(self.setup.sink.clone(), batch, self.cancel.subscribe()).boxed());
+            self.attempts.start(&self.setup.sink, batch);
         }
         self.start_job(state);
         self.arm_inbox(state);
         let machine_at = state.machine.wake_at(time).filter(|_| !is_moving);
-        Next::Wait([machine_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
+let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
+        Next::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
     }
 
     fn configure(&mut self, state: &mut State, time: Time) {
@@ -231,13 +221,15 @@ impl Driver {
         self.fetch_at.take_if(|at| *at <= time.now);
         let mut inbox = self.shared.inbox.lock();
         state.machine.stats.dropped += take(&mut inbox.dropped);
+        let sync_ms = self.setup.options.sync_timeout.unwrap_or_default().as_millis() as u64;
+        self.holds.add(&mut inbox.holds, time.now.plus(sync_ms));
         if self.has_job() || inbox.records.is_empty() {
             return;
         }
         inbox.bytes_max = self.setup.inbox_max(state.machine.bytes() + inbox.bytes);
         let records = inbox.take();
         drop(inbox);
-        let interval = (self.setup.options.batch_time.as_millis() as u64).min(FETCH_MS_MAX);
+        let interval = self.setup.fetch_ms();
         self.fetch_at = self.fetch_at.or((interval > 0).then(|| time.now.plus(interval)));
         self.tick_at.get_or_insert(time.now.plus(TICK_MS));
         self.store(records, state, time);
@@ -386,7 +378,7 @@ impl Driver {
     }
 
     async fn end(mut self) {
-        self.cancel.send_replace(());
+        self.attempts.cancel();
         while let Some(ended) = self.attempts.next().await {
             self.complete(ended);
         }
@@ -434,24 +426,8 @@ impl Driver {
     }
 }
 
-/// Sends a batch, and returns it even if the attempt is cancelled or the sink panics.
-async fn attempt(
-    sink: Arc<dyn Sink>,
-    batch: Batch,
-    mut cancel: watch::Receiver<()>,
-) -> (Batch, Vec<Outcome>) {
-    let all = |outcome| vec![outcome; batch.records.len()];
-    let outcomes = {
-        let mut sending = pin!(async { sink.send(batch.lane, &batch.records).await });
-        let guarded = poll_fn(|context| {
-            let polled = catch_unwind(AssertUnwindSafe(|| sending.as_mut().poll(context)));
-            polled.unwrap_or_else(|_| Poll::Ready(all(Outcome::Failed("internal error, see the log".into()))))
-        });
-        tokio::select! {
-            biased;
-            outcomes = guarded => outcomes,
-            _ = cancel.changed() => all(Outcome::Retry(CLOSED.into())),
-        }
-    };
-    (batch, outcomes)
+/// The creation of the oldest record that a `sync` action waits for. None does while the receiver fails.
+fn oldest_unanswered(shared: &Shared, state: &State) -> Option<Epoch> {
+    let unread = || (state.unread > 0).then_some(Epoch(0)).or(shared.inbox.lock().records.front().map(|record| record.created));
+    state.machine.oldest().or_else(unread).filter(|_| state.machine.failing_since().is_none())
 }

@@ -1,7 +1,10 @@
 //! The hand-over of records from any thread to the driver. Its lock is the only one that a push takes.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
+use mqtt::Epoch;
+use node::Hold;
 use pipeline::Record;
 
 /// So many bytes wake the driver in any case.
@@ -10,6 +13,8 @@ const WAKE_BYTES: u64 = 256 << 10;
 #[derive(Default)]
 pub(super) struct Inbox {
     pub records: VecDeque<Record>,
+    /// Each with the creation of its record.
+    pub holds: Vec<(Epoch, Arc<Hold>)>,
     pub bytes: u64,
     pub bytes_max: u64,
     /// The number of records for which the driver wants to be woken.
@@ -47,6 +52,7 @@ impl Inbox {
     /// Takes the last records. Later ones are dropped.
     pub fn close(&mut self) -> Vec<Record> {
         self.is_closed = true;
+self.holds.clear();
         self.take()
     }
 }

@@ -1,5 +1,8 @@
 //! The metrics of a queue, as the REST API shows them.
 
+use mqtt::Epoch;
+use pipeline::{DELAY_BOUNDS_MS, Stats};
+use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -26,6 +29,26 @@ pub struct QueueMetrics {
     /// The cause of the last failed attempt.
     pub last_error: Option<String>,
     pub delay: Delays,
+}
+
+impl QueueMetrics {
+    pub(super) fn add_stats(&mut self, stats: &Stats) {
+        self.success += stats.delivered;
+        self.failed += stats.rejected + stats.dropped;
+        self.retried += stats.retried;
+        self.dropped += stats.dropped;
+        self.last_error = stats.last_error.clone().or(self.last_error.take());
+        self.delay.bounds_ms = DELAY_BOUNDS_MS.into();
+        self.delay.counts.resize(stats.delays.len(), 0);
+        self.delay.counts.iter_mut().zip(stats.delays).for_each(|(sum, count)| *sum += count);
+        self.delay.sum_ms = self.delay.sum_ms.saturating_add(stats.delay_sum_ms);
+    }
+
+    pub(super) fn add_backlog(&mut self, records: u64, bytes: u64, oldest: Option<Epoch>) {
+        self.queued += records;
+        self.queued_bytes += bytes;
+        self.oldest_ms = self.oldest_ms.max(oldest.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0)));
+    }
 }
 
 /// A histogram of the time from the creation of a record to its delivery.

@@ -4,12 +4,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pipeline::{Capacity, Record, order_key};
+use pipeline::{Capacity, Order, Record, SinkLimits, order_key};
 
 use super::sink::Sink;
 
 /// Memory for the records that were read from a disk buffer.
 pub(super) const WINDOW_BYTES: u64 = 8 << 20;
+/// Less room in the window is not worth a read.
+pub(super) const READ_BYTES_MIN: u64 = WINDOW_BYTES / 32;
+/// While records keep coming the driver fetches them at this interval, so that a push need not wake it.
+const FETCH_MS_MAX: u64 = 10;
 /// Memory for the records that wait for a slow disk, and again for those that a full one has refused.
 pub(super) const UNWRITTEN_BYTES_MAX: u64 = 32 << 20;
 /// The inbox takes so many bytes even if the buffer is full. Otherwise new records would be dropped before old ones.
@@ -24,6 +28,10 @@ pub struct QueueOptions {
     /// A batch leaves when it has so many records, or when its first one is `batch_time` old.
     pub batch_size: usize,
     pub batch_time: Duration,
+    /// The most batches on their way to a sink that keeps the order by lanes.
+    pub lanes_max: usize,
+    /// The longest time for which a hold delays an acknowledgement.
+    pub sync_timeout: Option<Duration>,
     pub storage: Storage,
     /// Bytes of memory, or of files. Beyond them the oldest records are dropped.
     pub bytes_max: u64,
@@ -42,6 +50,8 @@ pub enum Storage {
     /// A directory below `data/buffers` that is named after the queue.
     Disk,
     Directory(PathBuf),
+    /// The Raft log. Its limit refuses publishers, and it keeps all dead letters.
+    Replicated,
 }
 
 impl Default for QueueOptions {
@@ -49,6 +59,7 @@ impl Default for QueueOptions {
         QueueOptions {
             batch_size: 100,
             batch_time: Duration::from_millis(10),
+lanes_max: usize::MAX, sync_timeout: None,
             storage: Storage::Memory,
             bytes_max: DEFAULT_BYTES_MAX,
             ttl: None,
@@ -68,11 +79,20 @@ pub(super) struct Setup {
 impl Setup {
     pub fn new(options: QueueOptions, sink: Arc<dyn Sink>, own_directory: &Path) -> Setup {
         let directory = match &options.storage {
-            Storage::Memory => None,
+            Storage::Memory | Storage::Replicated => None,
             Storage::Disk => Some(own_directory.to_owned()),
             Storage::Directory(path) => Some(path.clone()),
         };
         Setup { options, sink, directory }
+    }
+
+    pub fn limits(&self) -> SinkLimits {
+        let limits = self.sink.limits();
+        if limits.order == Order::ByLane { SinkLimits { lanes: limits.lanes.min(self.options.lanes_max), ..limits } } else { limits }
+    }
+
+    pub fn fetch_ms(&self) -> u64 {
+        (self.options.batch_time.as_millis() as u64).min(FETCH_MS_MAX)
     }
 
     /// The options for a machine that has the whole backlog. A sixteenth of the memory is left to the inbox.

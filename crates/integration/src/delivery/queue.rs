@@ -3,19 +3,24 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use broker::replicated::{Buffer, LetterQuery, Records};
+use mqtt::Epoch;
+use node::{Buffers, Hold};
 use parking_lot::Mutex;
-use pipeline::{BUFFER_FULL, DELAY_BOUNDS_MS, DeadLetter, Pipeline, Record, Stats};
+use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, Stats};
 use platform::Clock;
 use tokio::sync::{Notify, watch};
 
 use super::inbox::Inbox;
-use super::metrics::{Delays, QueueMetrics};
-use super::options::{QueueOptions, Setup};
+use super::metrics::QueueMetrics;
+use super::options::{QueueOptions, Setup, Storage};
+use super::replicated::{Replicated, format};
+use super::unrendered;
 use super::sink::Sink;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 
-/// The buffer in front of a sink, for any thread. No method waits for the network or the disk. Dropping the last clone closes it.
+/// The buffer in front of a sink, for any thread. No method blocks. Dropping the last clone closes it.
 #[derive(Clone)]
 pub struct Queue(Arc<Owner>);
 
@@ -23,6 +28,7 @@ pub struct Queue(Arc<Owner>);
 struct Owner {
     shared: Arc<Shared>,
     generation: u64,
+    is_replicated: bool,
 }
 
 impl Queue {
@@ -32,7 +38,8 @@ impl Queue {
             (state.phase <= Phase::Closing).then(|| {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
                 shared.replace_setup(state, setup.clone());
-                Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation }))
+                let is_replicated = setup.options.storage == Storage::Replicated;
+Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation, is_replicated }))
             })
         })
     }
@@ -48,10 +55,27 @@ impl Queue {
         }
     }
 
-    /// Replaces options and sink. Waiting records move to the new storage, and are tried at once.
-    pub fn reconfigure(&self, options: QueueOptions, sink: Arc<dyn Sink>) {
-        let setup = Arc::new(Setup::new(options, sink, &self.0.shared.own_directory));
-        self.0.change(|state| self.0.shared.replace_setup(state, setup.clone()));
+    /// Its buffer in the Raft log, if it was opened with [`Storage::Replicated`].
+    pub fn buffer(&self) -> Option<&Arc<Buffer>> {
+        self.0.is_replicated.then_some(&self.0.shared.replicated.buffer)
+    }
+
+    /// Adds a record for that buffer to those of an observer. Without such a buffer it returns the record, for a push.
+    #[must_use]
+    pub fn replicate(&self, record: Record, out: &mut Records) -> Option<Record> {
+        let Some(buffer) = self.buffer() else { return Some(record) };
+        let Record { key, created, data, fallback } = &record;
+        out.push(buffer, *created, &[&format::head(*key, data, fallback), data, fallback]);
+        None
+    }
+
+    /// Keeps a hold until the records up to this time have had their first answers, see [`QueueOptions::sync_timeout`].
+    pub fn hold(&self, created: Epoch, hold: Arc<Hold>) {
+        let mut inbox = self.0.shared.inbox.lock();
+        if !inbox.is_closed {
+            inbox.holds.push((created, hold));
+            self.0.shared.wake.notify_one();
+        }
     }
 
     pub fn options(&self) -> QueueOptions {
@@ -66,20 +90,24 @@ impl Queue {
         let mut state = self.0.shared.state.lock();
         state.dropped_before_reset += state.machine.stats.dropped;
         state.machine.stats = Stats::default();
+self.0.shared.replicated.machine.lock().stats = Stats::default();
     }
 
-    /// The oldest is the first.
-    pub fn dead_letters(&self) -> Vec<DeadLetter> {
-        self.0.shared.state.lock().machine.dead_letters().iter().cloned().collect()
+    /// The oldest is the first. Of those in the Raft log it has up to 1,000.
+    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, String> {
+        let mut all = self.0.shared.replicated.dead_letters().await?;
+        all.extend(self.0.shared.state.lock().machine.dead_letters().iter().cloned());
+        Ok(all)
     }
 
     /// See [`Sink::describe`].
     pub fn describe(&self, record: &Record) -> serde_json::Value {
-        self.0.shared.setup().sink.describe(&record.data)
+        unrendered::describe(&record.data).unwrap_or_else(|| self.0.shared.setup().sink.describe(&record.data))
     }
 
     /// Queues the dead letters as new records, and returns their number.
-    pub fn resend_dead_letters(&self) -> usize {
+    pub async fn resend_dead_letters(&self) -> Result<usize, String> {
+let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Resend).await?;
         let (shared, created) = (&self.0.shared, Clock::epoch());
         let letters = shared.change(|state| {
             let letters = state.machine.take_dead_letters();
@@ -88,12 +116,13 @@ impl Queue {
         });
         let count = letters.len();
         shared.push(letters.into_iter().map(|letter| Record { created, ..letter.record }));
-        count
+        Ok(count + replicated)
     }
 
     /// Returns their number.
-    pub fn delete_dead_letters(&self) -> usize {
-        self.0.shared.change(|state| state.machine.take_dead_letters()).len()
+    pub async fn delete_dead_letters(&self) -> Result<usize, String> {
+        let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Delete).await?;
+        Ok(self.0.shared.change(|state| state.machine.take_dead_letters()).len() + replicated)
     }
 
     /// Sends for up to 5 s more. Then records in memory are dropped, and those on disk stay for the next opening.
@@ -101,7 +130,7 @@ impl Queue {
         self.0.end(Phase::Closing);
     }
 
-    /// Drops and counts all records, without fallbacks, and removes the files.
+    /// Drops and counts all records of this node, without fallbacks, and removes the files. Those in the Raft log stay.
     pub fn delete(&self) {
         self.0.end(Phase::Deleted);
     }
@@ -130,6 +159,7 @@ pub(super) struct Shared {
     pub state: Mutex<State>,
     setup: Mutex<Arc<Setup>>,
     pub inbox: Mutex<Inbox>,
+    pub replicated: Replicated,
     pub wake: Notify,
     pub has_ended: watch::Sender<bool>,
 }
@@ -157,11 +187,11 @@ pub(super) enum Phase {
 }
 
 impl Shared {
-    pub fn new(name: &str, own_directory: PathBuf, setup: Arc<Setup>) -> Shared {
+    pub fn new(name: &str, own_directory: PathBuf, setup: Arc<Setup>, log: Option<Buffers>) -> Shared {
         let seed = u64::from_ne_bytes(platform::random::bytes());
-        let machine = Pipeline::new(setup.machine_options(), setup.sink.limits(), seed);
+        let machine = || Pipeline::new(setup.machine_options(), setup.limits(), seed);
         let state = State {
-            machine,
+machine: machine(),
             phase: Phase::Open,
             generation: 0,
             replaced: None,
@@ -174,6 +204,7 @@ impl Shared {
             own_directory,
             state: Mutex::new(state),
             inbox: Mutex::new(Inbox { bytes_max: setup.inbox_max(0), ..Inbox::default() }),
+replicated: Replicated::new(name, log, machine()),
             setup: Mutex::new(setup),
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
@@ -191,12 +222,13 @@ impl Shared {
         dropped.iter().for_each(|record| self.setup().fail(record, cause));
     }
 
-    /// Changes the state, and wakes the driver.
+    /// Changes the state, and wakes the driver and the consumer.
     pub fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.state.lock();
         let (result, _replaced) = (change(&mut state), state.replaced.take());
         drop(state);
         self.wake.notify_one();
+self.replicated.wake.notify_one();
         result
     }
 
@@ -212,29 +244,24 @@ impl Shared {
         self.state.lock().phase == Phase::Open
     }
 
+    pub fn is_closed(&self) -> bool {
+self.state.lock().phase >= Phase::Closed
+}
+
     pub async fn ended(&self) {
         let _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
     }
 
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
-        let (machine, stats, inbox) = (&state.machine, &state.machine.stats, self.inbox.lock());
-        let oldest = machine.oldest().or(inbox.records.front().map(|record| record.created));
-        QueueMetrics {
-            success: stats.delivered,
-            failed: stats.rejected + stats.dropped + inbox.dropped,
-            queued: machine.queued() + state.unread + inbox.records.len() as u64,
-            queued_bytes: state.disk_bytes.unwrap_or(machine.queued_bytes()) + inbox.bytes,
-            oldest_ms: oldest.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0)),
-            retried: stats.retried,
-            dropped: stats.dropped + inbox.dropped,
-            dead_letters: machine.dead_letters().len() as u64,
-            last_error: stats.last_error.clone(),
-            delay: Delays {
-                bounds_ms: DELAY_BOUNDS_MS.into(),
-                counts: stats.delays.into(),
-                sum_ms: stats.delay_sum_ms,
-            },
-        }
+        let (machine, inbox) = (&state.machine, self.inbox.lock());
+        let dead_letters = machine.dead_letters().len() as u64;
+        let mut metrics = QueueMetrics { failed: inbox.dropped, dropped: inbox.dropped, dead_letters, ..QueueMetrics::default() };
+        metrics.add_stats(&machine.stats);
+        metrics.add_backlog(inbox.records.len() as u64, inbox.bytes, inbox.records.front().map(|record| record.created));
+        metrics.add_backlog(machine.queued() + state.unread, state.disk_bytes.unwrap_or(machine.queued_bytes()), machine.oldest());
+        drop(inbox);
+        self.replicated.add_to(&mut metrics);
+        metrics
     }
 }

@@ -1,6 +1,8 @@
 //! A running action with its fallbacks.
 
+use std::borrow::Cow;
 use std::sync::Arc;
+use std::time::Duration;
 
 use platform::log::NOTICE;
 use rules::{Escape, Template, Value};
@@ -12,10 +14,12 @@ use super::run::Run;
 use crate::catalog;
 use crate::component::{Behaviour, Encoder, Origin};
 use crate::definition::{Action, Resource};
-use crate::delivery::{Queue, Record, order_key};
+use crate::delivery::{Queue, Record, order_key, unrendered};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::record_id::RecordId;
+
+const RECORD_ID: &str = "record_id";
 
 pub(super) struct RunningAction {
     pub id: String,
@@ -31,7 +35,40 @@ pub(super) enum Effect {
     Republish(Box<Republish>),
     Inspect,
     DoNothing,
-    Send { encoder: Box<dyn Encoder>, order_key: Option<Template> },
+    Send(Sender),
+}
+
+pub(super) struct Sender {
+    pub encoder: Box<dyn Encoder>,
+    order_key: Option<Template>,
+    /// A template has `${record_id}`.
+    names_record_id: bool,
+    pub sync_timeout: Option<Duration>,
+}
+
+impl Sender {
+    /// Writes the data of a record, and returns its key.
+    fn render(&self, run: &Run<'_>, out: &mut Vec<u8>) -> Result<u64, String> {
+        let (origin, mut result) = (Origin { record_id: RecordId::next(run.now), ..run.origin }, Cow::Borrowed(run.result));
+        if self.names_record_id && result.get(RECORD_ID).is_none() && let Value::Object(columns) = result.to_mut() {
+            *columns.entry(RECORD_ID.as_bytes().into()) = origin.record_id.to_string().into();
+        }
+        let key = match &self.order_key {
+            Some(template) => template.render(&result, out).map(|()| order_key(out.drain(..).as_slice()))?,
+            None => order_key(origin.client_id.as_bytes()),
+        };
+        self.encoder.encode(&result, &origin, out).map(|()| key)
+    }
+}
+
+/// The longest wait of an acknowledgement for the sink, if the action has the mode `sync`. With `at_least_once` it needs none.
+fn sync_timeout(params: &Params, resource: &Params) -> Option<Duration> {
+    match (params.text("insert_mode"), params.text("type")) {
+        _ if params.is_at_least_once() => None,
+        ("sync", _) => Some(Duration::from_millis(params.number("sync_timeout"))),
+        (_, "sync") => Some(resource.duration("sync_timeout")),
+        _ => None,
+    }
 }
 
 impl Effect {
@@ -61,7 +98,7 @@ impl Effect {
                 }
                 let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
                 let order_key = order_key.map(|text| Template::new(text, Escape::Plain)).transpose()?;
-                Effect::Send { encoder: compile(&params, &config, environment)?, order_key }
+                Effect::Send(Sender { encoder: compile(&params, &config, environment)?, order_key, names_record_id: params.0.values().any(|value| value.to_string().contains(RECORD_ID)), sync_timeout: sync_timeout(&params, &config) })
             }
         };
         Ok((effect, params))
@@ -73,6 +110,12 @@ impl RunningAction {
     pub fn run(&self, run: &Run<'_>, output: &mut Output) -> Result<(), String> {
         self.attempt(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
             self.counters.fail(&self.id, error);
+            // Its message is acknowledged all the same, so the result has to be kept.
+            if let Some(queue) = self.queue.as_ref().filter(|queue| queue.buffer().is_some()) {
+                let mut data = Vec::new();
+                unrendered::encode(error, run.result, &mut data);
+                output.send(queue, Record::new(0, run.now, &data));
+            }
             run_fallbacks(&self.fallbacks, run, output);
         })
     }
@@ -90,18 +133,13 @@ impl RunningAction {
                 let message = republish.message(&self.id, run, scratch)?;
                 output.publish(message)?;
             }
-            Effect::Send { encoder, order_key: template } => {
+            Effect::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
-                let key = match template {
-                    Some(template) => {
-                        template.render(result, scratch).map(|()| order_key(scratch.drain(..).as_slice()))?
-                    }
-                    None => order_key(origin.client_id.as_bytes()),
-                };
-                encoder.encode(result, &Origin { record_id: RecordId::next(*now), ..*origin }, scratch)?;
+                let key = sender.render(run, scratch)?;
                 let fallback = if self.fallbacks.is_empty() { Box::default() } else { run.encode() };
                 let record = Record { fallback, ..Record::new(key, *now, scratch) };
                 output.send(queue, record);
+if sender.sync_timeout.is_some() { output.await_answer(queue, *now); }
                 return Ok(Count::Queued);
             }
         }

@@ -62,15 +62,26 @@ fn check_actions(
         let kind = catalog::action_type(&action.name)?;
         let named = |why| format!("{}: {why}", kind.name);
         action.params.check(catalog::fields_of(kind)).map_err(named)?;
-        // An unknown parameter is ignored, but this one would be taken for a promise.
-        if !matches!(action.params.text("delivery"), "" | "best_effort") {
-            return Err(named("delivery must be best_effort".into()));
+        if action.params.is_at_least_once() {
+            check_promise(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         Effect::compile(action, resource, environment).map_err(named)?;
         check_actions(&mut action.fallbacks, resources, environment)?;
     }
     Ok(())
+}
+
+fn check_promise(action: &Action, environment: &Environment) -> Result<(), &'static str> {
+    if action.resource().is_none() {
+        Err("is for actions with a resource")
+    } else if !action.params.duration("request_ttl").is_zero() {
+        Err("keeps records without a time limit: remove request_ttl")
+    } else if environment.lacks_log {
+        Err("needs the Raft log: mqtt.session_durability = quorum, and release 0.3 or later on all members")
+    } else {
+        Ok(())
+    }
 }
 
 /// Checks a resource, and adds its defaults. It opens no connection.

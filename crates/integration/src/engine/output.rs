@@ -3,7 +3,9 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use mqtt::Message;
+use broker::replicated::{Records, Trigger};
+use mqtt::{Epoch, Message, QoS};
+use node::Hold;
 
 use super::republish::DEPTH_MAX;
 use crate::delivery::{Queue, Record};
@@ -31,6 +33,10 @@ pub(super) struct Output {
     descendants: usize,
     records: Vec<(Arc<Queue>, Vec<Record>)>,
     record_bytes: usize,
+    /// The records for the Raft log.
+    pub replicated: Records,
+    /// The queues of `sync` actions that have not got their hold yet, with the times of their records.
+    awaited: Vec<(Arc<Queue>, Epoch)>,
 }
 
 impl Output {
@@ -59,6 +65,7 @@ impl Output {
     }
 
     pub fn send(&mut self, queue: &Arc<Queue>, record: Record) {
+let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
         match self.records.iter_mut().find(|(other, _)| Arc::ptr_eq(other, queue)) {
             Some((_, records)) => records.push(record),
@@ -67,6 +74,26 @@ impl Output {
         if self.record_bytes >= RECORD_BYTES_MAX || self.records.len() >= QUEUES_MAX {
             self.flush();
         }
+    }
+
+    /// Asks that the acknowledgement of the message waits for the last record of a queue.
+    pub fn await_answer(&mut self, queue: &Arc<Queue>, created: Epoch) {
+        if matches!(self.replicated.trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce) {
+            self.awaited.retain(|(other, _)| !Arc::ptr_eq(other, queue));
+            self.awaited.push((queue.clone(), created));
+            self.replicated.wants_hold = true;
+        }
+    }
+
+    pub fn hold(&mut self, hold: &Arc<Hold>) {
+        self.flush();
+        self.awaited.drain(..).for_each(|(queue, created)| queue.hold(created, hold.clone()));
+    }
+
+    /// Messages without a client get no hold.
+    pub fn end_turn(&mut self) {
+        self.flush();
+        self.awaited.clear();
     }
 
     /// Hands the records to their queues.
@@ -81,8 +108,6 @@ impl Output {
 
 #[cfg(test)]
 mod tests {
-    use mqtt::{Epoch, QoS};
-
     use super::*;
     use crate::engine::republish::plain_message;
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::replicated::Buffer;
 use rules::Statement;
 
 use super::action::{Effect, RunningAction, run_late, with_fallbacks};
@@ -42,6 +43,11 @@ impl RunningRule {
 
     pub fn all_counters(&self) -> impl Iterator<Item = &Arc<Counters>> {
         self.all_actions().map(|action| &action.counters).chain([&self.counters])
+    }
+
+    /// The buffers in the Raft log that get its results, without those of fallbacks.
+    pub fn buffers(&self) -> impl Iterator<Item = &Arc<Buffer>> {
+        self.actions.iter().filter_map(|action| action.queue.as_ref()?.buffer())
     }
 
     pub fn action(&self, id: &str) -> Option<&RunningAction> {
@@ -90,25 +96,25 @@ impl Builder<'_> {
             Effect::compile(action, resource.map(|resource| &resource.definition), self.environment);
         let (name, mut queue) = (format!("{rule_id}/{}", action.id), None);
         let effect = compiled.and_then(|(effect, params)| {
-            if let (Effect::Send { encoder, .. }, Some(resource)) = (&effect, resource) {
+            if let (Effect::Send(sender), Some(resource)) = (&effect, resource) {
                 let options =
                     queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
+                // A publisher that waits for the sink must not wait for a batch too.
+let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
                 queue = Some(Arc::new(self.delivery.open(
                     &name,
-                    QueueOptions { level, ..options },
-                    encoder.sink(resource.health.sink.clone()),
+                    QueueOptions { level, batch_time, sync_timeout: sender.sync_timeout, ..options },
+                    sender.encoder.sink(resource.health.sink.clone()),
                 )?));
             }
             Ok(effect)
         });
         let earlier = earlier.and_then(|rule| rule.action(&action.id));
         // The records wait for the repair, such as a resource that is deleted and made again.
-        if let (Err(why), Some(kept)) = (&effect, earlier.and_then(|action| action.queue.as_ref())) {
-            queue = self
-                .delivery
-                .open(&name, kept.options(), Arc::new(Unavailable(why.clone())))
-                .ok()
-                .map(Arc::new);
+        let kept = earlier.and_then(|action| action.queue.as_ref()).map(|queue| queue.options());
+        let promised = || action.params.is_at_least_once().then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() });
+        if let (Err(why), Some(options)) = (&effect, kept.or_else(promised)) {
+            queue = self.delivery.open(&name, options, Arc::new(Unavailable(why.clone()))).ok().map(Arc::new);
         }
         let counters = earlier.map(|action| action.counters.clone());
         RunningAction {
@@ -130,6 +136,7 @@ impl Builder<'_> {
             run_late(&fallbacks, record, &mut output);
             std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.send(message));
             output.flush();
+if !output.replicated.is_empty() { publisher.send_records(output.replicated); }
         }))
     }
 }
@@ -144,10 +151,11 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
     QueueOptions {
         batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },
         batch_time: Duration::from_millis(params.number("batch_time")),
-        storage: if is_on_disk { Storage::Disk } else { Storage::Memory },
+        lanes_max: params.number("batch_pool_size") as usize,
+storage: if params.is_at_least_once() { Storage::Replicated } else if is_on_disk { Storage::Disk } else { Storage::Memory },
         bytes_max: params.bytes("max_buffer_bytes"),
         ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
         on_failure,
-        level: 0,
+..QueueOptions::default()
     }
 }

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use broker::{Event, Selector};
+use broker::replicated::Records;
+use broker::{DropReason, Event, Selector};
 use mqtt::{Epoch, Message, MessageRef};
-use node::Observer;
+use node::{BlockageOf, Hold, Observer};
 use rules::{EventType, Input};
 
 use super::counters::Count;
@@ -62,8 +63,34 @@ impl Observer for Runner {
         self.output.next_message()
     }
 
+    fn has_buffers(&self) -> bool {
+        self.set.rules.iter().any(|rule| rule.buffers().next().is_some())
+    }
+
+    /// The statement runs with empty memories, so that it has no effect.
+    fn blockage(&self, event: &Event<'_>, now: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
+        let (message, mut found) = (event.about().1.filter(|message| !self.ignores(message))?, Vec::new());
+        self.set.find(EventType::MessagePublish, message.topic, &mut found);
+        found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
+            let reason = rule.buffers().find_map(|buffer| of(buffer))?;
+            let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
+            let input = Input::new(&columns);
+            let mut host = EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
+            let results = rule.statement.as_ref()?.run(&input, &rule.definition.id, &mut host).ok()?;
+            (!results.is_empty()).then_some(reason)
+        })
+    }
+
+    fn records(&mut self) -> Option<&mut Records> {
+        Some(&mut self.output.replicated)
+    }
+
+    fn hold(&mut self, hold: &Arc<Hold>) {
+        self.output.hold(hold);
+    }
+
     fn end_turn(&mut self) {
-        self.output.flush();
+        self.output.end_turn();
     }
 
     fn rules_run(&self) -> Vec<String> {
@@ -105,6 +132,7 @@ impl Runner {
     fn run_found(&mut self, event: &Event<'_>, event_type: EventType, origin: Origin<'_>, now: Epoch) {
         let columns = EventColumns::new(event, event_type, now, &self.state);
         let input = Input::new(&columns);
+self.output.replicated.trigger = event.into();
         if let Some(qos) = self.set.published_events[event_type as usize] {
             let payload = input.all().to_json();
             let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);

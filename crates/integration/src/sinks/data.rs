@@ -15,6 +15,7 @@ pub enum Format {
     Rabbit = 0x86,
     Object = 0x87,
     ClickHouse = 0x88,
+    Unrendered = 0xff,
 }
 
 pub struct Writer<'a>(&'a mut Vec<u8>);

@@ -25,6 +25,11 @@ impl Publisher {
         published.await.ok().flatten().map(Receipt).ok_or(Busy)
     }
 
+    /// Appends records to their buffers in the Raft log, without an acknowledgement.
+    pub fn send_records(&self, records: broker::replicated::Records) {
+        self.shard.tell(ShardCommand::LogRecords(records));
+    }
+
     /// Publishes without back-pressure and without an acknowledgement, for reports that matter most under overload.
     pub fn send(&self, message: Message) {
         self.shard.tell(ShardCommand::Publish(message));

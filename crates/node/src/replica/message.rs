@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use broker::replicated::{Batch, CopyAnswer, CopyQuery, Known};
+use broker::replicated::{Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Known};
 use broker::routes::Destination;
 use consensus::{Bytes, Fork, NodeKey, Standing};
 
@@ -57,8 +57,9 @@ pub enum ReplicaMessage {
     IsWantedByOthers(Reply<bool>),
     /// The node begins a Raft log although its seeds are silent. True if it was waiting for them.
     Found(Reply<bool>),
-    /// Not answered while the node changes its cluster.
+    /// These two are not answered while the node changes its cluster.
     Copies(CopyQuery, Reply<CopyAnswer>),
+    Buffer(BufferQuery, Reply<BufferAnswer>),
     /// `None` without a leader.
     IsLeader(Reply<Option<bool>>),
 }

@@ -532,6 +532,15 @@ impl Effects for ShardEffects {
         Some(message)
     }
 
+    fn records(&mut self, take: impl FnMut(&mut broker::replicated::Records)) {
+        self.observers.records(take);
+    }
+
+    fn hand_hold(&mut self, ticket: Ticket) {
+        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
+        self.observers.hand_hold(super::observers::Hold(Box::new(move || sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success)))));
+    }
+
     fn review(
         &mut self,
         client: broker::Profile<'_>,
@@ -637,7 +646,7 @@ mod tests {
             ),
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
-            has_replicated_sessions: Arc::default(),
+            has_replicated_sessions: Arc::default(), has_current_log: false.into(),
             disk,
             memory: Arc::new(Gauge::new(MemoryLimit::Off)),
             clock,

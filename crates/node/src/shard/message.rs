@@ -265,6 +265,8 @@ pub enum ShardCommand {
     Barrier(Reply<()>),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
+    /// Records that were made outside the shards.
+    LogRecords(broker::replicated::Records),
 }
 
 /// The counters of a shard since its start, and its present numbers.

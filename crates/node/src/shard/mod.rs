@@ -64,6 +64,8 @@ pub struct Shared {
     pub stores_sessions: bool,
     /// The Raft log has sessions.
     pub has_replicated_sessions: Arc<AtomicBool>,
+    /// There is a Raft log, and all members know its current rules.
+    pub has_current_log: AtomicBool,
     /// Users, ACL rules and bans.
     pub access_control: Arc<AccessControl>,
     /// The disk thread. Publishers wait if its queue is long.

@@ -3,9 +3,11 @@
 use std::any::Any;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 
+use broker::replicated::{Buffer, Records};
 use broker::{
-    ClientIdentity, ClientNames, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
+DropReason,    ClientIdentity, ClientNames, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
     Selector,
 };
 use mqtt::packet::SubscriptionOptions;
@@ -67,6 +69,24 @@ pub trait Observer: Any + Send {
         None
     }
 
+    /// True if it makes records for buffers in the Raft log (ADR 0043). Read together with the selector.
+    fn has_buffers(&self) -> bool {
+        false
+    }
+
+    /// Returns the first result of `of` among the buffers that would get a record of this [`Event::Published`]. It changes nothing.
+    fn blockage(&self, _event: &Event<'_>, _now: Epoch, _of: BlockageOf<'_>) -> Option<DropReason> {
+        None
+    }
+
+    /// These records, which the shard takes after events. The acknowledgement of their message waits until a quorum of disks has them.
+    fn records(&mut self) -> Option<&mut Records> {
+        None
+    }
+
+    /// Takes the hold that the records of some observer have asked for.
+    fn hold(&mut self, _hold: &Arc<Hold>) {}
+
     /// Takes a message of its subscriptions, see [`crate::Node::subscriber`].
     fn message(&mut self, _message: &MessageRef<'_>, _now: Epoch) {}
 
@@ -84,6 +104,18 @@ pub trait Observer: Any + Send {
     }
 }
 
+/// Tells why a buffer takes no record now.
+pub type BlockageOf<'a> = &'a dyn Fn(&Buffer) -> Option<DropReason>;
+
+/// Delays the acknowledgement of a message until it is dropped, on any thread.
+pub struct Hold(pub(super) Box<dyn Fn() + Send + Sync>);
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0();
+    }
+}
+
 /// Work of a feature on the observers of a shard.
 pub type ObserverTask = Box<dyn FnOnce(&mut Observers) + Send>;
 
@@ -97,6 +129,7 @@ pub struct Observers {
     /// Some observer needs to see packets before the machine does, or before they are written.
     pub(super) watch_input: bool,
     pub(super) watch_output: bool,
+    pub(super) have_buffers: bool,
     /// Some observer has had an event in this turn, and since the last follow-up.
     pub(super) has_events: bool,
     pub(super) may_follow_up: bool,
@@ -118,6 +151,7 @@ impl Observers {
         let observers = || self.list.iter().map(|(_, observer)| observer);
         self.selection = Selection::new(&observers().map(|observer| observer.selector()).collect::<Vec<_>>());
         let needs_times = observers().any(|observer| observer.needs_distinct_times());
+self.have_buffers = observers().any(|observer| observer.has_buffers());
         self.last_time = needs_times.then(|| self.last_time.unwrap_or(0));
         self.watch_input = needs_times || self.selection.has(EventKind::PacketsReceived);
         self.watch_output =
@@ -158,6 +192,21 @@ impl Observers {
         let next = observers.iter_mut().find_map(|(_, observer)| observer.follow_up());
         self.may_follow_up = next.is_some();
         next
+    }
+
+    pub(super) fn blockage(&self, event: &Event<'_>, now: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
+        let (client, message) = event.about();
+        self.selection.observers(event.kind(), client, message).into_iter().find_map(|at| self.list[at].1.blockage(event, now, of))
+    }
+
+    pub(super) fn records(&mut self, take: impl FnMut(&mut Records)) {
+        let all = self.list.iter_mut().filter_map(|(_, observer)| observer.records());
+        all.filter(|records| records.wants_hold || !records.is_empty()).for_each(take);
+    }
+
+    pub(super) fn hand_hold(&mut self, hold: Hold) {
+        let hold = Arc::new(hold);
+        self.list.iter_mut().for_each(|(_, observer)| observer.hold(&hold));
     }
 
     pub(super) fn end_turn(&mut self) {

@@ -25,6 +25,7 @@ mod moving;
 mod observing;
 mod output;
 mod pending_conns;
+mod recording;
 mod replicating;
 mod reviewing;
 mod storing;
@@ -126,6 +127,7 @@ pub struct Worker {
     asked_clients: HashMap<u32, AskedClient>,
     /// Clients that have logged in by AUTH packets.
     authenticated: HashMap<u32, Authenticated>,
+    blocked: std::collections::BTreeMap<u32, recording::Blocked>,
     storing: Storing,
     /// On shard 0: the replica of the sessions.
     host: Option<Box<Host>>,
@@ -191,7 +193,7 @@ impl Worker {
             flapping: Flapping::default(),
             login_checks: 0,
             asked_clients: HashMap::new(),
-            authenticated: HashMap::new(),
+            authenticated: HashMap::new(), blocked: Default::default(),
             storing,
             host,
             unlogged: VecDeque::new(),
@@ -524,6 +526,7 @@ impl Worker {
             self.write_blocked.remove(&at);
             self.asked_clients.remove(&at);
             self.authenticated.remove(&at);
+self.blocked.remove(&at);
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {

@@ -85,7 +85,7 @@ impl PreparedNode {
             delayed,
             session_logs,
             stores_sessions: stores_sessions(settings),
-            has_replicated_sessions: Arc::default(),
+            has_replicated_sessions: Arc::default(), has_current_log: false.into(),
             disk: disk.disk(),
             access_control,
             memory: Arc::new(Gauge::new(settings.node.max_memory)),

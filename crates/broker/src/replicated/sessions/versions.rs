@@ -90,6 +90,7 @@ impl Sessions {
             }
             Extension::Will(request) => self.change_wills(from, request),
             Extension::Delayed(request) => self.change_delayed(from, request, others.whole),
+            Extension::Buffer(id, request) => self.change_buffer(from, id, request),
             Extension::Reunited => self.counters.forked_until = self.counters.forked_until.min(self.at.index),
             Extension::Abandon(_) | Extension::Expire(_) => {}
         }

@@ -117,6 +117,7 @@ impl Worker {
                 answer(reply, ());
             }
             ShardCommand::Barrier(reply) => answer(reply, ()),
+ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::ReleaseMemory => release_free_memory(),
         }
     }
@@ -247,13 +248,15 @@ impl Worker {
             return None;
         }
         let has_capacity = self.has_capacity()
+            && !messages.iter().any(|message| self.meets_blocked_buffer(message, admission))
             && !messages.iter().any(|message| self.meets_full_lane(message.view().topic))
             && !messages
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         self.confirm_receipts();
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
-        match self.shard.publish_all(messages, &mut self.effects) {
+        let Ok(batch) = self.shard.with_all_records(None, |shard| shard.publish_all(messages, &mut self.effects)) else { return Some(logged) };
+match batch {
             Some(batch) => self.unlogged.push_back((batch, reply)),
             None => answer(reply, ()),
         }

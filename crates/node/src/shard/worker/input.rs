@@ -336,6 +336,11 @@ impl Worker {
         if is_message && !self.effects.lanes.have_capacity() && self.awaits_lane(at, version, &frame, now) {
             return Next::Wait;
         }
+        if self.effects.observers.have_buffers && is_message && self.awaits_buffer(at, version, &frame, now) {
+            self.conns[at as usize].input_deferred = true;
+            self.pause_reads(at, now.plus(FULL_PAUSE_MS));
+            return Next::Wait;
+        }
         if self.sources.has_remote_acl()
             && matches!(frame.kind, kind::PUBLISH | kind::SUBSCRIBE)
             && self.awaits_acl(at, version, &frame, now)

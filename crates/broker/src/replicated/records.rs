@@ -1,0 +1,108 @@
+//! Records of observers on their way into the buffers of the Raft log (ADR 0043).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use consensus::codec::{self, Raw};
+use mqtt::{Epoch, MessageRef, Properties, QoS};
+
+use super::request::{Change, Checked, Request, Rules, Terms};
+use crate::client::NEVER;
+use crate::{Event, Options};
+
+/// The ids of the two sessions of a buffer begin with these. No client id has U+0000. [MQTT-1.5.4-2]
+pub(super) const RECORDS: &str = "\0buffer ";
+pub(super) const DEAD_LETTERS: &str = "\0dead letters ";
+/// Bytes of records that an observer may hold.
+const BYTES_MAX: usize = 32 << 20;
+
+/// A buffer in the Raft log, as one node names it.
+#[derive(Debug)]
+pub struct Buffer {
+    pub(crate) id: Arc<str>,
+    pub(super) dead_id: String,
+    pub(crate) dropped: AtomicU64,
+}
+
+impl Buffer {
+    pub fn new(name: &str) -> Arc<Buffer> {
+        let (id, dead_id) = ([RECORDS, name].concat().into(), [DEAD_LETTERS, name].concat());
+        Arc::new(Buffer { id, dead_id, dropped: AtomicU64::new(0) })
+    }
+
+    /// The number of records that it had no capacity for, since the last call.
+    pub fn take_dropped(&self) -> u64 {
+        self.dropped.swap(0, Ordering::Relaxed)
+    }
+}
+
+/// The event behind a record. It decides what happens if the buffer is full.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Trigger {
+    #[default]
+    Event,
+    Published(QoS),
+}
+
+impl From<&Event<'_>> for Trigger {
+    fn from(event: &Event<'_>) -> Trigger {
+        if let Event::Published { message, .. } = event { Trigger::Published(message.qos) } else { Trigger::Event }
+    }
+}
+
+/// The records of one observer, until its shard takes them by [`crate::Effects::records`].
+#[derive(Clone, Default)]
+pub struct Records {
+    /// The trigger of the records that follow.
+    pub trigger: Trigger,
+    /// The acknowledgement of the message shall wait for the observer, see [`crate::Effects::hand_hold`].
+    pub wants_hold: bool,
+    /// Each with the length of its message, or 0 if that was beyond the limit.
+    list: Vec<(Arc<Buffer>, Trigger, usize)>,
+    messages: Vec<u8>,
+}
+
+impl Records {
+    /// Adds a record that consists of these parts.
+    pub fn push(&mut self, buffer: &Arc<Buffer>, created: Epoch, parts: &[&[u8]]) {
+        let start = self.messages.len();
+        if start + parts.iter().map(|part| part.len()).sum::<usize>() <= BYTES_MAX {
+            put_message(&mut self.messages, created, parts);
+        }
+        self.list.push((buffer.clone(), self.trigger, self.messages.len() - start));
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.list.is_empty()
+    }
+
+    /// Takes all records as encoded messages. `None` stands for one that was too large.
+    pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, Trigger, Option<&[u8]>)) {
+        let mut rest = &self.messages[..];
+        for (buffer, trigger, length) in self.list.drain(..) {
+            take(&buffer, trigger, rest.split_off(..length).filter(|message| !message.is_empty()));
+        }
+        self.messages.clear();
+        self.messages.shrink_to(64 << 10);
+        self.list.shrink_to(1 << 10);
+    }
+}
+
+/// Queues hold messages, so a record is the payload of one.
+pub(super) fn put_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
+    let (properties, qos) = (Properties::NONE, QoS::AtLeastOnce);
+    MessageRef { topic: "r", payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] }.encode_head(out);
+    parts.iter().for_each(|part| out.extend_from_slice(part));
+}
+
+/// Requests that a session of a buffer exists. It has no expiry and no limit.
+pub(super) fn put_create(out: &mut Vec<u8>, id: &str) {
+    let rules = Rules { expiry: NEVER, queue_max: 0, keeps_qos0: false, upgrades_qos: false };
+    codec::put(out, &Request::Prepare(Terms { id, rules, facts: Raw(&[]) }, Vec::new()));
+}
+
+/// Requests that it queues a message. This is the one request of format 1 that does so without a subscription.
+pub(super) fn put_append(out: &mut Vec<u8>, id: &str, message: &[u8]) {
+    let options = Options { qos: 1, ..Options::default() }.pack();
+    codec::put(out, &Request::Absent(id, Change::Retained { message: Checked(message), options, since: u64::MAX }));
+}

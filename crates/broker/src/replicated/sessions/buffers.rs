@@ -1,0 +1,69 @@
+//! The requests of the nodes that send the records of buffers (ADR 0043).
+
+use consensus::{NodeKey, codec};
+use serde::{Deserialize, Serialize};
+
+use super::Sessions;
+use crate::replicated::queue::Flow;
+use crate::replicated::request::BufferRequest;
+use crate::replicated::session::Session;
+
+/// The facts of no client begin so, as their second byte is a Boolean. That keeps the session out of all lists.
+const LEASE_TAG: &[u8] = &[0xff, 0xff];
+
+/// The right to send the records of a buffer. It takes the place of the facts of its session.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::replicated) struct Lease {
+    pub owner: Option<NodeKey>,
+    /// The entries in which the owner has taken it, and has last renewed it.
+    pub since: u64,
+    pub renewed: u64,
+    /// The owner does not reach the sink.
+    pub is_failing: bool,
+}
+
+impl Lease {
+    pub fn of(session: &Session) -> Lease {
+        session.facts.strip_prefix(LEASE_TAG).and_then(|mut bytes| codec::take(&mut bytes)).unwrap_or_default()
+    }
+}
+
+impl Sessions {
+    pub(in crate::replicated) fn find_buffer(&self, id: &str) -> Option<u32> {
+        self.table.find(id).filter(|slot| self.table[*slot].is_buffer())
+    }
+
+    pub(super) fn change_buffer(&mut self, from: NodeKey, id: &str, request: BufferRequest<'_>) {
+        let Some(slot) = self.find_buffer(id) else { return };
+        let (lease, index) = (Lease::of(&self.table[slot]), self.at.index);
+        let is_owner = lease.owner == Some(from);
+        match request {
+            BufferRequest::Claim { renewed, is_failing } if is_owner || renewed == lease.renewed => {
+                let since = if is_owner { lease.since } else { index };
+                self.set_lease(slot, Lease { owner: Some(from), since, renewed: index, is_failing });
+            }
+            BufferRequest::Release if is_owner => self.set_lease(slot, Lease { renewed: index, ..Lease::default() }),
+            BufferRequest::Claim { .. } | BufferRequest::Release => {}
+            BufferRequest::Take(marks) => self.change_queue(slot, |editor| editor.queue.remove_marked(&marks)),
+            BufferRequest::Move { before, to } => match to.map(|id| self.find_buffer(id)) {
+                Some(None) => {}
+                to => self.move_records(slot, before, to.flatten()),
+            },
+            BufferRequest::Delete => drop(self.remove(slot)),
+        }
+    }
+
+    fn set_lease(&mut self, slot: u32, lease: Lease) {
+        let mut facts = LEASE_TAG.to_vec();
+        codec::put(&mut facts, &lease);
+        self.update(slot, |session| session.facts = facts.into());
+    }
+
+    fn move_records(&mut self, from: u32, before: u64, to: Option<u32>) {
+        let moved = self.change_queue(from, |editor| editor.queue.backlog.take_before(before));
+        self.work.effort += 16 * moved.len;
+        if let Some(to) = to {
+            self.change_queue(to, |editor| moved.iter(0).for_each(|item| _ = editor.queue.push(item, Flow::Stopped)));
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! The records of observers go into the Raft log, and the answer to their message waits for them (ADR 0043).
+
+use std::sync::atomic::Ordering;
+
+use mqtt::packet::Publish;
+use mqtt::session::AckTicket;
+use mqtt::{Epoch, MessageRef, Now, QoS};
+
+use super::Shard;
+use super::dispatch::{Observed, Recipients};
+use crate::client::{ConnId, State};
+use crate::drops::DropReason;
+use crate::effects::{Effects, Ticket};
+use crate::event::{Event, Profile};
+use crate::replicated::notice::Mode;
+use crate::replicated::{Buffer, Records, Trigger};
+
+/// The fate of the records of one message, and of its follow-ups.
+#[derive(Default)]
+pub(super) struct Recording {
+    /// The QoS of the message, if a client publishes it.
+    client_qos: Option<QoS>,
+    /// The reason why the Raft log has not taken one of them.
+    failure: Option<DropReason>,
+    wants_hold: bool,
+    /// See [`Shard::refuse_next_publish`].
+    pub refusal: Option<DropReason>,
+}
+
+/// The side of the driver.
+impl Shard {
+    /// False if [`Shard::blockage`] has nothing for any buffer.
+    pub fn has_blockage(&self) -> bool {
+        !self.outbox.full_buffers.is_empty() || self.log_blockage().is_some()
+    }
+
+    /// The reason why a message with a record for this buffer has to wait.
+    pub fn blockage(&self, buffer: &Buffer) -> Option<DropReason> {
+        self.outbox.full_buffers.contains(&buffer.id).then_some(DropReason::BufferFull).or(self.log_blockage())
+    }
+
+    fn log_blockage(&self) -> Option<DropReason> {
+        if self.outbox.mode != Mode::Ready {
+            return Some(DropReason::NoQuorum);
+        }
+        (self.outbox.is_short || self.outbox.is_crowded()).then_some(DropReason::NoCapacity)
+    }
+
+    /// Shows the event that a PUBLISH to this final topic would cause.
+    pub fn preview<T>(&self, conn: ConnId, topic: &str, publish: &Publish<'_>, created: Epoch, look: impl FnOnce(&Event<'_>) -> Option<T>) -> Option<T> {
+        let client = Profile(&self.clients[self.clients.at(conn)?]);
+        let Publish { payload, properties, qos, retain, dup, .. } = *publish;
+        let message = &MessageRef { topic, payload, properties, qos, retain, created, expiry: None, publisher: client.id().as_bytes() };
+        look(&Event::Published { client: Some(client), message, is_retained: retain, is_dup: dup })
+    }
+
+    /// Sets whether the next PUBLISH is refused, before it has any effect.
+    pub fn refuse_next_publish(&mut self, reason: Option<DropReason>) {
+        self.recording.refusal = reason;
+    }
+
+    /// Runs `publish`, and returns its result unless the Raft log has not taken a record of a message with QoS 1 or 2. The driver passes no QoS.
+    pub fn with_all_records<T>(&mut self, client_qos: Option<QoS>, publish: impl FnOnce(&mut Shard) -> T) -> Result<T, DropReason> {
+        self.recording = Recording { client_qos, ..Recording::default() };
+        let result = publish(self);
+        self.recording.client_qos = None;
+        self.recording.failure.map_or(Ok(result), Err)
+    }
+
+    /// Requests records for their buffers.
+    pub fn log_records(&mut self, records: &mut Records) {
+        self.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
+        records.drain(|buffer, trigger, message| {
+            let is_of_message = trigger != Trigger::Event;
+            let is_refusable = is_of_message && self.recording.client_qos > Some(QoS::AtMostOnce);
+            // No publisher would repeat a will or a delayed message, so these may pass the limit.
+            let is_last_copy = self.recording.client_qos.is_none() && matches!(trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce);
+            let outbox = &mut self.outbox;
+            let failure = match message {
+                _ if outbox.mode == Mode::Off => DropReason::NoQuorum,
+                _ if !is_last_copy && outbox.full_buffers.contains(&buffer.id) => DropReason::BufferFull,
+                _ if outbox.is_full() || outbox.is_short => DropReason::NoCapacity,
+                _ if outbox.is_crowded() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
+                None => DropReason::NoCapacity,
+                Some(message) => {
+                    outbox.staged_count += u64::from(is_of_message);
+                    return outbox.append_record(buffer, message);
+                }
+            };
+            if is_refusable || is_last_copy {
+                self.recording.failure = Some(failure);
+            }
+            buffer.dropped.fetch_add(u64::from(!is_refusable), Ordering::Relaxed);
+        });
+    }
+}
+
+impl Shard {
+    /// Reports a published message. For that of a client it also publishes the follow-ups: as in 4.4 these go out before the original, so
+    /// its acknowledgement waits for their quorum too. Returns whether there were any.
+    #[inline(never)]
+    pub(super) fn observe_published(&mut self, from: Option<u32>, message: &MessageRef<'_>, is_retained: bool, fx: &mut impl Effects) -> (Observed, bool) {
+        self.report_published(from, message, is_retained, fx);
+        if from.is_none() {
+            fx.records(|records| self.log_records(records));
+            return (Observed::Done, false);
+        }
+        match self.with_all_records(Some(message.qos), |shard| shard.publish_follow_ups(from, fx)) {
+            Ok(has_published) if self.recording.wants_hold => (Observed::Held, has_published),
+            Ok(has_published) => (Observed::Done, has_published),
+            Err(reason) => {
+                self.dropped(from, message, reason, fx);
+                (Observed::Refused, false)
+            }
+        }
+    }
+
+    /// Answers a PUBLISH with QoS 1 or 2 as its observers demand. `staged` is as for [`Shard::log_publish`].
+    #[cold]
+    #[inline(never)]
+    #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
+    pub(super) fn answer_observed(&mut self, slot: u32, ack: AckTicket, recipients: &Recipients, mut ticket: Option<Ticket>, staged: u64, now: Now, fx: &mut impl Effects) {
+        let State::Connected { conn, session } = &self.clients[slot].state else { return };
+        let (conn, has_many) = (*conn, session.has_many_pending_acks());
+        match recipients.observed {
+            Observed::Done => {}
+            Observed::Refused => return self.refuse_publish(slot, conn, ack, fx),
+            Observed::Held => fx.hand_hold(*ticket.insert(self.tickets.hold(ticket))),
+        }
+        let reason = recipients.reason(if ack.qos2_packet_id().is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce });
+        if !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
+            self.answer_publish(slot, conn, ack, reason, ticket, fx);
+        }
+        if has_many && recipients.observed == Observed::Held {
+            fx.pause(conn);
+        }
+    }
+}

@@ -1,0 +1,66 @@
+//! The batches of a queue that are on their way.
+
+use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::future::BoxFuture;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use pipeline::{Batch, Outcome};
+use tokio::sync::watch;
+
+use super::sink::Sink;
+
+pub(super) struct Attempts {
+    running: FuturesUnordered<BoxFuture<'static, (Batch, Vec<Outcome>)>>,
+    cancel: watch::Sender<()>,
+}
+
+impl Attempts {
+    pub fn new() -> Attempts {
+        Attempts { running: FuturesUnordered::new(), cancel: watch::Sender::new(()) }
+    }
+
+    pub fn start(&mut self, sink: &Arc<dyn Sink>, batch: Batch) {
+        self.running.push(attempt(sink.clone(), batch, self.cancel.subscribe()).boxed());
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.running.is_empty()
+    }
+
+    /// Waits for the end of an attempt, if there is any.
+    pub async fn next(&mut self) -> Option<(Batch, Vec<Outcome>)> {
+        self.running.next().await
+    }
+
+    /// Lets the running attempts end at once.
+    pub fn cancel(&self) {
+        self.cancel.send_replace(());
+    }
+}
+
+/// Sends a batch, and returns it even if the attempt is cancelled or the sink panics.
+async fn attempt(
+    sink: Arc<dyn Sink>,
+    batch: Batch,
+    mut cancel: watch::Receiver<()>,
+) -> (Batch, Vec<Outcome>) {
+    let all = |outcome| vec![outcome; batch.records.len()];
+    let outcomes = {
+        let mut sending = pin!(async { sink.send(batch.lane, &batch.records).await });
+        let guarded = poll_fn(|context| {
+            let polled = catch_unwind(AssertUnwindSafe(|| sending.as_mut().poll(context)));
+            polled.unwrap_or_else(|_| Poll::Ready(all(Outcome::Failed("internal error, see the log".into()))))
+        });
+        tokio::select! {
+            biased;
+            outcomes = guarded => outcomes,
+            _ = cancel.changed() => all(Outcome::Retry("this node has stopped sending".into())),
+        }
+    };
+    (batch, outcomes)
+}

@@ -1,0 +1,77 @@
+//! The records of a queue in the Raft log: `delivery = at_least_once` (ADR 0043).
+//!
+//! ```text
+//! shard: Queue::replicate → Raft log ─ the node with the lease → consumer → machine → Sink::send
+//!                               ↑─ finished records, dead letters ──┘
+//! ```
+
+pub(super) mod consumer;
+pub(super) mod format;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::replicated::{Buffer, BufferAnswer, BufferQuery, BufferStatus, LetterQuery};
+use node::Buffers;
+use parking_lot::Mutex;
+use pipeline::{DeadLetter, Pipeline};
+use tokio::sync::Notify;
+
+use super::metrics::QueueMetrics;
+
+/// Time for a request of an operator. It is below that of a query between nodes.
+const REQUEST_LIMIT: Duration = Duration::from_secs(4);
+
+/// The state that a queue shares with its consumer.
+pub(super) struct Replicated {
+    pub buffer: Arc<Buffer>,
+    /// `None` without a node.
+    pub log: Option<Buffers>,
+    pub machine: Mutex<Pipeline>,
+    pub status: Mutex<BufferStatus>,
+    pub wake: Notify,
+}
+
+impl Replicated {
+    pub fn new(name: &str, log: Option<Buffers>, machine: Pipeline) -> Replicated {
+        Replicated { buffer: Buffer::new(name), log, machine: Mutex::new(machine), status: Mutex::default(), wake: Notify::new() }
+    }
+
+    /// Only the node with the lease counts the backlog, so that the metrics of all nodes add up.
+    pub fn add_to(&self, metrics: &mut QueueMetrics) {
+        metrics.add_stats(&self.machine.lock().stats);
+        let status = *self.status.lock();
+        if status.is_owner {
+            metrics.add_backlog(status.records, status.bytes, status.oldest);
+            metrics.dead_letters += status.dead_letters;
+        }
+    }
+
+    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, String> {
+        let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List);
+        let BufferAnswer::Read(reading) = request(self.log.as_ref(), query).await? else { return Ok(Vec::new()) };
+        let letters = reading.records.into_iter().filter_map(|(mark, record)| {
+            record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
+        });
+        Ok(letters.collect())
+    }
+
+    /// Returns their number.
+    pub async fn change_dead_letters(&self, change: LetterQuery) -> Result<usize, String> {
+        apply(self.log.as_ref(), BufferQuery::DeadLetters(self.buffer.clone(), change)).await
+    }
+}
+
+/// Returns the number of records that a change has concerned.
+pub(super) async fn apply(log: Option<&Buffers>, change: BufferQuery) -> Result<usize, String> {
+    Ok(if let BufferAnswer::Applied(count) = request(log, change).await? { count as usize } else { 0 })
+}
+
+async fn request(log: Option<&Buffers>, query: BufferQuery) -> Result<BufferAnswer, String> {
+    let Some(log) = log else { return Ok(BufferAnswer::Applied(0)) };
+    match tokio::time::timeout(REQUEST_LIMIT, log.ask(query)).await {
+        Ok(Ok(BufferAnswer::Unavailable)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
+        Ok(Ok(answer)) => Ok(answer),
+        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
+    }
+}

@@ -1,0 +1,58 @@
+//! Record format 1: a record or a dead letter in the Raft log. Numbers are big endian.
+//!
+//! ```text
+//! 1 · key (8) · length of the data (4) · length of the fallback (4) · data · fallback · of a dead letter: time (8) · error
+//! ```
+
+use mqtt::Epoch;
+use pipeline::{DeadLetter, Record};
+
+const FORMAT: u8 = 1;
+/// Characters of an error that are kept.
+const ERROR_MAX: usize = 1_000;
+
+/// The bytes before the data.
+pub(in crate::delivery) fn head(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
+    let mut head = [FORMAT; 17];
+    head[1..9].copy_from_slice(&key.to_be_bytes());
+    head[9..].copy_from_slice([data, fallback].map(|part| (part.len() as u32).to_be_bytes()).as_flattened());
+    head
+}
+
+pub(super) fn encode_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
+    let error: String = error.chars().take(ERROR_MAX).collect();
+    [&head(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
+}
+
+/// Also reads a dead letter that is sent again.
+pub(super) fn decode(created: Epoch, bytes: &[u8]) -> Option<Record> {
+    Some(split(created, bytes)?.0)
+}
+
+pub(super) fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
+    let (record, rest) = split(created, bytes)?;
+    let (time, error) = rest.split_first_chunk()?;
+    Some(DeadLetter { id, time: Epoch(u64::from_be_bytes(*time)), error: String::from_utf8_lossy(error).into(), record })
+}
+
+fn split(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
+    let (key, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
+    let [data, fallback] = rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);
+    let (data, rest) = rest[8..].split_at_checked(data)?;
+    let (fallback, rest) = rest.split_at_checked(fallback)?;
+    Some((Record { key: u64::from_be_bytes(*key), created, data: data.into(), fallback: fallback.into() }, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bytes_of_format_1_stay_the_same() {
+        let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x03\0\0\0\x01rowf\0\0\0\0\0\0\0\x09why";
+        let record = Record { fallback: b"f"[..].into(), ..Record::new(7, Epoch(5), b"row") };
+        assert_eq!(encode_letter(&record, Epoch(9), "why"), bytes);
+        assert!((0..bytes.len()).all(|end| decode(Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone())));
+        assert_eq!(decode_letter(1, Epoch(5), bytes), Some(DeadLetter { id: 1, time: Epoch(9), error: "why".into(), record }));
+    }
+}
