@@ -42,12 +42,12 @@ mod table;
 mod walk;
 
 pub use buffer_query::{BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Poll, Reading};
-pub use item::Mark;
-pub use records::{Buffer, Records, Trigger};
 pub use copies::{Chores, CopyAnswer, CopyQuery, INHERIT_MS};
 pub use import::{Import, Known};
+pub use item::Mark;
 pub use notice::Notices;
 pub use patrol::{QueueMetrics, Survey};
+pub use records::{Buffer, Records, Trigger};
 pub use replica::{Output, Replica, ReplicaMetrics};
 pub use request::Batch;
 pub use sessions::Sessions;

@@ -180,7 +180,7 @@ impl Shard {
             window_stalls: 0,
             buffers: Buffers::default(),
             source: events::Source::default(),
-recording: Default::default(),
+            recording: Default::default(),
             settings,
             rng,
         }

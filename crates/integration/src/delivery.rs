@@ -10,14 +10,13 @@
 mod alarms;
 mod attempts;
 mod disk;
-mod holds;
-mod replicated;
-pub(crate) mod unrendered;
 mod driver;
+mod holds;
 mod inbox;
 mod metrics;
 mod options;
 mod queue;
+mod replicated;
 mod sink;
 #[cfg(test)]
 mod tests;
@@ -118,10 +117,14 @@ impl Delivery {
                 other.ended().await;
             }
             let alarms = || Alarms::new(&shared.name, set_alarm.clone());
-let consumer = shared.replicated.log.clone().map(|log| tokio::spawn(Consumer::new(shared.clone(), log, alarms()).run()));
-Driver::new(shared.clone(), alarms()).run().await;
-shared.replicated.wake.notify_one();
-OptionFuture::from(consumer).await;
+            let consumer = shared
+                .replicated
+                .log
+                .clone()
+                .map(|log| tokio::spawn(Consumer::new(shared.clone(), log, alarms()).run()));
+            Driver::new(shared.clone(), alarms()).run().await;
+            shared.replicated.wake.notify_one();
+            OptionFuture::from(consumer).await;
             queues.lock().retain(|other| !Arc::ptr_eq(other, &shared));
             shared.has_ended.send_replace(true);
         });
@@ -129,7 +132,10 @@ OptionFuture::from(consumer).await;
     }
 
     /// Deletes the buffers in the Raft log whose names pass a test, and returns the number of their records and dead letters.
-    pub(crate) async fn delete_replicated(&self, is_wanted: impl Fn(&str) -> bool + Send + 'static) -> Result<usize, String> {
+    pub(crate) async fn delete_replicated(
+        &self,
+        is_wanted: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<usize, String> {
         replicated::apply(self.0.log.as_ref(), BufferQuery::Delete(Box::new(is_wanted))).await
     }
 

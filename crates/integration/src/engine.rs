@@ -17,6 +17,7 @@ mod rule_set;
 mod run;
 mod runner;
 mod sample;
+mod sender;
 mod status;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,8 +89,8 @@ impl Engine {
 
     pub fn environment(&self) -> Environment {
         let mut environment = Environment::new(&self.node.name, &self.node.settings().node.data_dir);
-environment.lacks_log = !self.node.shared.has_current_log.load(Ordering::Relaxed);
-environment
+        environment.lacks_log = !self.node.shared.has_current_log.load(Ordering::Relaxed);
+        environment
     }
 
     /// Replaces all rules and resources, and returns when the shards use them. Unchanged ones go on untouched. A disabled rule still
@@ -102,9 +103,14 @@ environment
     /// also loses its rules when it changes its cluster.
     pub async fn delete_buffers(&self, rule_id: &str, kept: Vec<String>) -> Result<(), String> {
         let id = rule_id.to_owned();
-        let is_gone = move |name: &str| name.rsplit_once('/').is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action));
+        let is_gone = move |name: &str| {
+            name.rsplit_once('/')
+                .is_some_and(|(rule, action)| rule == id && kept.iter().all(|id| id != action))
+        };
         let deleted = self.delivery.delete_replicated(is_gone).await;
-        if let records @ 1.. = deleted.map_err(|why| format!("The rule is changed, but its former buffers remain: {why}"))? {
+        if let records @ 1.. =
+            deleted.map_err(|why| format!("The rule is changed, but its former buffers remain: {why}"))?
+        {
             tracing::warn!(rule = rule_id, records, "A buffer is deleted with its records");
         }
         Ok(())

@@ -52,8 +52,18 @@ impl Setup {
         if !settings.enabled {
             return Ok(None);
         }
-        let bodies = Arc::new(Bodies { hooks: Hooks::parse(&settings.rules)?, encoding: settings.encoding });
-        let storage = if settings.is_on_disk { Storage::Disk } else { Storage::Memory };
+        let bodies = Arc::new(Bodies {
+            hooks: Hooks::parse(&settings.rules)?,
+            encoding: settings.encoding,
+            have_ids: settings.is_at_least_once,
+        });
+        let storage = if settings.is_at_least_once {
+            Storage::Replicated
+        } else if settings.is_on_disk {
+            Storage::Disk
+        } else {
+            Storage::Memory
+        };
         let options =
             QueueOptions { storage, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
         Ok(Some(Setup { bodies, sink: Arc::new(WebServer::new(settings)?), options }))
@@ -85,17 +95,11 @@ impl WebHook {
             state.observation = None;
             return Ok(());
         };
-        let queue = match &state.queue {
-            Some(queue) => {
-                queue.reconfigure(options, sink);
-                queue
-            }
-            None => state.queue.insert(self.delivery.open(QUEUE, options, sink)?),
-        };
+        let queue = state.queue.insert(self.delivery.open(QUEUE, options, sink)?).clone();
         if let Some(observation) = &state.observation {
-            observation.update(move |poster| poster.set_bodies(bodies));
+            observation.update(move |poster| poster.configure(bodies, queue));
         } else {
-            let poster = Poster::new(&self.node.name, bodies, queue.clone(), self.counts.clone());
+            let poster = Poster::new(&self.node.name, bodies, queue, self.counts.clone());
             state.observation = Some(self.node.observe(poster));
         }
         Ok(())

@@ -11,7 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions};
+use broker::replicated::{
+    Batch, BufferAnswer, BufferQuery, CopyAnswer, CopyQuery, Output, Replica, Sessions,
+};
 use config::{SessionDurability, Settings};
 use consensus::{Capacity, Fork, Now, Recovery, Setup, Standing, Uptime};
 use discovery::DiscoveryHandle;
@@ -88,7 +90,8 @@ impl Host {
             alone_after: all.broker.session_alone_after,
             move_rate: all.broker.session_move_rate,
             importers: VecDeque::new(),
-            copy_queries: Queries(BTreeMap::new()), buffer_queries: Queries(BTreeMap::new()),
+            copy_queries: Queries(BTreeMap::new()),
+            buffer_queries: Queries(BTreeMap::new()),
             import: None,
             wake_at: None,
             alarms: Alarms::default(),
@@ -207,7 +210,7 @@ impl Host {
         let (recovery, output) = replica.wipe(import);
         self.importers.clear();
         self.copy_queries.0.clear();
-self.buffer_queries.0.clear();
+        self.buffer_queries.0.clear();
         (self.recovery, self.wake_at) = (Some(recovery), None);
         output
     }

@@ -100,7 +100,23 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let earlier = tables.rules.by_id.get(&id).ok_or_else(|| unknown("Rule", &id))?;
     let rule = save(admin, &tables, fields.rule(earlier.clone()).map_err(Refusal::bad_arguments)?).await?;
     drop(tables);
-    answer(admin, rule).await
+    let answer = answer(admin, rule).await?;
+    delete_former_buffers(admin, &id).await?;
+    Ok(answer)
+}
+
+/// Deletes the buffers in the Raft log that a rule has no action for. All running nodes have stopped writing to them.
+async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
+    let tables = admin.rules.lock().await?;
+    let kept = tables
+        .rules
+        .by_id
+        .get(id)
+        .into_iter()
+        .flat_map(Rule::all_actions)
+        .map(|action| action.id.clone())
+        .collect();
+    admin.integration.engine.delete_buffers(id, kept).await.map_err(Refusal::no_quorum)
 }
 
 /// Checks a rule, and writes it with the ids and defaults of its actions.
@@ -127,6 +143,7 @@ async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     admin.rules.remove(&admin.rules.lock().await?.rules, &request.path_part("id")).await?;
     query::cluster(admin, ApplyRules).await?;
+    delete_former_buffers(admin, &request.path_part("id")).await?;
     Answer::ok()
 }
 

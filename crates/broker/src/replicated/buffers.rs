@@ -62,12 +62,16 @@ impl Consumers {
     pub fn change_history(&mut self) {
         self.history = self.history.wrapping_add(1);
         let loads = std::mem::take(&mut self.loads).into_values();
-        self.answers.extend(loads.map(|(query, reading)| (query, BufferAnswer::Read(Reading { status: reading.status, ..Reading::default() }))));
+        self.answers.extend(loads.map(|(query, reading)| {
+            (query, BufferAnswer::Read(Reading { status: reading.status, ..Reading::default() }))
+        }));
     }
 
     pub fn confirm(&mut self, tag: &Tag) {
         match tag {
-            Tag::Claim(id) => self.all.get_mut(id).into_iter().for_each(|consumer| consumer.is_claiming = false),
+            Tag::Claim(id) => {
+                self.all.get_mut(id).into_iter().for_each(|consumer| consumer.is_claiming = false)
+            }
             Tag::Buffer { query, count } => self.answers.push((*query, BufferAnswer::Applied(*count))),
             _ => {}
         }
@@ -79,7 +83,11 @@ impl Consumers {
             let message = mqtt::message::decode(bytes).ok()?;
             Some((message.created, bytes.slice_ref(message.payload)))
         };
-        reading.records.iter_mut().zip(contents).for_each(|((_, record), bytes)| *record = bytes.as_ref().and_then(unwrap));
+        reading
+            .records
+            .iter_mut()
+            .zip(contents)
+            .for_each(|((_, record), bytes)| *record = bytes.as_ref().and_then(unwrap));
         self.answers.push((query, BufferAnswer::Read(reading)));
     }
 }
@@ -98,18 +106,24 @@ impl Replica {
                 }
                 0
             }
-            BufferQuery::Finish(buffer, marks, letters) => self.put_finish(&buffer, marks, &letters, &mut requests),
+            BufferQuery::Finish(buffer, marks, letters) => {
+                self.put_finish(&buffer, marks, &letters, &mut requests)
+            }
             BufferQuery::Delete(is_wanted) => self.put_deletions(is_wanted, &mut requests),
             BufferQuery::DeadLetters(buffer, what) => {
-                let slot = self.sessions().find_buffer(&buffer.dead_id).filter(|_| self.inspect(&buffer).0.is_owner);
-                let Some(slot) = slot else { return self.consumers.answers.push((query, BufferAnswer::Applied(0))) };
+                let slot =
+                    self.sessions().find_buffer(&buffer.dead_id).filter(|_| self.inspect(&buffer).0.is_owner);
+                let Some(slot) = slot else {
+                    return self.consumers.answers.push((query, BufferAnswer::Applied(0)));
+                };
                 let queue = &self.sessions().table[slot].queue;
                 if what == LetterQuery::List {
                     let items = within(queue.iter(0).take(LETTERS_MAX), READ_BYTES);
                     return self.read(query, slot, &items, Reading::default());
                 }
                 let to = (what == LetterQuery::Resend).then_some(&*buffer.id);
-                Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before: queue.next, to }).put(&mut requests);
+                Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before: queue.next, to })
+                    .put(&mut requests);
                 queue.len()
             }
         };
@@ -126,7 +140,13 @@ impl Replica {
         std::mem::take(&mut self.consumers.answers)
     }
 
-    fn put_finish(&self, buffer: &Buffer, mut marks: Vec<Mark>, letters: &[(Epoch, Vec<u8>)], out: &mut Vec<u8>) -> u64 {
+    fn put_finish(
+        &self,
+        buffer: &Buffer,
+        mut marks: Vec<Mark>,
+        letters: &[(Epoch, Vec<u8>)],
+        out: &mut Vec<u8>,
+    ) -> u64 {
         if self.sessions().find_buffer(&buffer.id).is_none() {
             return 0;
         }
@@ -148,7 +168,12 @@ impl Replica {
         let sessions = self.sessions().buffers.iter().map(|slot| &self.sessions().table[*slot]);
         let mut count = 0;
         for session in sessions {
-            if session.id.strip_prefix(RECORDS).or(session.id.strip_prefix(DEAD_LETTERS)).is_some_and(&is_wanted) {
+            if session
+                .id
+                .strip_prefix(RECORDS)
+                .or(session.id.strip_prefix(DEAD_LETTERS))
+                .is_some_and(&is_wanted)
+            {
                 Extension::Buffer(&session.id, BufferRequest::Delete).put(out);
                 count += session.queue.len();
             }
@@ -168,7 +193,7 @@ impl Replica {
     /// Answers the polls that are due, and tells the shards which buffers are full.
     pub(super) fn serve_consumers(&mut self, now: Now) {
         let (mut all, mut full) = (std::mem::take(&mut self.consumers.all), BTreeSet::new());
-self.consumers.needs_turn = false;
+        self.consumers.needs_turn = false;
         for consumer in all.values_mut() {
             let (status, session) = self.inspect(&consumer.buffer);
             if status.bytes >= consumer.poll.bytes_max {
@@ -219,7 +244,13 @@ self.consumers.needs_turn = false;
             _ if status.is_owner && lease.is_failing != is_failing => 0,
             Some(owner) if !status.is_owner && !self.running.contains(&owner) => LEASE_OF_DOWN_MS,
             // The time of the owner goes on, as others may see records at moments when it sees none.
-            Some(_) if status.is_owner => if status.records > 0 { RENEW_MS } else { u64::MAX },
+            Some(_) if status.is_owner => {
+                if status.records > 0 {
+                    RENEW_MS
+                } else {
+                    u64::MAX
+                }
+            }
             Some(_) if status.records == 0 => return consumer.watched = None,
             Some(_) if lease.is_failing && reaches_sink == Some(true) => 0,
             Some(_) => LEASE_MS,
@@ -230,9 +261,10 @@ self.consumers.needs_turn = false;
         let (_, since) = *consumer.watched.get_or_insert((lease, now.at));
         if now.at.saturating_sub(since) >= wait && !std::mem::replace(&mut consumer.is_claiming, true) {
             let mut request = Vec::new();
-            Extension::Buffer(id, BufferRequest::Claim { renewed: lease.renewed, is_failing }).put(&mut request);
+            Extension::Buffer(id, BufferRequest::Claim { renewed: lease.renewed, is_failing })
+                .put(&mut request);
             self.group.propose(Tag::Claim(id.clone()), request);
-self.consumers.needs_turn = true;
+            self.consumers.needs_turn = true;
         }
     }
 
@@ -246,13 +278,20 @@ self.consumers.needs_turn = true;
         self.running.iter().all(|other| rank(other) < rank(&self.node))
     }
 
-    fn answer_poll(&mut self, consumer: &mut Consumer, status: BufferStatus, own: Option<(u32, Lease)>, now: Now) {
+    fn answer_poll(
+        &mut self,
+        consumer: &mut Consumer,
+        status: BufferStatus,
+        own: Option<(u32, Lease)>,
+        now: Now,
+    ) {
         let Some((query, since)) = consumer.waiting else { return };
         let (mut reading, mut items) = (Reading { status, ..Reading::default() }, Vec::new());
         if let Some((slot, lease)) = own {
             let tenure = (self.consumers.history, lease.since);
             let cursor = consumer.poll.cursor.filter(|cursor| cursor.tenure == tenure);
-            let (queue, first) = (&self.sessions().table[slot].queue, cursor.map_or(0, |cursor| cursor.position));
+            let (queue, first) =
+                (&self.sessions().table[slot].queue, cursor.map_or(0, |cursor| cursor.position));
             items = within(queue.since(first), consumer.poll.room.min(READ_BYTES));
             let position = items.last().map_or(first, |last| last.position + 1);
             (reading.cursor, reading.is_sequel) = (Some(Cursor { tenure, position }), cursor.is_some());
@@ -272,14 +311,19 @@ self.consumers.needs_turn = true;
             return self.consumers.answers.push((query, BufferAnswer::Read(reading)));
         }
         let blobs;
-        (reading.records, blobs) = items.iter().filter_map(|item| Some(((item.mark(), None), item.stored?.blob))).unzip();
+        (reading.records, blobs) =
+            items.iter().filter_map(|item| Some(((item.mark(), None), item.stored?.blob))).unzip();
         self.consumers.loads.insert(self.group.load(Some(slot), blobs), (query, reading));
-self.consumers.needs_turn = true;
+        self.consumers.needs_turn = true;
     }
 }
 
 /// The first items, until their records fill so many bytes of memory.
 fn within(mut items: impl Iterator<Item = Item>, mut room: u64) -> Vec<Item> {
-    let next = || (room > 0).then(|| items.next())?.inspect(|item| room = room.saturating_sub(item.bytes() + RECORD_BYTES));
+    let next = || {
+        (room > 0)
+            .then(|| items.next())?
+            .inspect(|item| room = room.saturating_sub(item.bytes() + RECORD_BYTES))
+    };
     std::iter::from_fn(next).collect()
 }

@@ -31,7 +31,10 @@ pub struct Mark {
 
 impl Item {
     pub fn mark(&self) -> Mark {
-        Mark { position: self.position, checksum: self.stored.map_or(0, |stored| stored.blob.sum as u32).to_le_bytes() }
+        Mark {
+            position: self.position,
+            checksum: self.stored.map_or(0, |stored| stored.blob.sum as u32).to_le_bytes(),
+        }
     }
 
     pub fn bytes(&self) -> u64 {

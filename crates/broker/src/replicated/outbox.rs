@@ -14,10 +14,10 @@ use super::feed::{Feed, Fetches, Reader};
 use super::id_filter::IdFilter;
 use super::item::Delivery;
 use super::notice::{Attached, Backlog, Mode};
+use super::records::{self, Buffer};
 use super::request::{
     Address, Batch, Change, Checked, Extension, Handle, Probe, Publisher, Request, withdraw,
 };
-use super::records::{self, Buffer};
 use super::run;
 use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
@@ -432,7 +432,7 @@ impl Outbox {
     fn next(&mut self) -> Batch {
         let bytes = self.batch.requests.len();
         (self.is_urgent, self.send_at, self.last) = (false, None, self.last + 1);
-self.used_buffers.clear();
+        self.used_buffers.clear();
         self.sizes.push_back(bytes + OVERHEAD_BYTES);
         self.bytes += bytes + OVERHEAD_BYTES;
         // The next batch is likely to be as large, and should not be copied while it grows.

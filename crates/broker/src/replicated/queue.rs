@@ -163,7 +163,9 @@ impl Queue {
         let mut is_in_window = false;
         for mark in marks {
             is_in_window |= mark.position < self.handed;
-            while self.handed <= mark.position && let Some(item) = self.backlog.pop() {
+            while self.handed <= mark.position
+                && let Some(item) = self.backlog.pop()
+            {
                 self.handed = item.position + 1;
                 if item.mark() != *mark {
                     self.insert(item);

@@ -46,7 +46,11 @@ pub enum Trigger {
 
 impl From<&Event<'_>> for Trigger {
     fn from(event: &Event<'_>) -> Trigger {
-        if let Event::Published { message, .. } = event { Trigger::Published(message.qos) } else { Trigger::Event }
+        if let Event::Published { message, .. } = event {
+            Trigger::Published(message.qos)
+        } else {
+            Trigger::Event
+        }
     }
 }
 
@@ -91,7 +95,17 @@ impl Records {
 /// Queues hold messages, so a record is the payload of one.
 pub(super) fn put_message(out: &mut Vec<u8>, created: Epoch, parts: &[&[u8]]) {
     let (properties, qos) = (Properties::NONE, QoS::AtLeastOnce);
-    MessageRef { topic: "r", payload: &[], properties, qos, retain: false, created, expiry: None, publisher: &[] }.encode_head(out);
+    MessageRef {
+        topic: "r",
+        payload: &[],
+        properties,
+        qos,
+        retain: false,
+        created,
+        expiry: None,
+        publisher: &[],
+    }
+    .encode_head(out);
     parts.iter().for_each(|part| out.extend_from_slice(part));
 }
 
@@ -104,5 +118,8 @@ pub(super) fn put_create(out: &mut Vec<u8>, id: &str) {
 /// Requests that it queues a message. This is the one request of format 1 that does so without a subscription.
 pub(super) fn put_append(out: &mut Vec<u8>, id: &str, message: &[u8]) {
     let options = Options { qos: 1, ..Options::default() }.pack();
-    codec::put(out, &Request::Absent(id, Change::Retained { message: Checked(message), options, since: u64::MAX }));
+    codec::put(
+        out,
+        &Request::Absent(id, Change::Retained { message: Checked(message), options, since: u64::MAX }),
+    );
 }

@@ -123,7 +123,7 @@ impl Replica {
             running: Vec::new(),
             mode,
             copying: Copying::default(),
-consumers: Consumers::new(setup.seed),
+            consumers: Consumers::new(setup.seed),
             feed: RouteFeed::default(),
             unrouted: VecDeque::new(),
             starts_until: now.at + START_MS,
@@ -392,7 +392,7 @@ consumers: Consumers::new(setup.seed),
         let (loaded, sessions) = (self.group.take_loaded(), self.group.machine_mut());
         for (ticket, contents) in loaded {
             self.copying.loaded(ticket, &contents);
-self.consumers.loaded(ticket, &contents);
+            self.consumers.loaded(ticket, &contents);
             self.scrubbing.take_if(|own| *own == ticket);
             if let Some((shard, number)) = self.fetches.remove(&ticket) {
                 sessions.tell(shard, Notice::Fetched(number, contents));
@@ -546,7 +546,7 @@ self.consumers.loaded(ticket, &contents);
         let mut imported = 0;
         for tag in self.group.take_confirmed() {
             self.copying.confirm(&tag);
-self.consumers.confirm(&tag);
+            self.consumers.confirm(&tag);
             imported += usize::from(matches!(tag, Tag::Import));
             let Tag::Shard { shard, batch, has_routes } = tag else { continue };
             self.group.machine_mut().tell(shard, Notice::Confirmed(batch));

@@ -94,12 +94,18 @@ pub(crate) enum Extension<'a> {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum BufferRequest<'a> {
     /// Renews the lease of this node, or takes one that was last `renewed` in this entry.
-    Claim { renewed: u64, is_failing: bool },
+    Claim {
+        renewed: u64,
+        is_failing: bool,
+    },
     Release,
     /// Removes these records. They are sorted.
     Take(Vec<Mark>),
     /// Removes the dead letters before a position, and appends them to another session if one is named.
-    Move { before: u64, to: Option<&'a str> },
+    Move {
+        before: u64,
+        to: Option<&'a str>,
+    },
     Delete,
 }
 

@@ -120,7 +120,7 @@ impl Sessions {
             timers: BTreeSet::new(),
             attached: BTreeSet::new(),
             detached: BTreeMap::new(),
-buffers: BTreeSet::new(),
+            buffers: BTreeSet::new(),
             work_queues: WorkQueues::new(),
             wills: wills::Wills::new(seed),
             delayed: Default::default(),
@@ -313,9 +313,9 @@ buffers: BTreeSet::new(),
             return;
         }
         if session.is_buffer() {
-self.buffers.insert(slot);
-return;
-}
+            self.buffers.insert(slot);
+            return;
+        }
         self.timers.extend(session.due_at().map(|at| Timer { at, slot }));
         let (sessions, subscriptions) = self.detached.entry(session.node).or_default();
         (*sessions, *subscriptions) = (*sessions + 1, *subscriptions + session.subscriptions.len());
@@ -329,8 +329,8 @@ return;
             return;
         }
         if self.buffers.remove(&slot) {
-return;
-}
+            return;
+        }
         if let Some(at) = session.due_at() {
             self.timers.remove(&Timer { at, slot });
         }

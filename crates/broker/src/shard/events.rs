@@ -55,10 +55,10 @@ impl Shard {
             _ => None,
         });
         let mut has_published = false;
-fx.records(|records| self.log_records(records));
+        fx.records(|records| self.log_records(records));
         while let Some(message) = fx.follow_up(cause) {
             self.publish_local(&message.view(), fx);
-fx.records(|records| self.log_records(records));
+            fx.records(|records| self.log_records(records));
             has_published = true;
         }
         has_published

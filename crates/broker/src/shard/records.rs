@@ -36,7 +36,11 @@ impl Shard {
 
     /// The reason why a message with a record for this buffer has to wait.
     pub fn blockage(&self, buffer: &Buffer) -> Option<DropReason> {
-        self.outbox.full_buffers.contains(&buffer.id).then_some(DropReason::BufferFull).or(self.log_blockage())
+        self.outbox
+            .full_buffers
+            .contains(&buffer.id)
+            .then_some(DropReason::BufferFull)
+            .or(self.log_blockage())
     }
 
     fn log_blockage(&self) -> Option<DropReason> {
@@ -47,10 +51,26 @@ impl Shard {
     }
 
     /// Shows the event that a PUBLISH to this final topic would cause.
-    pub fn preview<T>(&self, conn: ConnId, topic: &str, publish: &Publish<'_>, created: Epoch, look: impl FnOnce(&Event<'_>) -> Option<T>) -> Option<T> {
+    pub fn preview<T>(
+        &self,
+        conn: ConnId,
+        topic: &str,
+        publish: &Publish<'_>,
+        created: Epoch,
+        look: impl FnOnce(&Event<'_>) -> Option<T>,
+    ) -> Option<T> {
         let client = Profile(&self.clients[self.clients.at(conn)?]);
         let Publish { payload, properties, qos, retain, dup, .. } = *publish;
-        let message = &MessageRef { topic, payload, properties, qos, retain, created, expiry: None, publisher: client.id().as_bytes() };
+        let message = &MessageRef {
+            topic,
+            payload,
+            properties,
+            qos,
+            retain,
+            created,
+            expiry: None,
+            publisher: client.id().as_bytes(),
+        };
         look(&Event::Published { client: Some(client), message, is_retained: retain, is_dup: dup })
     }
 
@@ -60,7 +80,11 @@ impl Shard {
     }
 
     /// Runs `publish`, and returns its result unless the Raft log has not taken a record of a message with QoS 1 or 2. The driver passes no QoS.
-    pub fn with_all_records<T>(&mut self, client_qos: Option<QoS>, publish: impl FnOnce(&mut Shard) -> T) -> Result<T, DropReason> {
+    pub fn with_all_records<T>(
+        &mut self,
+        client_qos: Option<QoS>,
+        publish: impl FnOnce(&mut Shard) -> T,
+    ) -> Result<T, DropReason> {
         self.recording = Recording { client_qos, ..Recording::default() };
         let result = publish(self);
         self.recording.client_qos = None;
@@ -74,7 +98,8 @@ impl Shard {
             let is_of_message = trigger != Trigger::Event;
             let is_refusable = is_of_message && self.recording.client_qos > Some(QoS::AtMostOnce);
             // No publisher would repeat a will or a delayed message, so these may pass the limit.
-            let is_last_copy = self.recording.client_qos.is_none() && matches!(trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce);
+            let is_last_copy = self.recording.client_qos.is_none()
+                && matches!(trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce);
             let outbox = &mut self.outbox;
             let failure = match message {
                 _ if outbox.mode == Mode::Off => DropReason::NoQuorum,
@@ -99,7 +124,13 @@ impl Shard {
     /// Reports a published message. For that of a client it also publishes the follow-ups: as in 4.4 these go out before the original, so
     /// its acknowledgement waits for their quorum too. Returns whether there were any.
     #[inline(never)]
-    pub(super) fn observe_published(&mut self, from: Option<u32>, message: &MessageRef<'_>, is_retained: bool, fx: &mut impl Effects) -> (Observed, bool) {
+    pub(super) fn observe_published(
+        &mut self,
+        from: Option<u32>,
+        message: &MessageRef<'_>,
+        is_retained: bool,
+        fx: &mut impl Effects,
+    ) -> (Observed, bool) {
         self.report_published(from, message, is_retained, fx);
         if from.is_none() {
             fx.records(|records| self.log_records(records));
@@ -119,7 +150,16 @@ impl Shard {
     #[cold]
     #[inline(never)]
     #[allow(clippy::too_many_arguments, reason = "a client, its answer, and its ticket")]
-    pub(super) fn answer_observed(&mut self, slot: u32, ack: AckTicket, recipients: &Recipients, mut ticket: Option<Ticket>, staged: u64, now: Now, fx: &mut impl Effects) {
+    pub(super) fn answer_observed(
+        &mut self,
+        slot: u32,
+        ack: AckTicket,
+        recipients: &Recipients,
+        mut ticket: Option<Ticket>,
+        staged: u64,
+        now: Now,
+        fx: &mut impl Effects,
+    ) {
         let State::Connected { conn, session } = &self.clients[slot].state else { return };
         let (conn, has_many) = (*conn, session.has_many_pending_acks());
         match recipients.observed {
@@ -127,7 +167,11 @@ impl Shard {
             Observed::Refused => return self.refuse_publish(slot, conn, ack, fx),
             Observed::Held => fx.hand_hold(*ticket.insert(self.tickets.hold(ticket))),
         }
-        let reason = recipients.reason(if ack.qos2_packet_id().is_some() { QoS::ExactlyOnce } else { QoS::AtLeastOnce });
+        let reason = recipients.reason(if ack.qos2_packet_id().is_some() {
+            QoS::ExactlyOnce
+        } else {
+            QoS::AtLeastOnce
+        });
         if !self.log_publish(slot, ack, reason, ticket, staged, now, fx) {
             self.answer_publish(slot, conn, ack, reason, ticket, fx);
         }

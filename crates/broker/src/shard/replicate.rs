@@ -84,7 +84,7 @@ impl Shard {
                 Notice::Refusing(filter, refuses) => {
                     self.outbox.set_refusing(filter, refuses, self.rng.next())
                 }
-Notice::FullBuffers(ids) => self.outbox.full_buffers = ids,
+                Notice::FullBuffers(ids) => self.outbox.full_buffers = ids,
                 Notice::Expired(count) => self.dropped_many(None, count as usize, DropReason::Expired, fx),
                 Notice::Count(Counted::TakenOver) => self.stats.session_takeovered += 1,
                 Notice::Count(Counted::Discarded) => self.stats.session_discarded += 1,

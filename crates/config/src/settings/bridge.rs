@@ -70,6 +70,9 @@ settings! {
         /// Directory of the queue, which then outlives a restart. Without a line the queue is in memory.
         queue_dir: Option<PathBuf> = |it| it.text().filter(|dir| !dir.is_empty()).map(|dir| reader.root.join(dir)),
             ["bridge.mqtt.$name.queue.replayq_dir": Text];
+        /// With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.
+        is_at_least_once: bool = |it| it.is("at_least_once"),
+            ["bridge.mqtt.$name.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
         /// Size of the queue, beyond which the oldest messages are dropped. Without a line it is 2GB on disk. In memory it is at most 256MB.
         queue_bytes_max: Option<u64> = nonzero(bytes), ["bridge.mqtt.$name.queue.max_total_size": ByteSize];
     }

@@ -35,6 +35,9 @@ settings! {
         pool_size: usize = |it| value::number::<usize>(&string(it)).unwrap_or(0).max(1), ["web.hook.pool_size": Integer = "32"];
         /// Sends the requests of further clients on a connection before the answer has come.
         pipelining: bool = flag, ["web.hook.enable_pipelining": Boolean = "true"];
+        /// With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.
+        is_at_least_once: bool = |it| it.is("at_least_once"),
+            ["web.hook.delivery": OneOf["best_effort", "at_least_once"] = "best_effort"];
         /// Place of the events that wait for the web server. With `disk` they outlive a restart of the node.
         is_on_disk: bool = |it| it.is("disk"), ["web.hook.buffer_mode": OneOf["memory", "disk"] = "memory"];
         /// Size of that buffer. A full buffer drops its oldest events, and counts them.

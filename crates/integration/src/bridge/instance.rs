@@ -1,8 +1,8 @@
 //! One bridge. Its three parts have different lifetimes, so that a stop, a reload or an unload loses no queued message.
 
-use node::Subscriber;
+use futures_util::future::OptionFuture;
 
-use super::forwarder::Forwarder;
+use super::forwarder::{Forwarder, Forwarding};
 use super::link::{Link, Services};
 use super::setup::Setup;
 use super::status::{BridgeStatus, BridgeSubscription, Change};
@@ -14,7 +14,7 @@ pub(super) struct Bridge {
     /// From the first start on.
     pub queue: Option<Queue>,
     /// From a start until the plugin is unloaded.
-    pub forwarder: Option<Subscriber<Forwarder>>,
+    pub forwarder: Option<Forwarding>,
     /// From a start until a stop.
     pub link: Option<Link>,
 }
@@ -37,21 +37,21 @@ impl Bridge {
     }
 
     async fn start(&mut self) -> Result<(), String> {
-        let Services { node, delivery, counters } = &self.services;
         let sink = self.link.get_or_insert_with(|| Link::open(&self.setup, &self.services)).sink.clone();
-        let queue = delivery.open(&format!("bridge:{}", self.setup.name), self.setup.queue.clone(), sink)?;
-        self.forwarder.get_or_insert_with(|| {
-            node.subscriber(Forwarder::new(&self.setup, queue.clone(), counters.clone()))
-        });
+        let queue = self.services.delivery.open(
+            &format!("bridge:{}", self.setup.name),
+            self.setup.queue.clone(),
+            sink,
+        )?;
         self.queue = Some(queue);
         self.renew_forwarder().await;
         Ok(())
     }
 
-    async fn renew_forwarder(&self) {
-        if let (Some(subscriber), Some(queue)) = (&self.forwarder, &self.queue) {
-            let forwarder = Forwarder::new(&self.setup, queue.clone(), self.services.counters.clone());
-            subscriber.subscribe(forwarder, self.setup.forwards.clone()).await;
+    async fn renew_forwarder(&mut self) {
+        if let Some(queue) = self.queue.clone().filter(|_| self.forwarder.is_some() || self.link.is_some()) {
+            let forwarder = Forwarder::new(&self.setup, queue, self.services.counters.clone());
+            Forwarding::renew(&mut self.forwarder, &self.services.node, forwarder).await;
         }
     }
 
@@ -75,8 +75,16 @@ impl Bridge {
             Change::DeleteForward(filter) => self.setup.forwards.retain(|other| other != filter),
             Change::AddSubscription(added) => self.setup.add_subscription(&added.topic, added.qos)?,
             Change::DeleteSubscription(filter) => _ = self.setup.subscriptions.remove(filter),
-            Change::ResendDeadLetters => _ = self.queue.as_ref().map(Queue::resend_dead_letters),
-            Change::DeleteDeadLetters => _ = self.queue.as_ref().map(Queue::delete_dead_letters),
+            Change::ResendDeadLetters => {
+                _ = OptionFuture::from(self.queue.as_ref().map(Queue::resend_dead_letters))
+                    .await
+                    .transpose()?
+            }
+            Change::DeleteDeadLetters => {
+                _ = OptionFuture::from(self.queue.as_ref().map(Queue::delete_dead_letters))
+                    .await
+                    .transpose()?
+            }
         }
         match (change, &self.link) {
             (Change::AddForward(_) | Change::DeleteForward(_), _) => self.renew_forwarder().await,

@@ -127,6 +127,7 @@ fn queue_options(bridge: &config::Bridge) -> QueueOptions {
     let usual = QueueOptions { batch_size: BATCH_MAX, batch_time: Duration::ZERO, ..QueueOptions::default() };
     let bytes_max = bridge.queue_bytes_max.unwrap_or(DISK_BYTES_DEFAULT);
     match &bridge.queue_dir {
+        _ if bridge.is_at_least_once => QueueOptions { storage: Storage::Replicated, bytes_max, ..usual },
         // Files often have the same line for all bridges.
         Some(dir) => QueueOptions {
             storage: Storage::Directory(dir.join(format!("bridge-{}", bridge.name))),

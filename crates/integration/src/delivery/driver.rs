@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
 use super::alarms::{Alarms, Sample};
-use super::disk::{DiskBuffer, Job, Report, joined};
 use super::attempts::Attempts;
+use super::disk::{DiskBuffer, Job, Report, joined};
 use super::holds::Holds;
 use super::options::{READ_BYTES_MIN, Setup, WINDOW_BYTES};
 use super::queue::{CLOSED, Phase, Shared, State};
@@ -76,7 +76,8 @@ impl Driver {
             shared,
             started: Instant::now(),
             effects: Effects::default(),
-            attempts: Attempts::new(), holds: Holds::default(),
+            attempts: Attempts::new(),
+            holds: Holds::default(),
             next_number: 0,
             disk: None,
             disk_fault: None,
@@ -176,8 +177,10 @@ impl Driver {
         self.start_job(state);
         self.arm_inbox(state);
         let machine_at = state.machine.wake_at(time).filter(|_| !is_moving);
-let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
-        Next::Wait([machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min())
+        let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), time.now);
+        Next::Wait(
+            [machine_at, holds_at, self.fetch_at, self.tick_at, self.close_at].into_iter().flatten().min(),
+        )
     }
 
     fn configure(&mut self, state: &mut State, time: Time) {
@@ -428,6 +431,13 @@ let holds_at = self.holds.release(|| oldest_unanswered(&self.shared, state), tim
 
 /// The creation of the oldest record that a `sync` action waits for. None does while the receiver fails.
 fn oldest_unanswered(shared: &Shared, state: &State) -> Option<Epoch> {
-    let unread = || (state.unread > 0).then_some(Epoch(0)).or(shared.inbox.lock().records.front().map(|record| record.created));
+    let unread = || {
+        (state.unread > 0).then_some(Epoch(0)).or(shared
+            .inbox
+            .lock()
+            .records
+            .front()
+            .map(|record| record.created))
+    };
     state.machine.oldest().or_else(unread).filter(|_| state.machine.failing_since().is_none())
 }

@@ -19,7 +19,13 @@ impl Holds {
     pub fn release(&mut self, unanswered: impl Fn() -> Option<Epoch>, now: Now) -> Option<Now> {
         self.0.front()?;
         let oldest = unanswered();
-        while self.0.pop_front_if(|(created, deadline, _)| oldest.is_none_or(|oldest| *created < oldest) || *deadline <= now).is_some() {}
+        while self
+            .0
+            .pop_front_if(|(created, deadline, _)| {
+                oldest.is_none_or(|oldest| *created < oldest) || *deadline <= now
+            })
+            .is_some()
+        {}
         self.0.front().map(|(_, deadline, _)| *deadline)
     }
 }

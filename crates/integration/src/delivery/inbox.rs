@@ -52,7 +52,7 @@ impl Inbox {
     /// Takes the last records. Later ones are dropped.
     pub fn close(&mut self) -> Vec<Record> {
         self.is_closed = true;
-self.holds.clear();
+        self.holds.clear();
         self.take()
     }
 }

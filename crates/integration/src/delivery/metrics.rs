@@ -47,7 +47,8 @@ impl QueueMetrics {
     pub(super) fn add_backlog(&mut self, records: u64, bytes: u64, oldest: Option<Epoch>) {
         self.queued += records;
         self.queued_bytes += bytes;
-        self.oldest_ms = self.oldest_ms.max(oldest.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0)));
+        self.oldest_ms =
+            self.oldest_ms.max(oldest.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0)));
     }
 }
 

@@ -59,7 +59,8 @@ impl Default for QueueOptions {
         QueueOptions {
             batch_size: 100,
             batch_time: Duration::from_millis(10),
-lanes_max: usize::MAX, sync_timeout: None,
+            lanes_max: usize::MAX,
+            sync_timeout: None,
             storage: Storage::Memory,
             bytes_max: DEFAULT_BYTES_MAX,
             ttl: None,
@@ -88,7 +89,11 @@ impl Setup {
 
     pub fn limits(&self) -> SinkLimits {
         let limits = self.sink.limits();
-        if limits.order == Order::ByLane { SinkLimits { lanes: limits.lanes.min(self.options.lanes_max), ..limits } } else { limits }
+        if limits.order == Order::ByLane {
+            SinkLimits { lanes: limits.lanes.min(self.options.lanes_max), ..limits }
+        } else {
+            limits
+        }
     }
 
     pub fn fetch_ms(&self) -> u64 {

@@ -15,7 +15,6 @@ use super::inbox::Inbox;
 use super::metrics::QueueMetrics;
 use super::options::{QueueOptions, Setup, Storage};
 use super::replicated::{Replicated, format};
-use super::unrendered;
 use super::sink::Sink;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
@@ -39,7 +38,7 @@ impl Queue {
                 (state.phase, state.generation) = (Phase::Open, state.generation + 1);
                 shared.replace_setup(state, setup.clone());
                 let is_replicated = setup.options.storage == Storage::Replicated;
-Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation, is_replicated }))
+                Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation, is_replicated }))
             })
         })
     }
@@ -90,7 +89,7 @@ Queue(Arc::new(Owner { shared: shared.clone(), generation: state.generation, is_
         let mut state = self.0.shared.state.lock();
         state.dropped_before_reset += state.machine.stats.dropped;
         state.machine.stats = Stats::default();
-self.0.shared.replicated.machine.lock().stats = Stats::default();
+        self.0.shared.replicated.machine.lock().stats = Stats::default();
     }
 
     /// The oldest is the first. Of those in the Raft log it has up to 1,000.
@@ -102,12 +101,12 @@ self.0.shared.replicated.machine.lock().stats = Stats::default();
 
     /// See [`Sink::describe`].
     pub fn describe(&self, record: &Record) -> serde_json::Value {
-        unrendered::describe(&record.data).unwrap_or_else(|| self.0.shared.setup().sink.describe(&record.data))
+        self.0.shared.setup().sink.describe(&record.data)
     }
 
     /// Queues the dead letters as new records, and returns their number.
     pub async fn resend_dead_letters(&self) -> Result<usize, String> {
-let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Resend).await?;
+        let replicated = self.0.shared.replicated.change_dead_letters(LetterQuery::Resend).await?;
         let (shared, created) = (&self.0.shared, Clock::epoch());
         let letters = shared.change(|state| {
             let letters = state.machine.take_dead_letters();
@@ -191,7 +190,7 @@ impl Shared {
         let seed = u64::from_ne_bytes(platform::random::bytes());
         let machine = || Pipeline::new(setup.machine_options(), setup.limits(), seed);
         let state = State {
-machine: machine(),
+            machine: machine(),
             phase: Phase::Open,
             generation: 0,
             replaced: None,
@@ -204,7 +203,7 @@ machine: machine(),
             own_directory,
             state: Mutex::new(state),
             inbox: Mutex::new(Inbox { bytes_max: setup.inbox_max(0), ..Inbox::default() }),
-replicated: Replicated::new(name, log, machine()),
+            replicated: Replicated::new(name, log, machine()),
             setup: Mutex::new(setup),
             wake: Notify::new(),
             has_ended: watch::Sender::new(false),
@@ -228,7 +227,7 @@ replicated: Replicated::new(name, log, machine()),
         let (result, _replaced) = (change(&mut state), state.replaced.take());
         drop(state);
         self.wake.notify_one();
-self.replicated.wake.notify_one();
+        self.replicated.wake.notify_one();
         result
     }
 
@@ -245,8 +244,8 @@ self.replicated.wake.notify_one();
     }
 
     pub fn is_closed(&self) -> bool {
-self.state.lock().phase >= Phase::Closed
-}
+        self.state.lock().phase >= Phase::Closed
+    }
 
     pub async fn ended(&self) {
         let _ = self.has_ended.subscribe().wait_for(|has_ended| *has_ended).await;
@@ -256,10 +255,23 @@ self.state.lock().phase >= Phase::Closed
         let state = self.state.lock();
         let (machine, inbox) = (&state.machine, self.inbox.lock());
         let dead_letters = machine.dead_letters().len() as u64;
-        let mut metrics = QueueMetrics { failed: inbox.dropped, dropped: inbox.dropped, dead_letters, ..QueueMetrics::default() };
+        let mut metrics = QueueMetrics {
+            failed: inbox.dropped,
+            dropped: inbox.dropped,
+            dead_letters,
+            ..QueueMetrics::default()
+        };
         metrics.add_stats(&machine.stats);
-        metrics.add_backlog(inbox.records.len() as u64, inbox.bytes, inbox.records.front().map(|record| record.created));
-        metrics.add_backlog(machine.queued() + state.unread, state.disk_bytes.unwrap_or(machine.queued_bytes()), machine.oldest());
+        metrics.add_backlog(
+            inbox.records.len() as u64,
+            inbox.bytes,
+            inbox.records.front().map(|record| record.created),
+        );
+        metrics.add_backlog(
+            machine.queued() + state.unread,
+            state.disk_bytes.unwrap_or(machine.queued_bytes()),
+            machine.oldest(),
+        );
         drop(inbox);
         self.replicated.add_to(&mut metrics);
         metrics

@@ -34,7 +34,13 @@ pub(super) struct Replicated {
 
 impl Replicated {
     pub fn new(name: &str, log: Option<Buffers>, machine: Pipeline) -> Replicated {
-        Replicated { buffer: Buffer::new(name), log, machine: Mutex::new(machine), status: Mutex::default(), wake: Notify::new() }
+        Replicated {
+            buffer: Buffer::new(name),
+            log,
+            machine: Mutex::new(machine),
+            status: Mutex::default(),
+            wake: Notify::new(),
+        }
     }
 
     /// Only the node with the lease counts the backlog, so that the metrics of all nodes add up.
@@ -49,7 +55,9 @@ impl Replicated {
 
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, String> {
         let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List);
-        let BufferAnswer::Read(reading) = request(self.log.as_ref(), query).await? else { return Ok(Vec::new()) };
+        let BufferAnswer::Read(reading) = request(self.log.as_ref(), query).await? else {
+            return Ok(Vec::new());
+        };
         let letters = reading.records.into_iter().filter_map(|(mark, record)| {
             record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
         });
@@ -70,8 +78,12 @@ pub(super) async fn apply(log: Option<&Buffers>, change: BufferQuery) -> Result<
 async fn request(log: Option<&Buffers>, query: BufferQuery) -> Result<BufferAnswer, String> {
     let Some(log) = log else { return Ok(BufferAnswer::Applied(0)) };
     match tokio::time::timeout(REQUEST_LIMIT, log.ask(query)).await {
-        Ok(Ok(BufferAnswer::Unavailable)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
+        Ok(Ok(BufferAnswer::Unavailable)) => {
+            Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into())
+        }
         Ok(Ok(answer)) => Ok(answer),
-        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
+        _ => {
+            Err("the Raft log does not answer; the request may take effect when it has a quorum again".into())
+        }
     }
 }

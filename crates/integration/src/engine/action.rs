@@ -1,25 +1,22 @@
 //! A running action with its fallbacks.
 
-use std::borrow::Cow;
 use std::sync::Arc;
-use std::time::Duration;
 
 use platform::log::NOTICE;
-use rules::{Escape, Template, Value};
+use rules::Value;
 
 use super::counters::{Count, Counters};
 use super::output::Output;
 use super::republish::Republish;
 use super::run::Run;
+use super::sender::{self, Sender};
 use crate::catalog;
-use crate::component::{Behaviour, Encoder, Origin};
+use crate::component::Behaviour;
 use crate::definition::{Action, Resource};
-use crate::delivery::{Queue, Record, order_key, unrendered};
+use crate::delivery::{Queue, Record};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::record_id::RecordId;
-
-const RECORD_ID: &str = "record_id";
 
 pub(super) struct RunningAction {
     pub id: String,
@@ -35,40 +32,7 @@ pub(super) enum Effect {
     Republish(Box<Republish>),
     Inspect,
     DoNothing,
-    Send(Sender),
-}
-
-pub(super) struct Sender {
-    pub encoder: Box<dyn Encoder>,
-    order_key: Option<Template>,
-    /// A template has `${record_id}`.
-    names_record_id: bool,
-    pub sync_timeout: Option<Duration>,
-}
-
-impl Sender {
-    /// Writes the data of a record, and returns its key.
-    fn render(&self, run: &Run<'_>, out: &mut Vec<u8>) -> Result<u64, String> {
-        let (origin, mut result) = (Origin { record_id: RecordId::next(run.now), ..run.origin }, Cow::Borrowed(run.result));
-        if self.names_record_id && result.get(RECORD_ID).is_none() && let Value::Object(columns) = result.to_mut() {
-            *columns.entry(RECORD_ID.as_bytes().into()) = origin.record_id.to_string().into();
-        }
-        let key = match &self.order_key {
-            Some(template) => template.render(&result, out).map(|()| order_key(out.drain(..).as_slice()))?,
-            None => order_key(origin.client_id.as_bytes()),
-        };
-        self.encoder.encode(&result, &origin, out).map(|()| key)
-    }
-}
-
-/// The longest wait of an acknowledgement for the sink, if the action has the mode `sync`. With `at_least_once` it needs none.
-fn sync_timeout(params: &Params, resource: &Params) -> Option<Duration> {
-    match (params.text("insert_mode"), params.text("type")) {
-        _ if params.is_at_least_once() => None,
-        ("sync", _) => Some(Duration::from_millis(params.number("sync_timeout"))),
-        (_, "sync") => Some(resource.duration("sync_timeout")),
-        _ => None,
-    }
+    Send(Arc<Sender>),
 }
 
 impl Effect {
@@ -96,9 +60,11 @@ impl Effect {
                         kind.resource_types.join(" or ")
                     ));
                 }
-                let order_key = Some(params.text("order_key")).filter(|text| !text.is_empty());
-                let order_key = order_key.map(|text| Template::new(text, Escape::Plain)).transpose()?;
-                Effect::Send(Sender { encoder: compile(&params, &config, environment)?, order_key, names_record_id: params.0.values().any(|value| value.to_string().contains(RECORD_ID)), sync_timeout: sync_timeout(&params, &config) })
+                Effect::Send(Arc::new(Sender::new(
+                    compile(&params, &config, environment)?,
+                    &params,
+                    &config,
+                )?))
             }
         };
         Ok((effect, params))
@@ -109,15 +75,21 @@ impl RunningAction {
     /// Runs the action, and its fallbacks if it fails at once. Returns the error of the action.
     pub fn run(&self, run: &Run<'_>, output: &mut Output) -> Result<(), String> {
         self.attempt(run, output).map(|count| self.counters.count(count)).inspect_err(|error| {
-            self.counters.fail(&self.id, error);
-            // Its message is acknowledged all the same, so the result has to be kept.
-            if let Some(queue) = self.queue.as_ref().filter(|queue| queue.buffer().is_some()) {
-                let mut data = Vec::new();
-                unrendered::encode(error, run.result, &mut data);
-                output.send(queue, Record::new(0, run.now, &data));
+            // The queue makes a dead letter of the result, or keeps it until the action works.
+            let keeps = |queue: &&Arc<Queue>| {
+                queue.buffer().is_some() || (self.fallbacks.is_empty() && self.effect.is_ok())
+            };
+            if let Some(queue) = self.queue.as_ref().filter(keeps) {
+                self.counters.count(Count::Queued);
+                return output.send(queue, self.with_fallback(sender::unrendered(run), run));
             }
+            self.counters.fail(&self.id, error);
             run_fallbacks(&self.fallbacks, run, output);
         })
+    }
+
+    fn with_fallback(&self, record: Record, run: &Run<'_>) -> Record {
+        if self.fallbacks.is_empty() { record } else { Record { fallback: run.encode(), ..record } }
     }
 
     fn attempt(&self, run: &Run<'_>, output: &mut Output) -> Result<Count, String> {
@@ -135,11 +107,12 @@ impl RunningAction {
             }
             Effect::Send(sender) => {
                 let queue = self.queue.as_ref().ok_or("the action has no buffer")?;
-                let key = sender.render(run, scratch)?;
-                let fallback = if self.fallbacks.is_empty() { Box::default() } else { run.encode() };
-                let record = Record { fallback, ..Record::new(key, *now, scratch) };
+                let key = sender.render(run, RecordId::next(*now), scratch)?;
+                let record = self.with_fallback(Record::new(key, *now, scratch), run);
                 output.send(queue, record);
-if sender.sync_timeout.is_some() { output.await_answer(queue, *now); }
+                if sender.sync_timeout.is_some() {
+                    output.await_answer(queue, *now);
+                }
                 return Ok(Count::Queued);
             }
         }

@@ -63,7 +63,8 @@ fn check_actions(
         let named = |why| format!("{}: {why}", kind.name);
         action.params.check(catalog::fields_of(kind)).map_err(named)?;
         if action.params.is_at_least_once() {
-            check_promise(action, environment).map_err(|why| named(format!("delivery at_least_once {why}")))?;
+            check_promise(action, environment)
+                .map_err(|why| named(format!("delivery at_least_once {why}")))?;
         }
         let resource = resources.iter().find(|resource| Some(&*resource.id) == action.resource());
         Effect::compile(action, resource, environment).map_err(named)?;

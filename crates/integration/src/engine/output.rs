@@ -65,7 +65,7 @@ impl Output {
     }
 
     pub fn send(&mut self, queue: &Arc<Queue>, record: Record) {
-let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
+        let Some(record) = queue.replicate(record, &mut self.replicated) else { return };
         self.record_bytes += record.data.len() + record.fallback.len() + ENTRY_BYTES;
         match self.records.iter_mut().find(|(other, _)| Arc::ptr_eq(other, queue)) {
             Some((_, records)) => records.push(record),

@@ -100,11 +100,11 @@ impl Builder<'_> {
                 let options =
                     queue_options(&params, &resource.definition.config, self.on_failure(&fallbacks));
                 // A publisher that waits for the sink must not wait for a batch too.
-let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
+                let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZERO);
                 queue = Some(Arc::new(self.delivery.open(
                     &name,
                     QueueOptions { level, batch_time, sync_timeout: sender.sync_timeout, ..options },
-                    sender.encoder.sink(resource.health.sink.clone()),
+                    sender.sink(resource.health.sink.clone()),
                 )?));
             }
             Ok(effect)
@@ -112,7 +112,12 @@ let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZE
         let earlier = earlier.and_then(|rule| rule.action(&action.id));
         // The records wait for the repair, such as a resource that is deleted and made again.
         let kept = earlier.and_then(|action| action.queue.as_ref()).map(|queue| queue.options());
-        let promised = || action.params.is_at_least_once().then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() });
+        let promised = || {
+            action
+                .params
+                .is_at_least_once()
+                .then(|| QueueOptions { storage: Storage::Replicated, ..QueueOptions::default() })
+        };
         if let (Err(why), Some(options)) = (&effect, kept.or_else(promised)) {
             queue = self.delivery.open(&name, options, Arc::new(Unavailable(why.clone()))).ok().map(Arc::new);
         }
@@ -136,7 +141,9 @@ let batch_time = sender.sync_timeout.map_or(options.batch_time, |_| Duration::ZE
             run_late(&fallbacks, record, &mut output);
             std::iter::from_fn(|| output.next_message()).for_each(|message| publisher.send(message));
             output.flush();
-if !output.replicated.is_empty() { publisher.send_records(output.replicated); }
+            if !output.replicated.is_empty() {
+                publisher.send_records(output.replicated);
+            }
         }))
     }
 }
@@ -152,10 +159,16 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },
         batch_time: Duration::from_millis(params.number("batch_time")),
         lanes_max: params.number("batch_pool_size") as usize,
-storage: if params.is_at_least_once() { Storage::Replicated } else if is_on_disk { Storage::Disk } else { Storage::Memory },
+        storage: if params.is_at_least_once() {
+            Storage::Replicated
+        } else if is_on_disk {
+            Storage::Disk
+        } else {
+            Storage::Memory
+        },
         bytes_max: params.bytes("max_buffer_bytes"),
         ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
         on_failure,
-..QueueOptions::default()
+        ..QueueOptions::default()
     }
 }

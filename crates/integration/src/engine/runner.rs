@@ -75,7 +75,8 @@ impl Observer for Runner {
             let reason = rule.buffers().find_map(|buffer| of(buffer))?;
             let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
             let input = Input::new(&columns);
-            let mut host = EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
+            let mut host =
+                EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
             let results = rule.statement.as_ref()?.run(&input, &rule.definition.id, &mut host).ok()?;
             (!results.is_empty()).then_some(reason)
         })
@@ -132,7 +133,7 @@ impl Runner {
     fn run_found(&mut self, event: &Event<'_>, event_type: EventType, origin: Origin<'_>, now: Epoch) {
         let columns = EventColumns::new(event, event_type, now, &self.state);
         let input = Input::new(&columns);
-self.output.replicated.trigger = event.into();
+        self.output.replicated.trigger = event.into();
         if let Some(qos) = self.set.published_events[event_type as usize] {
             let payload = input.all().to_json();
             let message = plain_message(EVENTS_PUBLISHER, event_type.topic(), qos, payload.as_bytes(), now);

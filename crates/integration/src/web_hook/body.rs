@@ -9,6 +9,7 @@ use rules::Value;
 
 use super::hooks::{HOOKS, Hooks};
 use crate::events::{EventState, properties, publisher_id, without_group};
+use crate::record_id::RecordId;
 
 type Fields<'a> = Vec<(&'a str, Value<'a>)>;
 
@@ -16,6 +17,8 @@ type Fields<'a> = Vec<(&'a str, Value<'a>)>;
 pub(super) struct Bodies {
     pub hooks: Hooks,
     pub encoding: PayloadEncoding,
+    /// Each body has the field `record_id`.
+    pub have_ids: bool,
 }
 
 impl Bodies {
@@ -37,6 +40,7 @@ impl Bodies {
                     ("username", client.username.map_or(Value::Null, Value::from)),
                 ]);
             }
+            fields.extend(self.have_ids.then(|| ("record_id", RecordId::next(now).to_string().into())));
             post(hook, Value::object(fields));
         };
         match *event {
@@ -71,12 +75,16 @@ impl Bodies {
             Event::Published { message, .. }
             | Event::Delivered { message, .. }
             | Event::Acknowledged { message, .. } => {
-                if !message.topic.starts_with("$SYS/") && self.hooks.wants(hook, message.topic) {
+                if self.wants(hook, message) {
                     post(self.of_message(event, message, state));
                 }
             }
             _ => of_connection(event, now).into_iter().for_each(post),
         }
+    }
+
+    pub(super) fn wants(&self, hook: usize, message: &MessageRef<'_>) -> bool {
+        !message.topic.starts_with("$SYS/") && self.hooks.wants(hook, message.topic)
     }
 
     fn of_message<'a>(&self, event: &Event<'_>, message: &MessageRef<'a>, state: &EventState) -> Fields<'a> {

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use broker::{Event, EventKind, Scope, Selector};
+use broker::replicated::Records;
+use broker::{DropReason, Event, EventKind, Scope, Selector};
 use mqtt::Epoch;
-use node::Observer;
+use node::{BlockageOf, Observer};
 
 use super::body::Bodies;
 use super::hooks::HOOKS;
@@ -27,6 +28,7 @@ pub(super) struct Poster {
     state: EventState,
     counts: Arc<Counts>,
     queue: Queue,
+    replicated: Records,
     batch: Vec<Record>,
     batch_bytes: usize,
     json: Vec<u8>,
@@ -41,13 +43,15 @@ impl Poster {
             state,
             counts,
             queue,
+            replicated: Records::default(),
             batch: Vec::new(),
             batch_bytes: 0,
             json: Vec::new(),
         }
     }
 
-    pub(super) fn set_bodies(&mut self, bodies: Arc<Bodies>) {
+    pub(super) fn configure(&mut self, bodies: Arc<Bodies>, queue: Queue) {
+        self.queue = queue;
         (self.notes_publishers, self.bodies) = (has_deliveries(&bodies), bodies);
     }
 }
@@ -71,10 +75,12 @@ impl Observer for Poster {
         let id = client
             .map(|client| client.client_id.as_bytes())
             .or(message.map(|message| message.publisher_id()));
+        self.replicated.trigger = event.into();
         self.bodies.of(event, now, &self.state, |hook, body| {
             self.counts[hook].fetch_add(1, Ordering::Relaxed);
             body.write_json(&mut self.json);
-            self.batch.push(Record::new(order_key(id.unwrap_or_default()), now, &self.json));
+            let record = Record::new(order_key(id.unwrap_or_default()), now, &self.json);
+            self.batch.extend(self.queue.replicate(record, &mut self.replicated));
             self.batch_bytes += self.json.len();
             self.json.clear();
         });
@@ -82,6 +88,19 @@ impl Observer for Poster {
             self.json.shrink_to(BATCH_BYTES_MAX);
             self.end_turn();
         }
+    }
+
+    fn has_buffers(&self) -> bool {
+        self.queue.buffer().is_some()
+    }
+
+    fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
+        let is_posted = self.bodies.wants(self.bodies.hooks.of(event)?, event.about().1?);
+        of(self.queue.buffer().filter(|_| is_posted)?)
+    }
+
+    fn records(&mut self) -> Option<&mut Records> {
+        Some(&mut self.replicated)
     }
 
     fn end_turn(&mut self) {

@@ -538,7 +538,9 @@ impl Effects for ShardEffects {
 
     fn hand_hold(&mut self, ticket: Ticket) {
         let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
-        self.observers.hand_hold(super::observers::Hold(Box::new(move || sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success)))));
+        self.observers.hand_hold(super::observers::Hold(Box::new(move || {
+            sender.send(ShardMessage::Release(ticket, mqtt::Reason::Success))
+        })));
     }
 
     fn review(
@@ -646,7 +648,8 @@ mod tests {
             ),
             session_logs: SessionLogs::open(&store, disk.clone(), 2).expect("opens").0,
             stores_sessions: false,
-            has_replicated_sessions: Arc::default(), has_current_log: false.into(),
+            has_replicated_sessions: Arc::default(),
+            has_current_log: false.into(),
             disk,
             memory: Arc::new(Gauge::new(MemoryLimit::Off)),
             clock,

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use broker::replicated::{Buffer, Records};
 use broker::{
-DropReason,    ClientIdentity, ClientNames, Event, EventKind, Interception, Profile, Rewritable, Rewritten, Selection,
-    Selector,
+    ClientIdentity, ClientNames, DropReason, Event, EventKind, Interception, Profile, Rewritable, Rewritten,
+    Selection, Selector,
 };
 use mqtt::packet::SubscriptionOptions;
 use mqtt::session::OutputBuffer;
@@ -151,7 +151,7 @@ impl Observers {
         let observers = || self.list.iter().map(|(_, observer)| observer);
         self.selection = Selection::new(&observers().map(|observer| observer.selector()).collect::<Vec<_>>());
         let needs_times = observers().any(|observer| observer.needs_distinct_times());
-self.have_buffers = observers().any(|observer| observer.has_buffers());
+        self.have_buffers = observers().any(|observer| observer.has_buffers());
         self.last_time = needs_times.then(|| self.last_time.unwrap_or(0));
         self.watch_input = needs_times || self.selection.has(EventKind::PacketsReceived);
         self.watch_output =
@@ -196,7 +196,10 @@ self.have_buffers = observers().any(|observer| observer.has_buffers());
 
     pub(super) fn blockage(&self, event: &Event<'_>, now: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
         let (client, message) = event.about();
-        self.selection.observers(event.kind(), client, message).into_iter().find_map(|at| self.list[at].1.blockage(event, now, of))
+        self.selection
+            .observers(event.kind(), client, message)
+            .into_iter()
+            .find_map(|at| self.list[at].1.blockage(event, now, of))
     }
 
     pub(super) fn records(&mut self, take: impl FnMut(&mut Records)) {

@@ -193,7 +193,8 @@ impl Worker {
             flapping: Flapping::default(),
             login_checks: 0,
             asked_clients: HashMap::new(),
-            authenticated: HashMap::new(), blocked: Default::default(),
+            authenticated: HashMap::new(),
+            blocked: Default::default(),
             storing,
             host,
             unlogged: VecDeque::new(),
@@ -526,7 +527,7 @@ impl Worker {
             self.write_blocked.remove(&at);
             self.asked_clients.remove(&at);
             self.authenticated.remove(&at);
-self.blocked.remove(&at);
+            self.blocked.remove(&at);
             self.end_review_wait(at);
             let output = self.effects.output(ConnId(at));
             if let (Some(pending), None) = (conn.pending(), output.ended) {

@@ -24,7 +24,11 @@ pub(in crate::replicated) struct Lease {
 
 impl Lease {
     pub fn of(session: &Session) -> Lease {
-        session.facts.strip_prefix(LEASE_TAG).and_then(|mut bytes| codec::take(&mut bytes)).unwrap_or_default()
+        session
+            .facts
+            .strip_prefix(LEASE_TAG)
+            .and_then(|mut bytes| codec::take(&mut bytes))
+            .unwrap_or_default()
     }
 }
 
@@ -42,9 +46,13 @@ impl Sessions {
                 let since = if is_owner { lease.since } else { index };
                 self.set_lease(slot, Lease { owner: Some(from), since, renewed: index, is_failing });
             }
-            BufferRequest::Release if is_owner => self.set_lease(slot, Lease { renewed: index, ..Lease::default() }),
+            BufferRequest::Release if is_owner => {
+                self.set_lease(slot, Lease { renewed: index, ..Lease::default() })
+            }
             BufferRequest::Claim { .. } | BufferRequest::Release => {}
-            BufferRequest::Take(marks) => self.change_queue(slot, |editor| editor.queue.remove_marked(&marks)),
+            BufferRequest::Take(marks) => {
+                self.change_queue(slot, |editor| editor.queue.remove_marked(&marks))
+            }
             BufferRequest::Move { before, to } => match to.map(|id| self.find_buffer(id)) {
                 Some(None) => {}
                 to => self.move_records(slot, before, to.flatten()),
@@ -63,7 +71,9 @@ impl Sessions {
         let moved = self.change_queue(from, |editor| editor.queue.backlog.take_before(before));
         self.work.effort += 16 * moved.len;
         if let Some(to) = to {
-            self.change_queue(to, |editor| moved.iter(0).for_each(|item| _ = editor.queue.push(item, Flow::Stopped)));
+            self.change_queue(to, |editor| {
+                moved.iter(0).for_each(|item| _ = editor.queue.push(item, Flow::Stopped))
+            });
         }
     }
 }

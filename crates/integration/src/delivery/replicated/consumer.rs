@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, OptionFuture};
 use mqtt::{Epoch, Now};
 use node::Buffers;
-use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, Outcome, Pipeline, Record, Time};
+use pipeline::{BUFFER_FULL, Batch, Capacity, Effects, Outcome, Pipeline, Time};
 use platform::Clock;
 use platform::abort_on_panic::AbortOnPanic;
 use tokio::sync::oneshot::Receiver;
@@ -22,9 +22,10 @@ use crate::delivery::alarms::{Alarms, Sample};
 use crate::delivery::attempts::Attempts;
 use crate::delivery::options::{READ_BYTES_MIN, Setup, Storage, WINDOW_BYTES};
 use crate::delivery::queue::Shared;
-use crate::delivery::unrendered;
 
-/// Interval of the checks for alarms, and of polls that the Raft log cannot hold.
+/// Interval of the polls while there is no buffer. A node without a Raft log answers them at once.
+const IDLE_MS: u64 = 100;
+/// Interval of the checks for alarms.
 const TICK_MS: u64 = 1_000;
 /// Time for which finished records wait for those of other lanes, to save entries of the Raft log.
 const REPORT_MS: u64 = 20;
@@ -132,18 +133,22 @@ impl Consumer {
         let result = step(self, &mut shared.replicated.machine.lock(), time);
         for (record, cause) in self.effects.failed.drain(..) {
             self.finished.letters.push((record.created, format::encode_letter(&record, time.epoch, &cause)));
-            // The others have run their fallbacks on the shard.
-            if unrendered::error(&record.data).is_none() {
-                self.setup.fail(&record, &cause);
-            }
+            self.setup.fail(&record, &cause);
         }
-        self.finished.marks.extend(self.effects.finished.drain(..).filter_map(|position| self.marks.remove(&position)));
+        self.finished
+            .marks
+            .extend(self.effects.finished.drain(..).filter_map(|position| self.marks.remove(&position)));
         result
     }
 
     fn configure(&mut self, machine: &mut Pipeline, time: Time) {
         let capacity = Capacity::Window(WINDOW_BYTES);
-        let options = pipeline::Options { capacity, ttl_ms: None, keeps_dead_letters: false, ..self.setup.machine_options() };
+        let options = pipeline::Options {
+            capacity,
+            ttl_ms: None,
+            keeps_dead_letters: false,
+            ..self.setup.machine_options()
+        };
         machine.configure(options, time, &mut self.effects);
         self.expects_records |= self.setup.options.storage == Storage::Replicated;
         // The next poll has the new limit. It reads again what this one may have.
@@ -154,14 +159,15 @@ impl Consumer {
     fn turn(&mut self, machine: &mut Pipeline, time: Time) -> Now {
         let limits = self.setup.limits();
         // Another node would repeat all that the Raft log has not confirmed.
-        let unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.setup.options.batch_size).max(1);
+        let unconfirmed_max =
+            limits.lanes.max(1) * limits.batch_max.min(self.setup.options.batch_size).max(1);
         if !self.finished.marks.is_empty() && self.report.is_none() {
             let is_due = *self.finished.due.get_or_insert(time.now.plus(REPORT_MS)) <= time.now;
             if is_due || 2 * self.finished.marks.len() >= unconfirmed_max {
                 self.begin_report();
             }
         }
-        let may_send = self.finished.marks.len() + self.report.as_ref().map_or(0, |(count, _)| *count) < unconfirmed_max;
+        let may_send = self.unconfirmed() < unconfirmed_max;
         if may_send {
             machine.set_limits(limits);
             machine.advance(time, &mut self.effects);
@@ -171,23 +177,38 @@ impl Consumer {
             self.tick(machine, time.now);
         }
         self.begin_poll(machine, time.now);
-        let times = [machine.wake_at(time).filter(|_| may_send), self.finished.due, self.poll.is_none().then_some(self.poll_at)];
+        let times = [
+            machine.wake_at(time).filter(|_| may_send),
+            self.finished.due,
+            self.poll.is_none().then_some(self.poll_at),
+        ];
         times.into_iter().flatten().fold(self.tick_at, Now::min)
+    }
+
+    /// The number of finished records that the Raft log may still have.
+    fn unconfirmed(&self) -> usize {
+        self.finished.marks.len() + self.report.as_ref().map_or(0, |(count, _)| *count)
     }
 
     fn begin_poll(&mut self, machine: &Pipeline, now: Now) {
         let room = Some(machine.room()).filter(|room| *room >= READ_BYTES_MIN).unwrap_or(0);
         if self.poll.as_ref().map_or(now >= self.poll_at, |(waiting, _)| waiting.room == 0 && room > 0) {
             // With nothing at hand it starts at the head, so no record can stay behind the cursor.
-            let is_idle = self.marks.is_empty() && self.finished.marks.is_empty() && self.report.is_none();
-            let cursor = self.cursor.filter(|_| !is_idle);
-            let poll = Poll { cursor, room, bytes_max: self.setup.options.bytes_max, reaches_sink: self.reaches_sink };
-            self.poll = Some((poll, self.log.ask(BufferQuery::Poll(self.shared.replicated.buffer.clone(), poll))));
+            let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed() > 0);
+            let poll = Poll {
+                cursor,
+                room,
+                bytes_max: self.setup.options.bytes_max,
+                reaches_sink: self.reaches_sink,
+            };
+            self.poll =
+                Some((poll, self.log.ask(BufferQuery::Poll(self.shared.replicated.buffer.clone(), poll))));
         }
     }
 
     async fn polled(&mut self, answer: Option<BufferAnswer>) {
-        let reading = if let Some(BufferAnswer::Read(reading)) = answer { reading } else { Reading::default() };
+        let reading =
+            if let Some(BufferAnswer::Read(reading)) = answer { reading } else { Reading::default() };
         if !reading.is_sequel {
             self.forget().await;
         }
@@ -197,41 +218,36 @@ impl Consumer {
             let has_read = !reading.records.is_empty();
             for (mark, stored) in reading.records {
                 consumer.marks.insert(mark.position, mark);
-                let record = stored.and_then(|(created, bytes)| format::decode(created, &bytes));
-                consumer.admit(mark.position, record, machine, time);
+                if let Some(record) = stored.and_then(|(created, bytes)| format::decode(created, &bytes)) {
+                    machine.push(mark.position, record, time, &mut consumer.effects);
+                } else {
+                    consumer.count_drops(1, "no disk has an intact copy", machine);
+                    consumer.effects.finished.push(mark.position);
+                }
             }
-            // Records gather for the next read, unless there is a backlog. A node without a Raft log answers at once.
-            let known = consumer.marks.len() + consumer.finished.marks.len() + consumer.report.as_ref().map_or(0, |(count, _)| *count);
+            // Records gather for the next read, unless there is a backlog.
+            let known = consumer.marks.len() + consumer.unconfirmed();
             let pause = match has_read {
                 true if consumer.status.records <= known as u64 => consumer.setup.fetch_ms(),
-                false if consumer.status.is_absent || consumer.status == BufferStatus::default() => TICK_MS / 10,
+                false if consumer.status.is_absent || consumer.status == BufferStatus::default() => IDLE_MS,
                 _ => 0,
             };
             consumer.poll_at = time.now.plus(pause);
         });
     }
 
-    fn admit(&mut self, position: u64, record: Option<Record>, machine: &mut Pipeline, time: Time) {
-        let Some(record) = record else {
-            self.count_drops(1, "no disk has an intact copy", machine);
-            return self.effects.finished.push(position);
-        };
-        match unrendered::error(&record.data).map(str::to_owned) {
-            None => machine.push(position, record, time, &mut self.effects),
-            Some(error) => {
-                self.effects.failed.push((record, error.into()));
-                self.effects.finished.push(position);
-            }
-        }
-    }
-
     fn complete(&mut self, (batch, outcomes): (Batch, Vec<Outcome>)) {
-        self.with_machine(|consumer, machine, time| machine.complete(batch, outcomes, time, &mut consumer.effects));
+        self.with_machine(|consumer, machine, time| {
+            machine.complete(batch, outcomes, time, &mut consumer.effects)
+        });
     }
 
     fn begin_report(&mut self) {
         let Finished { marks, letters, .. } = take(&mut self.finished);
-        self.report = Some((marks.len(), self.log.ask(BufferQuery::Finish(self.shared.replicated.buffer.clone(), marks, letters))));
+        self.report = Some((
+            marks.len(),
+            self.log.ask(BufferQuery::Finish(self.shared.replicated.buffer.clone(), marks, letters)),
+        ));
     }
 
     async fn reported(&mut self, answer: Option<BufferAnswer>) {
@@ -266,7 +282,11 @@ impl Consumer {
     /// Updates the alarms, and checks the sink if the lease may be better off on another node, or on this one.
     fn tick(&mut self, machine: &mut Pipeline, now: Now) {
         self.tick_at = now.plus(TICK_MS);
-        self.count_drops(self.shared.replicated.buffer.take_dropped(), "the buffer or the Raft log is full", machine);
+        self.count_drops(
+            self.shared.replicated.buffer.take_dropped(),
+            "the buffer or the Raft log is full",
+            machine,
+        );
         let failing_since = machine.failing_since().filter(|_| machine.queued() > 0);
         let sample = Sample {
             bytes: if self.status.is_owner { self.status.bytes } else { 0 },
@@ -288,7 +308,8 @@ impl Consumer {
             (self.check, self.reaches_sink) = (None, None);
         } else if self.check.is_none() && now >= self.check_at {
             let sink = self.setup.sink.clone();
-            (self.check, self.check_at) = (Some(async move { sink.check().await.is_ok() }.boxed()), now.plus(CHECK_MS));
+            (self.check, self.check_at) =
+                (Some(async move { sink.check().await.is_ok() }.boxed()), now.plus(CHECK_MS));
         }
     }
 
@@ -299,7 +320,8 @@ impl Consumer {
         if !self.finished.marks.is_empty() {
             self.begin_report();
         }
-        let _ = timeout(END_LIMIT, self.log.ask(BufferQuery::Close(self.shared.replicated.buffer.clone()))).await;
+        let _ =
+            timeout(END_LIMIT, self.log.ask(BufferQuery::Close(self.shared.replicated.buffer.clone()))).await;
         self.alarms.end_all();
     }
 }

@@ -19,7 +19,11 @@ pub(in crate::delivery) fn head(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 
     head
 }
 
-pub(super) fn encode_letter(Record { key, data, fallback, .. }: &Record, time: Epoch, error: &str) -> Vec<u8> {
+pub(super) fn encode_letter(
+    Record { key, data, fallback, .. }: &Record,
+    time: Epoch,
+    error: &str,
+) -> Vec<u8> {
     let error: String = error.chars().take(ERROR_MAX).collect();
     [&head(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
 }
@@ -32,15 +36,24 @@ pub(super) fn decode(created: Epoch, bytes: &[u8]) -> Option<Record> {
 pub(super) fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
     let (record, rest) = split(created, bytes)?;
     let (time, error) = rest.split_first_chunk()?;
-    Some(DeadLetter { id, time: Epoch(u64::from_be_bytes(*time)), error: String::from_utf8_lossy(error).into(), record })
+    Some(DeadLetter {
+        id,
+        time: Epoch(u64::from_be_bytes(*time)),
+        error: String::from_utf8_lossy(error).into(),
+        record,
+    })
 }
 
 fn split(created: Epoch, bytes: &[u8]) -> Option<(Record, &[u8])> {
     let (key, rest) = bytes.strip_prefix(&[FORMAT])?.split_first_chunk()?;
-    let [data, fallback] = rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);
+    let [data, fallback] =
+        rest.as_chunks().0.first_chunk::<2>()?.map(|length| u32::from_be_bytes(length) as usize);
     let (data, rest) = rest[8..].split_at_checked(data)?;
     let (fallback, rest) = rest.split_at_checked(fallback)?;
-    Some((Record { key: u64::from_be_bytes(*key), created, data: data.into(), fallback: fallback.into() }, rest))
+    Some((
+        Record { key: u64::from_be_bytes(*key), created, data: data.into(), fallback: fallback.into() },
+        rest,
+    ))
 }
 
 #[cfg(test)]
@@ -52,7 +65,13 @@ mod tests {
         let bytes = b"\x01\0\0\0\0\0\0\0\x07\0\0\0\x03\0\0\0\x01rowf\0\0\0\0\0\0\0\x09why";
         let record = Record { fallback: b"f"[..].into(), ..Record::new(7, Epoch(5), b"row") };
         assert_eq!(encode_letter(&record, Epoch(9), "why"), bytes);
-        assert!((0..bytes.len()).all(|end| decode(Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone())));
-        assert_eq!(decode_letter(1, Epoch(5), bytes), Some(DeadLetter { id: 1, time: Epoch(9), error: "why".into(), record }));
+        assert!(
+            (0..bytes.len())
+                .all(|end| decode(Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone()))
+        );
+        assert_eq!(
+            decode_letter(1, Epoch(5), bytes),
+            Some(DeadLetter { id: 1, time: Epoch(9), error: "why".into(), record })
+        );
     }
 }

@@ -117,7 +117,7 @@ impl Worker {
                 answer(reply, ());
             }
             ShardCommand::Barrier(reply) => answer(reply, ()),
-ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
+            ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
             ShardCommand::ReleaseMemory => release_free_memory(),
         }
     }
@@ -255,8 +255,12 @@ ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
         self.confirm_receipts();
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
-        let Ok(batch) = self.shard.with_all_records(None, |shard| shard.publish_all(messages, &mut self.effects)) else { return Some(logged) };
-match batch {
+        let Ok(batch) =
+            self.shard.with_all_records(None, |shard| shard.publish_all(messages, &mut self.effects))
+        else {
+            return Some(logged);
+        };
+        match batch {
             Some(batch) => self.unlogged.push_back((batch, reply)),
             None => answer(reply, ()),
         }

@@ -24,10 +24,10 @@ impl Worker {
         let watched_before = observers.watch_output;
         observers.renew();
         self.shard.select(observers.selection.clone());
-if !observers.have_buffers {
-self.shard.refuse_next_publish(None);
-self.blocked.clear();
-}
+        if !observers.have_buffers {
+            self.shard.refuse_next_publish(None);
+            self.blocked.clear();
+        }
         if !observers.watch_output {
             return;
         }

@@ -21,7 +21,8 @@ impl Worker {
     /// Returns whether a PUBLISH has to wait. After `session_quorum_wait` it goes on, and the machine refuses it.
     #[inline(never)]
     pub(super) fn awaits_buffer(&mut self, at: u32, version: Version, frame: &Frame<'_>, now: Now) -> bool {
-        let blockage = self.shard.has_blockage().then(|| self.blockage_of(ConnId(at), version, frame)).flatten();
+        let blockage =
+            self.shard.has_blockage().then(|| self.blockage_of(ConnId(at), version, frame)).flatten();
         self.shard.refuse_next_publish(blockage);
         let next = match (self.blocked.get(&at).copied(), blockage) {
             (Some(Blocked::RefusedUntil(end)), _) if now < end => return false,
@@ -31,7 +32,9 @@ impl Worker {
             }
             (Some(Blocked::WaitsUntil(end)), _) if now < end => Blocked::WaitsUntil(end),
             (Some(Blocked::WaitsUntil(_)), _) => Blocked::RefusedUntil(now.plus(REFUSING_MS)),
-            _ => Blocked::WaitsUntil(now.plus(self.conns[at as usize].listener.zone.session_quorum_wait.as_millis() as u64)),
+            _ => Blocked::WaitsUntil(
+                now.plus(self.conns[at as usize].listener.zone.session_quorum_wait.as_millis() as u64),
+            ),
         };
         self.blocked.insert(at, next);
         // Its PINGREQ may be behind this packet.
@@ -45,14 +48,20 @@ impl Worker {
         (publish.qos > QoS::AtMostOnce).then_some(())?;
         let (shard, epoch) = (&self.shard, self.effects.epoch);
         let topic = shard.topic_of(conn, &publish, &self.effects)?;
-        shard.preview(conn, &topic, &publish, epoch, |event| self.effects.observers.blockage(event, epoch, &|buffer| shard.blockage(buffer)))
+        shard.preview(conn, &topic, &publish, epoch, |event| {
+            self.effects.observers.blockage(event, epoch, &|buffer| shard.blockage(buffer))
+        })
     }
 
     /// True if a message of a feature has to wait.
     pub(super) fn meets_blocked_buffer(&self, message: &Message, admission: Admission) -> bool {
         let (observers, message) = (&self.effects.observers, &message.view());
-        let may_wait = observers.have_buffers && message.qos > QoS::AtMostOnce && (admission == Admission::New || self.shard.is_log_short());
+        let may_wait = observers.have_buffers
+            && message.qos > QoS::AtMostOnce
+            && (admission == Admission::New || self.shard.is_log_short());
         let event = Event::Published { client: None, message, is_retained: message.retain, is_dup: false };
-        may_wait && self.shard.has_blockage() && observers.blockage(&event, self.effects.epoch, &|buffer| self.shard.blockage(buffer)).is_some()
+        may_wait
+            && self.shard.has_blockage()
+            && observers.blockage(&event, self.effects.epoch, &|buffer| self.shard.blockage(buffer)).is_some()
     }
 }

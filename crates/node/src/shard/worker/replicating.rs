@@ -67,7 +67,7 @@ impl Worker {
                 answer(reply, host.replica_mut().is_none_or(|replica| replica.set_stopping(is_stopping, at)));
             }
             ReplicaMessage::Copies(query, reply) => host.query_copies(query, reply, at),
-ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
+            ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
             ReplicaMessage::IsLeader(reply) => {
                 answer(reply, host.replica().and_then(|replica| replica.is_leader(at)))
             }
@@ -113,7 +113,7 @@ ReplicaMessage::Buffer(query, reply) => host.query_buffer(query, reply, at),
         let output = replica.turn(at);
         host.wake_at = replica.wake_at(at);
         self.shared.has_replicated_sessions.store(!replica.sessions().is_empty(), Ordering::Relaxed);
-self.shared.has_current_log.store(replica.sessions().has_current_rules(), Ordering::Relaxed);
+        self.shared.has_current_log.store(replica.sessions().has_current_rules(), Ordering::Relaxed);
         host.answer_queries();
         host.update_alarms(&self.shared.control, at);
         self.carry_out(output, now);
