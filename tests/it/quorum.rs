@@ -1,5 +1,6 @@
 //! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
 
+mod buffers;
 mod delayed;
 mod disk;
 mod events;

@@ -34,6 +34,14 @@ impl Receiver {
         self.status.store(status, Ordering::SeqCst);
     }
 
+    /// The bodies of the requests that it has answered with 200.
+    pub fn accepted(&self) -> Vec<String> {
+        let all = self.requests.lock().unwrap();
+        all.iter()
+            .filter_map(|request| Some(request.strip_prefix("200 ")?.split_once("\r\n\r\n")?.1.to_owned()))
+            .collect()
+    }
+
     /// Waits for a request that has all these texts.
     #[track_caller]
     pub fn gets(&self, parts: &[&str]) {

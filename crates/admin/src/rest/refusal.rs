@@ -116,6 +116,11 @@ impl Refusal {
         Refusal::new(Code::Unknown, "failed", "the node stops")
     }
 
+    /// The Raft log has not confirmed a change.
+    pub fn no_quorum(message: String) -> Refusal {
+        Refusal::new(Code::Unknown, "no_quorum", message)
+    }
+
     /// The named object does not exist.
     pub fn not_found(message: impl Into<String>) -> Refusal {
         Refusal::new(Code::Unknown, "not_found", message)

@@ -15,7 +15,6 @@ use super::inbox::Inbox;
 use super::metrics::QueueMetrics;
 use super::options::{QueueOptions, Setup, Storage};
 use super::replicated::{Replicated, format};
-use super::sink::Sink;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 
@@ -99,7 +98,7 @@ impl Queue {
         Ok(all)
     }
 
-    /// See [`Sink::describe`].
+    /// See [`super::Sink::describe`].
     pub fn describe(&self, record: &Record) -> serde_json::Value {
         self.0.shared.setup().sink.describe(&record.data)
     }

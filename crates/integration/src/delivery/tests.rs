@@ -122,7 +122,7 @@ fn a_full_buffer_gives_its_oldest_records_to_the_fallback_and_raises_alarms() {
         let metrics = queue.metrics();
         assert!(metrics.queued_bytes <= 200_000 && metrics.queued + metrics.dropped == 1_000, "{metrics:?}");
         let working = sink(Some(Outcome::Delivered));
-        queue.reconfigure(options, working.clone());
+        let queue = rig.open(&options, working.clone());
         until(|| queue.metrics().queued == 0);
         // The inbox and the driver drop on different threads.
         failed.lock().sort_unstable();
@@ -166,11 +166,11 @@ fn a_name_can_be_opened_again_at_any_time() {
 fn waiting_records_move_with_the_storage() {
     let rig = Rig::new();
     let [a, b] = ["a", "b"].map(|name| rig.directory.path().join(name));
-    let queue = rig.open(&stored(Storage::Memory), away());
+    let mut queue = rig.open(&stored(Storage::Memory), away());
     push(&queue, 0..10);
     until(|| queue.metrics().retried > 0);
     for (path, numbers) in [(&a, 10..20), (&b, 20..30)] {
-        queue.reconfigure(stored(Storage::Directory(path.clone())), away());
+        queue = rig.open(&stored(Storage::Directory(path.clone())), away());
         push(&queue, numbers);
         until(|| path.exists());
     }
@@ -189,7 +189,7 @@ fn a_directory_that_cannot_be_opened_is_an_alarm_and_loses_nothing() {
     push(&queue, 0..5);
     rig.until_alarm("buffer_disk_failed/q", true);
     std::fs::remove_file(path).unwrap();
-    queue.reconfigure(options.clone(), away());
+    let queue = rig.open(&options, away());
     rig.until_alarm("buffer_disk_failed/q", false);
     queue.close();
     rig.until_ended();

@@ -1,0 +1,226 @@
+//! `delivery = at_least_once`: buffers of actions, the web hook and bridges in the Raft log.
+
+use std::sync::Arc;
+
+use serde_json::json;
+
+use super::*;
+use crate::client::Level;
+use crate::plugins::configure;
+use crate::rules::receiver::Receiver;
+use crate::rules::{api, becomes, data, get};
+
+/// A rule that posts `CLIENT PAYLOAD ID`, with further parameters.
+fn rule(mut params: Value) -> Value {
+    let usual = [
+        ("$resource", "web"),
+        ("delivery", "at_least_once"),
+        ("body", "${clientid} ${payload} ${record_id}"),
+    ];
+    usual
+        .into_iter()
+        .for_each(|(name, value)| _ = params.as_object_mut().unwrap().entry(name).or_insert(value.into()));
+    json!({"id": "r", "rawsql": "SELECT * FROM \"t\" WHERE payload != 'other'", "actions": [{"name": "data_to_webserver", "params": params}]})
+}
+
+/// Creates that rule, and a receiver that answers with a status.
+fn posting(node: &Node, status: u16, params: Value) -> Arc<Receiver> {
+    let receiver = Receiver::start();
+    receiver.answer_with(status);
+    data(node, "POST resources", json!({"id": "web", "type": "web_hook", "config": {"url": receiver.url}}));
+    data(node, "POST rules", rule(params));
+    receiver
+}
+
+fn metrics(node: &Node) -> Vec<Value> {
+    api(node, "GET rules/r", Value::Null)["data"]["actions"][0]["metrics"]
+        .as_array()
+        .cloned()
+        .unwrap_or_default()
+}
+
+fn total(node: &Node, name: &str) -> Value {
+    metrics(node).iter().filter_map(|of_node| of_node[name].as_u64()).sum::<u64>().into()
+}
+
+/// The payloads of a client that the receiver has taken, once for each id.
+fn taken(receiver: &Receiver, client: &str) -> Value {
+    let mut seen = std::collections::BTreeSet::new();
+    let bodies =
+        receiver.accepted().into_iter().filter(|body| body.starts_with(client) && seen.insert(body.clone()));
+    bodies.map(|body| Value::from(body.split(' ').nth(1))).collect()
+}
+
+fn numbers(range: RangeInclusive<u32>) -> Value {
+    range.map(|number| number.to_string()).collect()
+}
+
+#[test]
+fn acknowledged_records_arrive_in_order_although_their_sender_dies() {
+    let mut nodes = quorum(3);
+    let receiver = posting(&nodes[0], 503, json!({}));
+    for node in &nodes {
+        assert_eq!(node.client(&node.name).publish_burst("t", 1..=50), [0x10; 50]);
+    }
+    let mut sender = None;
+    until("one node reports the backlog", || {
+        sender = metrics(&nodes[0]).into_iter().find(|it| it["queued"] == 150 && it["retried"] != 0);
+        sender.is_some()
+    });
+    nodes.sort_by_key(|node| sender.as_ref().unwrap()["node"] == node.name);
+    nodes[2].kill();
+    receiver.answer_with(200);
+    nodes.iter().for_each(|node| becomes(numbers(1..=50), || taken(&receiver, &node.name)));
+    becomes(json!(0), || replica(&nodes[0])["queued"].clone());
+    assert_eq!(replica(&nodes[0])["sessions"], 0);
+    becomes(json!([]), || api(&nodes[0], "GET clients", Value::Null)["data"].clone());
+}
+
+#[test]
+fn a_full_buffer_holds_its_publishers_until_it_has_room() {
+    let node = &quorum_with(1, |node| node.set("mqtt.session_quorum_wait", "60s"))[0];
+    let receiver = posting(node, 503, json!({"max_buffer_bytes": "64KB"}));
+    let (mut watcher, mut held) = (node.client("watcher"), node.client("held"));
+    node.client("large").publish("t", &"x".repeat(70_000), 1);
+    becomes(json!(1), || total(node, "queued"));
+    watcher.subscribe("t", 1);
+    held.send_publish("t", b"1", 1, false, vec![]);
+    let mut free = node.client("free");
+    free.publish("t", "lost", 0);
+    becomes(json!(1), || total(node, "dropped"));
+    free.publish("t", "other", 1);
+    assert_eq!(watcher.lines_until("other"), ["t lost"]);
+    receiver.answer_with(200);
+    becomes(numbers(1..=1), || taken(&receiver, "held"));
+    assert_eq!(watcher.message().text(), "1");
+}
+
+#[test]
+fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
+    let node = &quorum_with(1, |node| node.set("mqtt.session_quorum_wait", "3s"))[0];
+    posting(node, 503, json!({"max_buffer_bytes": "64KB"}));
+    let copy = json!({"name": "republish", "params": {"target_topic": "t", "target_qos": 1}});
+    data(node, "POST rules", json!({"rawsql": "SELECT * FROM \"copied\"", "actions": [copy]}));
+    let (mut client, mut watcher) = (node.client("device"), node.client("watcher"));
+    client.publish_with("t", &"x".repeat(70_000), 1, false, vec![]);
+    becomes(json!(1), || total(node, "queued"));
+    assert_eq!(client.publish_with("copied", "1", 1, false, vec![]), 0x97);
+    watcher.subscribe("t", 1);
+    let mut old = node.connect("old").level(Level::V311).open();
+    old.send_publish("t", b"2", 1, true, vec![]);
+    assert_eq!(client.publish_burst("t", 3..=7), [0x97; 5]);
+    assert_eq!(old.ended(), None);
+    assert_ne!(api(node, "POST mqtt/publish", json!({"topic": "t", "payload": "8", "qos": 1}))["code"], 0);
+    until("an alarm says why", || has_alarm(node, "messages_refused/buffer_full"));
+    assert!(!node.retained().contains(&"t".to_owned()));
+    data(node, "DELETE rules/r", Value::Null);
+    assert_eq!(replica(node)["queued"], 0);
+    client.publish("t", "end", 1);
+    assert_eq!(watcher.lines_until("end").into_iter().find(|line| line != "t 1"), None);
+}
+
+#[test]
+fn dead_letters_outlive_a_crash_and_are_sent_again_after_a_correction() {
+    let node = &mut quorum(1)[0];
+    let receiver = posting(node, 422, json!({"headers": {"x-note": "${payload}"}}));
+    ["1", "two\nlines"].into_iter().for_each(|payload| node.client("device").publish("t", payload, 2));
+    becomes(json!(2), || total(node, "dead_letters"));
+    node.kill();
+    node.start();
+    becomes(json!(2), || total(node, "dead_letters"));
+    let letters = get(node, "rules/r/dead_letters").to_string();
+    assert!(["422", "device 1", "x-note", "lines"].iter().all(|text| letters.contains(text)), "{letters}");
+    receiver.answer_with(200);
+    data(node, "PUT rules/r", rule(json!({})));
+    assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 2);
+    becomes(json!(["1", "two\nlines"]), || taken(&receiver, "device"));
+    becomes(json!(0), || total(node, "dead_letters"));
+
+    receiver.answer_with(422);
+    publish(node, 1..=1);
+    becomes(json!(1), || total(node, "dead_letters"));
+    assert_eq!(data(node, "DELETE rules/r/dead_letters", Value::Null)["count"], 1);
+    becomes(json!(0), || replica(node)["queued"].clone());
+}
+
+#[test]
+fn the_backlog_outlives_a_node_that_leaves_and_a_change_to_best_effort() {
+    let mut nodes = quorum(2);
+    let receiver = posting(&nodes[0], 503, json!({}));
+    publish(&nodes[1], 1..=20);
+    nodes[1].ctl(&["cluster", "leave"]).ok();
+    is_healthy(&nodes[..1]);
+    data(&nodes[0], "PUT rules/r", rule(json!({"delivery": "best_effort"})));
+    nodes[0].stop();
+    receiver.answer_with(200);
+    nodes[0].start();
+    becomes(numbers(1..=20), || taken(&receiver, "publisher"));
+}
+
+#[test]
+fn without_a_quorum_no_message_of_the_rule_is_acknowledged() {
+    let mut nodes = quorum_with(2, |node| node.set("mqtt.session_quorum_wait", "1s"));
+    posting(&nodes[0], 200, json!({}));
+    let mut client = nodes[0].client("device");
+    nodes[1].kill();
+    assert_eq!(client.publish_with("t", "1", 1, false, vec![]), 0x97);
+    client.publish("t", "other", 1);
+}
+
+#[test]
+fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
+    let (receiver, mut far) = (Receiver::start(), Node::new());
+    receiver.answer_with(503);
+    replicating(&far);
+    absent(far.start(), "reader", "t", 1);
+    far.stop();
+    let mut nodes = quorum_with(3, |node| {
+        let hook = format!("web.hook.url = {}\nweb.hook.delivery = at_least_once\n", receiver.url);
+        configure(
+            node,
+            "emqx_web_hook",
+            &(hook + r#"web.hook.rule.message.publish.1 = {"action": "on_message_publish"}"#),
+        );
+        let address = format!("address = {}", far.mqtt());
+        let lines = [
+            &address,
+            "forwards = t",
+            "start_type = auto",
+            "delivery = at_least_once",
+            "reconnect_interval = 200ms",
+        ];
+        configure(node, "emqx_bridge_mqtt", &lines.map(|line| format!("bridge.mqtt.far.{line}\n")).concat());
+        std::fs::write(
+            node.root.join("data/loaded_plugins"),
+            "{emqx_web_hook, true}.\n{emqx_bridge_mqtt, true}.\n",
+        )
+        .unwrap();
+    });
+    publish(&nodes[0], 1..=10);
+    nodes[0].kill();
+    receiver.answer_with(200);
+    let (mut reader, mut first_copies) = (resumed(far.start(), "reader"), Vec::new());
+    becomes(numbers(1..=10), || {
+        let next = reader.message_within(std::time::Duration::from_millis(100)).map(|message| message.text());
+        first_copies.extend(next.filter(|text| !first_copies.contains(text)));
+        json!(first_copies)
+    });
+    (1..=10)
+        .for_each(|number| receiver.gets(&["200 POST", &format!(r#""payload":"{number}""#), "record_id"]));
+}
+
+#[test]
+fn the_promise_is_refused_where_it_cannot_be_kept() {
+    let mut node = Node::new();
+    node.set("mqtt.session_durability", "local");
+    posting(node.start(), 200, json!({"delivery": "best_effort"}));
+    for (params, cause) in
+        [(json!({}), "mqtt.session_durability"), (json!({"request_ttl": "5s"}), "request_ttl")]
+    {
+        let answer = api(&node, "PUT rules/r", rule(params));
+        assert!(answer["code"] == 400 && answer.to_string().contains(cause), "{answer}");
+    }
+    node.stop();
+    node.set("web.hook.delivery", "at_least_once");
+    assert!(node.emqx(&["check_conf"]).fails().contains("mqtt.session_durability"));
+}
