@@ -113,6 +113,10 @@ impl Settings {
         for psk in listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()?.psk.as_mut()) {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
+        if zones.values().all(|zone| zone.session_durability != crate::SessionDurability::Quorum) {
+            let promises = reader.values.iter().filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
+            promises.for_each(|(key, _)| reader.invalid(key, "at_least_once needs mqtt.session_durability = quorum"));
+        }
         let exhook = modules.plugins.is_on("emqx_exhook").then(|| ExHook::read(reader));
         Settings {
             root: reader.root.to_owned(),

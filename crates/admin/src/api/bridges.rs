@@ -117,7 +117,7 @@ async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMessage> {
     let letters =
-        admin.integration.bridges.queue(name).await.map(|queue| queue.dead_letters()).unwrap_or_default();
+        match admin.integration.bridges.queue(name).await { Some(queue) => queue.dead_letters().await, None => Vec::new() };
     let refused = |letter: &DeadLetter| {
         let data = &*letter.record.data;
         let (topic, payload) =

@@ -1,4 +1,4 @@
-//! The records of a rule that their receiver has refused. Each node keeps its own.
+//! The records of a rule that their receiver has refused. Each is reported by one node.
 
 use integration::delivery::{DeadLetter, Queue};
 use schemars::JsonSchema;
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::find;
 use crate::rest::paging::{self, Part, Slice};
-use crate::rest::{Answer, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::rest::{Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
 use crate::state::Admin;
 
 const TEXT_CHARS_MAX: usize = 65_536;
@@ -18,9 +18,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RuleDeadLetter> = |admin| local(admin, &rule, part);
-    "ResendRuleDeadLetters" Resend(rule: String) -> usize = |admin| change(admin, &rule, Queue::resend_dead_letters);
-    "DeleteRuleDeadLetters" Delete(rule: String) -> usize = |admin| change(admin, &rule, Queue::delete_dead_letters);
+    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RuleDeadLetter> = |admin| local(admin, &rule, part).await;
+    "ResendRuleDeadLetters" Resend(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::resend_dead_letters).await;
+    "DeleteRuleDeadLetters" Delete(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::delete_dead_letters).await;
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -51,22 +51,37 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
 
 async fn resend(admin: &Admin, request: Request) -> Result<Answer> {
     let counts = query::cluster(admin, Resend(find(admin, &request).await?.id)).await?;
-    Answer::data(&DeadLetterCount { count: counts.iter().sum() })
+    Answer::data(&DeadLetterCount { count: total(counts)? })
 }
 
 async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     let counts = query::cluster(admin, Delete(find(admin, &request).await?.id)).await?;
-    Answer::data(&DeadLetterCount { count: counts.iter().sum() })
+    Answer::data(&DeadLetterCount { count: total(counts)? })
 }
 
-fn change(admin: &Admin, rule: &str, change: fn(&Queue) -> usize) -> usize {
-    admin.integration.engine.queues(rule).iter().map(|(_, queue)| change(queue)).sum()
+/// The number of dead letters that a node has resent or deleted.
+pub(super) type Changed = std::result::Result<usize, String>;
+
+pub(super) async fn change(queues: impl IntoIterator<Item = Queue>, change: impl AsyncFn(&Queue) -> Changed) -> Changed {
+    let mut count = 0;
+    for queue in queues {
+        count += change(&queue).await?;
+    }
+    Ok(count)
 }
 
-fn local(admin: &Admin, rule: &str, part: Part) -> Slice<RuleDeadLetter> {
+pub(super) fn total(counts: Vec<Changed>) -> Result<usize> {
+    counts.into_iter().sum::<Changed>().map_err(Refusal::no_quorum)
+}
+
+fn queues(admin: &Admin, rule: &str) -> impl Iterator<Item = Queue> {
+    admin.integration.engine.queues(rule).into_iter().map(|(_, queue)| queue)
+}
+
+async fn local(admin: &Admin, rule: &str, part: Part) -> Slice<RuleDeadLetter> {
     let (queues, mut all) = (admin.integration.engine.queues(rule), Vec::new());
     for (action, queue) in &queues {
-        all.extend(queue.dead_letters().into_iter().map(|letter| (letter, action, queue)));
+        all.extend(queue.dead_letters().await.into_iter().map(|letter| (letter, action, queue)));
     }
     all.sort_by_key(|(letter, ..)| letter.time);
     let count = all.len();

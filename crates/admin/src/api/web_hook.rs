@@ -1,9 +1,10 @@
 //! The backlog and the dead letters of the plugin `emqx_web_hook`.
 
-use integration::delivery::{DeadLetter, QueueMetrics};
+use integration::delivery::{DeadLetter, Queue, QueueMetrics};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::dead_letters::{Changed, change, total};
 use crate::rest::paging::{self, Part, Slice};
 use crate::rest::{
     Answer, Done, Endpoint, Listing, Request, Result, Scope, endpoint_table, query, query_table,
@@ -19,9 +20,9 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 
 query_table! {
     "WebHook" ReadStatus -> WebHookStatus = |admin| local_status(admin);
-    "WebHookDeadLetters" ListRefused(part: Part) -> Slice<RefusedEvent> = |admin| local_refused(admin, part);
-    "ResendWebHookDeadLetters" Resend -> usize = |admin| admin.integration.web_hook.queue().map_or(0, |it| it.resend_dead_letters());
-    "DeleteWebHookDeadLetters" Delete -> usize = |admin| admin.integration.web_hook.queue().map_or(0, |it| it.delete_dead_letters());
+    "WebHookDeadLetters" ListRefused(part: Part) -> Slice<RefusedEvent> = |admin| local_refused(admin, part).await;
+    "ResendWebHookDeadLetters" Resend -> Changed = |admin| change(admin.integration.web_hook.queue(), Queue::resend_dead_letters).await;
+    "DeleteWebHookDeadLetters" Delete -> Changed = |admin| change(admin.integration.web_hook.queue(), Queue::delete_dead_letters).await;
 }
 
 /// `GET /web_hook`.
@@ -58,12 +59,12 @@ async fn list(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn resend(admin: &Admin, _: Request) -> Result<Answer> {
-    query::cluster(admin, Resend).await?;
+    total(query::cluster(admin, Resend).await?)?;
     Answer::ok()
 }
 
 async fn delete(admin: &Admin, _: Request) -> Result<Answer> {
-    query::cluster(admin, Delete).await?;
+    total(query::cluster(admin, Delete).await?)?;
     Answer::ok()
 }
 
@@ -73,8 +74,8 @@ fn local_status(admin: &Admin) -> WebHookStatus {
     WebHookStatus { node: admin.node.name.clone(), active: hook.is_active(), error: hook.error(), buffer }
 }
 
-fn local_refused(admin: &Admin, part: Part) -> Slice<RefusedEvent> {
-    let letters = admin.integration.web_hook.queue().map(|queue| queue.dead_letters()).unwrap_or_default();
+async fn local_refused(admin: &Admin, part: Part) -> Slice<RefusedEvent> {
+    let letters = match admin.integration.web_hook.queue() { Some(queue) => queue.dead_letters().await, None => Vec::new() };
     let event = |letter: &DeadLetter| RefusedEvent {
         node: admin.node.name.clone(),
         id: letter.id,

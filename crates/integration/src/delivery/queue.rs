@@ -92,10 +92,10 @@ impl Queue {
     }
 
     /// The oldest is the first. Of those in the Raft log it has up to 1,000.
-    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, String> {
-        let mut all = self.0.shared.replicated.dead_letters().await?;
+    pub async fn dead_letters(&self) -> Vec<DeadLetter> {
+        let mut all = self.0.shared.replicated.dead_letters().await;
         all.extend(self.0.shared.state.lock().machine.dead_letters().iter().cloned());
-        Ok(all)
+        all
     }
 
     /// See [`super::Sink::describe`].

@@ -53,15 +53,14 @@ impl Replicated {
         }
     }
 
-    pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, String> {
+    pub async fn dead_letters(&self) -> Vec<DeadLetter> {
         let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List);
-        let BufferAnswer::Read(reading) = request(self.log.as_ref(), query).await? else {
-            return Ok(Vec::new());
-        };
+let Some(log) = &self.log else { return Vec::new() };
+let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return Vec::new() };
         let letters = reading.records.into_iter().filter_map(|(mark, record)| {
             record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
         });
-        Ok(letters.collect())
+        letters.collect()
     }
 
     /// Returns their number.
@@ -72,18 +71,10 @@ impl Replicated {
 
 /// Returns the number of records that a change has concerned.
 pub(super) async fn apply(log: Option<&Buffers>, change: BufferQuery) -> Result<usize, String> {
-    Ok(if let BufferAnswer::Applied(count) = request(log, change).await? { count as usize } else { 0 })
-}
-
-async fn request(log: Option<&Buffers>, query: BufferQuery) -> Result<BufferAnswer, String> {
-    let Some(log) = log else { return Ok(BufferAnswer::Applied(0)) };
-    match tokio::time::timeout(REQUEST_LIMIT, log.ask(query)).await {
-        Ok(Ok(BufferAnswer::Unavailable)) => {
-            Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into())
-        }
-        Ok(Ok(answer)) => Ok(answer),
-        _ => {
-            Err("the Raft log does not answer; the request may take effect when it has a quorum again".into())
-        }
+    let Some(log) = log else { return Ok(0) };
+    match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
+        Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),
+        Ok(Ok(_)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
+        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
     }
 }
