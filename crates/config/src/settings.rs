@@ -114,8 +114,13 @@ impl Settings {
             psk.is_loaded = modules.plugins.is_on("emqx_psk_file");
         }
         if zones.values().all(|zone| zone.session_durability != crate::SessionDurability::Quorum) {
-            let promises = reader.values.iter().filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
-            promises.for_each(|(key, _)| reader.invalid(key, "at_least_once needs mqtt.session_durability = quorum"));
+            let promises = reader
+                .values
+                .iter()
+                .filter(|(key, value)| key.ends_with(".delivery") && *value == "at_least_once");
+            promises.for_each(|(key, _)| {
+                reader.invalid(key, "at_least_once needs mqtt.session_durability = quorum")
+            });
         }
         let exhook = modules.plugins.is_on("emqx_exhook").then(|| ExHook::read(reader));
         Settings {

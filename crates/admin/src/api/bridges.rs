@@ -116,8 +116,10 @@ async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMessage> {
-    let letters =
-        match admin.integration.bridges.queue(name).await { Some(queue) => queue.dead_letters().await, None => Vec::new() };
+    let letters = match admin.integration.bridges.queue(name).await {
+        Some(queue) => queue.dead_letters().await,
+        None => Vec::new(),
+    };
     let refused = |letter: &DeadLetter| {
         let data = &*letter.record.data;
         let (topic, payload) =

@@ -6,7 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::find;
 use crate::rest::paging::{self, Part, Slice};
-use crate::rest::{Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table};
+use crate::rest::{
+    Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
 use crate::state::Admin;
 
 const TEXT_CHARS_MAX: usize = 65_536;
@@ -62,7 +64,10 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
 /// The number of dead letters that a node has resent or deleted.
 pub(super) type Changed = std::result::Result<usize, String>;
 
-pub(super) async fn change(queues: impl IntoIterator<Item = Queue>, change: impl AsyncFn(&Queue) -> Changed) -> Changed {
+pub(super) async fn change(
+    queues: impl IntoIterator<Item = Queue>,
+    change: impl AsyncFn(&Queue) -> Changed,
+) -> Changed {
     let mut count = 0;
     for queue in queues {
         count += change(&queue).await?;

@@ -75,7 +75,10 @@ fn local_status(admin: &Admin) -> WebHookStatus {
 }
 
 async fn local_refused(admin: &Admin, part: Part) -> Slice<RefusedEvent> {
-    let letters = match admin.integration.web_hook.queue() { Some(queue) => queue.dead_letters().await, None => Vec::new() };
+    let letters = match admin.integration.web_hook.queue() {
+        Some(queue) => queue.dead_letters().await,
+        None => Vec::new(),
+    };
     let event = |letter: &DeadLetter| RefusedEvent {
         node: admin.node.name.clone(),
         id: letter.id,

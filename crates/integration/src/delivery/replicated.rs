@@ -55,8 +55,8 @@ impl Replicated {
 
     pub async fn dead_letters(&self) -> Vec<DeadLetter> {
         let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List);
-let Some(log) = &self.log else { return Vec::new() };
-let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return Vec::new() };
+        let Some(log) = &self.log else { return Vec::new() };
+        let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return Vec::new() };
         let letters = reading.records.into_iter().filter_map(|(mark, record)| {
             record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
         });
@@ -75,6 +75,8 @@ pub(super) async fn apply(log: Option<&Buffers>, change: BufferQuery) -> Result<
     match tokio::time::timeout(REQUEST_LIMIT, log.ask(change)).await {
         Ok(Ok(BufferAnswer::Applied(count))) => Ok(count as usize),
         Ok(Ok(_)) => Err("buffers in the Raft log cannot be changed while a member runs release 0.2".into()),
-        _ => Err("the Raft log does not answer; the request may take effect when it has a quorum again".into()),
+        _ => {
+            Err("the Raft log does not answer; the request may take effect when it has a quorum again".into())
+        }
     }
 }

@@ -189,7 +189,8 @@ mod tests {
     fn payloads(encoding: PayloadEncoding, topic: &str, payload: &[u8]) -> Vec<serde_json::Value> {
         let line =
             ("web.hook.rule.message.publish.1".to_owned(), r#"{"action":"on_message_publish"}"#.to_owned());
-        let (bodies, mut all) = (Bodies { hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
+        let (bodies, mut all) =
+            (Bodies { have_ids: false, hooks: Hooks::parse(&[line]).unwrap(), encoding }, Vec::new());
         let message = MessageRef { topic, payload, ..message("p", 1) };
         bodies.of(&published(None, &message), Epoch(1), &EventState::new("n"), |_, body| {
             let mut json = Vec::new();
