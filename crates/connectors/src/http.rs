@@ -1,5 +1,7 @@
 //! A web service, with a limited number of connections and without redirects.
 
+mod api;
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -13,6 +15,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 use crate::server::TimeLimits;
+pub use api::{Api, Reply, query};
 
 /// Longest wait for the body of a refusal. It is read only to keep the connection.
 const DRAIN_LIMIT: Duration = Duration::from_millis(100);
@@ -24,6 +27,8 @@ pub struct Client {
     limits: TimeLimits,
     /// One permit for each request that may be in flight.
     permits: Semaphore,
+    /// The body of a refusal is a part of the answer too.
+    needs_every_body: bool,
 }
 
 /// Status of an answer, and with 200 its body, which is incomplete if it is longer than [`BODY_BYTES_MAX`].
@@ -37,7 +42,7 @@ impl Client {
     pub fn new(url: &Uri, tls: &BackEndTls, limits: TimeLimits, size: usize) -> Result<Client, String> {
         let pool = Pool::new(url, || OutboundTls::lenient(tls))?;
         let permits = Semaphore::new(size.min(Semaphore::MAX_PERMITS));
-        Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits })
+        Ok(Client { pool, first_address: AtomicUsize::new(0), limits, permits, needs_every_body: false })
     }
 
     /// Sends a request and returns the answer. The time limit begins when a connection is free: a slow service answers one
@@ -62,7 +67,7 @@ impl Client {
     async fn send_on_any(&self, request: impl Fn() -> Request<Full<Bytes>>) -> Result<Answer, String> {
         // The server may close a connection while the request is in flight. Then a new one gets it.
         if let Some(idle) = self.pool.take_idle()
-            && let Ok(answer) = exchange(idle, request()).await
+            && let Ok(answer) = self.exchange(idle, request()).await
         {
             return Ok(answer);
         }
@@ -70,19 +75,19 @@ impl Client {
         // The box keeps the large state of a TLS handshake out of the future of each request.
         let connecting = Box::pin(self.pool.connect(self.first_address.load(Ordering::Relaxed)));
         match timeout(limit, connecting).await.map_err(|_| format!("took no connection within {limit:?}"))? {
-            Ok(new) => exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}")),
+            Ok(new) => self.exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}")),
             Err(ConnectError::Tcp(why)) => Err(format!("cannot be reached: {why}")),
             Err(ConnectError::Tls(why)) => Err(format!("TLS failed: {why}")),
         }
     }
-}
 
-async fn exchange(connection: Connection, request: Request<Full<Bytes>>) -> Result<Answer, String> {
-    let response = connection.send(request).await.map_err(|why| explain(&why))?;
-    let status = response.status();
-    if status == StatusCode::OK {
-        return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into()));
+    async fn exchange(&self, connection: Connection, request: Request<Full<Bytes>>) -> Result<Answer, String> {
+        let response = connection.send(request).await.map_err(|why| explain(&why))?;
+        let status = response.status();
+        if status == StatusCode::OK || self.needs_every_body {
+            return Ok((status, response.body_prefix(BODY_BYTES_MAX).await?.into()));
+        }
+        let _ = timeout(DRAIN_LIMIT, response.body_prefix(BODY_BYTES_MAX)).await;
+        Ok((status, Bytes::new()))
     }
-    let _ = timeout(DRAIN_LIMIT, response.body_prefix(BODY_BYTES_MAX)).await;
-    Ok((status, Bytes::new()))
 }

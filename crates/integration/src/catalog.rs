@@ -63,11 +63,12 @@ fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) ->
     format!("there is no {what} {name:?}; there are {}", known.collect::<Vec<_>>().join(", "))
 }
 
-/// All parameters of an action, in the order of its form.
+/// All parameters of an action, in the order of its form. A field of its own replaces that of the buffer with the same name.
 pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + use<> {
     let (before, behind) =
         if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
-    before.iter().chain(action.fields).chain(behind)
+    let own = action.fields;
+    before.iter().chain(own).chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
 }
 
 const RESOURCE: &[Field] =

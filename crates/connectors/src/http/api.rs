@@ -1,0 +1,140 @@
+//! The HTTP interface of a database or an object store. Unlike a web hook, it explains an error in the body of its answer.
+
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use config::BackEndTls;
+use config::value::without_login;
+use http_body_util::Full;
+use hyper::body::Bytes;
+use hyper::header::{HOST, HeaderValue};
+use hyper::{HeaderMap, Request, Uri};
+use url::{Position, Url, form_urlencoded};
+
+use super::Client;
+use crate::server::TimeLimits;
+
+/// Characters of an answer that an error quotes.
+const QUOTE_MAX: usize = 300;
+/// A shorter secret would match parts of words, and their context would reveal it.
+const SECRET_BYTES_MIN: usize = 4;
+
+/// The connections to one server, and the headers of all its requests.
+pub struct Api {
+    client: Client,
+    /// With the port, unless that is the default.
+    host: String,
+    /// Without a slash at its end.
+    path: String,
+    headers: HeaderMap,
+    secrets: Vec<String>,
+}
+
+pub struct Reply {
+    pub status: u16,
+    pub body: String,
+}
+
+impl Api {
+    /// Prepares up to `size` connections. A login in the URL is sent by basic authentication. `limit` is the time for a request with its
+    /// connection.
+    ///
+    /// # Errors
+    /// A URL or a certificate file that cannot be used. The text does not quote the URL.
+    pub fn new(url: &str, tls: &BackEndTls, size: usize, limit: Duration) -> Result<Api, String> {
+        let url = Url::parse(url).map_err(|why| format!("the URL is not valid: {why}"))?;
+        if !matches!(url.scheme(), "http" | "https") || url.query().is_some() || url.fragment().is_some() {
+            return Err("the URL must begin with http:// or https://, and have no ? or #".into());
+        }
+        if limit.is_zero() {
+            return Err("the timeout must be longer than 0".into());
+        }
+        let host = url[Position::BeforeHost..Position::AfterPort].to_owned();
+        let (Ok(origin), Ok(header)) = (Uri::try_from(url.origin().ascii_serialization()), HeaderValue::from_str(&host)) else {
+            return Err("the URL has no valid host".into());
+        };
+        let client = Client::new(&origin, tls, TimeLimits { connect: limit, answer: limit }, size)?;
+        let api = Api {
+            client: Client { needs_every_body: true, ..client },
+            host,
+            path: url.path().trim_end_matches('/').to_owned(),
+            headers: HeaderMap::from_iter([(HOST, header)]),
+            secrets: Vec::new(),
+        };
+        match without_login(&url[..Position::AfterPort]).1 {
+            Some((name, password)) => api.with_login(&name, &password),
+            None => Ok(api),
+        }
+    }
+
+    /// Adds basic authentication, unless both texts are empty.
+    pub fn with_login(self, name: &str, password: &str) -> Result<Api, String> {
+        if name.is_empty() && password.is_empty() {
+            return Ok(self);
+        }
+        self.hiding(password).with_authorization("Basic", &BASE64_STANDARD.encode(format!("{name}:{password}")))
+    }
+
+    pub fn with_authorization(mut self, scheme: &str, token: &str) -> Result<Api, String> {
+        let value = HeaderValue::try_from(format!("{scheme} {token}"));
+        self.headers.insert("authorization", value.map_err(|_| "the token has a control character")?);
+        Ok(self.hiding(token))
+    }
+
+    /// Keeps a secret out of [`Api::explain`]. A proxy may echo the request in its error page.
+    pub fn hiding(mut self, secret: &str) -> Api {
+        if secret.len() >= SECRET_BYTES_MIN {
+            self.secrets.extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
+        }
+        self
+    }
+
+    /// Makes one request. `target` is encoded, begins with a slash, and is added to the path of the URL.
+    ///
+    /// # Errors
+    /// The reason why there is no answer. The connection is closed then, and the server may have executed the request.
+    pub async fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Result<Reply, String> {
+        let head = Request::builder().method(method).uri(format!("{}{target}", self.path));
+        let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
+        let mut request = head.body(Full::new(Bytes::from(body))).map_err(|why| format!("the request is not valid: {why}"))?;
+        request.headers_mut().extend(self.headers.clone());
+        let (status, body) = self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
+        Ok(Reply { status: status.as_u16(), body: String::from_utf8_lossy(&body).into_owned() })
+    }
+
+    /// Returns the cause for an error that the server has reported: one short line without secrets.
+    pub fn explain(&self, status: u16, message: &str) -> String {
+        let message = self.secrets.iter().fold(message.trim().to_owned(), |text, secret| text.replace(secret, "******"));
+        let quote: String = message.chars().take(QUOTE_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+        format!("{} answers {status}{}{quote}", self.host, if quote.is_empty() { "" } else { ": " })
+    }
+}
+
+/// Encodes the query of a URL.
+pub fn query(pairs: &[(&str, &str)]) -> String {
+    form_urlencoded::Serializer::new(String::new()).extend_pairs(pairs).finish()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn api(url: &str) -> Result<Api, String> {
+        Api::new(url, &BackEndTls::default(), 1, Duration::from_secs(1))
+    }
+
+    #[test]
+    fn an_error_is_one_short_line_without_secrets() {
+        let api = api("http://joe:s3cr%2Ft@db:1/").unwrap();
+        let echo = format!("s3cr/t\n?p=s3cr%2Ft {}", api.headers["authorization"].to_str().unwrap());
+        assert_eq!(api.explain(502, &echo), "db:1 answers 502: ****** ?p=****** Basic ******");
+        assert!(api.explain(500, &"x".repeat(9_000)).len() < 2 * QUOTE_MAX);
+    }
+
+    #[test]
+    fn a_wrong_url_is_not_quoted() {
+        for url in ["secret", "secret:8123", "ftp://secret", "http://db/?secret"] {
+            assert!(!api(url).err().unwrap().contains("secret"), "{url}");
+        }
+    }
+}
