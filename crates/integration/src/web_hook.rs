@@ -12,10 +12,10 @@ use node::{Node, Observation};
 use parking_lot::Mutex;
 
 use crate::delivery::{Delivery, Queue, QueueOptions, Storage};
+use crate::sinks::http::Completing;
 use body::Bodies;
 use hooks::{HOOKS, Hooks};
 use observer::{Counts, Poster};
-use sink::WebServer;
 
 /// The name of the queue in alarms and metrics, and of its directory.
 const QUEUE: &str = "web_hook";
@@ -39,7 +39,7 @@ struct State {
 /// Settings that have been checked.
 pub struct Setup {
     bodies: Arc<Bodies>,
-    sink: Arc<WebServer>,
+    sink: Arc<Completing>,
     options: QueueOptions,
 }
 
@@ -66,7 +66,7 @@ impl Setup {
         };
         let options =
             QueueOptions { storage, bytes_max: settings.buffer_bytes_max, ..QueueOptions::default() };
-        Ok(Some(Setup { bodies, sink: Arc::new(WebServer::new(settings)?), options }))
+        Ok(Some(Setup { bodies, sink: Arc::new(sink::open(settings)?), options }))
     }
 }
 

@@ -4,8 +4,8 @@
 //! go side by side, and are pipelined while the receiver is fast.
 
 mod action;
+mod completing;
 mod depth;
-mod headers;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -23,6 +23,7 @@ use tokio::time::timeout;
 
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits, pause_before_waiting};
 pub use action::{DATA_TO_WEBSERVER, WEB_HOOK};
+pub use completing::Completing;
 use depth::Depth;
 pub use request::Head;
 use request::{Base, Request};

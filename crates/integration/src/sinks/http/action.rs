@@ -1,16 +1,19 @@
 //! The resource `web_hook` and the action `data_to_webserver`.
 
+use std::io::Write;
 use std::sync::Arc;
 
 use rules::{Escape, Template, Value};
 
-use super::headers::WithHeaders;
+use super::completing::Completing;
 use super::request::Head;
 use super::{HttpOptions, HttpSink, POOL_SIZE_MAX};
 use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, Kind, Params};
+
+const IDEMPOTENCY_KEY: &str = "idempotency-key";
 
 #[rustfmt::skip]
 pub const WEB_HOOK: ResourceType = ResourceType {
@@ -49,7 +52,8 @@ pub const DATA_TO_WEBSERVER: ActionType = ActionType {
         Field::new("path", Kind::Text, ["Path", "路径"],
             ["A template that is added to the path of the URL. Values are percent-encoded.", "追加到 URL 路径之后的模板。其中的值会进行百分号编码。"]).default(""),
         Field::new("headers", Kind::Object, ["Headers", "请求头"],
-            ["Names and values are templates.", "名称和值均为模板。"]).default(r#"{"content-type": "application/json"}"#),
+            ["Names and values are templates. With `at_least_once`, `Idempotency-Key` is the id of the record unless it is set here.",
+             "名称和值均为模板。使用 `at_least_once` 时，若此处未设置 `Idempotency-Key`，其值为记录的 ID。"]).default(r#"{"content-type": "application/json"}"#),
         Field::new("body", Kind::LongText, ["Body", "请求体"],
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
     ],
@@ -76,6 +80,7 @@ pub(super) struct Templates {
     headers: Vec<(Name, Template)>,
     /// A name from a placeholder must not be one of these, or a device could add a second value.
     taken_names: Vec<String>,
+    sends_id: bool,
     body: Template,
 }
 
@@ -109,6 +114,8 @@ pub(super) fn templates(params: &Params) -> Result<Templates, String> {
             constant.push((name, value));
         }
     }
+    let sends_id = params.is_at_least_once() && !taken_names.iter().any(|name| name == IDEMPOTENCY_KEY);
+    taken_names.extend(sends_id.then(|| IDEMPOTENCY_KEY.to_owned()));
     let mut head = Head::new(params.text("method"), [])?;
     let constant =
         Head::new(params.text("method"), constant.iter().map(|(name, value)| (name.as_str(), *value)))?;
@@ -119,7 +126,7 @@ pub(super) fn templates(params: &Params) -> Result<Templates, String> {
     }
     let path = template("path", &normal_path(params.text("path")), Escape::UrlPath)?;
     let body = template("body", params.text("body"), Escape::Body)?;
-    Ok(Templates { head, constant, path, headers, taken_names, body })
+    Ok(Templates { head, constant, path, headers, taken_names, sends_id, body })
 }
 
 /// As in 4.4, only the first `_` becomes a `-`.
@@ -149,10 +156,10 @@ impl Templates {
 
 impl Encoder for Templates {
     fn sink(&self, http: Arc<dyn Sink>) -> Arc<dyn Sink> {
-        Arc::new(WithHeaders { head: self.constant.clone(), http })
+        Arc::new(Completing { head: self.constant.clone(), complete: Head::complete, http })
     }
 
-    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+    fn encode(&self, result: &Value<'_>, origin: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         self.head.begin(out);
         self.path.render(result, out)?;
         self.head.end_path(out);
@@ -166,6 +173,9 @@ impl Encoder for Templates {
                 value.render(result, out)?;
                 out.extend_from_slice(b"\r\n");
             }
+        }
+        if self.sends_id {
+            write!(out, "{IDEMPOTENCY_KEY}: {}\r\n", origin.record_id).expect("a vector takes all bytes");
         }
         let body_start = out.len();
         if self.head.has_body() {

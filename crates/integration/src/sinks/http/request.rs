@@ -70,19 +70,21 @@ impl Head {
     }
 
     /// Adds the headers to the data of a record that a head without them has written.
-    pub(super) fn complete(&self, data: &[u8]) -> Vec<u8> {
+    pub(super) fn complete(&self, data: &[u8], out: &mut Vec<u8>) {
         let Some(Request { flags, method, target, rest }) = Request::parse(data) else {
-            return data.to_vec();
+            return out.extend_from_slice(data);
         };
-        [
-            &[FORMAT, flags | self.flags],
-            method,
-            target,
-            b"\r\n",
-            &self.headers,
-            rest.get(2..).unwrap_or_default(),
-        ]
-        .concat()
+        append(
+            out,
+            [
+                &[FORMAT, flags | self.flags],
+                method,
+                target,
+                b"\r\n",
+                &self.headers,
+                rest.get(2..).unwrap_or_default(),
+            ],
+        );
     }
 
     pub(super) fn has_body(&self) -> bool {

@@ -28,10 +28,10 @@ fn sink(url: &str) -> Result<HttpSink, String> {
 /// The data of the record for a result whose `x` has this value.
 fn encode(params: Value, x: &str) -> Result<Vec<u8>, String> {
     let params = serde_json::from_value::<Params>(params).unwrap().complete(DATA_TO_WEBSERVER.fields)?;
-    let (encoder, mut data) = (action::templates(&params)?, Vec::new());
-    encoder
-        .encode(&rules::Value::object([("x", x.into())]), &Origin::default(), &mut data)
-        .map(|()| encoder.constant.complete(&data))
+    let (encoder, mut data, mut request) = (action::templates(&params)?, Vec::new(), Vec::new());
+    encoder.encode(&rules::Value::object([("x", x.into())]), &Origin::default(), &mut data)?;
+    encoder.constant.complete(&data, &mut request);
+    Ok(request)
 }
 
 #[test]
@@ -51,6 +51,16 @@ fn a_request_joins_the_url_and_the_templates() {
             "http://h/in/?k=1",
             json!({"method": "DELETE", "path": "/d//${x}?to=a//b"}),
             "DELETE /in/d/A%2Fb?to=a//b&k=1 HTTP/1.1|host: h||",
+        ),
+        (
+            "http://h",
+            json!({"method": "GET", "delivery": "at_least_once"}),
+            "GET / HTTP/1.1|host: h|idempotency-key: 000000000000000000000000||",
+        ),
+        (
+            "http://h",
+            json!({"method": "GET", "delivery": "at_least_once", "headers": {"Idempotency-Key": "${x}"}}),
+            "GET / HTTP/1.1|host: h|idempotency-key: A/b||",
         ),
         (
             "http://u:p@h/in",
