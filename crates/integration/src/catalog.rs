@@ -19,6 +19,10 @@ pub static RESOURCE_TYPES: &[&ResourceType] = &[
     &sinks::mongo::SHARDED,
     #[cfg(feature = "rabbit")]
     &sinks::rabbit::BRIDGE_RABBIT,
+    &sinks::influx::BACKEND_INFLUXDB_HTTP,
+    &sinks::influx::BACKEND_INFLUXDB_HTTP_V2,
+    &sinks::object::BACKEND_S3,
+    &sinks::object::BACKEND_FILE,
 ];
 
 #[rustfmt::skip]
@@ -30,6 +34,9 @@ pub static ACTION_TYPES: &[&ActionType] = &[
     &sinks::mongo::DATA_TO_MONGO,
     #[cfg(feature = "rabbit")]
     &sinks::rabbit::DATA_TO_RABBIT,
+    &sinks::influx::DATA_TO_INFLUXDB,
+    &sinks::object::DATA_TO_S3,
+    &sinks::object::DATA_TO_FILE,
     &DO_NOTHING,
     &INSPECT,
     &REPUBLISH,
@@ -47,6 +54,9 @@ pub fn action_type(name: &str) -> Result<&'static ActionType, String> {
     found.ok_or_else(|| unknown("action", name, ACTION_TYPES.iter().map(|row| row.name)))
 }
 
+/// In the error for an unknown type, the known ones follow this text.
+pub const BEFORE_KNOWN: &str = "; there are ";
+
 fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) -> String {
     let features = [
         ("kafka", cfg!(feature = "kafka")),
@@ -60,7 +70,7 @@ fn unknown(what: &str, name: &str, known: impl Iterator<Item = &'static str>) ->
             "{name} needs the cargo feature {feature}, which this build lacks; that of `make release` has it"
         );
     }
-    format!("there is no {what} {name:?}; there are {}", known.collect::<Vec<_>>().join(", "))
+    format!("there is no {what} {name:?}{BEFORE_KNOWN}{}", known.collect::<Vec<_>>().join(", "))
 }
 
 /// All parameters of an action, in the order of its form. A field of its own replaces that of the buffer with the same name.
@@ -68,7 +78,10 @@ pub fn fields_of(action: &ActionType) -> impl Iterator<Item = &'static Field> + 
     let (before, behind) =
         if action.resource_types.is_empty() { Default::default() } else { (RESOURCE, BUFFER) };
     let own = action.fields;
-    before.iter().chain(own).chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
+    before
+        .iter()
+        .chain(own)
+        .chain(behind.iter().filter(move |field| own.iter().all(|own| own.name != field.name)))
 }
 
 const RESOURCE: &[Field] =

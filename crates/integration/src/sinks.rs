@@ -4,8 +4,12 @@ pub mod data;
 pub mod http;
 #[cfg(feature = "mongo")]
 pub mod mongo;
-pub mod mqtt;
 #[cfg(feature = "rabbit")]
 pub mod rabbit;
 pub mod redis;
 mod servers;
+pub mod influx;
+#[cfg(test)]
+mod mock_server;
+pub mod mqtt;
+pub mod object;

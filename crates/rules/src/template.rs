@@ -3,6 +3,8 @@
 //! A template is parsed once, for its place in a request. A value is escaped for that place or refused, so the text of a
 //! device never changes the structure around it. A value is not searched for placeholders.
 
+use std::borrow::Cow;
+
 use crate::fault::{BYTES_MAX, Budget, Fault};
 use crate::json::{self, Json, Tape};
 use crate::path::{self, Step};
@@ -128,24 +130,11 @@ impl Template {
     }
 
     fn fill(&self, result: &Value, out: &mut Vec<u8>) -> Result<(), Fault> {
-        let mut budget = Budget::new(0);
         let (start, mut longest) = (out.len(), 0);
-        // Successive placeholders in the same text, usually the payload, share one scan.
-        let (mut tape, mut scanned, mut is_json) = (Tape::default(), &[][..], false);
-        for placeholder in &self.placeholders {
+        for (placeholder, value) in self.placeholders.iter().zip(self.values(result)) {
             out.extend_from_slice(placeholder.before.as_bytes());
             let at = out.len();
-            match path::descend(result, &placeholder.path) {
-                (Value::Text(text), rest @ [_, ..]) => {
-                    if !std::ptr::eq(scanned, &**text) {
-                        (scanned, is_json) = (text, path::scan(&mut tape, text, &mut budget)?);
-                    }
-                    let value =
-                        is_json.then(|| path::get_in_json(Json::root(text, &tape), rest, &mut budget));
-                    placeholder.encoding.write(&value.transpose()?.into(), out);
-                }
-                (value, _) => placeholder.encoding.write(value, out),
-            }
+            placeholder.encoding.write(&*value?, out);
             // One value is exempt, so that a payload of any size can be forwarded.
             longest = longest.max(out.len() - at);
             if out.len() - start - longest > BYTES_MAX {
@@ -154,6 +143,26 @@ impl Template {
         }
         out.extend_from_slice(self.end.as_bytes());
         Ok(())
+    }
+
+    /// Returns the value of each placeholder, with its type.
+    pub fn values<'v>(
+        &'v self,
+        result: &'v Value<'v>,
+    ) -> impl Iterator<Item = Result<Cow<'v, Value<'v>>, Fault>> {
+        let mut budget = Budget::new(0);
+        // Successive placeholders in the same text, usually the payload, share one scan.
+        let (mut tape, mut scanned, mut is_json) = (Tape::default(), &[][..], false);
+        self.placeholders.iter().map(move |placeholder| match path::descend(result, &placeholder.path) {
+            (Value::Text(text), rest @ [_, ..]) => {
+                if !std::ptr::eq(scanned, &**text) {
+                    (scanned, is_json) = (text, path::scan(&mut tape, text, &mut budget)?);
+                }
+                let value = is_json.then(|| path::get_in_json(Json::root(text, &tape), rest, &mut budget));
+                Ok(Cow::Owned(value.transpose()?.into()))
+            }
+            (value, _) => Ok(Cow::Borrowed(value)),
+        })
     }
 
     /// Checks a whole text, because harmless parts can combine to a harmful one.

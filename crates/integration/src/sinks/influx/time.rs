@@ -1,0 +1,85 @@
+//! The time of a point. InfluxDB keeps one point for each series and time, so equal times lose data without an error.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicI64, AtomicU64};
+use std::time::UNIX_EPOCH;
+
+use rules::Value;
+
+use crate::form::Params;
+
+/// The columns with the time of the node. They count milliseconds, in which a client can publish many messages.
+const NODE_TIMES: [&str; 2] = ["${timestamp}", "${publish_received_at}"];
+/// A clock that is set back by more nanoseconds is followed.
+const STEP_BACK_MAX: i64 = 1_000_000_000;
+
+/// The latest result of [`now`]. Several actions may write to one series.
+static LAST: AtomicI64 = AtomicI64::new(0);
+
+pub(super) struct Times {
+    /// Nanoseconds in one unit of the precision.
+    unit: i64,
+    /// Fills the digits below the precision. It starts at random, as other nodes count too.
+    counter: Option<AtomicU64>,
+}
+
+impl Times {
+    pub fn new(params: &Params, resource: &Params) -> Result<Times, String> {
+        let unit = match resource.text("precision") {
+            "ns" => 1,
+            "us" | "u" => 1_000,
+            "s" => 1_000_000_000,
+            "m" => 60_000_000_000,
+            "h" => 3_600_000_000_000,
+            _ => 1_000_000,
+        };
+        let keeps_all = match (params.text("equal_times"), params.text("timestamp").trim()) {
+            (_, "") => false,
+            ("keep_all", _) if unit == 1 => {
+                return Err("equal_times: keep_all needs a precision above ns".into());
+            }
+            ("auto", template) => NODE_TIMES.contains(&template),
+            (mode, _) => mode == "keep_all",
+        };
+        let start = u64::from_ne_bytes(platform::random::bytes()) / 2;
+        Ok(Times { unit, counter: keeps_all.then(|| start.into()) })
+    }
+
+    /// Converts the value of `timestamp`.
+    pub fn nanoseconds(&self, value: &Value<'_>) -> Result<i64, &'static str> {
+        let (units, rest) = match value {
+            Value::Missing | Value::Null => return Ok(now()),
+            Value::Text(text) if text.is_empty() => return Ok(now()),
+            Value::Float(it) if it.fract() != 0.0 => (*it as i64, (it.fract() * self.unit as f64) as i64),
+            _ => (integer(value).ok_or("the value is no number")?, self.filler()),
+        };
+        let time = units.checked_mul(self.unit).and_then(|time| time.checked_add(rest));
+        time.ok_or("the time is not between the years 1678 and 2261; check the precision of the resource")
+    }
+
+    fn filler(&self) -> i64 {
+        self.counter.as_ref().map_or(0, |counter| (counter.fetch_add(1, Relaxed) % self.unit as u64) as i64)
+    }
+}
+
+/// Returns a new time at each call, also if the clock is coarse.
+fn now() -> i64 {
+    let clock = UNIX_EPOCH.elapsed().unwrap_or_default().as_nanos() as i64;
+    let next = |last: i64| if (0..STEP_BACK_MAX).contains(&(last - clock)) { last + 1 } else { clock };
+    let mut last = LAST.load(Relaxed);
+    while let Err(newer) = LAST.compare_exchange_weak(last, next(last), Relaxed, Relaxed) {
+        last = newer;
+    }
+    next(last)
+}
+
+/// Reads a whole number, also from a text or a decimal.
+pub(super) fn integer<T: TryFrom<i128>>(value: &Value<'_>) -> Option<T> {
+    let number = match value {
+        Value::Int(it) | Value::Date(it) => i128::from(*it),
+        Value::Float(it) if it.fract() == 0.0 => *it as i128,
+        Value::Text(_) | Value::BigInt(_) => str::from_utf8(&value.to_text()).ok()?.trim().parse().ok()?,
+        _ => return None,
+    };
+    number.try_into().ok()
+}

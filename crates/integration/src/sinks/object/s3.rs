@@ -1,0 +1,158 @@
+//! The resource `backend_s3`. It signs with its configured keys only: it reads no environment variable and asks no metadata service.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+use connectors::http::{Api, Reply};
+use md5::{Digest, Md5};
+use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
+use tokio::task::spawn_blocking;
+use url::{Position, Url};
+
+use super::{Object, ObjectSink, Store};
+use crate::component::ResourceType;
+use crate::delivery::{Outcome, Sink};
+use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
+use crate::form::{Field, Kind, Params};
+
+/// The clock of the node may be behind by almost this time.
+const SIGNATURE_LIFETIME: Duration = Duration::from_secs(15 * 60);
+
+#[rustfmt::skip]
+pub const BACKEND_S3: ResourceType = ResourceType {
+    name: "backend_s3",
+    provider: "emqx_rule_engine",
+    title: ["S3", "S3"],
+    description: ["A bucket of Amazon S3 or of a compatible object store.", "Amazon S3 或兼容对象存储的存储桶。"],
+    fields: &[
+        Field::new("url", Kind::Text, ["URL", "URL"],
+            ["The endpoint without the bucket, such as `https://s3.eu-west-1.amazonaws.com`.", "不含存储桶的端点，例如 `https://s3.eu-west-1.amazonaws.com`。"]).required(),
+        Field::new("region", Kind::Text, ["Region", "区域"], ["The region of the bucket.", "存储桶所在的区域。"]).default("us-east-1"),
+        Field::new("bucket", Kind::Text, ["Bucket", "存储桶"], ["It must exist.", "必须已存在。"]).required(),
+        Field::new("url_style", Kind::Choice(&["path", "virtual_host"]), ["URL style", "URL 风格"],
+            ["The bucket is the first part of the path, or of the host name.", "存储桶位于路径开头，或位于主机名开头。"]).default("path"),
+        Field::new("access_key_id", Kind::Text, ["Access key ID", "访问密钥 ID"],
+            ["It needs the permission `s3:PutObject`.", "需要 `s3:PutObject` 权限。"]).required(),
+        Field::new("secret_access_key", Kind::Password, ["Secret access key", "私有访问密钥"], ["It signs the requests.", "用于对请求签名。"]).required(),
+        Field::new("session_token", Kind::Password, ["Session token", "会话令牌"],
+            ["For temporary keys. The node does not renew it.", "用于临时密钥。节点不会自动续期。"]),
+        Field::new("pool_size", Kind::Number(1, 256), ["Connections", "连接数"], ["The most connections of each node.", "每个节点的最大连接数。"]).default("8"),
+        Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
+            ["The time for an upload of up to 1 MB. A slow link needs more.", "上传最多 1 MB 的时限。链路较慢时应调大。"]).default("5s"),
+        CACERTFILE, KEYFILE, CERTFILE, VERIFY.default("true"), SERVER_NAME,
+    ],
+    open,
+};
+
+fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let text = |name| config.text(name).trim();
+    if let Some(name) =
+        ["region", "access_key_id", "secret_access_key"].into_iter().find(|name| text(name).is_empty())
+    {
+        return Err(format!("{name} is missing"));
+    }
+    let (bucket, pool_size, token) =
+        (bucket(config)?, config.number("pool_size") as usize, text("session_token"));
+    let origin = &bucket.base_url()[..Position::AfterPort];
+    let api = Api::new(origin, &environment.tls(config)?, pool_size, config.duration("request_timeout"))?
+        .hiding(token);
+    // The library leaves out an empty token.
+    let credentials = Credentials::new_with_token(text("access_key_id"), text("secret_access_key"), token);
+    Ok(Arc::new(ObjectSink { store: S3 { api, bucket, credentials }, pool_size }))
+}
+
+pub(super) fn bucket(config: &Params) -> Result<Bucket, String> {
+    let url = Url::parse(config.text("url")).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+    let url = url.ok_or("url must be a URL that begins with http:// or https://")?;
+    let name = config.text("bucket").trim();
+    let is_allowed = |it: char| it.is_ascii_alphanumeric() || "-._:".contains(it);
+    if !name.starts_with(char::is_alphanumeric) || !name.chars().all(is_allowed) {
+        return Err("bucket must be the name of a bucket, without a folder".into());
+    }
+    let style = if config.text("url_style") == "path" { UrlStyle::Path } else { UrlStyle::VirtualHost };
+    Bucket::new(url, style, name.to_owned(), config.text("region").trim().to_owned())
+        .map_err(|_| "url_style: bucket and url make no host name; use path".into())
+}
+
+struct S3 {
+    api: Api,
+    bucket: Bucket,
+    credentials: Credentials,
+}
+
+impl S3 {
+    async fn upload(&self, object: Object) -> Result<Reply, String> {
+        let (name, kind) = (
+            object.name.clone(),
+            if object.is_compressed { "application/gzip" } else { "application/x-ndjson" },
+        );
+        // The signature covers the body only through this digest, which a bucket with Object Lock demands too.
+        let prepare = || {
+            let body = object.into_bytes();
+            (BASE64_STANDARD.encode(Md5::digest(&body)), body)
+        };
+        let (digest, body) = spawn_blocking(prepare).await.map_err(|_| "the node stops")?;
+        let headers = [("content-md5", &*digest), ("content-type", kind)];
+        let mut request = self.bucket.put_object(Some(&self.credentials), &name);
+        for (name, value) in headers {
+            request.headers_mut().insert(name, value);
+        }
+        self.api.send("PUT", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &headers, body).await
+    }
+
+    /// The rest of an error document may quote the signed request.
+    fn explain(&self, reply: &Reply) -> String {
+        self.api.explain(reply.status, &["Code", "Message"].map(|name| element(reply, name)).join(" "))
+    }
+}
+
+impl Store for S3 {
+    async fn put(&self, object: Object) -> Outcome {
+        let reply = match self.upload(object).await {
+            Ok(reply) => reply,
+            Err(why) => return Outcome::Retry(why),
+        };
+        // The status does not tell: an expired token and a wrong region are 400 too.
+        match (reply.status, element(&reply, "Code")) {
+            // A body is the page of another server, such as the web console of the store.
+            (200, _) if reply.body.trim().is_empty() => Outcome::Delivered,
+            (200, "") => Outcome::Retry(self.api.explain(200, "the answer is not that of S3")),
+            (
+                _,
+                "KeyTooLongError"
+                | "InvalidObjectName"
+                | "XMinioInvalidObjectName"
+                | "XMinioParentIsObject"
+                | "ExistingObjectIsFile",
+            ) => Outcome::Rejected(self.explain(&reply)),
+            (413, _) | (_, "EntityTooLarge") => Outcome::BatchRejected(self.explain(&reply)),
+            _ => Outcome::Retry(self.explain(&reply)),
+        }
+    }
+
+    /// Lists the bucket. The answer to `HEAD` would not tell a wrong key from one that may only write.
+    async fn check(&self) -> Result<(), String> {
+        let mut request = self.bucket.get_object(Some(&self.credentials), "");
+        request.query_mut().insert("max-keys", "1");
+        let reply = self
+            .api
+            .send("GET", &request.sign(SIGNATURE_LIFETIME)[Position::BeforePath..], &[], Vec::new())
+            .await?;
+        match (reply.status, element(&reply, "Code")) {
+            (200, _) if reply.body.contains("ListBucketResult") => Ok(()),
+            (200, _) => Err(self.api.explain(200, "the answer is not that of S3")),
+            (403, "AccessDenied") => Ok(()),
+            _ => Err(self.explain(&reply)),
+        }
+    }
+}
+
+/// Returns the text of an element of an error document.
+fn element<'a>(reply: &'a Reply, name: &str) -> &'a str {
+    reply
+        .body
+        .split_once(&format!("<{name}>"))
+        .and_then(|(_, rest)| rest.split('<').next())
+        .unwrap_or_default()
+}

@@ -1,0 +1,123 @@
+//! Files, and S3 with SeaweedFS.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use super::story::Reading;
+use super::{AWKWARD, Example, Story, resource_error, started};
+use crate::node::until;
+use crate::process::{Process, certificates, conda, free_port};
+
+/// Returns the lines of all files below a path, in the order of their names.
+fn lines_below(path: &Path) -> String {
+    let Ok(entries) = path.read_dir() else { return fs::read_to_string(path).unwrap_or_default() };
+    let mut paths: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
+    paths.sort();
+    paths.iter().map(|path| lines_below(path)).collect()
+}
+
+fn readings(lines: &str) -> Vec<Reading> {
+    let reading = |line: Value| (line["clientid"].as_str().unwrap().to_owned(), line["celsius"].as_u64().unwrap() as u32);
+    lines.lines().map(|line| reading(line.parse().unwrap())).collect()
+}
+
+fn notes(lines: &str) -> Vec<String> {
+    lines.lines().map(|line| line.parse::<Value>().unwrap()["note"].as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn the_example_for_files_stores_each_reading() {
+    let node = started();
+    let mut dir = node.root.join("data/files/archive");
+    Example::of("files").with("5000", "20").with("1GB", "1MB").run(&node);
+    let mut story = Story::new(&node, |dir: &PathBuf| readings(&lines_below(&dir.join("readings"))));
+    // A link to a disk that is not mounted yet.
+    let disk = node.root.join("disk");
+    fs::create_dir(node.root.join("data/files")).unwrap();
+    story.outage(&mut dir, |dir| std::os::unix::fs::symlink(&disk, dir).unwrap(), |_| fs::create_dir(&disk).unwrap());
+    fs::write(dir.join("readings/faulty"), "").unwrap();
+    story.refusal(&dir, r#"{"celsius": 1, "note": ""}"#, "cannot be a folder");
+    fs::remove_file(dir.join("readings/faulty")).unwrap();
+    story.resend(&dir);
+    story.texts_stay_texts(AWKWARD, || notes(&lines_below(&dir.join("readings"))));
+}
+
+struct Seaweed {
+    process: Process,
+    /// S3 with TLS.
+    port: u16,
+    /// The same objects, without a signature.
+    filer_port: u16,
+}
+
+impl Seaweed {
+    fn start(program: &str, dir: &Path) -> Seaweed {
+        certificates(dir);
+        fs::create_dir(dir.join("weed")).unwrap();
+        let (mut command, port, filer_port) = (Command::new(program), free_port(), free_port());
+        let arguments = format!(
+            "-logtostderr server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -master.volumeSizeLimitMB=8 \
+             -volume.max=30 -volume.minFreeSpace=1MiB -filer.port={filer_port} -filer.localSocket=filer.sock -s3 -s3.port={port} \
+             -s3.port.iceberg=0 -s3.localSocket=s3.sock -s3.cert.file=server.pem -s3.key.file=key.pem"
+        );
+        command.args(arguments.split(' ')).envs([("AWS_ACCESS_KEY_ID", "KEY_ID"), ("AWS_SECRET_ACCESS_KEY", "SECRET")]);
+        for name in ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port.grpc", "s3.port.grpc"] {
+            command.arg(format!("-{name}={}", free_port()));
+        }
+        let server = Seaweed { process: Process::spawn(command, dir, "weed").listening(filer_port).listening(port), port, filer_port };
+        server.filer("POST", "/buckets/iot/");
+        server
+    }
+
+    fn filer(&self, method: &str, path: &str) -> Vec<u8> {
+        let url = format!("http://127.0.0.1:{}{}", self.filer_port, path.replace('%', "%25"));
+        let arguments = ["-sSf", "--noproxy", "*", "-X", method, "-H", "Accept: application/json", &url];
+        let output = Command::new("curl").args(arguments).output().unwrap();
+        assert!(output.status.success(), "{url}: {output:?}");
+        output.stdout
+    }
+
+    fn lines_below(&self, path: &str) -> String {
+        let content = self.filer("GET", path);
+        if path.ends_with(".jsonl.gz") {
+            return std::io::read_to_string(flate2::read::GzDecoder::new(&*content)).unwrap();
+        }
+        let folder: Value = serde_json::from_slice(&content).unwrap();
+        let entries = folder["Entries"].as_array().into_iter().flatten();
+        entries.map(|entry| self.lines_below(entry["FullPath"].as_str().unwrap())).collect()
+    }
+}
+
+#[test]
+#[ignore = "make test-sinks"]
+fn the_example_for_s3_stores_each_reading() {
+    let Some(program) = conda::program_in("s3", "weed") else { return };
+    let node = started();
+    let mut s3 = Seaweed::start(&program, &node.root);
+    let (url, authority) = (format!("https://localhost:{}", s3.port), node.root.join("ca.pem"));
+    let config = json!({"url": url, "cacertfile": authority, "bucket": "iot", "access_key_id": "KEY_ID", "secret_access_key": "SECRET"});
+    until("the health check", || resource_error(&node, "backend_s3", &config).is_none());
+    for (name, value, error) in [
+        ("secret_access_key", "wrong", "SignatureDoesNotMatch"),
+        ("bucket", "other", "NoSuchBucket"),
+        ("cacertfile", "", "TLS failed"),
+    ] {
+        let mut config = config.clone();
+        config[name] = json!(value);
+        until(error, || resource_error(&node, "backend_s3", &config).expect(error).contains(error));
+    }
+
+    // With the notes in the keys, the signature has to cover all kinds of characters.
+    Example::of("s3")
+        .with("5000", "20")
+        .with(r#""key": "readings""#, r#""key": "readings/${clientid}/note=${note}""#)
+        .with("https://s3.eu-west-1.amazonaws.com", &format!(r#"{url}", "cacertfile": "{}"#, authority.display()))
+        .run(&node);
+    let mut story = Story::new(&node, |s3: &Seaweed| readings(&s3.lines_below("/buckets/iot/readings")));
+    story.in_order(&s3);
+    story.outage(&mut s3, |s3| s3.process.freeze(), |s3| s3.process.thaw());
+    story.texts_stay_texts(AWKWARD, || notes(&s3.lines_below("/buckets/iot/readings")));
+}
