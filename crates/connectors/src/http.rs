@@ -75,13 +75,19 @@ impl Client {
         // The box keeps the large state of a TLS handshake out of the future of each request.
         let connecting = Box::pin(self.pool.connect(self.first_address.load(Ordering::Relaxed)));
         match timeout(limit, connecting).await.map_err(|_| format!("took no connection within {limit:?}"))? {
-            Ok(new) => self.exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}")),
+            Ok(new) => {
+                self.exchange(new, request()).await.map_err(|why| format!("gave no valid answer: {why}"))
+            }
             Err(ConnectError::Tcp(why)) => Err(format!("cannot be reached: {why}")),
             Err(ConnectError::Tls(why)) => Err(format!("TLS failed: {why}")),
         }
     }
 
-    async fn exchange(&self, connection: Connection, request: Request<Full<Bytes>>) -> Result<Answer, String> {
+    async fn exchange(
+        &self,
+        connection: Connection,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Answer, String> {
         let response = connection.send(request).await.map_err(|why| explain(&why))?;
         let status = response.status();
         if status == StatusCode::OK || self.needs_every_body {

@@ -26,7 +26,8 @@ const LISTS: [&str; 9] = [
 ];
 
 /// Lists of things without a counterpart, with their kind and the field that names one.
-const OTHERS: &[(&str, &str, &str)] = &[("schemas", "schemas", "name"), ("modules", "modules", "type")];
+const OTHERS: &[(&str, &str, &str)] =
+    &[("schemas", "schemas", "name"), ("modules", "modules", "type"), ("configs", "settings", "name")];
 
 /// The reason why a text is no export that can be read.
 #[derive(Debug, PartialEq, Eq)]
@@ -90,7 +91,7 @@ impl Data {
         }
         let mut data = Data::default();
         data.rule_rows.rules.extend(rows("rules").cloned());
-        data.rule_rows.resources.extend(rows("resources").cloned());
+        data.rule_rows.resources.extend(rows("resources").chain(rows("modules").filter(is_source)).cloned());
         if minor < 3 {
             data.rule_rows.upgrade_web_hooks();
         }
@@ -136,7 +137,8 @@ impl Data {
             }
         }
         for (list, kind, field) in OTHERS {
-            let names: Vec<String> = rows(list).map(|row| name_of(row, field)).collect();
+            let names: Vec<String> =
+                rows(list).filter(|row| !is_source(row)).map(|row| name_of(row, field)).collect();
             if !names.is_empty() {
                 data.others.entry((*kind).to_owned()).or_default().extend(names);
             }
@@ -153,6 +155,11 @@ impl Data {
         }
         Ok(())
     }
+}
+
+/// This module of EMQX Enterprise is a resource here. A resource cannot be switched off, so a disabled module stays behind.
+fn is_source(module: &&Value) -> bool {
+    module["type"] == "mqtt_subscriber" && module["enabled"] != false
 }
 
 fn check_lists(parent: &Value, names: &[&str]) -> Result<(), ExportError> {
@@ -295,9 +302,15 @@ fn application(row: &Value) -> Entry<(String, OldAccount)> {
 }
 
 fn dashboard_user(row: &Value) -> Entry<(String, OldAccount)> {
-    let account =
-        OldAccount::of_dashboard(&bytes(row, "password")?, &words(&row["tags"]).unwrap_or_default());
-    Ok((name(row, "username")?, account.ok_or(Fault::Skip("password"))?))
+    // EMQX Enterprise has a role and a description in the tags.
+    let tags = &row["tags"];
+    let description = words(tags.get("desc").unwrap_or(tags)).unwrap_or_default();
+    let account = OldAccount::of_dashboard(&bytes(row, "password")?, &description);
+    let (name, mut old) = (name(row, "username")?, account.ok_or(Fault::Skip("password"))?);
+    if let Some(role) = tags.get("role") {
+        old.account.role = role.as_str().and_then(Role::parse).ok_or(Fault::Fail("tags"))?;
+    }
+    Ok((name, old))
 }
 
 fn with_role((name, mut old): (String, OldAccount), roles: &Value) -> Entry<(String, OldAccount)> {

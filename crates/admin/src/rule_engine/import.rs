@@ -56,7 +56,11 @@ impl RuleImport {
             add(data, "resources", row, self.resource(row), &mut self.known.resources);
         }
         for row in &rules {
-            add(data, "rules", row, self.rule(row), &mut self.known.rules);
+            let rule = self.rule(row);
+            for name in rule.iter().flat_map(ignored_params) {
+                data.others.entry("parameters of rules".to_owned()).or_default().insert(name);
+            }
+            add(data, "rules", row, rule, &mut self.known.rules);
         }
     }
 
@@ -96,6 +100,18 @@ impl RuleImport {
     }
 }
 
+/// Names the parameters of EMQX Enterprise that would change the messages of a rule, and have no effect here.
+fn ignored_params(rule: &Rule) -> impl Iterator<Item = String> {
+    let has_content = |value: &Value| ![json!(null), json!(""), json!([]), json!({})].contains(value);
+    let is_set = move |name: &&str| {
+        rule.all_actions().any(|action| action.params.0.get(*name).is_some_and(has_content))
+    };
+    ["mqtt_properties_template", "user_properties_template"]
+        .into_iter()
+        .filter(is_set)
+        .map(|name| format!("{} ({name})", rule.id))
+}
+
 fn add<T: Definition>(
     data: &mut Data,
     kind: &'static str,
@@ -111,7 +127,11 @@ fn add<T: Definition>(
             data.rule_records.push(Record { kind, key: T::KIND.key(id), value, written_at });
             table.by_id.insert(id.to_owned(), definition);
         }
-        Err(why) => drop(data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"))),
+        Err(why) => {
+            // An export may have many unknown types, and each error would list all known ones.
+            let why = why.split(catalog::BEFORE_KNOWN).next().unwrap_or_default();
+            data.others.entry(kind.to_owned()).or_default().insert(format!("{id} ({why})"));
+        }
     }
 }
 

@@ -50,7 +50,9 @@ impl Api {
             return Err("the timeout must be longer than 0".into());
         }
         let host = url[Position::BeforeHost..Position::AfterPort].to_owned();
-        let (Ok(origin), Ok(header)) = (Uri::try_from(url.origin().ascii_serialization()), HeaderValue::from_str(&host)) else {
+        let (Ok(origin), Ok(header)) =
+            (Uri::try_from(url.origin().ascii_serialization()), HeaderValue::from_str(&host))
+        else {
             return Err("the URL has no valid host".into());
         };
         let client = Client::new(&origin, tls, TimeLimits { connect: limit, answer: limit }, size)?;
@@ -72,7 +74,8 @@ impl Api {
         if name.is_empty() && password.is_empty() {
             return Ok(self);
         }
-        self.hiding(password).with_authorization("Basic", &BASE64_STANDARD.encode(format!("{name}:{password}")))
+        self.hiding(password)
+            .with_authorization("Basic", &BASE64_STANDARD.encode(format!("{name}:{password}")))
     }
 
     pub fn with_authorization(mut self, scheme: &str, token: &str) -> Result<Api, String> {
@@ -84,7 +87,8 @@ impl Api {
     /// Keeps a secret out of [`Api::explain`]. A proxy may echo the request in its error page.
     pub fn hiding(mut self, secret: &str) -> Api {
         if secret.len() >= SECRET_BYTES_MIN {
-            self.secrets.extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
+            self.secrets
+                .extend([secret.to_owned(), form_urlencoded::byte_serialize(secret.as_bytes()).collect()]);
         }
         self
     }
@@ -93,19 +97,32 @@ impl Api {
     ///
     /// # Errors
     /// The reason why there is no answer. The connection is closed then, and the server may have executed the request.
-    pub async fn send(&self, method: &str, target: &str, headers: &[(&str, &str)], body: Vec<u8>) -> Result<Reply, String> {
+    pub async fn send(
+        &self,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: Vec<u8>,
+    ) -> Result<Reply, String> {
         let head = Request::builder().method(method).uri(format!("{}{target}", self.path));
         let head = headers.iter().fold(head, |head, (name, value)| head.header(*name, *value));
-        let mut request = head.body(Full::new(Bytes::from(body))).map_err(|why| format!("the request is not valid: {why}"))?;
+        let mut request = head
+            .body(Full::new(Bytes::from(body)))
+            .map_err(|why| format!("the request is not valid: {why}"))?;
         request.headers_mut().extend(self.headers.clone());
-        let (status, body) = self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
+        let (status, body) =
+            self.client.send(|| request.clone()).await.map_err(|why| format!("{} {why}", self.host))?;
         Ok(Reply { status: status.as_u16(), body: String::from_utf8_lossy(&body).into_owned() })
     }
 
     /// Returns the cause for an error that the server has reported: one short line without secrets.
     pub fn explain(&self, status: u16, message: &str) -> String {
-        let message = self.secrets.iter().fold(message.trim().to_owned(), |text, secret| text.replace(secret, "******"));
-        let quote: String = message.chars().take(QUOTE_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+        let message = self
+            .secrets
+            .iter()
+            .fold(message.trim().to_owned(), |text, secret| text.replace(secret, "******"));
+        let quote: String =
+            message.chars().take(QUOTE_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
         format!("{} answers {status}{}{quote}", self.host, if quote.is_empty() { "" } else { ": " })
     }
 }
