@@ -7,6 +7,8 @@ mod mongodb;
 #[cfg(feature = "rabbit")]
 mod rabbitmq;
 mod redis;
+mod influxdb;
+mod objects;
 mod story;
 
 use serde_json::Value;

@@ -30,7 +30,7 @@ pub use s3::BACKEND_S3;
 const ATTEMPT_TIME: Duration = Duration::from_secs(1);
 
 /// A place for objects.
-trait Store: Send + Sync {
+trait Store: Send + Sync + 'static {
     /// Stores the whole object durably, or nothing of it.
     fn put(&self, object: Object) -> impl Future<Output = Outcome> + Send;
 
