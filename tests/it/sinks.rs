@@ -2,13 +2,13 @@
 #![allow(dead_code, unused_imports, reason = "a build without some sinks uses a part of it")]
 
 mod example;
+mod influxdb;
 #[cfg(feature = "mongo")]
 mod mongodb;
+mod objects;
 #[cfg(feature = "rabbit")]
 mod rabbitmq;
 mod redis;
-mod influxdb;
-mod objects;
 mod story;
 
 use serde_json::Value;

@@ -68,7 +68,12 @@ pub struct Environment {
 impl Environment {
     pub fn new(node: &str, data_dir: &std::path::Path) -> Environment {
         let name = format!("uploads-{:016x}", u64::from_ne_bytes(platform::random::bytes()));
-        Environment { node: node.to_owned(), lacks_log: false, data_dir: data_dir.to_owned(), uploads: data_dir.join(name) }
+        Environment {
+            node: node.to_owned(),
+            lacks_log: false,
+            data_dir: data_dir.to_owned(),
+            uploads: data_dir.join(name),
+        }
     }
 
     /// Reads the fields of TLS.

@@ -2,14 +2,14 @@
 
 pub mod data;
 pub mod http;
+pub mod influx;
+#[cfg(test)]
+mod mock_server;
 #[cfg(feature = "mongo")]
 pub mod mongo;
+pub mod mqtt;
+pub mod object;
 #[cfg(feature = "rabbit")]
 pub mod rabbit;
 pub mod redis;
 mod servers;
-pub mod influx;
-#[cfg(test)]
-mod mock_server;
-pub mod mqtt;
-pub mod object;

@@ -40,7 +40,8 @@ impl Server {
             https-private-key = "key.pem""#
         );
         std::fs::write(dir.join("influxdb.conf"), settings).unwrap();
-        let process = Process::start("influxd", &["-config", "influxdb.conf"], dir, "influxd").listening(port);
+        let process =
+            Process::start("influxd", &["-config", "influxdb.conf"], dir, "influxd").listening(port);
         let server = Server { process, port, scheme };
         server.query("CREATE USER root WITH PASSWORD 'root' WITH ALL PRIVILEGES");
         server.query(&Example::of("influxdb").code("sql"));
@@ -63,7 +64,8 @@ impl Server {
     }
 
     fn readings(&self) -> Vec<Reading> {
-        let reading = |row: &Value| (row[1].as_str().unwrap().to_owned(), row[2].as_u64().unwrap_or(0) as u32);
+        let reading =
+            |row: &Value| (row[1].as_str().unwrap().to_owned(), row[2].as_u64().unwrap_or(0) as u32);
         self.query("SELECT clientid, celsius FROM readings").iter().map(reading).collect()
     }
 }
@@ -112,9 +114,13 @@ fn points_keep_their_names_and_times_over_tls() {
     add_rule(&node, "names", "SELECT payload", params);
     let mut names: Vec<_> = AWKWARD.iter().filter(|it| !it.contains('\n') && !it.ends_with('\\')).collect();
     AWKWARD.iter().for_each(|text| _ = client.publish("names", text, 1));
-    becomes(json!([names.len(), AWKWARD.len() - names.len()]), || json!(["success", "failed"].map(|it| metric(&node, "names", it))));
+    becomes(json!([names.len(), AWKWARD.len() - names.len()]), || {
+        json!(["success", "failed"].map(|it| metric(&node, "names", it)))
+    });
     names.sort();
-    for (statement, column) in [("SHOW MEASUREMENTS", 0), ("SHOW FIELD KEYS", 0), (r#"SHOW TAG VALUES WITH KEY = "tag""#, 1)] {
+    for (statement, column) in
+        [("SHOW MEASUREMENTS", 0), ("SHOW FIELD KEYS", 0), (r#"SHOW TAG VALUES WITH KEY = "tag""#, 1)]
+    {
         let mut stored = db.texts(statement, column);
         stored.retain(|name| name != "z");
         stored.sort();
@@ -131,7 +137,11 @@ fn points_keep_their_names_and_times_over_tls() {
 fn add_rule(node: &Node, topic: &str, select: &str, mut params: Value) {
     params["$resource"] = json!("db");
     let actions = json!([{"name": "data_to_influxdb", "params": params}]);
-    data(node, "POST rules", json!({"id": topic, "rawsql": format!("{select} FROM \"{topic}\""), "actions": actions}));
+    data(
+        node,
+        "POST rules",
+        json!({"id": topic, "rawsql": format!("{select} FROM \"{topic}\""), "actions": actions}),
+    );
 }
 
 #[test]
@@ -140,5 +150,9 @@ fn the_example_for_api_2_sends_its_token_and_its_line() {
     mock.answer_with(204);
     Example::below("influxdb", "InfluxDB 2").with("8086", mock.url.rsplit(':').next().unwrap()).run(&node);
     node.client("gas").publish("meters/gas", r#"{"pulses": 7, "at": 1700000000}"#, 1);
-    mock.gets(&["POST /api/v2/write?org=acme&bucket=iot&precision=ns ", "Token s3cret", "meters,clientid=gas pulses=7u 1700000000000000000\n"]);
+    mock.gets(&[
+        "POST /api/v2/write?org=acme&bucket=iot&precision=ns ",
+        "Token s3cret",
+        "meters,clientid=gas pulses=7u 1700000000000000000\n",
+    ]);
 }

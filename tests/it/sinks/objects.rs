@@ -20,7 +20,9 @@ fn lines_below(path: &Path) -> String {
 }
 
 fn readings(lines: &str) -> Vec<Reading> {
-    let reading = |line: Value| (line["clientid"].as_str().unwrap().to_owned(), line["celsius"].as_u64().unwrap() as u32);
+    let reading = |line: Value| {
+        (line["clientid"].as_str().unwrap().to_owned(), line["celsius"].as_u64().unwrap() as u32)
+    };
     lines.lines().map(|line| reading(line.parse().unwrap())).collect()
 }
 
@@ -37,7 +39,11 @@ fn the_example_for_files_stores_each_reading() {
     // A link to a disk that is not mounted yet.
     let disk = node.root.join("disk");
     fs::create_dir(node.root.join("data/files")).unwrap();
-    story.outage(&mut dir, |dir| std::os::unix::fs::symlink(&disk, dir).unwrap(), |_| fs::create_dir(&disk).unwrap());
+    story.outage(
+        &mut dir,
+        |dir| std::os::unix::fs::symlink(&disk, dir).unwrap(),
+        |_| fs::create_dir(&disk).unwrap(),
+    );
     fs::write(dir.join("readings/faulty"), "").unwrap();
     story.refusal(&dir, r#"{"celsius": 1, "note": ""}"#, "cannot be a folder");
     fs::remove_file(dir.join("readings/faulty")).unwrap();
@@ -63,11 +69,24 @@ impl Seaweed {
              -volume.max=30 -volume.minFreeSpace=1MiB -filer.port={filer_port} -filer.localSocket=filer.sock -s3 -s3.port={port} \
              -s3.port.iceberg=0 -s3.localSocket=s3.sock -s3.cert.file=server.pem -s3.key.file=key.pem"
         );
-        command.args(arguments.split(' ')).envs([("AWS_ACCESS_KEY_ID", "KEY_ID"), ("AWS_SECRET_ACCESS_KEY", "SECRET")]);
-        for name in ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port.grpc", "s3.port.grpc"] {
+        command
+            .args(arguments.split(' '))
+            .envs([("AWS_ACCESS_KEY_ID", "KEY_ID"), ("AWS_SECRET_ACCESS_KEY", "SECRET")]);
+        for name in [
+            "master.port",
+            "master.port.grpc",
+            "volume.port",
+            "volume.port.grpc",
+            "filer.port.grpc",
+            "s3.port.grpc",
+        ] {
             command.arg(format!("-{name}={}", free_port()));
         }
-        let server = Seaweed { process: Process::spawn(command, dir, "weed").listening(filer_port).listening(port), port, filer_port };
+        let server = Seaweed {
+            process: Process::spawn(command, dir, "weed").listening(filer_port).listening(port),
+            port,
+            filer_port,
+        };
         server.filer("POST", "/buckets/iot/");
         server
     }
@@ -114,7 +133,10 @@ fn the_example_for_s3_stores_each_reading() {
     Example::of("s3")
         .with("5000", "20")
         .with(r#""key": "readings""#, r#""key": "readings/${clientid}/note=${note}""#)
-        .with("https://s3.eu-west-1.amazonaws.com", &format!(r#"{url}", "cacertfile": "{}"#, authority.display()))
+        .with(
+            "https://s3.eu-west-1.amazonaws.com",
+            &format!(r#"{url}", "cacertfile": "{}"#, authority.display()),
+        )
         .run(&node);
     let mut story = Story::new(&node, |s3: &Seaweed| readings(&s3.lines_below("/buckets/iot/readings")));
     story.in_order(&s3);

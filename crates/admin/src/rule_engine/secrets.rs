@@ -14,7 +14,18 @@ const SECRET_WORDS: [&str; 9] =
     ["auth", "cookie", "credential", "key", "pass", "pwd", "secret", "signature", "token"];
 
 /// The parameters that decide who receives the secrets, beside the origin of `url`.
-const ADDRESS: [&str; 7] = ["$resource", "address", "sentinel", "server", "servers", "srv_record", "ssl"];
+const ADDRESS: [&str; 10] = [
+    "$resource",
+    "address",
+    "host",
+    "https_enabled",
+    "port",
+    "sentinel",
+    "server",
+    "servers",
+    "srv_record",
+    "ssl",
+];
 
 pub fn hide_in_resource(mut resource: Resource) -> Resource {
     hide(&mut resource.config, resource_fields(&resource.type_name));
@@ -100,6 +111,8 @@ fn secrets<'a>(params: &'a mut Params, fields: &[Field]) -> Vec<Secret<'a>> {
     for (name, value) in &mut params.0 {
         let is_secret = match fields.iter().find(|field| field.name == name).map(|field| field.kind) {
             Some(Kind::File) => value.is_object() && is_secret_name(name),
+            // The columns of a point may have names such as `passengers`.
+            Some(Kind::Object) if matches!(&**name, "fields" | "tags") => continue,
             Some(kind) => kind == Kind::Password,
             None => is_secret_name(name),
         };

@@ -11,6 +11,7 @@ use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, Kind, Params};
+use crate::sinks::servers::{PASSWORD, POOL_SIZE, REQUEST_TIMEOUT};
 
 #[rustfmt::skip]
 pub const BACKEND_INFLUXDB_HTTP: ResourceType = ResourceType {
@@ -23,7 +24,7 @@ pub const BACKEND_INFLUXDB_HTTP: ResourceType = ResourceType {
         Field::new("database", Kind::Text, ["Database", "数据库"], ["It must exist.", "必须已存在。"]).required(),
         Field::new("retention_policy", Kind::Text, ["Retention policy", "保留策略"], ["Empty: the default of the database.", "留空则使用数据库的默认策略。"]).advanced(),
         Field::new("username", Kind::Text, ["User name", "用户名"], ["A user who may write to the database.", "对该数据库有写权限的用户。"]),
-        Field::new("password", Kind::Password, ["Password", "密码"], ["The password of the user.", "该用户的密码。"]),
+        PASSWORD,
         PRECISION, POOL_SIZE, REQUEST_TIMEOUT, HTTPS, CACERTFILE, KEYFILE, CERTFILE, VERIFY, SERVER_NAME,
     ],
     open: open_v1,
@@ -62,21 +63,6 @@ const PRECISION: Field = Field::new(
     ["The unit of `timestamp` in the actions.", "动作中 `timestamp` 的单位。"],
 )
 .default("ms");
-const POOL_SIZE: Field = Field::new(
-    "pool_size",
-    Kind::Number(1, 1_024),
-    ["Connections", "连接数"],
-    ["The most connections of each node.", "每个节点的最大连接数。"],
-)
-.default("8");
-const REQUEST_TIMEOUT: Field = Field::new(
-    "request_timeout",
-    Kind::Duration,
-    ["Request timeout", "请求超时"],
-    ["A batch without an answer is repeated after this time.", "超过此时间仍无响应的批次将被重发。"],
-)
-.default("5s")
-.advanced();
 const HTTPS: Field =
     Field::new("https_enabled", Kind::Flag, ["HTTPS", "HTTPS"], ["Connects with TLS.", "使用 TLS 连接。"])
         .default("false");

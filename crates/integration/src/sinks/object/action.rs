@@ -26,7 +26,7 @@ pub const DATA_TO_S3: ActionType = ActionType {
             ["The most lines in a batch. It also ends at 1 MB.", "一批最多包含的行数。达到 1 MB 时也会结束。"]).default("10000"),
         Field::new("batch_time", Kind::Number(0, 3_600_000), ["Batch time", "批量时间"],
             ["Milliseconds that a line may wait for others.", "一行等待其他行的最长毫秒数。"]).default("5000"),
-        Field::new("batch_pool_size", Kind::Number(1, 64), ["Lanes", "通道数"],
+        Field::new("batch_pool_size", Kind::Number(1, 1_024), ["Parallel batches", "并行批次"],
             ["Batches that are collected side by side. More are faster, and each is smaller.", "并行收集的批数。越多越快，但每批越小。"]).default("1").advanced(),
     ],
     behaviour: Behaviour::Send(|params, _, _| Ok(Box::new(Templates::new(params)?))),
