@@ -5,18 +5,19 @@
 
 mod handshake;
 mod packet;
+mod write;
+
+use std::time::Duration;
 
 use net::dial::AsyncStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
-use crate::sql::{Account, Connection, Database, Failure, ROW_BYTES_MAX, ROWS_MAX, Table};
-use packet::{Column, Packet, has_more_results, is_end, put_bytes};
+use crate::sql::{Account, Connection, Database, Failure, ROW_BYTES_MAX, ROWS_MAX, Rows, Table, WriteError};
+use packet::{Bound, Column, Packet, execute, has_more_results, is_end, put_frames};
+use write::Session;
 
 const PREPARE: u8 = 0x16;
-const EXECUTE: u8 = 0x17;
-/// Type of all parameters: text.
-const TEXT: [u8; 2] = [253, 0];
 
 /// Errors after which another connection may answer: the server ends or has ended this one, or has forgotten the statement.
 const LOST: [u16; 7] = [1053, 1152, 1158, 1243, 1615, 1927, 4031];
@@ -36,13 +37,15 @@ pub struct Mysql;
 impl Database for Mysql {
     type Connection = OpenConnection;
 
+    const IS_READ_ONLY: &str = "SELECT @@read_only";
+
     fn parameter(_: usize) -> String {
         "?".into()
     }
 
     async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
         let stream = handshake::open(server, account).await?;
-        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), is_idle: true })
+        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), session: Session::default(), is_idle: true })
     }
 }
 
@@ -50,6 +53,7 @@ pub struct OpenConnection {
     stream: BufReader<Box<dyn AsyncStream>>,
     /// Prepared queries with their numbers. The settings limit their number.
     statements: Vec<(String, u32)>,
+    session: Session,
     /// All answers were read to their ends.
     is_idle: bool,
 }
@@ -73,6 +77,10 @@ impl Connection for OpenConnection {
             Trouble::Server(_, why) | Trouble::Useless(why) => Failure::Data(why),
             Trouble::Broken(why) => Failure::Lost(why),
         })
+    }
+
+    async fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
+        self.write_rows(rows, limit).await
     }
 
     fn is_usable(&self) -> bool {
@@ -105,23 +113,13 @@ impl OpenConnection {
         let known = self.statements.iter().find(|(text, _)| text == query);
         let statement = match known {
             Some((_, statement)) => *statement,
-            None => self.prepare(query, parameters.len()).await?,
-        };
-        let mut command = vec![EXECUTE];
-        command.extend_from_slice(&statement.to_le_bytes());
-        // No cursor, once.
-        command.extend_from_slice(&[0, 1, 0, 0, 0]);
-        if !parameters.is_empty() {
-            let mut nulls = vec![0; parameters.len().div_ceil(8)];
-            for (number, _) in parameters.iter().enumerate().filter(|(_, value)| value.is_none()) {
-                nulls[number / 8] |= 1 << (number % 8);
+            None => {
+                let statement = self.prepare(query, parameters.len()).await?;
+                self.statements.push((query.to_owned(), statement));
+                statement
             }
-            command.extend_from_slice(&nulls);
-            // The types follow.
-            command.push(1);
-            command.extend(parameters.iter().flat_map(|_| TEXT));
-            parameters.iter().flatten().for_each(|value| put_bytes(&mut command, value.as_bytes()));
-        }
+        };
+        let command = execute(statement, parameters.iter().map(|value| value.map_or(Bound::Null, Bound::Text)));
         self.send(&command).await?;
         // A procedure has a result for each of its queries, and a last one without a table.
         let mut table = Table::default();
@@ -169,7 +167,6 @@ impl OpenConnection {
         if usize::from(placeholders) != parameters {
             return Err(Trouble::Useless("a query has a question mark of its own, outside of quotes".into()));
         }
-        self.statements.push((query.to_owned(), statement));
         Ok(statement)
     }
 
@@ -187,9 +184,14 @@ impl OpenConnection {
     }
 
     async fn send(&mut self, command: &[u8]) -> Result<(), Trouble> {
-        let packet = packet::frame(0, command);
+        let mut packets = Vec::new();
+        put_frames(&mut packets, command);
+        self.send_packets(&packets).await
+    }
+
+    async fn send_packets(&mut self, packets: &[u8]) -> Result<(), Trouble> {
         let written = async {
-            self.stream.write_all(&packet).await?;
+            self.stream.write_all(packets).await?;
             self.stream.flush().await
         };
         written.await.map_err(|why| Trouble::Broken(why.to_string()))

@@ -3,8 +3,12 @@
 //! The crate `postgres-protocol` encodes the messages. ADR 0031 says why its client `tokio-postgres` is not used.
 
 mod handshake;
+mod parameter;
 mod row;
 mod wire;
+mod write;
+
+use std::time::Duration;
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
@@ -13,8 +17,9 @@ use postgres_protocol::message::frontend;
 use postgres_protocol::{IsNull, Oid};
 
 use crate::server::Server;
-use crate::sql::{Account, Connection, Database, Failure, ROWS_MAX, Table};
+use crate::sql::{Account, Connection, Database, Failure, ROWS_MAX, Rows, Table, WriteError};
 use wire::{Trouble, Wire};
+use write::Session;
 
 /// Type of all parameters. The server gives each the type that the query needs, like a text in quotes.
 const UNKNOWN: Oid = 705;
@@ -32,18 +37,21 @@ pub struct Postgresql;
 impl Database for Postgresql {
     type Connection = OpenConnection;
 
+    const IS_READ_ONLY: &str = "SELECT current_setting('transaction_read_only') = 'on'";
+
     fn parameter(number: usize) -> String {
         format!("${number}")
     }
 
     async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
         let wire = handshake::open(server, account).await.map_err(Trouble::into_reason)?;
-        Ok(OpenConnection { wire, is_idle: true })
+        Ok(OpenConnection { wire, session: Session::default(), is_idle: true })
     }
 }
 
 pub struct OpenConnection {
     wire: Wire,
+    session: Session,
     /// All answers were read to their ends.
     is_idle: bool,
 }
@@ -71,6 +79,10 @@ impl Connection for OpenConnection {
         answer.map_err(failure)
     }
 
+    async fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
+        self.write_rows(rows, limit).await
+    }
+
     fn is_usable(&self) -> bool {
         self.is_idle
     }
@@ -81,6 +93,11 @@ impl OpenConnection {
         self.is_idle = false;
         encode(query, parameters, &mut self.wire.output)?;
         let answer = self.table().await;
+        self.conclude(answer).await
+    }
+
+    /// Reads the message that follows an error.
+    async fn conclude<T>(&mut self, answer: Result<T, Trouble>) -> Result<T, Trouble> {
         self.is_idle = match answer {
             Ok(_) => true,
             // After a fatal error the server closes the connection instead.

@@ -1,13 +1,18 @@
 //! The parts that the clients of all SQL databases share.
 
 mod pool;
+mod rows;
 mod value;
+
+use std::time::Duration;
 
 use config::Secret;
 
 use crate::server::Server;
 
-pub use pool::Pool;
+pub use pool::{Pool, WritePool};
+pub(crate) use rows::PREPARED_MAX;
+pub use rows::{ErrorClass, PARAMETERS_MAX, Parameter, ParameterKind, Rows, Statement, WriteError};
 pub use value::Value;
 
 /// Most rows of an answer.
@@ -25,6 +30,9 @@ pub struct Account {
 /// A kind of database.
 pub trait Database: Send + Sync + 'static {
     type Connection: Connection;
+
+    /// A query whose answer is 1 if the server takes no writes.
+    const IS_READ_ONLY: &str;
 
     /// Returns the text that stands for a parameter of a query. The first has the number 1.
     fn parameter(number: usize) -> String;
@@ -44,6 +52,10 @@ pub trait Connection: Send {
         query: &str,
         parameters: &[Option<&str>],
     ) -> impl Future<Output = Result<Table, Failure>> + Send;
+
+    /// Commits the first rows in one transaction, and returns their number. Without rows the server only checks the statement.
+    /// The server itself gives up after waiting for `limit`, which is the same in each call.
+    fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     /// Returns whether its last answer was read to the end.
     fn is_usable(&self) -> bool;
@@ -69,4 +81,11 @@ pub struct Table {
     pub rows: Vec<Vec<Value>>,
     /// Rows of the further results of a procedure.
     pub later_rows: Vec<Vec<Value>>,
+}
+
+impl Table {
+    /// Returns the first value as a number.
+    pub(crate) fn number(&self) -> Option<i64> {
+        self.rows.first()?.first()?.number()
+    }
 }

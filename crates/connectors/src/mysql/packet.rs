@@ -12,6 +12,18 @@ pub(crate) struct Column {
     is_unsigned: bool,
 }
 
+/// The value of a parameter.
+pub(crate) enum Bound<'a> {
+    Null,
+    Integer(i64),
+    Decimal(&'a str),
+    Text(&'a str),
+    Bytes(&'a [u8]),
+}
+
+const EXECUTE: u8 = 0x17;
+/// A packet of this length is continued by the next one.
+const FRAME_BYTES_MAX: usize = 0xff_ffff;
 const UNSIGNED: u16 = 0x20;
 /// The status flag `SERVER_MORE_RESULTS_EXISTS`.
 const MORE_RESULTS: u16 = 0x8;
@@ -20,6 +32,46 @@ const MORE_RESULTS: u16 = 0x8;
 pub(crate) fn frame(number: u8, content: &[u8]) -> Vec<u8> {
     let [a, b, c, _] = (content.len() as u32).to_le_bytes();
     [&[a, b, c, number], content].concat()
+}
+
+/// Appends the packets of a command.
+pub(crate) fn put_frames(out: &mut Vec<u8>, command: &[u8]) {
+    let empty_end = command.len().is_multiple_of(FRAME_BYTES_MAX).then_some(&[][..]);
+    for (number, content) in command.chunks(FRAME_BYTES_MAX).chain(empty_end).enumerate() {
+        let [a, b, c, _] = (content.len() as u32).to_le_bytes();
+        out.extend([a, b, c, number as u8]);
+        out.extend_from_slice(content);
+    }
+}
+
+/// Returns the command that runs a prepared statement.
+pub(crate) fn execute<'a>(statement: u32, values: impl ExactSizeIterator<Item = Bound<'a>>) -> Vec<u8> {
+    let mut command = Vec::with_capacity(16 + 32 * values.len());
+    command.push(EXECUTE);
+    command.extend(statement.to_le_bytes());
+    // No cursor, once.
+    command.extend([0, 1, 0, 0, 0]);
+    // A bit for each NULL, a byte that announces the types, and two bytes for each type.
+    let (nulls, types) = (command.len(), command.len() + values.len().div_ceil(8) + 1);
+    if values.len() > 0 {
+        command.resize(types + 2 * values.len(), 0);
+        command[types - 1] = 1;
+    }
+    for (number, value) in values.enumerate() {
+        command[types + 2 * number] = match value {
+            Bound::Integer(_) => 8,
+            Bound::Decimal(_) => 246,
+            Bound::Bytes(_) => 252,
+            Bound::Null | Bound::Text(_) => 253,
+        };
+        match value {
+            Bound::Null => command[nulls + number / 8] |= 1 << (number % 8),
+            Bound::Integer(integer) => command.extend(integer.to_le_bytes()),
+            Bound::Decimal(text) | Bound::Text(text) => put_bytes(&mut command, text.as_bytes()),
+            Bound::Bytes(bytes) => put_bytes(&mut command, bytes),
+        }
+    }
+    command
 }
 
 /// Returns the code and the message of a packet that reports an error.

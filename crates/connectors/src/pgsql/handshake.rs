@@ -36,7 +36,7 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Wire, Tro
     frontend::startup_message(parameters, &mut wire.output)?;
     let password = || {
         let password = account.password.as_ref().map(Secret::reveal).map(str::as_bytes);
-        password.ok_or_else(|| Trouble::Broken("the server needs auth.pgsql.password".into()))
+        password.ok_or_else(|| Trouble::Broken("the server needs a password, and none is set".into()))
     };
     loop {
         match wire.next().await? {
@@ -48,7 +48,8 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Wire, Tro
                 frontend::password_message(hash.as_bytes(), &mut wire.output)?;
             }
             Message::AuthenticationSasl(_) => scram(&mut wire, password()?).await?,
-            Message::AuthenticationOk | Message::BackendKeyData(_) => {}
+            Message::AuthenticationOk => {}
+            Message::BackendKeyData(key) => wire.process_id = key.process_id(),
             Message::ReadyForQuery(_) => return Ok(wire),
             _ => return Err(Trouble::Broken("the account of the node has an unknown login method".into())),
         }

@@ -7,10 +7,11 @@ use postgres_protocol::message::backend::DataRowBody;
 use crate::sql::Value;
 
 const BOOL: Oid = 16;
-const BYTEA: Oid = 17;
-const INT8: Oid = 20;
-const INT2: Oid = 21;
-const INT4: Oid = 23;
+pub(super) const BYTEA: Oid = 17;
+pub(super) const INT8: Oid = 20;
+pub(super) const INT2: Oid = 21;
+pub(super) const INT4: Oid = 23;
+pub(super) const TEXT: Oid = 25;
 const FLOAT4: Oid = 700;
 const FLOAT8: Oid = 701;
 const NUMERIC: Oid = 1700;

@@ -1,22 +1,30 @@
 //! Messages to and from a server.
 
+use std::future::poll_fn;
 use std::io;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, ready};
 
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use net::dial::AsyncStream;
 use postgres_protocol::message::backend::{ErrorResponseBody, Header, Message};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::sql::ROW_BYTES_MAX;
 
 const READ_BYTES: usize = 4 << 10;
+/// A buffer that has held more is freed afterwards.
+const KEPT_BYTES_MAX: usize = 2 << 20;
 
 pub(crate) struct Wire {
     stream: Box<dyn AsyncStream>,
     input: BytesMut,
-    /// Messages that are sent before the next one is read.
+    /// Messages that are sent while the next one is awaited.
     pub output: BytesMut,
+    pub message_bytes_max: usize,
+    /// The number of its process that the server has given at the login.
+    pub process_id: i32,
 }
 
 /// Reason why an exchange has failed.
@@ -33,22 +41,19 @@ pub(crate) enum Trouble {
 
 impl Wire {
     pub fn new(stream: Box<dyn AsyncStream>) -> Wire {
-        Wire { stream, input: BytesMut::new(), output: BytesMut::new() }
+        Wire { stream, input: BytesMut::new(), output: BytesMut::new(), message_bytes_max: ROW_BYTES_MAX, process_id: 0 }
     }
 
     /// Sends the output, and returns the next message that is no notice and no error.
     pub async fn next(&mut self) -> Result<Message, Trouble> {
-        if !self.output.is_empty() {
-            self.stream.write_all_buf(&mut self.output).await?;
-            self.stream.flush().await?;
-        }
+        let bytes_max = self.message_bytes_max;
         loop {
             match Header::parse(&self.input)?
-                .filter(|header| header.len() as usize > ROW_BYTES_MAX)
+                .filter(|header| header.len() as usize > bytes_max)
                 .map(Header::tag)
             {
                 Some(b'D') => {
-                    return Err(Trouble::Useless(format!("a row has more than {ROW_BYTES_MAX} bytes")));
+                    return Err(Trouble::Useless(format!("a row has more than {bytes_max} bytes")));
                 }
                 Some(_) => return Err(Trouble::malformed()),
                 None => {}
@@ -63,10 +68,30 @@ impl Wire {
                 Some(message) => return Ok(message),
                 None => {
                     self.input.reserve(READ_BYTES);
-                    if self.stream.read_buf(&mut self.input).await? == 0 {
+                    if poll_fn(|context| self.poll_transfer(context)).await? == 0 {
                         return Err(Trouble::Broken("the server has closed the connection".into()));
                     }
                 }
+            }
+        }
+    }
+
+    /// Reads while it writes: a server whose answers are not read stops reading a long pipeline.
+    fn poll_transfer(&mut self, context: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let _is_sent = self.poll_send(context)?;
+        pin!(self.stream.read_buf(&mut self.input)).poll(context)
+    }
+
+    fn poll_send(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(pin!(self.stream.write_all_buf(&mut self.output)).poll(context))?;
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    /// Frees the memory of an unusually large exchange.
+    pub fn shrink(&mut self) {
+        for buffer in [&mut self.input, &mut self.output] {
+            if buffer.is_empty() && buffer.try_reclaim(KEPT_BYTES_MAX) {
+                *buffer = BytesMut::new();
             }
         }
     }

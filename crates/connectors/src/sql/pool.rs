@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
-use super::{Account, Connection, Database, Failure, Table};
+use super::{Account, Connection, Database, ErrorClass, Failure, Rows, Table, WriteError};
 use crate::failover::Failover;
 use crate::fault::Fault;
 use crate::server::Server;
@@ -19,6 +19,13 @@ pub struct Pool<D: Database> {
     account: Account,
     free: Semaphore,
     servers: Failover<ServerPool<D>>,
+}
+
+/// The same for writes. They go to one server, and only the caller repeats them.
+pub struct WritePool<D: Database> {
+    account: Account,
+    free: Semaphore,
+    pool: ServerPool<D>,
 }
 
 /// The connections to one server.
@@ -41,6 +48,54 @@ impl<D: Database> Pool<D> {
             .ask(|pool| pool.look_up(&self.account, query, parameters))
             .await
             .map_err(Fault::NoAnswer)?
+    }
+}
+
+impl<D: Database> WritePool<D> {
+    pub fn new(account: Account, server: Server, size: usize) -> WritePool<D> {
+        WritePool { account, free: Semaphore::new(size.max(1)), pool: ServerPool { server, idle: Mutex::default() } }
+    }
+
+    /// Runs [`Connection::write`] on a free connection. If this future is dropped, the connection closes.
+    pub async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
+        let _turn = self.free.acquire().await;
+        let ServerPool { server, idle } = &self.pool;
+        let mut connection = match self.pool.take_idle() {
+            Some(connection) => connection,
+            // The box keeps the large state of a TLS handshake out of the future of each batch.
+            None => Box::pin(server.limits.connecting(D::connect(server, &self.account)))
+                .await
+                .map_err(|why| ErrorClass::Server.because(self.with_address(&why)))?,
+        };
+        // The server gives up first. Otherwise the attempts behind a lock would use up its connections, and all commit in the end.
+        let written = server.limits.answering(connection.write(rows, server.limits.answer * 4 / 5)).await;
+        let mut written = written.unwrap_or_else(|why| Err(ErrorClass::Timeout.because(why)));
+        match &mut written {
+            // New connections find the server that has the name or the address now.
+            Err(WriteError { class: ErrorClass::Server | ErrorClass::Timeout, why }) => {
+                idle.lock().clear();
+                *why = self.with_address(why);
+            }
+            Err(WriteError { class: ErrorClass::Unknown, .. }) => {}
+            _ => idle.lock().extend(connection.is_usable().then(|| (connection, Instant::now()))),
+        }
+        written
+    }
+
+    /// Tests that the server answers, and is not read-only.
+    pub async fn check(&self) -> Result<(), String> {
+        let _turn = self.free.acquire().await;
+        let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
+        let table = answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.why()))?;
+        if table.number() == Some(1) {
+            self.pool.idle.lock().clear();
+            return Err(self.with_address("the server is read-only"));
+        }
+        Ok(())
+    }
+
+    fn with_address(&self, why: &str) -> String {
+        format!("{}: {why}", self.pool.server.address)
     }
 }
 

@@ -1,0 +1,232 @@
+//! Batches of writes. A batch is one pipeline of statements with one Sync, so it is one transaction and takes one round trip.
+//!
+//! Statements are prepared under names, except behind a pooler, where each transaction may get another session.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use fallible_iterator::FallibleIterator;
+use postgres_protocol::Oid;
+use postgres_protocol::message::backend::Message;
+use postgres_protocol::message::frontend;
+use tokio::time::Instant;
+
+use super::parameter::{ParameterType, bind};
+use super::row::{BYTEA, TEXT};
+use super::wire::Trouble;
+use super::{LOST, OF_QUERY, OF_SERVER, OpenConnection, Postgresql, UNKNOWN};
+use crate::sql::{Database, ErrorClass, PREPARED_MAX, ROW_BYTES_MAX, Rows, Value, WriteError};
+
+/// The types of parameters are read again at this age. A prepared statement keeps them even if its table is altered.
+const TYPES_AGE_MAX: Duration = Duration::from_secs(1);
+/// The first type that is not built in.
+const FIRST_CUSTOM: Oid = 16_384;
+const INDETERMINATE_DATATYPE: &str = "42P18";
+
+/// The knowledge of a connection about its session at the server.
+#[derive(Default)]
+pub(super) struct Session {
+    /// `None` before the first write.
+    route: Option<Route>,
+    statements: HashMap<String, Described>,
+    /// Number of the prepared statements.
+    prepared: usize,
+}
+
+enum Route {
+    Direct,
+    /// Each transaction begins with this query, which sets its time limit.
+    Pooled(String),
+}
+
+struct Described {
+    /// Of the parameters of one row.
+    types: Vec<ParameterType>,
+    at: Instant,
+    /// The names of its prepared statements, by their numbers of rows.
+    names: HashMap<usize, String>,
+}
+
+impl OpenConnection {
+    pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
+        self.set_up(limit).await.map_err(classify)?;
+        let known = self.session.statements.remove_entry(rows.statement.0);
+        let is_known = rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
+        let (text, mut described) = known.unwrap_or_else(|| {
+            (rows.statement.0.to_owned(), Described { types: Vec::new(), at: Instant::now(), names: HashMap::new() })
+        });
+        if !is_known {
+            self.describe(rows, &mut described).await?;
+        }
+        let mut written = self.execute(rows, &mut described).await.map_err(classify);
+        // The value may fit a column that has just got another type.
+        if is_known
+            && written.as_ref().is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
+            && self.describe(rows, &mut described).await?
+        {
+            written = self.execute(rows, &mut described).await.map_err(classify);
+        }
+        self.session.statements.insert(text, described);
+        written.map(|()| rows.count())
+    }
+
+    /// Sets the time limit, and makes room for statements.
+    async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
+        if self.session.route.is_none() {
+            let set_limit = |is_local| format!("SELECT set_config('statement_timeout', '{}', {is_local})", limit.as_millis());
+            // A pooler invents the number that it gives at the login.
+            let process = self.run("SELECT pg_backend_pid()", &[]).await?.number();
+            self.session.route = Some(if process == Some(self.wire.process_id.into()) {
+                self.run(&set_limit(false), &[]).await?;
+                Route::Direct
+            } else {
+                Route::Pooled(set_limit(true))
+            });
+        }
+        if self.session.prepared.max(self.session.statements.len()) >= PREPARED_MAX {
+            if self.session.prepared > 0 {
+                self.run("DEALLOCATE ALL", &[]).await?;
+            }
+            self.session = Session { route: self.session.route.take(), ..Session::default() };
+        }
+        Ok(())
+    }
+
+    /// Reads the types of the parameters, and returns whether they have changed.
+    async fn describe(&mut self, rows: &Rows<'_>, described: &mut Described) -> Result<bool, WriteError> {
+        let types = self.types(rows, &described.types).await.map_err(|trouble| match classify(trouble) {
+            WriteError { class: ErrorClass::Value, why } => ErrorClass::Statement.because(why),
+            other => other,
+        })?;
+        let has_changed = types != described.types;
+        if has_changed {
+            described.names.clear();
+        }
+        (described.types, described.at) = (types, Instant::now());
+        Ok(has_changed)
+    }
+
+    async fn types(&mut self, rows: &Rows<'_>, former: &[ParameterType]) -> Result<Vec<ParameterType>, Trouble> {
+        let text = rows.statement.text(1, Postgresql::parameter);
+        let mut declared: Vec<_> = former.iter().map(|it| it.declared).collect();
+        declared.resize(rows.width, UNKNOWN);
+        let inferred = loop {
+            self.begin()?;
+            frontend::parse("", &text, declared.iter().copied(), &mut self.wire.output)?;
+            frontend::describe(b'S', "", &mut self.wire.output)?;
+            match self.finish().await {
+                Ok(inferred) if inferred.len() == rows.width => break inferred,
+                Ok(_) => return Err(Trouble::malformed()),
+                Err(trouble) => {
+                    let open = untyped_parameter(&trouble).and_then(|index| declared.get_mut(index));
+                    *open.filter(|oid| **oid == UNKNOWN).ok_or(trouble)? = TEXT;
+                }
+            }
+        };
+        let mut types = Vec::new();
+        for (oid, declared) in inferred.into_iter().zip(declared) {
+            let is_bytes = match former.iter().chain(&types).find(|it| it.oid == oid) {
+                Some(known) => known.is_bytes,
+                None => oid == BYTEA || (oid >= FIRST_CUSTOM && self.is_domain_of_bytes(oid).await?),
+            };
+            types.push(ParameterType { oid, declared, is_bytes });
+        }
+        Ok(types)
+    }
+
+    async fn is_domain_of_bytes(&mut self, oid: Oid) -> Result<bool, Trouble> {
+        let query = format!("SELECT typsend = 'byteasend'::regproc FROM pg_type WHERE oid = {oid}");
+        Ok(self.run(&query, &[]).await?.rows == [[Value::Boolean(true)]])
+    }
+
+    async fn execute(&mut self, rows: &Rows<'_>, Described { types, names, .. }: &mut Described) -> Result<(), Trouble> {
+        let parse = |name: &str, count: usize, out: &mut _| {
+            let oids = types.iter().map(|it| it.oid).cycle().take(count * rows.width);
+            frontend::parse(name, &rows.statement.text(count, Postgresql::parameter), oids, out)
+        };
+        for (count, _) in rows.chunks() {
+            if matches!(self.session.route, Some(Route::Direct)) && !names.contains_key(&count) {
+                self.session.prepared += 1;
+                let name = format!("s{}", self.session.prepared);
+                self.begin()?;
+                parse(&name, count, &mut self.wire.output)?;
+                self.finish().await?;
+                names.insert(count, name);
+            }
+        }
+        self.begin()?;
+        let (out, mut unnamed_rows) = (&mut self.wire.output, 0);
+        for (count, parameters) in rows.chunks() {
+            let name = names.get(&count).map_or("", String::as_str);
+            if name.is_empty() && std::mem::replace(&mut unnamed_rows, count) != count {
+                parse(name, count, out)?;
+            }
+            bind(name, parameters, types, out)?;
+            frontend::execute("", 0, out)?;
+        }
+        self.finish().await.map(drop)
+    }
+
+    /// Begins the messages of a transaction.
+    fn begin(&mut self) -> Result<(), Trouble> {
+        self.is_idle = false;
+        if let Some(Route::Pooled(set_limit)) = &self.session.route {
+            frontend::parse("", set_limit, [], &mut self.wire.output)?;
+            bind("", &[], &[], &mut self.wire.output)?;
+            frontend::execute("", 0, &mut self.wire.output)?;
+        }
+        Ok(())
+    }
+
+    /// Sends the messages, and waits for the commit. Returns the types of parameters, if the server has described any.
+    async fn finish(&mut self) -> Result<Vec<Oid>, Trouble> {
+        frontend::sync(&mut self.wire.output);
+        // Errors and returned rows may quote the values, also several times and with escapes.
+        self.wire.message_bytes_max = ROW_BYTES_MAX + 8 * self.wire.output.len();
+        let mut types = Vec::new();
+        let answer = loop {
+            match self.wire.next().await {
+                Ok(Message::ParameterDescription(described)) => types = described.parameters().collect()?,
+                Ok(Message::ReadyForQuery(_)) => break Ok(types),
+                Ok(_) => {}
+                Err(trouble) => break Err(trouble),
+            }
+        };
+        let answer = self.conclude(answer).await;
+        self.wire.shrink();
+        answer
+    }
+}
+
+/// Returns the index of a parameter that may have any type, as an argument of `concat` may.
+fn untyped_parameter(trouble: &Trouble) -> Option<usize> {
+    let Trouble::Server { code, message } = trouble else { return None };
+    let (_, behind) = message.split_once('$').filter(|_| code == INDETERMINATE_DATATYPE)?;
+    behind.split(|it: char| !it.is_ascii_digit()).next()?.parse::<usize>().ok()?.checked_sub(1)
+}
+
+/// The codes: <https://www.postgresql.org/docs/current/errcodes-appendix.html>.
+fn classify(trouble: Trouble) -> WriteError {
+    let (code, message) = match trouble {
+        Trouble::Server { code, message } => (code, message),
+        Trouble::Broken(why) => return ErrorClass::Server.because(why),
+        Trouble::Useless(why) => return ErrorClass::Unknown.because(why),
+    };
+    let is_in = |classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
+    let class = match code.as_str() {
+        // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
+        _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
+        // A value is too long for an index. A database that needs a vacuum reports the same code.
+        "54000" if message.starts_with("index row") => ErrorClass::Value,
+        "40001" | "40P01" => ErrorClass::Conflict,
+        "57014" => ErrorClass::Timeout,
+        // A standby, or a session with other prepared statements than ours. Both need a new connection.
+        "25006" | "26000" | "42P05" => ErrorClass::Server,
+        _ if is_in(&LOST) || is_in(&OF_SERVER) => ErrorClass::Server,
+        // The result of a prepared statement has other columns now.
+        "0A000" => ErrorClass::Unknown,
+        _ if is_in(&OF_QUERY) => ErrorClass::Statement,
+        _ => ErrorClass::Unknown,
+    };
+    class.because(format!("error {code}: {message}"))
+}
