@@ -223,8 +223,8 @@ fn classify(trouble: Trouble) -> WriteError {
         // A standby, or a session with other prepared statements than ours. Both need a new connection.
         "25006" | "26000" | "42P05" => ErrorClass::Server,
         _ if is_in(&LOST) || is_in(&OF_SERVER) => ErrorClass::Server,
-        // The result of a prepared statement has other columns now.
-        "0A000" => ErrorClass::Unknown,
+        // The check of a statement shows neither of these: the result of a prepared one has other columns now; a privilege is missing.
+        "0A000" | "42501" => ErrorClass::Unknown,
         _ if is_in(&OF_QUERY) => ErrorClass::Statement,
         _ => ErrorClass::Unknown,
     };

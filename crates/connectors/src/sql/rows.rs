@@ -117,7 +117,7 @@ pub struct WriteError {
 pub enum ErrorClass {
     /// The server refuses a value, and has written nothing.
     Value,
-    /// The statement is wrong, or a table, column or privilege is missing.
+    /// The statement is wrong, or a table or column is missing.
     Statement,
     /// A deadlock or another conflict with a transaction. Nothing was written.
     Conflict,

@@ -1,0 +1,18 @@
+//! The sinks for SQL databases. An action is a statement with placeholders, and each placeholder becomes a parameter.
+//!
+//! `lexer` and `syntax` read the statement once, `action` makes the records, and `sink` writes them. Each database has a file of its own.
+
+mod action;
+mod clickhouse;
+mod form;
+mod lexer;
+mod mysql;
+mod postgresql;
+mod sink;
+mod syntax;
+#[cfg(test)]
+mod tests;
+
+pub use clickhouse::{BACKEND_CLICKHOUSE, DATA_TO_CLICKHOUSE};
+pub use mysql::{BACKEND_MYSQL, DATA_TO_MYSQL};
+pub use postgresql::{BACKEND_PGSQL, BACKEND_TIMESCALE, DATA_TO_PGSQL, DATA_TO_TIMESCALEDB, TIMESCALEDB};

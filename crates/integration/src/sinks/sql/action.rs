@@ -1,0 +1,103 @@
+//! The action of all SQL databases. The parts of its record are the statement, and each parameter behind the number of its kind.
+
+use std::any::Any;
+use std::marker::PhantomData;
+use std::sync::Arc;
+
+use connectors::sql::ParameterKind;
+use rules::{Escape, Template, Value};
+
+use super::sink::{SqlSink, Target};
+use super::syntax::{Parsed, Place, parse};
+use crate::component::{Encoder, Origin};
+use crate::delivery::Sink;
+use crate::environment::Environment;
+use crate::form::Params;
+use crate::sinks::data::Writer;
+
+struct SqlEncoder<T> {
+    statement: String,
+    parameters: Vec<Source>,
+    /// The placeholders of all [`Source::Value`]. As one template they share the scan of a payload.
+    values: Template,
+    is_missing_null: bool,
+    target: PhantomData<T>,
+}
+
+enum Source {
+    /// A placeholder alone.
+    Value(Place),
+    /// A string of several parts, such as `'dev-${clientid}'`.
+    Text(Template),
+}
+
+pub(super) fn compile<T: Target>(params: &Params, _: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
+    let Parsed { statement, parameters } = parse(params.text("sql"), T::DIALECT).map_err(|why| format!("sql: {why}"))?;
+    let mut values = String::new();
+    let source = |(template, place): (String, Place)| {
+        let name = template.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        if name.is_none_or(|name| name.contains(['}', '\n'])) {
+            return Template::new(&template, Escape::Body).map(Source::Text);
+        }
+        values += &template;
+        Ok(Source::Value(place))
+    };
+    Ok(Box::new(SqlEncoder::<T> {
+        statement,
+        parameters: parameters.into_iter().map(source).collect::<Result<_, _>>()?,
+        values: Template::new(&values, Escape::Plain)?,
+        is_missing_null: params.flag("sql_insert_null"),
+        target: PhantomData,
+    }))
+}
+
+impl<T: Target> Encoder for SqlEncoder<T> {
+    fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
+        let mut record = Writer::new(T::FORMAT, out);
+        record.part(self.statement.as_bytes());
+        let mut values = self.values.values(result);
+        self.parameters.iter().try_for_each(|source| {
+            record.part_with(|out| match source {
+                Source::Value(place) => {
+                    self.write(&values.next().transpose()?.unwrap_or_default(), *place, out);
+                    Ok(())
+                }
+                Source::Text(template) => {
+                    out.push(ParameterKind::Text as u8);
+                    template.render(result, out)
+                }
+            })
+        })
+    }
+
+    fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
+        match (&*resource as &dyn Any).downcast_ref::<SqlSink<T>>() {
+            Some(sink) => Arc::new(sink.for_action(&self.statement)),
+            // The resource could not be opened.
+            None => resource,
+        }
+    }
+}
+
+impl<T> SqlEncoder<T> {
+    fn write(&self, value: &Value<'_>, place: Place, out: &mut Vec<u8>) {
+        let kind = match (value, place) {
+            (Value::Null, _) => ParameterKind::Null,
+            (Value::Missing, _) if self.is_missing_null => ParameterKind::Null,
+            (Value::Missing | Value::Text(_) | Value::Bits(..), _) | (_, Place::Quoted) => ParameterKind::Text,
+            (Value::Bool(_), _) => ParameterKind::Boolean,
+            (Value::Array(_), _) => ParameterKind::Array,
+            (Value::Object(_), _) => ParameterKind::Object,
+            (_, Place::Operand) => ParameterKind::Operand,
+            (_, Place::Bare) => ParameterKind::Number,
+        };
+        out.push(kind as u8);
+        match value {
+            _ if kind == ParameterKind::Null => out.extend_from_slice(b"null"),
+            Value::Missing => out.extend_from_slice(b"undefined"),
+            Value::Text(text) => out.extend_from_slice(text),
+            Value::Bits(bytes, _) => out.extend_from_slice(bytes),
+            _ => value.write_json(out),
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! ClickHouse, by its HTTP interface. A batch is one `INSERT`.
+//!
+//! An `INSERT` takes no parameters there, so the values are escaped: as `JSONEachRow`, or as `Values` if the row has expressions.
+
+use std::sync::Arc;
+
+use connectors::http::{Api, Reply, query};
+use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
+use serde_json::Value;
+
+use super::action::compile;
+use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SYNC_TIMEOUT, USERNAME};
+use super::lexer::Dialect;
+use super::sink::{SqlSink, Target};
+use crate::component::{ActionType, Behaviour, ResourceType};
+use crate::delivery::Sink;
+use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
+use crate::form::{Field, Params};
+use crate::sinks::data::{FOREIGN, Format};
+
+/// Values that cannot be parsed or converted, are out of range or violate a constraint. `errorCodeToName` of the server names the codes.
+const OF_VALUE: [u32; 30] = [6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407, 441, 467, 469, 675, 676, 691];
+/// An unknown column, function, table or database, or wrong syntax.
+const OF_STATEMENT: [u32; 10] = [8, 10, 15, 16, 42, 46, 47, 60, 62, 81];
+/// A refused login, a read-only account or replica, exhausted quotas or disks, or a lost Keeper or quorum.
+const OF_SERVER: [u32; 18] = [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
+/// Limits of time, memory and partitions, which a smaller batch may meet.
+const OF_SIZE: [u32; 3] = [159, 241, TOO_MANY_PARTS];
+const TOO_MANY_PARTS: u32 = 252;
+
+#[rustfmt::skip]
+pub const BACKEND_CLICKHOUSE: ResourceType = ResourceType {
+    name: "backend_clickhouse",
+    provider: "emqx_backend_clickhouse",
+    title: ["ClickHouse", "ClickHouse"],
+    description: ["A ClickHouse database.", "ClickHouse 数据库。"],
+    fields: &[
+        Field { description: ["The URL of the HTTP or HTTPS interface.", "HTTP 或 HTTPS 接口的 URL。"], ..SERVER }.default("http://127.0.0.1:8123"),
+        DATABASE.default("default"), Field { name: "user", ..USERNAME }.default(""), Field { name: "key", ..PASSWORD },
+        POOL_SIZE, REQUEST_TIMEOUT, CACERTFILE, KEYFILE, CERTFILE, VERIFY, SERVER_NAME,
+    ],
+    open,
+};
+
+pub const DATA_TO_CLICKHOUSE: ActionType = ActionType {
+    name: "data_to_clickhouse",
+    app: BACKEND_CLICKHOUSE.provider,
+    category: "data_persist",
+    for_events: "$any",
+    title: ["Data to ClickHouse", "保存到 ClickHouse"],
+    description: ["Inserts a row for each result.", "为每个结果插入一行。"],
+    resource_types: &[BACKEND_CLICKHOUSE.name],
+    fields: &[SQL, INSERT_NULL, INSERT_MODE, SYNC_TIMEOUT],
+    behaviour: Behaviour::Send(compile::<ClickHouse>),
+};
+
+pub(super) struct ClickHouse {
+    api: Api,
+    /// The path and query of all requests.
+    target: String,
+}
+
+fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let (size, limit) = (config.number("pool_size") as usize, config.duration("request_timeout"));
+    let (user, key) = (config.text("user"), config.text("key"));
+    let api = Api::new(config.text("server").trim(), &environment.tls(config)?, size, limit)?;
+    let api = api.with_login(if user.is_empty() && !key.is_empty() { "default" } else { user }, key)?;
+    // Without the second parameter the status may be sent before the query has ended.
+    let target = format!("/?{}", query(&[("database", config.text("database")), ("wait_end_of_query", "1")]));
+    Ok(Arc::new(SqlSink::new(Arc::new(ClickHouse { api, target }), size)))
+}
+
+impl Target for ClickHouse {
+    const FORMAT: Format = Format::ClickHouse;
+    const DIALECT: Dialect = Dialect::ClickHouse;
+
+    async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
+        let body = body(rows).ok_or_else(|| ErrorClass::Value.because(FOREIGN.into()))?;
+        self.run(body, "").await.map(|()| rows.count())
+    }
+
+    async fn check(&self) -> Result<(), String> {
+        self.run(b"SELECT 1".into(), "1").await.map_err(|error| error.why)
+    }
+}
+
+impl ClickHouse {
+    /// Another answer than the expected one is a late error, or comes from another kind of server.
+    async fn run(&self, body: Vec<u8>, expected: &str) -> Result<(), WriteError> {
+        let reply = self.api.send("POST", &self.target, &[], body).await.map_err(|why| ErrorClass::Timeout.because(why))?;
+        if reply.status == 200 && reply.body.trim() == expected {
+            return Ok(());
+        }
+        Err(class_of(&reply).because(self.api.explain(reply.status, &reply.body)))
+    }
+}
+
+/// The status says little: older servers answer most errors with 500.
+pub(super) fn class_of(Reply { status, body }: &Reply) -> ErrorClass {
+    let code = body.strip_prefix("Code: ").and_then(|rest| rest.split(['.', ',']).next()?.parse().ok());
+    match (code, status) {
+        (Some(TOO_MANY_PARTS), _) if !body.contains("Too many partitions") => ErrorClass::Server,
+        (Some(code), _) if OF_VALUE.contains(&code) => ErrorClass::Value,
+        (Some(code), _) if OF_STATEMENT.contains(&code) => ErrorClass::Statement,
+        (Some(code), _) if OF_SERVER.contains(&code) => ErrorClass::Server,
+        (Some(code), _) if OF_SIZE.contains(&code) => ErrorClass::Timeout,
+        (None, 413) => ErrorClass::Value,
+        (None, 429 | 502..=504) => ErrorClass::Server,
+        _ => ErrorClass::Unknown,
+    }
+}
+
+/// Returns the statement with its data; `None`: it is no `INSERT`.
+pub(super) fn body(rows: &Rows<'_>) -> Option<Vec<u8>> {
+    let [head, row, _] = rows.statement.split()?;
+    let (pieces, is_json) = (Vec::from_iter(row.split(Statement::PARAMETER)), row.starts_with('{'));
+    let mut out = head.as_bytes().to_vec();
+    for (index, parameters) in rows.each().enumerate() {
+        if index > 0 {
+            out.push(if is_json { b'\n' } else { b',' });
+        }
+        out.extend_from_slice(pieces[0].as_bytes());
+        for (Parameter { kind, bytes }, piece) in parameters.iter().zip(&pieces[1..]) {
+            match kind {
+                ParameterKind::Text if is_json => write_string(bytes, b'"', b"\\u00", &mut out),
+                _ if is_json => out.extend_from_slice(bytes),
+                _ => write_literal(*kind, bytes, &mut out),
+            }
+            out.extend_from_slice(piece.as_bytes());
+        }
+    }
+    Some(out)
+}
+
+fn write_literal(kind: ParameterKind, bytes: &[u8], out: &mut Vec<u8>) {
+    match kind {
+        ParameterKind::Null => out.extend_from_slice(b"NULL"),
+        ParameterKind::Boolean => out.push(if bytes == b"true" { b'1' } else { b'0' }),
+        ParameterKind::Number | ParameterKind::Operand => {
+            // Two minus signs would begin a comment.
+            out.extend(out.ends_with(b"-").then_some(b' '));
+            out.extend_from_slice(bytes);
+        }
+        ParameterKind::Array => match serde_json::from_slice(bytes) {
+            Ok(array) => write_item(&array, out),
+            Err(_) => write_literal(ParameterKind::Text, bytes, out),
+        },
+        ParameterKind::Text | ParameterKind::Object => write_string(bytes, b'\'', b"\\x", out),
+    }
+}
+
+/// The parser of JSON limits the depth.
+fn write_item(item: &Value, out: &mut Vec<u8>) {
+    let kind = match item {
+        Value::Array(items) => {
+            out.push(b'[');
+            for (index, item) in items.iter().enumerate() {
+                out.extend((index > 0).then_some(b','));
+                write_item(item, out);
+            }
+            return out.push(b']');
+        }
+        Value::String(text) => return write_literal(ParameterKind::Text, text.as_bytes(), out),
+        Value::Null => ParameterKind::Null,
+        Value::Bool(_) => ParameterKind::Boolean,
+        Value::Number(_) => ParameterKind::Number,
+        Value::Object(_) => ParameterKind::Object,
+    };
+    write_literal(kind, item.to_string().as_bytes(), out);
+}
+
+/// Writes the quote, backslashes and control characters as `escape` and two digits. The server takes all other bytes, also in JSON.
+fn write_string(text: &[u8], quote: u8, escape: &[u8], out: &mut Vec<u8>) {
+    out.push(quote);
+    for &byte in text {
+        if byte == quote || byte == b'\\' || byte < b' ' {
+            out.extend_from_slice(escape);
+            out.extend([byte >> 4, byte & 15].map(|digit| b"0123456789abcdef"[usize::from(digit)]));
+        } else {
+            out.push(byte);
+        }
+    }
+    out.push(quote);
+}

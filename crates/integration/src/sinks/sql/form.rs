@@ -1,0 +1,61 @@
+//! The parameters that SQL databases share.
+
+use std::sync::Arc;
+
+use config::{Secret, ServerAddress};
+use connectors::sql::{Account, Database, WritePool};
+use connectors::{Server, TimeLimits};
+
+use super::sink::{SqlSink, Target};
+use crate::delivery::Sink;
+use crate::environment::Environment;
+use crate::form::{Field, Kind, Params};
+
+pub(super) const SERVER: Field = Field::new("server", Kind::Text, ["Server", "服务器"], ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"]).required();
+pub(super) const DATABASE: Field = Field::new("database", Kind::Text, ["Database", "数据库"], ["The name of the database.", "数据库名称。"]);
+pub(super) const USERNAME: Field = Field::new("username", Kind::Text, ["User name", "用户名"], ["The account of the nodes.", "节点使用的账号。"]);
+pub(super) const PASSWORD: Field = Field::new("password", Kind::Password, ["Password", "密码"], ["The password of the account.", "该账号的密码。"]).default("");
+#[rustfmt::skip]
+pub(super) const POOL_SIZE: Field = Field::new("pool_size", Kind::Number(1, 1_024), ["Connections", "连接数"],
+    ["The most connections of each node.", "每个节点的最大连接数。"]).default("8");
+#[rustfmt::skip]
+pub(super) const REQUEST_TIMEOUT: Field = Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
+    ["The time for a new connection, and for a batch.", "建立连接以及写入一批记录的时限。"]).default("5s").advanced();
+pub(super) const SSL: Field = Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"]).default("false");
+
+#[rustfmt::skip]
+pub(super) const SQL: Field = Field::new("sql", Kind::LongText, ["Statement", "SQL 语句"],
+    ["One statement. Placeholders stand for values, with or without quotes.", "一条 SQL 语句。占位符代表值，可带引号，也可不带。"])
+    .default("INSERT INTO messages (clientid, topic, payload) VALUES (${clientid}, ${topic}, ${payload})").required();
+#[rustfmt::skip]
+pub(super) const INSERT_NULL: Field = Field::new("sql_insert_null", Kind::Flag, ["Missing is NULL", "缺失值写为 NULL"],
+    ["A missing value becomes NULL instead of the text `undefined`.", "缺失的值写为 NULL，而不是文本 `undefined`。"]).default("false");
+#[rustfmt::skip]
+pub(super) const INSERT_MODE: Field = Field::new("insert_mode", Kind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
+    ["With `sync` the PUBACK waits for the first answer of the database.", "`sync` 表示 PUBACK 等待数据库的首次应答。"]).default("async");
+#[rustfmt::skip]
+pub(super) const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Duration, ["Sync timeout", "同步超时"],
+    ["The longest wait of a PUBACK with `sync`.", "`sync` 模式下 PUBACK 的最长等待时间。"]).default("5s");
+
+/// Prepares the connections to PostgreSQL or MySQL.
+pub(super) fn open<D: Database>(config: &Params, environment: &Environment, default_port: u16) -> Result<Arc<dyn Sink>, String>
+where
+    WritePool<D>: Target,
+{
+    let address = ServerAddress::parse(config.text("server").trim(), default_port);
+    let address = address.filter(|it| !it.host.contains([',', '/', '@', ' '])).ok_or("server must be one HOST or HOST:PORT")?;
+    let limit = config.duration("request_timeout");
+    if !(100..=3_600_000).contains(&limit.as_millis()) {
+        return Err("request_timeout must be from 100ms to 1h".into());
+    }
+    let given = |name| Some(config.text(name)).filter(|text| !text.is_empty());
+    let account = Account {
+        database: config.text("database").to_owned(),
+        username: given("user").or(given("username")).ok_or("the user name is missing")?.to_owned(),
+        password: given("password").map(Secret::new),
+    };
+    let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
+    let server = Server::all(&[address], tls.as_ref(), TimeLimits { connect: limit, answer: limit })?.remove(0);
+    let size = config.number("pool_size") as usize;
+    Ok(Arc::new(SqlSink::new(Arc::new(WritePool::<D>::new(account, server, size)), size)))
+}

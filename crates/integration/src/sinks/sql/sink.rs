@@ -1,0 +1,132 @@
+//! One attempt to write a batch, and the outcome for each class of errors.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, WriteError};
+use futures_util::future::OptionFuture;
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use tokio::sync::Semaphore;
+
+use super::lexer::Dialect;
+use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
+use crate::sinks::data::{FOREIGN, Format, Reader};
+
+/// After a deadlock an action writes one batch at a time for so long. Its lanes would deadlock again and again.
+const SERIAL_TIME: Duration = Duration::from_secs(600);
+/// An error may quote a whole payload.
+const CAUSE_CHARACTERS_MAX: usize = 400;
+
+/// The connections to a database.
+pub(super) trait Target: Send + Sync + 'static {
+    const FORMAT: Format;
+    const DIALECT: Dialect;
+
+    /// Commits the first rows within a time limit, and returns their number. Without rows it checks the statement.
+    fn write(&self, rows: &Rows<'_>) -> impl Future<Output = Result<usize, WriteError>> + Send;
+
+    fn check(&self) -> impl Future<Output = Result<(), String>> + Send;
+}
+
+pub(super) struct SqlSink<T> {
+    target: Arc<T>,
+    lanes: usize,
+    /// The statement that the action has now. Waiting records may have earlier ones.
+    latest: Option<String>,
+    last_conflict: Mutex<Option<Instant>>,
+    serial: Semaphore,
+}
+
+impl<T: Target> SqlSink<T> {
+    pub fn new(target: Arc<T>, lanes: usize) -> SqlSink<T> {
+        SqlSink { target, lanes, latest: None, last_conflict: Mutex::default(), serial: Semaphore::new(1) }
+    }
+
+    /// Returns the sink of one action. It shares the connections.
+    pub fn for_action(&self, statement: &str) -> SqlSink<T> {
+        SqlSink { latest: Some(statement.to_owned()), ..SqlSink::new(self.target.clone(), self.lanes) }
+    }
+
+    /// Returns outcomes for the first records.
+    async fn send_some(&self, batch: &[Record]) -> Vec<Outcome> {
+        let Some(rows) = leading_rows(T::FORMAT, batch.iter().map(|record| &*record.data)) else {
+            return vec![Outcome::Rejected(FOREIGN.into())];
+        };
+        let is_serial = self.last_conflict.lock().is_some_and(|at| at.elapsed() < SERIAL_TIME);
+        let _turn = OptionFuture::from(is_serial.then(|| self.serial.acquire())).await;
+        match self.target.write(&rows).await {
+            Ok(count) => vec![Outcome::Delivered; count],
+            Err(error) => vec![self.outcome(error, &rows).await; rows.count()],
+        }
+    }
+
+    async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
+        let cause = error.why.chars().take(CAUSE_CHARACTERS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+        match error.class {
+            ErrorClass::Value => Outcome::BatchRejected(cause),
+            ErrorClass::Statement if self.is_corrected(rows.statement).await => {
+                Outcome::Rejected(format!("an earlier statement of the action fails: {cause}"))
+            }
+            ErrorClass::Conflict | ErrorClass::Timeout => {
+                if error.class == ErrorClass::Conflict {
+                    *self.last_conflict.lock() = Some(Instant::now());
+                }
+                // A failure halves the batch, which then holds fewer locks for less time. No single record is to blame.
+                if rows.count() > 1 { Outcome::Failed(cause) } else { Outcome::Retry(cause) }
+            }
+            ErrorClass::Server => Outcome::Retry(cause),
+            ErrorClass::Statement | ErrorClass::Unknown => Outcome::Failed(cause),
+        }
+    }
+
+    /// True if the action has another statement now, which the server accepts. Records with a typo would block it for ever.
+    async fn is_corrected(&self, failed: Statement<'_>) -> bool {
+        match self.latest.as_deref().map(Statement) {
+            Some(latest) if latest != failed => self.target.write(&Rows::new(latest)).await.is_ok(),
+            _ => false,
+        }
+    }
+}
+
+impl<T: Target> Sink for SqlSink<T> {
+    fn send<'a>(&'a self, _lane: usize, batch: &'a [Record]) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(async move {
+            let mut outcomes = self.send_some(batch).await;
+            outcomes.resize(batch.len(), Outcome::Skipped);
+            outcomes
+        })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.target.check())
+    }
+
+    fn limits(&self) -> SinkLimits {
+        SinkLimits { lanes: self.lanes, batch_max: usize::MAX, order: Order::ByLane }
+    }
+
+    /// The target is the statement, and the payload is a JSON array of its parameters.
+    fn describe(&self, data: &[u8]) -> Value {
+        let Some(rows) = leading_rows(T::FORMAT, [data].into_iter()) else { return json!({"target": "", "payload": ""}) };
+        let show = |parameter: &Parameter| match (parameter.kind, String::from_utf8_lossy(parameter.bytes)) {
+            (ParameterKind::Text, text) => Value::from(text).to_string(),
+            (_, json) => json.into_owned(),
+        };
+        let values: Vec<_> = rows.each().flatten().map(show).collect();
+        json!({"target": rows.statement.text(1, |number| format!("${number}")), "payload": format!("[{}]", values.join(","))})
+    }
+}
+
+/// Reads records for as long as they have the statement of the first. `None`: the first is not of this format.
+pub(super) fn leading_rows<'a>(format: Format, records: impl Iterator<Item = &'a [u8]>) -> Option<Rows<'a>> {
+    let mut records = records.map_while(|data| Reader::new(format, data)).peekable();
+    let statement = records.peek()?.clone().next_text()?;
+    let mut rows = Rows::new(Statement(statement));
+    for mut parts in records {
+        if parts.next() != Some(statement.as_bytes()) || !rows.push(parts.map_while(Parameter::decode)) {
+            break;
+        }
+    }
+    (rows.count() > 0).then_some(rows)
+}
