@@ -34,8 +34,8 @@ pub(super) const INSERT_NULL: Field = Field::new("sql_insert_null", Kind::Flag, 
 pub(super) const INSERT_MODE: Field = Field::new("insert_mode", Kind::Choice(&["async", "sync"]), ["Mode", "写入模式"],
     ["With `sync` the PUBACK waits for the first answer of the database.", "`sync` 表示 PUBACK 等待数据库的首次应答。"]).default("async");
 #[rustfmt::skip]
-pub(super) const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Duration, ["Sync timeout", "同步超时"],
-    ["The longest wait of a PUBACK with `sync`.", "`sync` 模式下 PUBACK 的最长等待时间。"]).default("5s");
+pub(super) const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Number(0, 3_600_000), ["Sync timeout", "同步超时"],
+    ["Milliseconds that a PUBACK may wait with `sync`.", "`sync` 模式下 PUBACK 最长等待的毫秒数。"]).default("5000");
 
 /// Prepares the connections to PostgreSQL or MySQL.
 pub(super) fn open<D: Database>(config: &Params, environment: &Environment, default_port: u16) -> Result<Arc<dyn Sink>, String>
@@ -52,7 +52,7 @@ where
     let account = Account {
         database: config.text("database").to_owned(),
         username: given("user").or(given("username")).ok_or("the user name is missing")?.to_owned(),
-        password: given("password").map(Secret::new),
+        password: given("password").map(|text| Secret::new(text.to_owned())),
     };
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
     let server = Server::all(&[address], tls.as_ref(), TimeLimits { connect: limit, answer: limit })?.remove(0);

@@ -1,0 +1,83 @@
+//! MariaDB and MySQL.
+
+use serde_json::json;
+
+use super::{BYTES, Resource, from_hex, readings};
+use crate::node::Node;
+use crate::process::mysql::Server;
+use crate::sinks::{AWKWARD, Example, Story, started};
+
+#[test]
+fn mariadb_takes_the_example_and_usual_statements() {
+    let (mut db, node) = (Server::mariadb(), started());
+    example(&node, &mut db).outage(&mut db, |db| db.process.kill(), Server::restart);
+    statements(&node, &db);
+}
+
+#[test]
+fn mysql_takes_the_example_and_usual_statements() {
+    let Some(mut db) = Server::mysql() else { return };
+    let node = started();
+    example(&node, &mut db);
+    statements(&node, &db);
+}
+
+fn example<'a>(node: &'a Node, db: &mut Server) -> Story<'a, Server> {
+    let example = Example::of("mysql").with("3306", &db.port.to_string());
+    db.sql(&example.code("sql"));
+    db.sql("alter table mqtt.readings add arrival int invisible auto_increment unique");
+    example.run(node);
+    let mut story = Story::new(node, |db: &Server| readings(&db.sql("select clientid, celsius from mqtt.readings order by arrival")));
+    story.texts_stay_texts(AWKWARD, || from_hex(&db.sql("select hex(note) from mqtt.readings")));
+    story.refusal(db, r#"{"celsius": "hot"}"#, "error 1");
+    db.sql("alter table mqtt.readings modify celsius text");
+    story.resend(db);
+    story.outage(db, |db| drop(db.sql("set global read_only = 1")), |db| drop(db.sql("set global read_only = 0")));
+    story
+}
+
+fn statements(node: &Node, db: &Server) {
+    db.sql(
+        "create database other character set utf8mb4; create user writer identified by 'secret' require ssl;
+         grant all on other.* to writer; set global time_zone = '+00:00', max_allowed_packet = 524288",
+    );
+    let run = |sql: &str| db.sql(&format!("use other;\n{sql}"));
+    let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret", "ssl": true});
+    let resource = Resource::new(node, "backend_mysql", "data_to_mysql", config);
+    let cases = [
+        ("datetime(3)", "FROM_UNIXTIME(${item}/1000)", json!(1_700_000_000_123_u64), "2023-11-14 22:13:20.123"),
+        ("datetime", "FROM_UNIXTIME(${item})", json!(1_700_000_000), "2023-11-14 22:13:20"),
+        ("datetime", "${item}", json!("2023-11-14 22:13:20"), "2023-11-14 22:13:20"),
+        ("double", "${item} * 2", json!(1.25), "2.5"),
+        ("double", "${item} * 2", json!("1.25"), "2.5"),
+        ("double", "'${item}'", json!(21.3), "21.3"),
+        ("bigint unsigned", "${item}", json!(u64::MAX), "18446744073709551615"),
+        ("int", "${item}", json!(21.0), "21"),
+        ("bit", "${item}", json!(true), "\x01"),
+        ("int", "'${item.missing}'", json!({}), "NULL"),
+        ("text", "\"dev-${item}\"", json!("o'"), "dev-o'"),
+        ("json", "${item}", json!(["é"]), r#"["é"]"#),
+    ];
+    resource.write_cases(&cases, "", run);
+
+    run("create table raw (b longblob, t text, j json)");
+    resource.write_payload("raw", "insert into raw (b) values (${payload})", BYTES, 0);
+    resource.write_payload("text", "insert into raw (t) values (${payload})", BYTES, 1);
+    resource.write_payload("json", "insert into raw (j) values (${payload})", b"{", 1);
+    resource.write_payload("long", "insert into raw (b) values (${payload})", &vec![b'x'; 600_000], 1);
+    assert_eq!(run("select hex(b) from raw"), "5C783431FF0027");
+
+    run("create table latest (k varchar(9) primary key, n int)");
+    let upsert = "insert into latest values (${clientid}, ${item}) on duplicate key update";
+    resource.write("upsert", &format!("{upsert} n = values(n)"), json!([1, "x", "1x", 1e30, 3, 2]), 3);
+    resource.write("each", &format!("{upsert} n = n * 10 + ${{item}}"), json!([3, 4, "x", 5]), 1);
+    resource.write("update", "update latest set n = n * 10 where k = ${item}", json!([0, false, "device"]), 0);
+    assert_eq!(run("select n from latest"), "23450");
+
+    resource.write_wide_rows(run);
+    resource.write_to_a_changing_table(run, "1146", "alter table late modify v text");
+    run("create table arrivals (k int) engine memory;\ndelimiter //\ncreate procedure meet(id int) begin
+            update counts set n = n + 1 where k = id; insert into arrivals values (id);
+            while (select count(*) < 2 from arrivals) do do sleep(0.02); end while; select now(); end");
+    resource.write_into_a_deadlock(run, "1213");
+}
