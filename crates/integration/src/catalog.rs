@@ -6,6 +6,11 @@ use crate::sinks;
 
 #[rustfmt::skip]
 pub static RESOURCE_TYPES: &[&ResourceType] = &[
+    &sinks::sql::BACKEND_CLICKHOUSE,
+    &sinks::sql::BACKEND_MYSQL,
+    &sinks::sql::BACKEND_PGSQL,
+    &sinks::sql::BACKEND_TIMESCALE,
+    &sinks::sql::TIMESCALEDB,
     &sinks::mqtt::BRIDGE_MQTT,
     &sinks::http::WEB_HOOK,
     &sinks::redis::SINGLE,
@@ -27,6 +32,10 @@ pub static RESOURCE_TYPES: &[&ResourceType] = &[
 
 #[rustfmt::skip]
 pub static ACTION_TYPES: &[&ActionType] = &[
+    &sinks::sql::DATA_TO_CLICKHOUSE,
+    &sinks::sql::DATA_TO_MYSQL,
+    &sinks::sql::DATA_TO_PGSQL,
+    &sinks::sql::DATA_TO_TIMESCALEDB,
     &sinks::mqtt::DATA_TO_MQTT_BROKER,
     &sinks::http::DATA_TO_WEBSERVER,
     &sinks::redis::DATA_TO_REDIS,

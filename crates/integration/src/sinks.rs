@@ -13,3 +13,4 @@ pub mod object;
 pub mod rabbit;
 pub mod redis;
 mod servers;
+pub mod sql;

@@ -59,7 +59,8 @@ impl<T: Target> Encoder for SqlEncoder<T> {
         self.parameters.iter().try_for_each(|source| {
             record.part_with(|out| match source {
                 Source::Value(place) => {
-                    self.write(&values.next().transpose()?.unwrap_or_default(), *place, out);
+                    let value = values.next().transpose().map_err(|fault| fault.to_string())?;
+ self.write(&value.unwrap_or_default(), *place, out);
                     Ok(())
                 }
                 Source::Text(template) => {
