@@ -9,6 +9,7 @@ mod objects;
 #[cfg(feature = "rabbit")]
 mod rabbitmq;
 mod redis;
+mod sql;
 mod story;
 
 use serde_json::Value;

@@ -45,7 +45,12 @@ impl Database for Mysql {
 
     async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
         let stream = handshake::open(server, account).await?;
-        Ok(OpenConnection { stream: BufReader::new(stream), statements: Vec::new(), session: Session::default(), is_idle: true })
+        Ok(OpenConnection {
+            stream: BufReader::new(stream),
+            statements: Vec::new(),
+            session: Session::default(),
+            is_idle: true,
+        })
     }
 }
 
@@ -119,7 +124,8 @@ impl OpenConnection {
                 statement
             }
         };
-        let command = execute(statement, parameters.iter().map(|value| value.map_or(Bound::Null, Bound::Text)));
+        let command =
+            execute(statement, parameters.iter().map(|value| value.map_or(Bound::Null, Bound::Text)));
         self.send(&command).await?;
         // A procedure has a result for each of its queries, and a last one without a table.
         let mut table = Table::default();

@@ -55,7 +55,11 @@ pub trait Connection: Send {
 
     /// Commits the first rows in one transaction, and returns their number. Without rows the server only checks the statement.
     /// The server itself gives up after waiting for `limit`, which is the same in each call.
-    fn write(&mut self, rows: &Rows<'_>, limit: Duration) -> impl Future<Output = Result<usize, WriteError>> + Send;
+    fn write(
+        &mut self,
+        rows: &Rows<'_>,
+        limit: Duration,
+    ) -> impl Future<Output = Result<usize, WriteError>> + Send;
 
     /// Returns whether its last answer was read to the end.
     fn is_usable(&self) -> bool;

@@ -24,7 +24,11 @@ impl<'a> Resource<'a> {
     fn new(node: &'a Node, kind: &str, action: &'static str, mut config: Value) -> Resource<'a> {
         // A time-out on a slow machine would write rows twice.
         config["request_timeout"] = "5m".into();
-        Resource { node, id: data(node, "POST resources", json!({"type": kind, "config": config}))["id"].take(), action }
+        Resource {
+            node,
+            id: data(node, "POST resources", json!({"type": kind, "config": config}))["id"].take(),
+            action,
+        }
     }
 
     fn rule(&self, id: &str, sql: &str) {
@@ -34,7 +38,11 @@ impl<'a> Resource<'a> {
     fn selecting(&self, select: &str, id: &str, sql: &str) {
         let params = json!({"$resource": self.id, "sql": sql, "sql_insert_null": true, "batch_size": 1_000});
         let actions = json!([{"name": self.action, "params": params}]);
-        data(self.node, "POST rules", json!({"id": id, "rawsql": format!("{select} FROM \"{id}\""), "actions": actions}));
+        data(
+            self.node,
+            "POST rules",
+            json!({"id": id, "rawsql": format!("{select} FROM \"{id}\""), "actions": actions}),
+        );
     }
 
     fn publish(&self, id: &str, items: Value) {
@@ -46,13 +54,21 @@ impl<'a> Resource<'a> {
     fn ends(&self, id: &str, expected: [usize; 2]) {
         becomes(json!(expected), || {
             let counts = json!(["success", "failed"].map(|name| metric(self.node, id, name)));
-            if counts == json!(expected) { counts } else { json!([id, counts, metric(self.node, id, "last_error")]) }
+            if counts == json!(expected) {
+                counts
+            } else {
+                json!([id, counts, metric(self.node, id, "last_error")])
+            }
         });
     }
 
     #[track_caller]
     fn fails(&self, id: &str, error: &str) {
-        becomes(error.into(), || Some(metric(self.node, id, "last_error")).filter(|it| !it.to_string().contains(error)).unwrap_or(error.into()));
+        becomes(error.into(), || {
+            Some(metric(self.node, id, "last_error"))
+                .filter(|it| !it.to_string().contains(error))
+                .unwrap_or(error.into())
+        });
     }
 
     /// Writes the items as one batch of a new rule, of which the database refuses some.
@@ -80,7 +96,8 @@ impl<'a> Resource<'a> {
             item[format!("c{at}")] = value.clone();
         }
         run(&format!("create table cases ({}) {engine}", columns.join(", ")));
-        let sql = format!("-- it's ${{nothing}}\ninsert into cases /* ; */ values ({});\n", values.join(", "));
+        let sql =
+            format!("-- it's ${{nothing}}\ninsert into cases /* ; */ values ({});\n", values.join(", "));
         self.write("cases", &sql, vec![item; 7].into(), 0);
         let row = Vec::from_iter(cases.iter().map(|case| case.3)).join("|");
         assert_eq!(Vec::from_iter(run("select * from cases").replace('\t', "|").lines()), [&row; 7]);
@@ -88,8 +105,16 @@ impl<'a> Resource<'a> {
 
     /// Writes 70,000 parameters to the table `wide`.
     fn write_wide_rows(&self, run: impl Fn(&str) -> String) {
-        run(&format!("create table wide ({})", Vec::from_iter((0..700).map(|at| format!("c{at} int"))).join(",")));
-        self.write("wide", &format!("insert into wide values ({})", ["${item}"; 700].join(",")), (1..=100).collect(), 0);
+        run(&format!(
+            "create table wide ({})",
+            Vec::from_iter((0..700).map(|at| format!("c{at} int"))).join(",")
+        ));
+        self.write(
+            "wide",
+            &format!("insert into wide values ({})", ["${item}"; 700].join(",")),
+            (1..=100).collect(),
+            0,
+        );
         assert_eq!(run("select sum(c0 + c699) from wide"), "10100");
     }
 
@@ -117,7 +142,9 @@ impl<'a> Resource<'a> {
 
     /// Two lanes update the rows of `counts` in opposite orders. The procedure `meet` waits until both have locked their first.
     fn write_into_a_deadlock(&self, run: impl Fn(&str) -> String, error: &str) {
-        run("create table counts (k int primary key, n int); insert into counts values (1, 0), (2, 0), (3, 0)");
+        run(
+            "create table counts (k int primary key, n int); insert into counts values (1, 0), (2, 0), (3, 0)",
+        );
         self.rule("deadlock", "call meet(${item})");
         self.node.client("a").publish("deadlock", "[1, 2, 3]", 1);
         self.node.client("b").publish("deadlock", "[2, 1, 3]", 1);
@@ -134,7 +161,9 @@ fn readings(lines: &str) -> Vec<Reading> {
 
 /// Reads a text in hexadecimal digits from each line.
 fn from_hex(lines: &str) -> Vec<String> {
-    let bytes = |line: &str| (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect();
+    let bytes = |line: &str| {
+        (0..line.len()).step_by(2).map(|at| u8::from_str_radix(&line[at..at + 2], 16).unwrap()).collect()
+    };
     lines.lines().map(|line| String::from_utf8(bytes(line)).unwrap()).collect()
 }
 

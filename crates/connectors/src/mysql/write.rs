@@ -16,10 +16,34 @@ const PIPELINE_BYTES: usize = 32 << 10;
 
 const PACKET_TOO_LARGE: u16 = 1153;
 /// Violated constraints: unique and foreign keys, `NOT NULL`, checks, and the ranges of partitions.
-const OF_CONSTRAINT: [u16; 14] = [1022, 1048, 1062, 1169, 1216, 1217, 1263, 1369, 1451, 1452, 1526, 1586, 3819, 4025];
+const OF_CONSTRAINT: [u16; 14] =
+    [1022, 1048, 1062, 1169, 1216, 1217, 1263, 1369, 1451, 1452, 1526, 1586, 3819, 4025];
 /// Values that are too large, out of range, or no number, time, geometry or JSON.
 const OF_VALUE: [u16; 24] = [
-    1118, PACKET_TOO_LARGE, 1264, 1265, 1292, 1300, 1365, 1367, 1406, 1411, 1416, 1441, 1525, 1690, 1916, 1918, 3037, 3140, 3141, 3144, 3146, 3151, 3156, 3157,
+    1118,
+    PACKET_TOO_LARGE,
+    1264,
+    1265,
+    1292,
+    1300,
+    1365,
+    1367,
+    1406,
+    1411,
+    1416,
+    1441,
+    1525,
+    1690,
+    1916,
+    1918,
+    3037,
+    3140,
+    3141,
+    3144,
+    3146,
+    3151,
+    3156,
+    3157,
 ];
 /// The columns of the statement do not fit the table: one is ambiguous, named twice, missing or generated; or a function has the wrong
 /// number of arguments.
@@ -57,7 +81,10 @@ impl OpenConnection {
     async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
         if self.session.packet_bytes_max == 0 {
             let seconds = limit.as_secs().max(1);
-            self.query(&format!("SET autocommit = 1, innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}")).await?;
+            self.query(&format!(
+                "SET autocommit = 1, innodb_lock_wait_timeout = {seconds}, lock_wait_timeout = {seconds}"
+            ))
+            .await?;
             let bytes = self.run("SELECT @@max_allowed_packet", &[]).await?.number();
             self.session.packet_bytes_max = bytes.ok_or_else(malformed)? as usize;
         }
@@ -70,11 +97,13 @@ impl OpenConnection {
     }
 
     async fn prepared(&mut self, rows: &Rows<'_>, count: usize) -> Result<u32, Trouble> {
-        let known = self.session.statements.iter().find(|(size, text, _)| *size == count && text == rows.statement.0);
+        let known =
+            self.session.statements.iter().find(|(size, text, _)| *size == count && text == rows.statement.0);
         if let Some((_, _, statement)) = known.filter(|_| rows.count() > 0) {
             return Ok(*statement);
         }
-        let statement = self.prepare(&rows.statement.text(count, Mysql::parameter), count * rows.width).await?;
+        let statement =
+            self.prepare(&rows.statement.text(count, Mysql::parameter), count * rows.width).await?;
         self.session.statements.push((count, rows.statement.0.to_owned(), statement));
         Ok(statement)
     }
@@ -97,7 +126,9 @@ impl OpenConnection {
         let written = self.pipeline(statement, rows).await;
         match &written {
             Ok(()) => self.query("COMMIT").await?,
-            Err(Trouble::Server(code, _)) if class_of(*code) == ErrorClass::Value => self.query("ROLLBACK").await?,
+            Err(Trouble::Server(code, _)) if class_of(*code) == ErrorClass::Value => {
+                self.query("ROLLBACK").await?
+            }
             Err(_) => return written,
         }
         // The outcome stands even if the connection ends now.
@@ -116,7 +147,9 @@ impl OpenConnection {
             self.send_packets(&std::mem::take(&mut packets)).await?;
             for _ in 0..std::mem::take(&mut unanswered) {
                 match self.skip_results().await {
-                    error @ Err(Trouble::Server(code, _)) if class_of(code) == ErrorClass::Value => refused = refused.and(error),
+                    error @ Err(Trouble::Server(code, _)) if class_of(code) == ErrorClass::Value => {
+                        refused = refused.and(error)
+                    }
                     other => other?,
                 }
             }
@@ -131,7 +164,10 @@ impl OpenConnection {
     fn within_limit(&self, command: Vec<u8>) -> Result<Vec<u8>, Trouble> {
         let max = self.session.packet_bytes_max;
         if command.len() >= max {
-            return Err(Trouble::Server(PACKET_TOO_LARGE, format!("the values exceed max_allowed_packet, which is {max}")));
+            return Err(Trouble::Server(
+                PACKET_TOO_LARGE,
+                format!("the values exceed max_allowed_packet, which is {max}"),
+            ));
         }
         Ok(command)
     }

@@ -20,7 +20,12 @@ pub(super) struct ParameterType {
 }
 
 /// Writes a Bind message. The `types` are those of one row.
-pub(super) fn bind(statement: &str, parameters: &[Parameter<'_>], types: &[ParameterType], out: &mut BytesMut) -> Result<(), Trouble> {
+pub(super) fn bind(
+    statement: &str,
+    parameters: &[Parameter<'_>],
+    types: &[ParameterType],
+    out: &mut BytesMut,
+) -> Result<(), Trouble> {
     // An empty list of formats stands for text.
     let formats = if types.iter().any(|it| it.is_bytes) { parameters.len() } else { 0 };
     let formats = types.iter().cycle().take(formats).map(|it| i16::from(it.is_bytes));
@@ -32,9 +37,15 @@ pub(super) fn bind(statement: &str, parameters: &[Parameter<'_>], types: &[Param
 fn put(Parameter { kind, bytes }: Parameter<'_>, oid: Oid, out: &mut BytesMut) -> IsNull {
     match (kind, oid) {
         (ParameterKind::Null, _) => return IsNull::Yes,
-        (ParameterKind::Boolean, INT2 | INT4 | INT8) => out.put_u8(if bytes == b"true" { b'1' } else { b'0' }),
-        (ParameterKind::Number, INT2 | INT4 | INT8) => out.put_slice(bytes.strip_suffix(b".0").unwrap_or(bytes)),
-        (ParameterKind::Array, _) if ARRAYS.contains(&oid) => out.put_slice(array(bytes).as_deref().unwrap_or(bytes)),
+        (ParameterKind::Boolean, INT2 | INT4 | INT8) => {
+            out.put_u8(if bytes == b"true" { b'1' } else { b'0' })
+        }
+        (ParameterKind::Number, INT2 | INT4 | INT8) => {
+            out.put_slice(bytes.strip_suffix(b".0").unwrap_or(bytes))
+        }
+        (ParameterKind::Array, _) if ARRAYS.contains(&oid) => {
+            out.put_slice(array(bytes).as_deref().unwrap_or(bytes))
+        }
         _ => out.put_slice(bytes),
     }
     IsNull::No

@@ -41,7 +41,13 @@ pub(crate) enum Trouble {
 
 impl Wire {
     pub fn new(stream: Box<dyn AsyncStream>) -> Wire {
-        Wire { stream, input: BytesMut::new(), output: BytesMut::new(), message_bytes_max: ROW_BYTES_MAX, process_id: 0 }
+        Wire {
+            stream,
+            input: BytesMut::new(),
+            output: BytesMut::new(),
+            message_bytes_max: ROW_BYTES_MAX,
+            process_id: 0,
+        }
     }
 
     /// Sends the output, and returns the next message that is no notice and no error.

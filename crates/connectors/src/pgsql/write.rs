@@ -51,9 +51,13 @@ impl OpenConnection {
     pub(super) async fn write_rows(&mut self, rows: &Rows<'_>, limit: Duration) -> Result<usize, WriteError> {
         self.set_up(limit).await.map_err(classify)?;
         let known = self.session.statements.remove_entry(rows.statement.0);
-        let is_known = rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
+        let is_known =
+            rows.count() > 0 && known.as_ref().is_some_and(|(_, it)| it.at.elapsed() < TYPES_AGE_MAX);
         let (text, mut described) = known.unwrap_or_else(|| {
-            (rows.statement.0.to_owned(), Described { types: Vec::new(), at: Instant::now(), names: HashMap::new() })
+            (
+                rows.statement.0.to_owned(),
+                Described { types: Vec::new(), at: Instant::now(), names: HashMap::new() },
+            )
         });
         if !is_known {
             self.describe(rows, &mut described).await?;
@@ -61,7 +65,9 @@ impl OpenConnection {
         let mut written = self.execute(rows, &mut described).await.map_err(classify);
         // The value may fit a column that has just got another type.
         if is_known
-            && written.as_ref().is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
+            && written
+                .as_ref()
+                .is_err_and(|error| matches!(error.class, ErrorClass::Value | ErrorClass::Statement))
             && self.describe(rows, &mut described).await?
         {
             written = self.execute(rows, &mut described).await.map_err(classify);
@@ -73,7 +79,9 @@ impl OpenConnection {
     /// Sets the time limit, and makes room for statements.
     async fn set_up(&mut self, limit: Duration) -> Result<(), Trouble> {
         if self.session.route.is_none() {
-            let set_limit = |is_local| format!("SELECT set_config('statement_timeout', '{}', {is_local})", limit.as_millis());
+            let set_limit = |is_local| {
+                format!("SELECT set_config('statement_timeout', '{}', {is_local})", limit.as_millis())
+            };
             // A pooler invents the number that it gives at the login.
             let process = self.run("SELECT pg_backend_pid()", &[]).await?.number();
             self.session.route = Some(if process == Some(self.wire.process_id.into()) {
@@ -106,7 +114,11 @@ impl OpenConnection {
         Ok(has_changed)
     }
 
-    async fn types(&mut self, rows: &Rows<'_>, former: &[ParameterType]) -> Result<Vec<ParameterType>, Trouble> {
+    async fn types(
+        &mut self,
+        rows: &Rows<'_>,
+        former: &[ParameterType],
+    ) -> Result<Vec<ParameterType>, Trouble> {
         let text = rows.statement.text(1, Postgresql::parameter);
         let mut declared: Vec<_> = former.iter().map(|it| it.declared).collect();
         declared.resize(rows.width, UNKNOWN);
@@ -139,7 +151,11 @@ impl OpenConnection {
         Ok(self.run(&query, &[]).await?.rows == [[Value::Boolean(true)]])
     }
 
-    async fn execute(&mut self, rows: &Rows<'_>, Described { types, names, .. }: &mut Described) -> Result<(), Trouble> {
+    async fn execute(
+        &mut self,
+        rows: &Rows<'_>,
+        Described { types, names, .. }: &mut Described,
+    ) -> Result<(), Trouble> {
         let parse = |name: &str, count: usize, out: &mut _| {
             let oids = types.iter().map(|it| it.oid).cycle().take(count * rows.width);
             frontend::parse(name, &rows.statement.text(count, Postgresql::parameter), oids, out)

@@ -53,7 +53,11 @@ impl<D: Database> Pool<D> {
 
 impl<D: Database> WritePool<D> {
     pub fn new(account: Account, server: Server, size: usize) -> WritePool<D> {
-        WritePool { account, free: Semaphore::new(size.max(1)), pool: ServerPool { server, idle: Mutex::default() } }
+        WritePool {
+            account,
+            free: Semaphore::new(size.max(1)),
+            pool: ServerPool { server, idle: Mutex::default() },
+        }
     }
 
     /// Runs [`Connection::write`] on a free connection. If this future is dropped, the connection closes.
@@ -86,7 +90,8 @@ impl<D: Database> WritePool<D> {
     pub async fn check(&self) -> Result<(), String> {
         let _turn = self.free.acquire().await;
         let answer = self.pool.look_up(&self.account, D::IS_READ_ONLY, &[]).await;
-        let table = answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.why()))?;
+        let table =
+            answer.map_err(Fault::NoAnswer).flatten().map_err(|fault| self.with_address(fault.why()))?;
         if table.number() == Some(1) {
             self.pool.idle.lock().clear();
             return Err(self.with_address("the server is read-only"));

@@ -59,7 +59,10 @@ impl Parameter<'_> {
     pub fn decode(stored: &[u8]) -> Option<Parameter<'_>> {
         use ParameterKind::{Array, Boolean, Null, Number, Object, Operand, Text};
         let (kind, bytes) = stored.split_first()?;
-        Some(Parameter { kind: *[Null, Text, Number, Operand, Boolean, Array, Object].get(usize::from(*kind))?, bytes })
+        Some(Parameter {
+            kind: *[Null, Text, Number, Operand, Boolean, Array, Object].get(usize::from(*kind))?,
+            bytes,
+        })
     }
 }
 
@@ -74,7 +77,12 @@ pub struct Rows<'a> {
 
 impl<'a> Rows<'a> {
     pub fn new(statement: Statement<'a>) -> Rows<'a> {
-        Rows { statement, width: statement.0.matches(Statement::PARAMETER).count(), count: 0, parameters: Vec::new() }
+        Rows {
+            statement,
+            width: statement.0.matches(Statement::PARAMETER).count(),
+            count: 0,
+            parameters: Vec::new(),
+        }
     }
 
     /// Adds a row, and returns false instead if it has the wrong number of parameters.

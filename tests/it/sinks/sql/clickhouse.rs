@@ -31,13 +31,21 @@ impl Server {
              <quota>default</quota></broker></users></yandex>"
         );
         std::fs::write(dir.path().join("config.xml"), config).unwrap();
-        let process = Process::start("/usr/sbin/clickhouse-server", &[&format!("--config-file={path}/config.xml")], dir.path(), "server");
+        let process = Process::start(
+            "/usr/sbin/clickhouse-server",
+            &[&format!("--config-file={path}/config.xml")],
+            dir.path(),
+            "server",
+        );
         Server { process: process.listening(port), port, tls_port, dir }
     }
 
     fn sql(&self, statement: &str) -> String {
         let url = format!("http://broker:secret@127.0.0.1:{}", self.port);
-        let output = Command::new("curl").args(["-s", "--noproxy", "*", "--fail-with-body", "--data-binary", statement, &url]).output().unwrap();
+        let output = Command::new("curl")
+            .args(["-s", "--noproxy", "*", "--fail-with-body", "--data-binary", statement, &url])
+            .output()
+            .unwrap();
         let text = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success(), "{statement}: {text}");
         text.trim().to_owned()
@@ -48,18 +56,22 @@ impl Server {
 #[ignore = "make test-sinks"]
 fn clickhouse_takes_the_example_and_usual_statements() {
     let (mut db, node) = (Server::new(), started());
-    let example = Example::of("clickhouse").with("8123", &db.port.to_string()).with(r#""batch_time": 1000"#, r#""batch_time": 20"#);
+    let example = Example::of("clickhouse")
+        .with("8123", &db.port.to_string())
+        .with(r#""batch_time": 1000"#, r#""batch_time": 20"#);
     db.sql(&example.code("sql"));
     db.sql("create materialized view arrivals engine = Log as select clientid, celsius from readings");
     example.run(&node);
-    let mut story = Story::new(&node, |db: &Server| readings(&db.sql("select * from arrivals settings max_threads = 1")));
+    let mut story =
+        Story::new(&node, |db: &Server| readings(&db.sql("select * from arrivals settings max_threads = 1")));
     story.texts_stay_texts(AWKWARD, || from_hex(&db.sql("select hex(note) from readings final")));
     story.refusal(&db, r#"{"celsius": "hot"}"#, "Code: ");
     story.outage(&mut db, |db| db.process.kill(), |db| db.process.start_again(db.port));
     story.outage(&mut db, |db| db.process.freeze(), |db| db.process.thaw());
 
     let (server, authority) = (format!("https://localhost:{}", db.tls_port), db.dir.path().join("ca.pem"));
-    let config = json!({"server": server, "user": "broker", "key": "secret", "verify": true, "cacertfile": authority});
+    let config =
+        json!({"server": server, "user": "broker", "key": "secret", "verify": true, "cacertfile": authority});
     let error = |changes| resource_error(&node, "backend_clickhouse", &with(config.clone(), changes));
     assert_eq!(error(json!({})), None);
     assert!(error(json!({"key": "other"})).unwrap().contains("password"));

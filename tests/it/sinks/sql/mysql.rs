@@ -27,12 +27,18 @@ fn example<'a>(node: &'a Node, db: &mut Server) -> Story<'a, Server> {
     db.sql(&example.code("sql"));
     db.sql("alter table mqtt.readings add arrival int invisible auto_increment unique");
     example.run(node);
-    let mut story = Story::new(node, |db: &Server| readings(&db.sql("select clientid, celsius from mqtt.readings order by arrival")));
+    let mut story = Story::new(node, |db: &Server| {
+        readings(&db.sql("select clientid, celsius from mqtt.readings order by arrival"))
+    });
     story.texts_stay_texts(AWKWARD, || from_hex(&db.sql("select hex(note) from mqtt.readings")));
     story.refusal(db, r#"{"celsius": "hot"}"#, "error 1");
     db.sql("alter table mqtt.readings modify celsius text");
     story.resend(db);
-    story.outage(db, |db| drop(db.sql("set global read_only = 1")), |db| drop(db.sql("set global read_only = 0")));
+    story.outage(
+        db,
+        |db| drop(db.sql("set global read_only = 1")),
+        |db| drop(db.sql("set global read_only = 0")),
+    );
     story
 }
 
@@ -45,7 +51,12 @@ fn statements(node: &Node, db: &Server) {
     let config = json!({"server": format!("127.0.0.1:{}", db.port), "database": "other", "username": "writer", "password": "secret", "ssl": true});
     let resource = Resource::new(node, "backend_mysql", "data_to_mysql", config);
     let cases = [
-        ("datetime(3)", "FROM_UNIXTIME(${item}/1000)", json!(1_700_000_000_123_u64), "2023-11-14 22:13:20.123"),
+        (
+            "datetime(3)",
+            "FROM_UNIXTIME(${item}/1000)",
+            json!(1_700_000_000_123_u64),
+            "2023-11-14 22:13:20.123",
+        ),
         ("datetime", "FROM_UNIXTIME(${item})", json!(1_700_000_000), "2023-11-14 22:13:20"),
         ("datetime", "${item}", json!("2023-11-14 22:13:20"), "2023-11-14 22:13:20"),
         ("double", "${item} * 2", json!(1.25), "2.5"),
@@ -71,7 +82,12 @@ fn statements(node: &Node, db: &Server) {
     let upsert = "insert into latest values (${clientid}, ${item}) on duplicate key update";
     resource.write("upsert", &format!("{upsert} n = values(n)"), json!([1, "x", "1x", 1e30, 3, 2]), 3);
     resource.write("each", &format!("{upsert} n = n * 10 + ${{item}}"), json!([3, 4, "x", 5]), 1);
-    resource.write("update", "update latest set n = n * 10 where k = ${item}", json!([0, false, "device"]), 0);
+    resource.write(
+        "update",
+        "update latest set n = n * 10 where k = ${item}",
+        json!([0, false, "device"]),
+        0,
+    );
     assert_eq!(run("select n from latest"), "23450");
 
     resource.write_wide_rows(run);

@@ -70,6 +70,24 @@ impl Server {
         self.process.as_ref().expect("the server runs")
     }
 
+    /// Starts PgBouncer in transaction mode, with two connections to this server.
+    pub fn pgbouncer(&self, port: u16) -> Process {
+        let dir = self.dir.path();
+        std::fs::write(dir.join("users.txt"), "\"broker\" \"secret\"\n").expect("writes the file");
+        let lines = format!(
+            "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
+         unix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users.txt\npool_mode = transaction\ndefault_pool_size = 2\n",
+            self.port
+        );
+        std::fs::write(dir.join("pgbouncer.ini"), lines).expect("writes the file");
+        let command = match is_root() {
+            true => vec!["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "pgbouncer"],
+            false => vec!["pgbouncer"],
+        };
+        let arguments: Vec<&str> = command[1..].iter().copied().chain(["pgbouncer.ini"]).collect();
+        Process::start(command[0], &arguments, dir, "pgbouncer").listening(port)
+    }
+
     /// Returns the words of a command. The server refuses to run as root.
     fn command(&self, program: &str, arguments: &str) -> Vec<String> {
         let user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"];

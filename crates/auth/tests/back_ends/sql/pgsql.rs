@@ -4,7 +4,7 @@ use broker::access::Operation;
 
 use super::{check_acl, check_acl_of_4_4, check_kinds_of_faults, check_login};
 use crate::process::postgresql::Server;
-use crate::process::{Process, free_port, is_root, wait_for};
+use crate::process::{free_port, wait_for};
 use crate::requests::{
     authorize, back_end, client, documented, eventually, is_expected, login, try_back_end,
 };
@@ -225,20 +225,7 @@ async fn tls_and_accounts_are_used() {
 async fn pgbouncer_may_be_between() {
     let server = Server::new();
     let port = free_port();
-    let dir = server.dir.path();
-    std::fs::write(dir.join("users.txt"), "\"broker\" \"secret\"\n").unwrap();
-    let lines = format!(
-        "[databases]\npostgres = host=127.0.0.1 port={}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = {port}\n\
-         unix_socket_dir =\nauth_type = scram-sha-256\nauth_file = users.txt\npool_mode = transaction\ndefault_pool_size = 2\n",
-        server.port
-    );
-    std::fs::write(dir.join("pgbouncer.ini"), lines).unwrap();
-    let command = match is_root() {
-        true => vec!["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups", "pgbouncer"],
-        false => vec!["pgbouncer"],
-    };
-    let arguments: Vec<&str> = command[1..].iter().copied().chain(["pgbouncer.ini"]).collect();
-    let _proxy = Process::start(command[0], &arguments, dir, "pgbouncer").listening(port);
+    let _proxy = server.pgbouncer(port);
     let database = back_end(PLUGIN, &format!("{}{AUTH}{SUPER}{ACL}", settings(port)));
     let (u, root) = (client("u"), client("root"));
     let many: Vec<_> = (0..100)

@@ -31,8 +31,13 @@ enum Source {
     Text(Template),
 }
 
-pub(super) fn compile<T: Target>(params: &Params, _: &Params, _: &Environment) -> Result<Box<dyn Encoder>, String> {
-    let Parsed { statement, parameters } = parse(params.text("sql"), T::DIALECT).map_err(|why| format!("sql: {why}"))?;
+pub(super) fn compile<T: Target>(
+    params: &Params,
+    _: &Params,
+    _: &Environment,
+) -> Result<Box<dyn Encoder>, String> {
+    let Parsed { statement, parameters } =
+        parse(params.text("sql"), T::DIALECT).map_err(|why| format!("sql: {why}"))?;
     let mut values = String::new();
     let source = |(template, place): (String, Place)| {
         let name = template.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
@@ -60,7 +65,7 @@ impl<T: Target> Encoder for SqlEncoder<T> {
             record.part_with(|out| match source {
                 Source::Value(place) => {
                     let value = values.next().transpose().map_err(|fault| fault.to_string())?;
- self.write(&value.unwrap_or_default(), *place, out);
+                    self.write(&value.unwrap_or_default(), *place, out);
                     Ok(())
                 }
                 Source::Text(template) => {
@@ -85,7 +90,9 @@ impl<T> SqlEncoder<T> {
         let kind = match (value, place) {
             (Value::Null, _) => ParameterKind::Null,
             (Value::Missing, _) if self.is_missing_null => ParameterKind::Null,
-            (Value::Missing | Value::Text(_) | Value::Bits(..), _) | (_, Place::Quoted) => ParameterKind::Text,
+            (Value::Missing | Value::Text(_) | Value::Bits(..), _) | (_, Place::Quoted) => {
+                ParameterKind::Text
+            }
             (Value::Bool(_), _) => ParameterKind::Boolean,
             (Value::Array(_), _) => ParameterKind::Array,
             (Value::Object(_), _) => ParameterKind::Object,

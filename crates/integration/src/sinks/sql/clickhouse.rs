@@ -9,7 +9,10 @@ use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, Wri
 use serde_json::Value;
 
 use super::action::compile;
-use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SYNC_TIMEOUT, USERNAME};
+use super::form::{
+    DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SYNC_TIMEOUT,
+    USERNAME,
+};
 use super::lexer::Dialect;
 use super::sink::{SqlSink, Target};
 use crate::component::{ActionType, Behaviour, ResourceType};
@@ -19,11 +22,15 @@ use crate::form::{Field, Params};
 use crate::sinks::data::{FOREIGN, Format};
 
 /// Values that cannot be parsed or converted, are out of range or violate a constraint. `errorCodeToName` of the server names the codes.
-const OF_VALUE: [u32; 30] = [6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407, 441, 467, 469, 675, 676, 691];
+const OF_VALUE: [u32; 30] = [
+    6, 25, 26, 27, 32, 33, 38, 41, 43, 53, 69, 70, 72, 117, 128, 130, 131, 153, 190, 321, 349, 376, 386, 407,
+    441, 467, 469, 675, 676, 691,
+];
 /// An unknown column, function, table or database, or wrong syntax.
 const OF_STATEMENT: [u32; 10] = [8, 10, 15, 16, 42, 46, 47, 60, 62, 81];
 /// A refused login, a read-only account or replica, exhausted quotas or disks, or a lost Keeper or quorum.
-const OF_SERVER: [u32; 18] = [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
+const OF_SERVER: [u32; 18] =
+    [164, 192, 193, 194, 195, 201, 202, 209, 210, 225, 242, 243, 285, 286, 319, 497, 516, 999];
 /// Limits of time, memory and partitions, which a smaller batch may meet.
 const OF_SIZE: [u32; 3] = [159, 241, TOO_MANY_PARTS];
 const TOO_MANY_PARTS: u32 = 252;
@@ -87,7 +94,11 @@ impl Target for ClickHouse {
 impl ClickHouse {
     /// Another answer than the expected one is a late error, or comes from another kind of server.
     async fn run(&self, body: Vec<u8>, expected: &str) -> Result<(), WriteError> {
-        let reply = self.api.send("POST", &self.target, &[], body).await.map_err(|why| ErrorClass::Timeout.because(why))?;
+        let reply = self
+            .api
+            .send("POST", &self.target, &[], body)
+            .await
+            .map_err(|why| ErrorClass::Timeout.because(why))?;
         if reply.status == 200 && reply.body.trim() == expected {
             return Ok(());
         }

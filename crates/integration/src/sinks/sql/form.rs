@@ -11,17 +11,37 @@ use crate::delivery::Sink;
 use crate::environment::Environment;
 use crate::form::{Field, Kind, Params};
 
-pub(super) const SERVER: Field = Field::new("server", Kind::Text, ["Server", "服务器"], ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"]).required();
-pub(super) const DATABASE: Field = Field::new("database", Kind::Text, ["Database", "数据库"], ["The name of the database.", "数据库名称。"]);
-pub(super) const USERNAME: Field = Field::new("username", Kind::Text, ["User name", "用户名"], ["The account of the nodes.", "节点使用的账号。"]);
-pub(super) const PASSWORD: Field = Field::new("password", Kind::Password, ["Password", "密码"], ["The password of the account.", "该账号的密码。"]).default("");
+pub(super) const SERVER: Field = Field::new(
+    "server",
+    Kind::Text,
+    ["Server", "服务器"],
+    ["`HOST` or `HOST:PORT`.", "`HOST` 或 `HOST:PORT`。"],
+)
+.required();
+pub(super) const DATABASE: Field =
+    Field::new("database", Kind::Text, ["Database", "数据库"], ["The name of the database.", "数据库名称。"]);
+pub(super) const USERNAME: Field = Field::new(
+    "username",
+    Kind::Text,
+    ["User name", "用户名"],
+    ["The account of the nodes.", "节点使用的账号。"],
+);
+pub(super) const PASSWORD: Field = Field::new(
+    "password",
+    Kind::Password,
+    ["Password", "密码"],
+    ["The password of the account.", "该账号的密码。"],
+)
+.default("");
 #[rustfmt::skip]
 pub(super) const POOL_SIZE: Field = Field::new("pool_size", Kind::Number(1, 1_024), ["Connections", "连接数"],
     ["The most connections of each node.", "每个节点的最大连接数。"]).default("8");
 #[rustfmt::skip]
 pub(super) const REQUEST_TIMEOUT: Field = Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
     ["The time for a new connection, and for a batch.", "建立连接以及写入一批记录的时限。"]).default("5s").advanced();
-pub(super) const SSL: Field = Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"]).default("false");
+pub(super) const SSL: Field =
+    Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"])
+        .default("false");
 
 #[rustfmt::skip]
 pub(super) const SQL: Field = Field::new("sql", Kind::LongText, ["Statement", "SQL 语句"],
@@ -38,12 +58,18 @@ pub(super) const SYNC_TIMEOUT: Field = Field::new("sync_timeout", Kind::Number(0
     ["Milliseconds that a PUBACK may wait with `sync`.", "`sync` 模式下 PUBACK 最长等待的毫秒数。"]).default("5000");
 
 /// Prepares the connections to PostgreSQL or MySQL.
-pub(super) fn open<D: Database>(config: &Params, environment: &Environment, default_port: u16) -> Result<Arc<dyn Sink>, String>
+pub(super) fn open<D: Database>(
+    config: &Params,
+    environment: &Environment,
+    default_port: u16,
+) -> Result<Arc<dyn Sink>, String>
 where
     WritePool<D>: Target,
 {
     let address = ServerAddress::parse(config.text("server").trim(), default_port);
-    let address = address.filter(|it| !it.host.contains([',', '/', '@', ' '])).ok_or("server must be one HOST or HOST:PORT")?;
+    let address = address
+        .filter(|it| !it.host.contains([',', '/', '@', ' ']))
+        .ok_or("server must be one HOST or HOST:PORT")?;
     let limit = config.duration("request_timeout");
     if !(100..=3_600_000).contains(&limit.as_millis()) {
         return Err("request_timeout must be from 100ms to 1h".into());
@@ -55,7 +81,8 @@ where
         password: given("password").map(|text| Secret::new(text.to_owned())),
     };
     let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
-    let server = Server::all(&[address], tls.as_ref(), TimeLimits { connect: limit, answer: limit })?.remove(0);
+    let server =
+        Server::all(&[address], tls.as_ref(), TimeLimits { connect: limit, answer: limit })?.remove(0);
     let size = config.number("pool_size") as usize;
     Ok(Arc::new(SqlSink::new(Arc::new(WritePool::<D>::new(account, server, size)), size)))
 }

@@ -52,7 +52,9 @@ pub(super) fn tokens(mut rest: &str, dialect: Dialect) -> Result<Vec<Token<'_>>,
             return if depth == 0 { Ok(tokens) } else { Err("a bracket is not closed".into()) };
         };
         let (kind, length) = token(first, start, dialect)?;
-        depth = depth.checked_sub(matches!(first, ')' | ']').into()).ok_or("a bracket is closed, but was not opened")?;
+        depth = depth
+            .checked_sub(matches!(first, ')' | ']').into())
+            .ok_or("a bracket is closed, but was not opened")?;
         tokens.push(Token { kind, text: &start[..length], is_spaced: start.len() < rest.len(), depth });
         depth += usize::from(matches!(first, '(' | '['));
         rest = &start[length..];
@@ -63,7 +65,7 @@ fn skip_comments(mut text: &str, dialect: Dialect) -> Result<&str, String> {
     loop {
         text = text.trim_start();
         text = match (text.as_bytes(), dialect) {
-            ([b'-', b'-', b'!'.., ..] | [b'/', b'*', b'!' | b'+', ..], Dialect::Mysql) => return Ok(text),
+            ([b'-', b'-', b'!'..=u8::MAX, ..] | [b'/', b'*', b'!' | b'+', ..], Dialect::Mysql) => return Ok(text),
             ([b'-', b'-', ..], _) | ([b'#', ..], Dialect::Mysql | Dialect::ClickHouse) => {
                 text.split_once('\n').map_or("", |(_, rest)| rest)
             }
@@ -98,14 +100,19 @@ fn token(first: char, text: &str, dialect: Dialect) -> Result<(Kind, usize), Str
         ([b'$', b'0'..=b'9', ..], Dialect::Postgresql) | ([b'?', ..], Dialect::Mysql) => {
             return Err("write a placeholder such as ${clientid} instead of $1 or ?".into());
         }
-        ([b'$', ..], Dialect::Postgresql | Dialect::ClickHouse) => dollar_string(text).ok_or("a string in dollar signs is not closed")?,
+        ([b'$', ..], Dialect::Postgresql | Dialect::ClickHouse) => {
+            dollar_string(text).ok_or("a string in dollar signs is not closed")?
+        }
         ([b'\'', ..], _) | ([b'"', ..], Dialect::Mysql) => string(text, 0, escapes)?,
         ([b'e' | b'E', b'\'', ..], Dialect::Postgresql) => string(text, 1, Some(dialect))?,
         ([b'n' | b'N', b'\'', ..], _) => string(text, 1, escapes)?,
-        ([b'"' | b'`', ..], _) => (Kind::QuotedName, string(text, 0, escapes.filter(|it| *it == Dialect::ClickHouse))?.1),
+        ([b'"' | b'`', ..], _) => {
+            (Kind::QuotedName, string(text, 0, escapes.filter(|it| *it == Dialect::ClickHouse))?.1)
+        }
         ([b'/', b'*', ..], _) => (Kind::Hint, comment_length(text, dialect)?),
         _ if is_in_word(first) => {
-            let ends = |(at, it): &(usize, char)| !(is_in_word(*it) || *it == '$') || text[*at..].starts_with("${");
+            let ends =
+                |(at, it): &(usize, char)| !(is_in_word(*it) || *it == '$') || text[*at..].starts_with("${");
             (Kind::Word, text.char_indices().find(ends).map_or(text.len(), |(at, _)| at))
         }
         _ => (Kind::Symbol, first.len_utf8()),
@@ -137,7 +144,9 @@ fn string(text: &str, start: usize, escapes: Option<Dialect>) -> Result<(Kind, u
                 'r' => content.push('\r'),
                 't' => content.push('\t'),
                 same @ ('\\' | '\'' | '"') => content.push(same),
-                wildcard @ ('%' | '_') if escapes != Some(Dialect::Postgresql) => content.extend(['\\', wildcard]),
+                wildcard @ ('%' | '_') if escapes != Some(Dialect::Postgresql) => {
+                    content.extend(['\\', wildcard])
+                }
                 other => unknown = Some(other),
             },
             letter if Some(letter) != quote => content.push(letter),

@@ -4,7 +4,10 @@ use connectors::pgsql::Postgresql;
 use connectors::sql::{Rows, WriteError, WritePool};
 
 use super::action::compile;
-use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SSL, SYNC_TIMEOUT, USERNAME, open};
+use super::form::{
+    DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SSL, SYNC_TIMEOUT,
+    USERNAME, open,
+};
 use super::lexer::Dialect;
 use super::sink::Target;
 use crate::component::{ActionType, Behaviour, ResourceType};

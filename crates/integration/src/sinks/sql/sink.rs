@@ -62,7 +62,12 @@ impl<T: Target> SqlSink<T> {
     }
 
     async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
-        let cause = error.why.chars().take(CAUSE_CHARACTERS_MAX).map(|it| if it.is_control() { ' ' } else { it }).collect();
+        let cause = error
+            .why
+            .chars()
+            .take(CAUSE_CHARACTERS_MAX)
+            .map(|it| if it.is_control() { ' ' } else { it })
+            .collect();
         match error.class {
             ErrorClass::Value => Outcome::BatchRejected(cause),
             ErrorClass::Statement if self.is_corrected(rows.statement).await => {
@@ -108,7 +113,9 @@ impl<T: Target> Sink for SqlSink<T> {
 
     /// The target is the statement, and the payload is a JSON array of its parameters.
     fn describe(&self, data: &[u8]) -> Value {
-        let Some(rows) = leading_rows(T::FORMAT, [data].into_iter()) else { return json!({"target": "", "payload": ""}) };
+        let Some(rows) = leading_rows(T::FORMAT, [data].into_iter()) else {
+            return json!({"target": "", "payload": ""});
+        };
         let show = |parameter: &Parameter| match (parameter.kind, String::from_utf8_lossy(parameter.bytes)) {
             (ParameterKind::Text, text) => Value::from(text).to_string(),
             (_, json) => json.into_owned(),

@@ -8,9 +8,11 @@ use connectors::sql::{PARAMETERS_MAX, Statement};
 use super::lexer::{Dialect, Kind, Token, tokens};
 
 /// Other statements take no parameters, or would change the session or the transaction of a batch.
-const VERBS: &[&str] = &["INSERT", "UPDATE", "DELETE", "REPLACE", "UPSERT", "MERGE", "CALL", "SELECT", "WITH"];
+const VERBS: &[&str] =
+    &["INSERT", "UPDATE", "DELETE", "REPLACE", "UPSERT", "MERGE", "CALL", "SELECT", "WITH"];
 /// Types that stand before a string, as in `interval '5 seconds'`.
-const LITERAL_TYPES: &[&str] = &["date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb", "uuid"];
+const LITERAL_TYPES: &[&str] =
+    &["date", "time", "timestamp", "timestamptz", "interval", "json", "jsonb", "uuid"];
 
 /// The place of a parameter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,7 +48,9 @@ pub(super) fn parse(sql: &str, dialect: Dialect) -> Result<Parsed, String> {
     }
     let statement = match (dialect, syntax.row()) {
         (Dialect::ClickHouse, None) => return Err("the statement must be INSERT INTO … VALUES (…)".into()),
-        (Dialect::ClickHouse, Some(row)) => syntax.json_each_row(&row).unwrap_or_else(|| syntax.statement(Some(row))),
+        (Dialect::ClickHouse, Some(row)) => {
+            syntax.json_each_row(&row).unwrap_or_else(|| syntax.statement(Some(row)))
+        }
         (_, row) => syntax.statement(row),
     };
     Ok(Parsed { statement, parameters })
@@ -69,7 +73,9 @@ impl Syntax<'_> {
         let source = self.source().unwrap_or(0);
         for (at, token @ Token { text, .. }) in self.tokens.iter().enumerate() {
             let is_name = match token.kind {
-                Kind::Symbol if *text == ";" => return Err("there must be only one statement; use an action for each".into()),
+                Kind::Symbol if *text == ";" => {
+                    return Err("there must be only one statement; use an action for each".into());
+                }
                 Kind::QuotedName | Kind::Hint => text.contains("${"),
                 _ => token.is_parameter() && (at < source || self.is_place_of_name(at)),
             };
@@ -77,7 +83,9 @@ impl Syntax<'_> {
                 return Err(format!("{text} stands for a name, but only values can come from placeholders"));
             }
             if token.is_parameter() && self.is_joined(at) {
-                return Err(format!("{text} is a part of a name or a value; only a value in quotes can have parts, as in 'dev-${{clientid}}'"));
+                return Err(format!(
+                    "{text} is a part of a name or a value; only a value in quotes can have parts, as in 'dev-${{clientid}}'"
+                ));
             }
         }
         Ok(())
@@ -93,7 +101,8 @@ impl Syntax<'_> {
 
     /// True if the token touches a word or another value.
     fn is_joined(&self, at: usize) -> bool {
-        let touch = |pair: &[Token]| !pair[1].is_spaced && pair.iter().all(|token| token.kind != Kind::Symbol);
+        let touch =
+            |pair: &[Token]| !pair[1].is_spaced && pair.iter().all(|token| token.kind != Kind::Symbol);
         match self.tokens[at].kind {
             Kind::Placeholder => self.tokens[at - 1..].windows(2).take(2).any(touch),
             // Strings of bits and of hexadecimal digits.
@@ -112,10 +121,14 @@ impl Syntax<'_> {
 
     /// True if the value has to be a number. `+`, `-` and `%` also apply to times, documents and texts.
     fn is_operand(&self, at: usize) -> bool {
-        let is_number = |token: &Token| token.kind == Kind::Placeholder || token.text.starts_with(|it: char| it.is_ascii_digit());
+        let is_number = |token: &Token| {
+            token.kind == Kind::Placeholder || token.text.starts_with(|it: char| it.is_ascii_digit())
+        };
         let has_operator = |side: isize| {
             self.is(at, side, &["*", "/", "DIV"])
-                || (self.is(at, side, &["+", "-", "%"]) && self.near(at, 2 * side).is_some_and(is_number) && !self.is(at, 3, &[":"]))
+                || (self.is(at, side, &["+", "-", "%"])
+                    && self.near(at, 2 * side).is_some_and(is_number)
+                    && !self.is(at, 3, &[":"]))
         };
         (has_operator(-1) || has_operator(1)) && !self.is(at, 1, &[":"])
     }
@@ -124,15 +137,22 @@ impl Syntax<'_> {
     fn source(&self) -> Option<usize> {
         let is_source = |at: &usize| {
             self.is(*at, 0, &["SELECT", "WITH"])
-                || (self.is(*at, 0, &["VALUES", "VALUE", "SET"]) && self.tokens[*at].depth == 0 && !self.is(*at, -1, &["INTO", "."]))
+                || (self.is(*at, 0, &["VALUES", "VALUE", "SET"])
+                    && self.tokens[*at].depth == 0
+                    && !self.is(*at, -1, &["INTO", "."]))
         };
         (0..self.tokens.len()).find(is_source).filter(|_| self.is(0, 0, &["INSERT", "REPLACE"]))
     }
 
     /// Returns the rows of an `INSERT`, if repeating them has the same effect as repeating the statement.
     fn row(&self) -> Option<RangeInclusive<usize>> {
-        let start = 1 + self.source().filter(|at| self.is(*at, 0, &["VALUES", "VALUE"]) && self.is(*at, 1, &["("]))?;
-        let length = self.tokens[start..].iter().take_while(|token| token.depth > 0 || token.is(&["(", ")", ","])).count();
+        let start = 1 + self
+            .source()
+            .filter(|at| self.is(*at, 0, &["VALUES", "VALUE"]) && self.is(*at, 1, &["("]))?;
+        let length = self.tokens[start..]
+            .iter()
+            .take_while(|token| token.depth > 0 || token.is(&["(", ")", ","]))
+            .count();
         let (row, tail) = self.tokens[start..].split_at(length);
         let has = |tokens: &[Token], word| tokens.iter().any(|token| token.is(&[word]));
         // A subquery would not see the earlier rows of its batch.
@@ -152,7 +172,9 @@ impl Syntax<'_> {
     fn statement(&self, row: Option<RangeInclusive<usize>>) -> String {
         let last = self.tokens.len() - 1;
         let Some((start, end)) = row.map(RangeInclusive::into_inner) else { return self.text(0..=last) };
-        [0..=start - 1, start..=end, end + 1..=last].map(|part| self.text(part)).join(&Statement::ROW.to_string())
+        [0..=start - 1, start..=end, end + 1..=last]
+            .map(|part| self.text(part))
+            .join(&Statement::ROW.to_string())
     }
 
     fn text(&self, part: RangeInclusive<usize>) -> String {
@@ -160,9 +182,11 @@ impl Syntax<'_> {
         for at in part {
             let token = &self.tokens[at];
             // A parameter has no quotes that separate it from a word.
-            let is_spaced = token.is_spaced || (token.kind != Kind::Symbol && self.near(at, -1).is_some_and(|before| {
-                before.kind != Kind::Symbol && (before.is_parameter() || token.is_parameter())
-            }));
+            let is_spaced = token.is_spaced
+                || (token.kind != Kind::Symbol
+                    && self.near(at, -1).is_some_and(|before| {
+                        before.kind != Kind::Symbol && (before.is_parameter() || token.is_parameter())
+                    }));
             if at > 0 && is_spaced && !text.ends_with(' ') {
                 text.push(' ');
             }
@@ -171,7 +195,9 @@ impl Syntax<'_> {
                 None if self.literal_type(at + 1).is_some() => {}
                 None if !token.is_parameter() => text += token.text,
                 // The server would take the type of the other operand, and a timestamp does not fit the `integer` of `/ 1000`.
-                None if self.dialect == Dialect::Postgresql && self.is_operand(at) => text += &format!("{mark}::numeric"),
+                None if self.dialect == Dialect::Postgresql && self.is_operand(at) => {
+                    text += &format!("{mark}::numeric")
+                }
                 None => text.push(mark),
             }
         }
@@ -180,7 +206,8 @@ impl Syntax<'_> {
 
     /// Returns the type before a string with placeholders. PostgreSQL takes no parameter there.
     fn literal_type(&self, at: usize) -> Option<&str> {
-        let is_string = self.dialect == Dialect::Postgresql && matches!(self.tokens.get(at)?.kind, Kind::Template(_));
+        let is_string =
+            self.dialect == Dialect::Postgresql && matches!(self.tokens.get(at)?.kind, Kind::Template(_));
         self.near(at, -1).filter(|before| is_string && before.is(LITERAL_TYPES)).map(|before| before.text)
     }
 
@@ -199,6 +226,11 @@ impl Syntax<'_> {
                 _ => return None,
             }
         }
-        Some(format!("{} FORMAT JSONEachRow\n{mark}{{{}}}{mark}", self.text(0..=head.len() - 1), members.join(","), mark = Statement::ROW))
+        Some(format!(
+            "{} FORMAT JSONEachRow\n{mark}{{{}}}{mark}",
+            self.text(0..=head.len() - 1),
+            members.join(","),
+            mark = Statement::ROW
+        ))
     }
 }

@@ -26,7 +26,11 @@ impl Target for Fake {
     const DIALECT: Dialect = Postgresql;
 
     async fn write(&self, rows: &Rows<'_>) -> Result<usize, WriteError> {
-        if rows.statement.0.contains("typo") { Err(ErrorClass::Statement.because("no table".into())) } else { Ok(rows.count()) }
+        if rows.statement.0.contains("typo") {
+            Err(ErrorClass::Statement.because("no table".into()))
+        } else {
+            Ok(rows.count())
+        }
     }
 
     async fn check(&self) -> Result<(), String> {
@@ -38,7 +42,13 @@ fn record<T: Target>(sql: &str, payload: &str) -> Vec<u8> {
     let params: Params = serde_json::from_value(json!({"sql": sql})).unwrap();
     let encoder = compile::<T>(&params, &params, &Environment::new("n", &std::env::temp_dir())).unwrap();
     let mut data = Vec::new();
-    encoder.encode(&Value::object([("p", Value::Text(payload.as_bytes().into()))]), &Origin::default(), &mut data).unwrap();
+    encoder
+        .encode(
+            &Value::object([("p", Value::Text(payload.as_bytes().into()))]),
+            &Origin::default(),
+            &mut data,
+        )
+        .unwrap();
     data
 }
 
@@ -72,7 +82,10 @@ const STATEMENTS: &[(Dialect, &str, &str)] = &[
 #[test]
 fn placeholders_become_parameters_and_plain_inserts_get_many_rows() {
     for (dialect, sql, expected) in STATEMENTS {
-        assert_eq!(parse(sql, *dialect).unwrap().statement.replace('\0', "?").replace('\x01', "|"), *expected);
+        assert_eq!(
+            parse(sql, *dialect).unwrap().statement.replace('\0', "?").replace('\x01', "|"),
+            *expected
+        );
     }
 }
 
@@ -113,10 +126,14 @@ fn a_statement_that_cannot_be_safe_is_refused() {
 
 #[test]
 fn a_record_has_each_value_with_its_type() {
-    let sql = r#"call p(${p.n}, '${p.n}', 'it''s ${p.t}', '{"t": "${p.t}"}', ${p.list}, '${p.null}', ${none})"#;
+    let sql =
+        r#"call p(${p.n}, '${p.n}', 'it''s ${p.t}', '{"t": "${p.t}"}', ${p.list}, '${p.null}', ${none})"#;
     let data = record::<Fake>(sql, r#"{"n": 21.3, "t": "\"", "list": [65], "null": null}"#);
     let values = json!([21.3, "21.3", "it's \"", r#"{"t": "\""}"#, [65], null, "undefined"]).to_string();
-    assert_eq!(SqlSink::new(Arc::new(Fake), 1).describe(&data), json!({"target": "call p($1, $2, $3, $4, $5, $6, $7)", "payload": values}));
+    assert_eq!(
+        SqlSink::new(Arc::new(Fake), 1).describe(&data),
+        json!({"target": "call p($1, $2, $3, $4, $5, $6, $7)", "payload": values})
+    );
 }
 
 #[test]
@@ -145,9 +162,15 @@ fn values_for_clickhouse_are_escaped_for_their_format() {
         let rows = leading_rows(Format::ClickHouse, [&data[..]].into_iter()).unwrap();
         String::from_utf8(clickhouse::body(&rows).unwrap()).unwrap()
     };
-    assert_eq!(body("insert into t values (${p.t}, 1-${p.n}, ${p.list})"), r#"insert into t values ('\x27"\x5c', 1- -1, ['\x27',NULL])"#);
+    assert_eq!(
+        body("insert into t values (${p.t}, 1-${p.n}, ${p.list})"),
+        r#"insert into t values ('\x27"\x5c', 1- -1, ['\x27',NULL])"#
+    );
     let json = body("insert into t (t, n) values (${p.t}, ${p.n})");
-    assert_eq!(json.lines().last().unwrap().parse::<serde_json::Value>().unwrap(), json!({"t": "'\"\\", "n": -1}));
+    assert_eq!(
+        json.lines().last().unwrap().parse::<serde_json::Value>().unwrap(),
+        json!({"t": "'\"\\", "n": -1})
+    );
 }
 
 #[test]
