@@ -9,10 +9,7 @@ use connectors::sql::{ErrorClass, Parameter, ParameterKind, Rows, Statement, Wri
 use serde_json::Value;
 
 use super::action::compile;
-use super::form::{
-    DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SYNC_TIMEOUT,
-    USERNAME,
-};
+use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME};
 use super::lexer::Dialect;
 use super::sink::{SqlSink, Target};
 use crate::component::{ActionType, Behaviour, ResourceType};
@@ -20,6 +17,7 @@ use crate::delivery::Sink;
 use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::{Field, Params};
 use crate::sinks::data::{FOREIGN, Format};
+use crate::sinks::servers::{PASSWORD, POOL_SIZE, REQUEST_TIMEOUT};
 
 /// Values that cannot be parsed or converted, are out of range or violate a constraint. `errorCodeToName` of the server names the codes.
 const OF_VALUE: [u32; 30] = [

@@ -2,14 +2,13 @@
 
 use std::sync::Arc;
 
-use config::{Secret, ServerAddress};
 use connectors::sql::{Account, Database, WritePool};
-use connectors::{Server, TimeLimits};
 
 use super::sink::{SqlSink, Target};
 use crate::delivery::Sink;
 use crate::environment::Environment;
 use crate::form::{Field, Kind, Params};
+use crate::sinks::servers::{addresses, secret, servers, tls};
 
 pub(super) const SERVER: Field = Field::new(
     "server",
@@ -26,22 +25,6 @@ pub(super) const USERNAME: Field = Field::new(
     ["User name", "用户名"],
     ["The account of the nodes.", "节点使用的账号。"],
 );
-pub(super) const PASSWORD: Field = Field::new(
-    "password",
-    Kind::Password,
-    ["Password", "密码"],
-    ["The password of the account.", "该账号的密码。"],
-)
-.default("");
-#[rustfmt::skip]
-pub(super) const POOL_SIZE: Field = Field::new("pool_size", Kind::Number(1, 1_024), ["Connections", "连接数"],
-    ["The most connections of each node.", "每个节点的最大连接数。"]).default("8");
-#[rustfmt::skip]
-pub(super) const REQUEST_TIMEOUT: Field = Field::new("request_timeout", Kind::Duration, ["Request timeout", "请求超时"],
-    ["The time for a new connection, and for a batch.", "建立连接以及写入一批记录的时限。"]).default("5s").advanced();
-pub(super) const SSL: Field =
-    Field::new("ssl", Kind::Flag, ["TLS", "TLS"], ["Encrypts the connections.", "加密连接。"])
-        .default("false");
 
 #[rustfmt::skip]
 pub(super) const SQL: Field = Field::new("sql", Kind::LongText, ["Statement", "SQL 语句"],
@@ -66,10 +49,8 @@ pub(super) fn open<D: Database>(
 where
     WritePool<D>: Target,
 {
-    let address = ServerAddress::parse(config.text("server").trim(), default_port);
-    let address = address
-        .filter(|it| !it.host.contains([',', '/', '@', ' ']))
-        .ok_or("server must be one HOST or HOST:PORT")?;
+    let address = addresses(config, "server", default_port).ok().filter(|all| all.len() == 1);
+    let address = address.ok_or("server must be one HOST or HOST:PORT")?;
     let limit = config.duration("request_timeout");
     if !(100..=3_600_000).contains(&limit.as_millis()) {
         return Err("request_timeout must be from 100ms to 1h".into());
@@ -78,11 +59,9 @@ where
     let account = Account {
         database: config.text("database").to_owned(),
         username: given("user").or(given("username")).ok_or("the user name is missing")?.to_owned(),
-        password: given("password").map(|text| Secret::new(text.to_owned())),
+        password: secret(config, "password"),
     };
-    let tls = config.flag("ssl").then(|| environment.tls(config)).transpose()?;
-    let server =
-        Server::all(&[address], tls.as_ref(), TimeLimits { connect: limit, answer: limit })?.remove(0);
+    let server = servers(&address, tls(config, environment)?, limit)?.remove(0);
     let size = config.number("pool_size") as usize;
     Ok(Arc::new(SqlSink::new(Arc::new(WritePool::<D>::new(account, server, size)), size)))
 }

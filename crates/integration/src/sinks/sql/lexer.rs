@@ -65,7 +65,9 @@ fn skip_comments(mut text: &str, dialect: Dialect) -> Result<&str, String> {
     loop {
         text = text.trim_start();
         text = match (text.as_bytes(), dialect) {
-            ([b'-', b'-', b'!'..=u8::MAX, ..] | [b'/', b'*', b'!' | b'+', ..], Dialect::Mysql) => return Ok(text),
+            ([b'-', b'-', b'!'..=u8::MAX, ..] | [b'/', b'*', b'!' | b'+', ..], Dialect::Mysql) => {
+                return Ok(text);
+            }
             ([b'-', b'-', ..], _) | ([b'#', ..], Dialect::Mysql | Dialect::ClickHouse) => {
                 text.split_once('\n').map_or("", |(_, rest)| rest)
             }

@@ -4,16 +4,14 @@ use connectors::mysql::Mysql;
 use connectors::sql::{Rows, WriteError, WritePool};
 
 use super::action::compile;
-use super::form::{
-    DATABASE, INSERT_MODE, INSERT_NULL, PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SERVER, SQL, SSL, SYNC_TIMEOUT,
-    USERNAME, open,
-};
+use super::form::{DATABASE, INSERT_MODE, INSERT_NULL, SERVER, SQL, SYNC_TIMEOUT, USERNAME, open};
 use super::lexer::Dialect;
 use super::sink::Target;
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::environment::{CACERTFILE, CERTFILE, KEYFILE, SERVER_NAME, VERIFY};
 use crate::form::Field;
 use crate::sinks::data::Format;
+use crate::sinks::servers::{PASSWORD, POOL_SIZE, REQUEST_TIMEOUT, SSL};
 
 #[rustfmt::skip]
 pub const BACKEND_MYSQL: ResourceType = ResourceType {
