@@ -18,7 +18,7 @@ mkdir -p "$out"
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 "$INSTALLATION/bin/emqx" init "$work/emqx" >/dev/null
-cp LICENSE CHANGELOG.md "$work/emqx/"
+cp LICENSE deploy/NOTICES.txt CHANGELOG.md "$work/emqx/"
 archive() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git log -1 --format=%ct)" -C "$1" -cz "$2"; }
 archive "$work" emqx >"$out/flockmq-$version-linux-$(uname -m).tar.gz"
 archive deploy/helm emqx >"$out/emqx-$version-chart.tgz"

@@ -39,6 +39,7 @@ done
 	ln -s /opt/emqx/bin/{emqx,emqx_ctl} usr/local/bin
 )
 cp LICENSE "$dir/root/usr/share/doc/flockmq/copyright"
+cp deploy/NOTICES.txt "$dir/root/usr/share/doc/flockmq/"
 cp deploy/image/docker-entrypoint.sh "$dir/root/usr/bin/"
 "$INSTALLATION/bin/emqx" init "$dir/root/opt/emqx" >/dev/null
 # Any user may write the volumes, as `--user` and OpenShift choose one.

@@ -95,6 +95,7 @@ rpm() {
 }
 
 gzip -9nc CHANGELOG.md >"$doc/CHANGELOG.md.gz"
+gzip -9nc deploy/NOTICES.txt >"$doc/NOTICES.txt.gz"
 page emqx
 page emqx_ctl
 deb

@@ -4,7 +4,7 @@
 # Usage: tools/release.sh [quick|trial]
 # Without `quick` the program has all optimisations, and the installation is _rel/emqx. With `quick` it compiles in a fraction of
 # the time and runs slower: _rel/quick/emqx is for the tests. `trial`, for `make cluster`, puts a program without optimisations and
-# without the driver for MongoDB there.
+# without the drivers for Kafka, MongoDB and RabbitMQ there.
 #
 # Data and logs of a node, and files of etc/ that a user has changed, are never overwritten. A file of etc/ is
 # updated only if it equals the copy in .etc, which is the file as the last release wrote it.

@@ -3,6 +3,8 @@
 
 mod example;
 mod influxdb;
+#[cfg(feature = "kafka")]
+mod kafka;
 #[cfg(feature = "mongo")]
 mod mongodb;
 mod objects;

@@ -7,6 +7,8 @@ mod circuit_breaker;
 mod failover;
 mod fault;
 pub mod http;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 pub mod ldap;
 #[cfg(feature = "mongo")]
 pub mod mongo;

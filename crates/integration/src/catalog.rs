@@ -6,6 +6,10 @@ use crate::sinks;
 
 #[rustfmt::skip]
 pub static RESOURCE_TYPES: &[&ResourceType] = &[
+    #[cfg(feature = "kafka")]
+    &sinks::kafka::BRIDGE_KAFKA,
+    #[cfg(feature = "kafka")]
+    &sinks::kafka::KAFKA_CONSUMER,
     &sinks::sql::BACKEND_CLICKHOUSE,
     &sinks::sql::BACKEND_MYSQL,
     &sinks::sql::BACKEND_PGSQL,
@@ -32,6 +36,8 @@ pub static RESOURCE_TYPES: &[&ResourceType] = &[
 
 #[rustfmt::skip]
 pub static ACTION_TYPES: &[&ActionType] = &[
+    #[cfg(feature = "kafka")]
+    &sinks::kafka::DATA_TO_KAFKA,
     &sinks::sql::DATA_TO_CLICKHOUSE,
     &sinks::sql::DATA_TO_MYSQL,
     &sinks::sql::DATA_TO_PGSQL,

@@ -78,7 +78,7 @@ impl Environment {
 
     /// Reads the fields of TLS.
     pub fn tls(&self, config: &Params) -> Result<BackEndTls, String> {
-        let name = Some(config.text(SERVER_NAME.name).trim()).filter(|name| !name.is_empty());
+        let name = Some(config.text(SERVER_NAME.name).trim()).filter(|name| !matches!(*name, "" | "auto"));
         Ok(BackEndTls {
             cacertfile: self.file(config, CACERTFILE.name)?,
             certfile: self.file(config, CERTFILE.name)?,

@@ -10,7 +10,7 @@ use serde_json::{Map, Value};
 pub type Label = [&'static str; 2];
 
 /// One parameter.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Field {
     pub name: &'static str,
     pub kind: Kind,
@@ -42,6 +42,8 @@ pub enum Kind {
     Suggested(&'static str),
     /// Names with texts.
     Object,
+    /// An array of objects with these fields.
+    Rows(&'static [Field]),
     /// A path, or `{"file": CONTENT, "filename": NAME}`.
     File,
 }
@@ -67,7 +69,9 @@ impl Field {
     pub fn default_value(&self) -> Option<Value> {
         let text = self.default?;
         match self.kind {
-            Kind::Number(..) | Kind::Flag | Kind::Suggested(_) | Kind::Object => text.parse().ok(),
+            Kind::Number(..) | Kind::Flag | Kind::Suggested(_) | Kind::Object | Kind::Rows(_) => {
+                text.parse().ok()
+            }
             _ => Some(text.into()),
         }
     }
@@ -103,6 +107,7 @@ impl Field {
                 let pairs = value.as_object().and_then(|pairs| pairs.iter().map(pair).collect());
                 (pairs.or(empty).map(Value::Object), "an object of texts".into())
             }
+            Kind::Rows(fields) => return check_rows(self.name, value, fields),
             Kind::File => {
                 let is_upload = value.is_object() && value.get("file").is_none_or(Value::is_string);
                 (same(value.is_string() || is_upload), "a path, or an object with file and filename".into())
@@ -110,6 +115,18 @@ impl Field {
         };
         checked.ok_or_else(|| format!("{} must be {expected}", self.name))
     }
+}
+
+/// Forms may send the array as text, and with blank rows.
+fn check_rows(name: &str, value: &Value, fields: &[Field]) -> Result<Value, String> {
+    let rows: Result<Vec<Params>, _> =
+        value.as_str().map_or_else(|| Deserialize::deserialize(value), serde_json::from_str);
+    let rows = rows.map_err(|_| format!("{name} must be an array of objects"))?;
+    let complete = |(row, number): (&Params, usize)| match row.complete(fields) {
+        Ok(row) => Ok(Value::Object(row.0)),
+        Err(why) => Err(format!("{name}, row {number}: {why}")),
+    };
+    rows.iter().zip(1..).filter(|(row, _)| row.0.values().any(|value| value != "")).map(complete).collect()
 }
 
 /// The `params` of an action, or the `config` of a resource. After [`Params::complete`] the readers cannot fail; a missing value is
@@ -176,6 +193,11 @@ impl Params {
         bytes(&self.scalar(name)).unwrap_or_default()
     }
 
+    pub fn rows(&self, name: &str) -> impl Iterator<Item = Params> {
+        let rows = self.0.get(name).and_then(Value::as_array).into_iter().flatten();
+        rows.filter_map(|row| row.as_object().cloned().map(Params))
+    }
+
     pub fn pairs(&self, name: &str) -> impl Iterator<Item = (&str, &str)> {
         let pairs = self.0.get(name).and_then(Value::as_object).into_iter().flatten();
         pairs.filter_map(|(name, value)| Some((name.as_str(), value.as_str()?)))
@@ -233,6 +255,13 @@ mod tests {
         field("method", Kind::Choice(&["GET", "PUT"])),
         field("size", Kind::Bytes).default("1KB").advanced(),
         field("password", Kind::Password),
+        field(
+            "rows",
+            Kind::Rows(&[
+                field("topic", Kind::Text).required(),
+                field("qos", Kind::Number(0, 2)).default("1"),
+            ]),
+        ),
     ];
 
     fn checked(value: Value) -> Result<Params, String> {
@@ -253,12 +282,23 @@ mod tests {
     }
 
     #[test]
+    fn rows_get_their_defaults_and_blank_ones_are_dropped() {
+        let rows = json!([{"topic": "", "qos": ""}, {"topic": "t"}]);
+        for given in [json!(rows.to_string()), rows] {
+            let params = checked(json!({"url": "u", "rows": given})).unwrap();
+            assert_eq!(params.0["rows"], json!([{"topic": "t", "qos": 1}]));
+        }
+    }
+
+    #[test]
     fn an_error_names_the_field_and_not_its_value() {
         for (value, error) in [
             (json!({"url": null}), "url is missing"),
             (json!({"url": "u", "pool": 0}), "pool must be a whole number from 1 to 9"),
             (json!({"url": "u", "wait": "soon"}), "wait must be a time such as 5s, up to a year"),
             (json!({"url": "u", "password": ["secret"]}), "password must be a text"),
+            (json!({"url": "u", "rows": ["t"]}), "rows must be an array of objects"),
+            (json!({"url": "u", "rows": [{"qos": 0}]}), "rows, row 1: topic is missing"),
         ] {
             assert_eq!(checked(value).unwrap_err(), error);
         }

@@ -3,6 +3,8 @@
 pub mod data;
 pub mod http;
 pub mod influx;
+#[cfg(feature = "kafka")]
+pub mod kafka;
 #[cfg(test)]
 mod mock_server;
 #[cfg(feature = "mongo")]

@@ -147,6 +147,10 @@ fn field_form((field, order): (&Field, usize)) -> (&'static str, Value) {
             json!({"type": [first, "string"], "input": "editable_select", "enum": examples})
         }
         Kind::Object => json!({"type": "object", "schema": {}}),
+        Kind::Rows(fields) => {
+            let schema: Value = fields.iter().zip(1..).map(field_form).collect();
+            json!({"type": "array", "items": {"type": "object", "schema": schema}})
+        }
         Kind::File => json!({"type": "file"}),
     };
     form["order"] = order.into();
@@ -201,6 +205,9 @@ name their subject. The buffers include those of web hooks and bridges.
             Kind::Choice(words) => format!("`{}`", words.join("`, `")),
             Kind::Suggested(_) => "value or template".into(),
             Kind::LongText => "text".into(),
+            Kind::Rows(fields) => {
+                format!("`[{{{}}}, …]`", Vec::from_iter(fields.iter().map(|it| it.name)).join(", "))
+            }
             Kind::Flag => "`true`, `false`".into(),
             other => format!("{other:?}").to_lowercase(),
         };

@@ -14,9 +14,10 @@ const SECRET_WORDS: [&str; 9] =
     ["auth", "cookie", "credential", "key", "pass", "pwd", "secret", "signature", "token"];
 
 /// The parameters that decide who receives the secrets, beside the origin of `url`.
-const ADDRESS: [&str; 10] = [
+const ADDRESS: [&str; 11] = [
     "$resource",
     "address",
+    "authentication_mechanism",
     "host",
     "https_enabled",
     "port",

@@ -8,8 +8,7 @@ use std::path::Path;
 use config::BackEndTls;
 use mongodb::options::{Tls, TlsOptions};
 use net::tls::TlsError;
-use net::tls::pem::certificates;
-use openssl::pkey::PKey;
+use net::tls::pem::{certificates, certificates_as_text, key_as_text};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 pub(crate) struct DriverTls {
@@ -63,18 +62,10 @@ fn authorities(cacertfile: &Path) -> Result<File, TlsError> {
 }
 
 fn identity(certfile: &Path, keyfile: &Path) -> Result<File, TlsError> {
-    let chain = certificates(certfile)?;
-    let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
-    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::file(keyfile, why))?;
-    if !chain[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
-        return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
-    }
+    let (chain, key) = (certificates_as_text(certfile)?, key_as_text(keyfile, certfile)?);
     let join = || -> std::io::Result<File> {
         let mut file = File::from(memfd_create("mongo-identity", MemfdFlags::CLOEXEC)?);
-        file.write_all(&key.private_key_to_pem_pkcs8()?)?;
-        for certificate in &chain {
-            file.write_all(&certificate.to_pem()?)?;
-        }
+        write!(file, "{key}{chain}")?;
         Ok(file)
     };
     join().map_err(|why| TlsError::file(keyfile, why))

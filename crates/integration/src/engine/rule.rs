@@ -148,12 +148,14 @@ impl Builder<'_> {
     }
 }
 
-/// Reads the fields of [`crate::catalog::BUFFER`].
+/// Reads the fields of [`crate::catalog::BUFFER`], and their counterparts of 4.4.
 fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailure>) -> QueueOptions {
     let is_on_disk = match params.text("buffer_mode") {
-        "" => resource.flag("disk_cache"),
+        "" => resource.flag("disk_cache") || params.text("cache_mode").ends_with("Disk"),
         mode => mode == "disk",
     };
+    let limit =
+        if params.0.contains_key("max_buffer_bytes") { "max_buffer_bytes" } else { "max_total_bytes" };
     let ttl = params.0.contains_key("request_ttl").then(|| params.duration("request_ttl"));
     QueueOptions {
         batch_size: if params.flag("enable_batch") { params.number("batch_size") as usize } else { 1 },
@@ -166,7 +168,7 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
         } else {
             Storage::Memory
         },
-        bytes_max: params.bytes("max_buffer_bytes"),
+        bytes_max: params.bytes(limit),
         ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
         on_failure,
         ..QueueOptions::default()

@@ -92,7 +92,8 @@ impl OutboundTls {
     }
 }
 
-fn authorities(cacertfile: Option<&Path>) -> Result<PathBuf, &'static str> {
+/// Returns the given file of authorities, or that of the system.
+pub fn authorities(cacertfile: Option<&Path>) -> Result<PathBuf, &'static str> {
     let file = cacertfile.or_else(|| SYSTEM_AUTHORITIES.iter().map(Path::new).find(|path| path.exists()));
     file.map(Path::to_owned).ok_or("the certificate of the server cannot be checked: no file of authorities")
 }

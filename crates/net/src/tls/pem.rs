@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use openssl::pkey::PKey;
 use openssl::x509::X509;
 use parking_lot::Mutex;
 use rustls::RootCertStore;
@@ -18,6 +19,24 @@ use super::error::TlsError;
 pub fn certificates(path: &Path) -> Result<Vec<X509>, TlsError> {
     let text = std::fs::read(path).map_err(|e| TlsError::file(path, e))?;
     not_empty(path, X509::stack_from_pem(&text).map_err(|e| TlsError::file(path, e))?)
+}
+
+/// Returns the certificates of a file and nothing else of it, for a library that takes PEM.
+pub fn certificates_as_text(path: &Path) -> Result<String, TlsError> {
+    let blocks: Result<Vec<_>, _> =
+        certificates(path)?.iter().map(|certificate| certificate.to_pem()).collect();
+    Ok(String::from_utf8_lossy(&blocks.map_err(|why| TlsError::file(path, why))?.concat()).into_owned())
+}
+
+/// The same for a key. It has to be that of the first certificate in `certfile`.
+pub fn key_as_text(keyfile: &Path, certfile: &Path) -> Result<String, TlsError> {
+    let key = std::fs::read(keyfile).map_err(|why| TlsError::file(keyfile, why))?;
+    let key = PKey::private_key_from_pem_passphrase(&key, b"").map_err(|why| TlsError::file(keyfile, why))?;
+    if !certificates(certfile)?[0].public_key().is_ok_and(|public| public.public_eq(&key)) {
+        return Err(TlsError::file(keyfile, "it is not the key of the certificate"));
+    }
+    let text = key.private_key_to_pem_pkcs8().map_err(|why| TlsError::file(keyfile, why))?;
+    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 fn not_empty<T>(path: &Path, certificates: Vec<T>) -> Result<Vec<T>, TlsError> {

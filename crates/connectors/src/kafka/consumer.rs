@@ -1,0 +1,294 @@
+//! A member of a consumer group. It commits only the offsets of batches that were acknowledged.
+//!
+//! Its thread hands over one batch at a time, and waits. The library sends the heartbeats meanwhile.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use rdkafka::config::RDKafkaLogLevel;
+use rdkafka::consumer::{BaseConsumer, CommitMode, Consumer as _, ConsumerContext, Rebalance};
+use rdkafka::error::{KafkaError, KafkaResult, RDKafkaErrorCode as Code};
+use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers};
+use rdkafka::{ClientConfig, ClientContext, Message, Offset, TopicPartitionList};
+use tokio::sync::{mpsc, oneshot};
+
+use super::cluster::{Cluster, explain_setup};
+use super::log::Log;
+
+const BATCH_MAX: usize = 500;
+const BATCH_BYTES_MAX: usize = 1 << 20;
+/// The thread begins to leave so long after the drop of its consumer.
+const POLL_TIME: Duration = Duration::from_millis(200);
+
+#[derive(Clone)]
+pub struct Group {
+    pub id: String,
+    pub topics: Vec<String>,
+    /// A partition without a committed offset is read from its end, not from its beginning.
+    pub starts_at_end: bool,
+}
+
+/// A message from Kafka.
+pub struct Incoming<'a> {
+    pub topic: &'a str,
+    pub partition: i32,
+    pub offset: i64,
+    /// Milliseconds since 1970.
+    pub timestamp: Option<i64>,
+    pub key: Option<&'a [u8]>,
+    pub value: Option<&'a [u8]>,
+    headers: Option<&'a BorrowedHeaders>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub enum Event<T> {
+    /// No further event comes before [`Consumer::acknowledge`].
+    Batch(Vec<T>),
+    /// The number of partitions that this member has now.
+    Assigned(usize),
+    /// The member cannot work, for a reason that a new connection would not show.
+    Refused(String),
+}
+
+/// The member leaves its group when this value is dropped.
+pub struct Consumer<T> {
+    events: mpsc::Receiver<Event<T>>,
+    acknowledgements: mpsc::Sender<()>,
+    ended: oneshot::Receiver<()>,
+}
+
+/// The side of the thread. The library calls it only from there.
+struct Member<T> {
+    group: Group,
+    log: Log,
+    request_timeout: Duration,
+    batch: Mutex<Batch<T>>,
+    events: mpsc::Sender<Event<T>>,
+    acknowledgements: Mutex<mpsc::Receiver<()>>,
+}
+
+struct Batch<T> {
+    items: Vec<T>,
+    count: usize,
+    bytes: usize,
+    /// Topic, partition and last offset of each run of messages.
+    offsets: Vec<(String, i32, i64)>,
+}
+
+impl<T: Send + 'static> Consumer<T> {
+    /// Joins the group. `convert` appends the items for a message, on the thread of the consumer.
+    pub fn start(
+        cluster: &Cluster,
+        group: &Group,
+        convert: impl FnMut(&Incoming<'_>, &mut Vec<T>) + Send + 'static,
+    ) -> Result<Consumer<T>, String> {
+        let ((sender, events), (acknowledgements, receiver)) = (mpsc::channel(1), mpsc::channel(1));
+        let (config, (end, ended)) = (config(cluster, group), oneshot::channel());
+        let member = Member {
+            group: group.clone(),
+            log: cluster.log(),
+            request_timeout: cluster.request_timeout,
+            batch: Mutex::new(Batch::new()),
+            events: sender.clone(),
+            acknowledgements: Mutex::new(receiver),
+        };
+        let run = move || {
+            if let Err(error) =
+                config.create_with_context(member).and_then(|client| consume(&client, convert))
+            {
+                let _ = sender.blocking_send(Event::Refused(explain_setup(error)));
+            }
+            let _ = end.send(());
+        };
+        std::thread::Builder::new()
+            .name("kafka".into())
+            .spawn(run)
+            .map_err(|why| format!("no thread: {why}"))?;
+        Ok(Consumer { events, acknowledgements, ended })
+    }
+
+    /// `None` after a fatal error.
+    pub async fn next(&mut self) -> Option<Event<T>> {
+        self.events.recv().await
+    }
+
+    /// The last batch is safe. Its offsets are committed within a second, and before its partitions go to another member.
+    pub fn acknowledge(&self) {
+        let _ = self.acknowledgements.try_send(());
+    }
+
+    /// Returns when the last offsets are committed and the member has left, or the library has given that up.
+    pub async fn leave(self) {
+        drop((self.events, self.acknowledgements));
+        let _ = self.ended.await;
+    }
+}
+
+fn config(cluster: &Cluster, group: &Group) -> ClientConfig {
+    let mut config = cluster.config.clone();
+    config
+        .set("group.id", &group.id)
+        .set("auto.offset.reset", if group.starts_at_end { "latest" } else { "earliest" })
+        .set("enable.auto.offset.store", "false")
+        .set("auto.commit.interval.ms", "1000")
+        // The shortest session that brokers allow by default.
+        .set("session.timeout.ms", "6000")
+        .set("heartbeat.interval.ms", "1000")
+        // A member that cannot hand over its batch leaves its partitions to the others.
+        .set("max.poll.interval.ms", "30000")
+        .set("partition.assignment.strategy", "roundrobin,range")
+        .set("topic.metadata.refresh.interval.ms", "10000")
+        .set("queued.min.messages", "10000")
+        .set("queued.max.messages.kbytes", "4096")
+        .set("fetch.queue.backoff.ms", "10")
+        .set("check.crcs", "true");
+    config
+}
+
+/// Runs until the consumer is dropped or an error is fatal.
+fn consume<T: Send>(
+    client: &BaseConsumer<Member<T>>,
+    mut convert: impl FnMut(&Incoming<'_>, &mut Vec<T>),
+) -> KafkaResult<()> {
+    let member = client.context();
+    client.subscribe(&Vec::from_iter(member.group.topics.iter().map(String::as_str)))?;
+    let mut is_collecting = false;
+    while !member.events.is_closed() {
+        is_collecting = match client.poll(if is_collecting { Duration::ZERO } else { POLL_TIME }) {
+            Some(Ok(message)) => {
+                let (message, mut batch) = (Incoming::new(&message), member.batch.lock());
+                convert(&message, &mut batch.items);
+                batch.note(&message);
+                batch.count < BATCH_MAX && batch.bytes < BATCH_BYTES_MAX
+            }
+            Some(Err(error)) if client.client().fatal_error().is_some() => return Err(error),
+            // The callback has reported the error.
+            Some(Err(_)) | None => false,
+        };
+        if !is_collecting {
+            member.hand_over(client);
+        }
+    }
+    Ok(())
+}
+
+impl<T: Send> Member<T> {
+    /// The receiver is gone while the member leaves.
+    fn tell(&self, event: Event<T>) {
+        let _ = self.events.blocking_send(event);
+    }
+
+    fn hand_over(&self, client: &BaseConsumer<Self>) {
+        let batch = std::mem::replace(&mut *self.batch.lock(), Batch::new());
+        if batch.count == 0 {
+            return;
+        }
+        self.tell(Event::Batch(batch.items));
+        if self.acknowledgements.lock().blocking_recv().is_some() {
+            for (topic, partition, offset) in batch.offsets {
+                // It fails for a partition that was lost. The new owner repeats the batch.
+                let _ = client.store_offset(&topic, partition, offset);
+            }
+        }
+    }
+
+    /// Commits the end of each partition that has no offset yet. Otherwise its next owner would start at a later end, and skip messages.
+    fn commit_start(&self, client: &BaseConsumer<Self>, partitions: &TopicPartitionList) -> KafkaResult<()> {
+        let (committed, mut new) =
+            (client.committed_offsets(partitions.clone(), self.request_timeout)?, TopicPartitionList::new());
+        for partition in committed.elements() {
+            partition.error()?;
+            if partition.offset() == Offset::Invalid {
+                new.add_partition_offset(partition.topic(), partition.partition(), Offset::End)?;
+            }
+        }
+        if new.count() == 0 {
+            return Ok(());
+        }
+        client.commit(&client.offsets_for_times(new, self.request_timeout)?, CommitMode::Sync)
+    }
+}
+
+impl<T: Send> ClientContext for Member<T> {
+    fn log(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        self.log.line(level, facility, text);
+    }
+
+    fn error(&self, error: KafkaError, text: &str) {
+        self.log.warn(text);
+        if let Some(
+            Code::GroupAuthorizationFailed
+            | Code::TopicAuthorizationFailed
+            | Code::InvalidGroupId
+            | Code::InconsistentGroupProtocol
+            | Code::InvalidSessionTimeout
+            | Code::GroupMaxSizeReached,
+        ) = error.rdkafka_error_code()
+        {
+            self.tell(Event::Refused(text.to_owned()));
+        }
+    }
+}
+
+impl<T: Send> ConsumerContext for Member<T> {
+    fn pre_rebalance(&self, client: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        self.hand_over(client);
+        let Rebalance::Assign(partitions) = rebalance else { return self.tell(Event::Assigned(0)) };
+        if self.group.starts_at_end
+            && partitions.count() > 0
+            && let Err(error) = self.commit_start(client, partitions)
+        {
+            self.log.warn(&format!(
+                "the first offsets of the group {} are not committed: {error}",
+                self.group.id
+            ));
+        }
+        self.tell(Event::Assigned(partitions.count()));
+    }
+
+    fn commit_callback(&self, result: KafkaResult<()>, _: &TopicPartitionList) {
+        if let Some(error) = result.err().filter(|error| error.rdkafka_error_code() != Some(Code::NoOffset)) {
+            self.log.warn(&format!("messages of the group {} may come twice: {error}", self.group.id));
+        }
+    }
+}
+
+impl<T> Batch<T> {
+    fn new() -> Batch<T> {
+        Batch { items: Vec::new(), count: 0, bytes: 0, offsets: Vec::new() }
+    }
+
+    fn note(&mut self, &Incoming { topic, partition, offset, key, value, .. }: &Incoming<'_>) {
+        self.count += 1;
+        self.bytes += key.unwrap_or_default().len() + value.unwrap_or_default().len();
+        match self.offsets.last_mut() {
+            Some(last) if last.0 == topic && last.1 == partition => last.2 = offset,
+            _ => self.offsets.push((topic.to_owned(), partition, offset)),
+        }
+    }
+}
+
+impl<'a> Incoming<'a> {
+    fn new(message: &'a BorrowedMessage<'_>) -> Incoming<'a> {
+        Incoming {
+            topic: message.topic(),
+            partition: message.partition(),
+            offset: message.offset(),
+            timestamp: message.timestamp().to_millis(),
+            key: message.key(),
+            value: message.payload(),
+            headers: message.headers(),
+        }
+    }
+
+    /// Leaves out a header whose name is not UTF-8. The protocol forbids it, and the library panics on it.
+    pub fn headers(&self) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+        self.headers.into_iter().flat_map(|headers| {
+            let header = move |index| catch_unwind(AssertUnwindSafe(|| headers.try_get(index))).ok()?;
+            (0..headers.count())
+                .filter_map(header)
+                .map(|header| (header.key, header.value.unwrap_or_default()))
+        })
+    }
+}

@@ -1,0 +1,36 @@
+//! The health check of a cluster.
+
+use tokio::sync::Semaphore;
+
+use super::client::{Client, Start};
+use super::cluster::Cluster;
+
+/// A request without a topic would list all of them.
+const ANY_TOPIC: &str = "__consumer_offsets";
+/// Each check has some threads.
+const CHECKS_MAX: usize = 3;
+
+/// Each check makes a new connection, so it tests TLS and the login too.
+pub struct Probe {
+    cluster: Cluster,
+    topics: Vec<String>,
+    permits: Semaphore,
+}
+
+impl Probe {
+    /// The topics have to exist.
+    pub fn new(cluster: Cluster, topics: &[String]) -> Probe {
+        Probe { cluster, topics: topics.into(), permits: Semaphore::new(CHECKS_MAX) }
+    }
+
+    pub async fn check(&self) -> Result<(), String> {
+        let _permit = self.permits.acquire().await;
+        let topics = if self.topics.is_empty() { vec![ANY_TOPIC.to_owned()] } else { self.topics.clone() };
+        let client = Client::new(self.cluster.config.clone(), self.cluster.log(), None, topics).await?;
+        match client.started(self.cluster.request_timeout).await {
+            Start::Answered(_) if self.topics.is_empty() => Ok(()),
+            Start::Answered(found) => found,
+            Start::Waiting | Start::Unreachable => Err(client.explain_silence()),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! The headers of a Kafka record.
+
+use std::io::Write;
+
+use rules::{Escape, Template, Value};
+
+use crate::component::Origin;
+use crate::form::Params;
+use crate::sinks::data::Writer;
+
+const RECORD_ID: &str = "record_id";
+
+pub struct Headers {
+    /// `kafka_headers`.
+    collection: Option<Template>,
+    /// `kafka_ext_headers`.
+    single: Vec<(Name, Template)>,
+    is_json: bool,
+    has_record_id: bool,
+}
+
+enum Name {
+    Constant(String),
+    Template(Template),
+}
+
+impl Headers {
+    pub fn compile(params: &Params) -> Result<Headers, String> {
+        let template = |text: &str| Template::new(text, Escape::Plain);
+        let collection = Some(params.text("kafka_headers").trim()).filter(|text| !text.is_empty());
+        if collection.is_some_and(|text| !text.starts_with("${") || text.find('}') != Some(text.len() - 1)) {
+            return Err("kafka_headers must be one placeholder, such as ${pub_props}".into());
+        }
+        let header = |row: Params| {
+            let name = match row.text("key") {
+                text if text.contains("${") => Name::Template(template(text)?),
+                text => Name::Constant(text.to_owned()),
+            };
+            Ok((name, template(row.text("value"))?))
+        };
+        Ok(Headers {
+            collection: collection.map(template).transpose()?,
+            single: params.rows("kafka_ext_headers").map(header).collect::<Result<_, String>>()?,
+            is_json: params.text("kafka_header_value_encode_mode") == "JSON",
+            has_record_id: params.is_at_least_once(),
+        })
+    }
+
+    pub fn write(
+        &self,
+        result: &Value<'_>,
+        origin: &Origin<'_>,
+        parts: &mut Writer<'_>,
+    ) -> Result<(), String> {
+        if self.has_record_id {
+            parts.part(RECORD_ID.as_bytes());
+            parts.part_with(|out| write!(out, "{}", origin.record_id)).map_err(|why| why.to_string())?;
+        }
+        if let Some(collection) = &self.collection {
+            self.write_collection(&collection.value(result)?, parts)?;
+        }
+        for (name, value) in &self.single {
+            let value = value.value(result)?;
+            match name {
+                Name::Constant(name) => self.write_one(name, &value, parts),
+                Name::Template(name) => match name.value(result)? {
+                    Value::Missing => {}
+                    name => self.write_chosen(&name.to_text(), &value, parts)?,
+                },
+            }
+        }
+        Ok(())
+    }
+
+    fn write_collection(&self, collection: &Value<'_>, parts: &mut Writer<'_>) -> Result<(), String> {
+        let wrong = "kafka_headers is neither an object nor an array of {key, value}";
+        match collection {
+            Value::Missing | Value::Null => Ok(()),
+            Value::Object(members) => {
+                members.iter().try_for_each(|(name, value)| self.write_chosen(name, value, parts))
+            }
+            Value::Array(pairs) => pairs.iter().try_for_each(|pair| {
+                let (name, value) = pair.get("key").zip(pair.get("value")).ok_or(wrong)?;
+                self.write_chosen(&name.to_text(), value, parts)
+            }),
+            _ => Err(wrong.into()),
+        }
+    }
+
+    /// A device may have chosen this name. It is left out if the action sets it, as a consumer would trust the second value.
+    fn write_chosen(&self, name: &[u8], value: &Value<'_>, parts: &mut Writer<'_>) -> Result<(), String> {
+        // Clients in C end a name at U+0000.
+        let name = str::from_utf8(name).ok().filter(|name| !name.contains('\0'));
+        let name = name.ok_or("the name of a Kafka header is not UTF-8, or has U+0000")?;
+        let is_taken = (self.has_record_id && name == RECORD_ID)
+            || self.single.iter().any(|(own, _)| matches!(own, Name::Constant(own) if own == name));
+        if !is_taken {
+            self.write_one(name, value, parts);
+        }
+        Ok(())
+    }
+
+    fn write_one(&self, name: &str, value: &Value<'_>, parts: &mut Writer<'_>) {
+        match (value, self.is_json) {
+            (Value::Missing, _) | (Value::Object(_) | Value::Array(_), false) => {}
+            (_, true) => {
+                parts.part(name.as_bytes());
+                parts.part_with(|out| value.write_json(out));
+            }
+            (_, false) => {
+                parts.part(name.as_bytes());
+                parts.part(&value.to_text());
+            }
+        }
+    }
+}
