@@ -115,6 +115,16 @@ impl Service {
         self.admin.rules.apply().await;
     }
 
+    /// Waits for the rules that were made while this node was down. Without them it would acknowledge messages that no sink gets.
+    pub async fn catch_up_with_rules(&self) {
+        const LIMIT: std::time::Duration = std::time::Duration::from_secs(3);
+        if self.admin.node.shared.has_current_log.load(std::sync::atomic::Ordering::Relaxed)
+            && tokio::time::timeout(LIMIT, crate::api::rules::catch_up(&self.admin)).await.is_err()
+        {
+            tracing::warn!("clients are let in although other nodes may have newer rules");
+        }
+    }
+
     /// Begins to create the applications of `management.bootstrap_apps_file`.
     pub fn create_configured_applications(&mut self) {
         let admin = self.admin.clone();

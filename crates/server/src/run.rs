@@ -193,6 +193,7 @@ impl RunningNode {
         self.integration.bridges.start().await;
         self.restore_sessions(settings, stored_sessions).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
+        self.admin.catch_up_with_rules().await;
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.
         crl::fetch(&self.node.listeners, settings.revocation).await

@@ -158,6 +158,16 @@ fn the_backlog_outlives_a_node_that_leaves_and_a_change_to_best_effort() {
 }
 
 #[test]
+fn a_node_that_was_down_has_the_rule_before_it_admits_clients() {
+    let mut nodes = quorum(3);
+    nodes[2].stop();
+    nodes[0].sees(&[&nodes[0], &nodes[1]], &[&nodes[2]]);
+    let receiver = posting(&nodes[0], 200, json!({}));
+    publish(nodes[2].start(), 1..=3);
+    becomes(numbers(1..=3), || taken(&receiver, "publisher"));
+}
+
+#[test]
 fn without_a_quorum_no_message_of_the_rule_is_acknowledged() {
     let mut nodes = quorum_with(2, |node| node.set("mqtt.session_quorum_wait", "1s"));
     posting(&nodes[0], 200, json!({}));

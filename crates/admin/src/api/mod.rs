@@ -39,7 +39,7 @@ mod publish;
 mod resources;
 pub mod retained;
 mod rule_types;
-mod rules;
+pub(crate) mod rules;
 mod settings;
 mod shared;
 pub mod subscriptions;

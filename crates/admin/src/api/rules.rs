@@ -50,6 +50,7 @@ query_table! {
         admin.rules.apply().await;
         ids.iter().filter_map(|id| Some((id.clone(), admin.integration.engine.rule_status(id)?))).collect()
     };
+    "RulesDigest" RulesDigest -> Option<[u8; 32]> = |admin| Some(admin.rules.lock().await.ok()?.rules.digest());
     "ResetRuleMetrics" ResetMetrics(id: String) -> () = |admin| admin.integration.engine.reset_metrics(&id);
     "SampleForRule" Sample(sql: String) -> Option<Value> =
         |admin| engine::sample(&admin.node, &Statement::compile(&sql).ok()?, SAMPLE_WAIT).await;
@@ -103,6 +104,16 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     let answer = answer(admin, rule).await?;
     delete_former_buffers(admin, &id).await?;
     Ok(answer)
+}
+
+/// Returns when this node runs the same rules as the other running nodes, or one of them cannot tell.
+pub(crate) async fn catch_up(admin: &Admin) {
+    while query::cluster(admin, RulesDigest)
+        .await
+        .is_ok_and(|all| all.windows(2).any(|pair| pair[0] != pair[1]))
+    {
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// Deletes the buffers in the Raft log that a rule has no action for. All running nodes have stopped writing to them.

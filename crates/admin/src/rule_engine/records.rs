@@ -8,6 +8,7 @@ use integration::definition::{Resource, Rule};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
 
 /// The number of the stored format. A node ignores a record with another one.
 const FORMAT: u64 = 1;
@@ -97,6 +98,10 @@ impl<T: Definition> Table<T> {
         }
         self.records = records;
         true
+    }
+
+    pub fn digest(&self) -> [u8; 32] {
+        self.records.values().fold(Sha256::new(), Digest::chain_update).finalize().into()
     }
 
     pub fn all(&self) -> Vec<T> {
