@@ -129,7 +129,10 @@ fn dead_letters_outlive_a_crash_and_are_sent_again_after_a_correction() {
     node.start();
     becomes(json!(2), || total(node, "dead_letters"));
     let letters = get(node, "rules/r/dead_letters").to_string();
-    assert!(["422", "device 1", "x-note", "lines"].iter().all(|text| letters.contains(text)), "{letters}");
+    assert!(
+        ["422", "device 1", "control character", "lines"].iter().all(|text| letters.contains(text)),
+        "{letters}"
+    );
     receiver.answer_with(200);
     data(node, "PUT rules/r", rule(json!({})));
     assert_eq!(data(node, "POST rules/r/dead_letters/resend", Value::Null)["count"], 2);
@@ -232,5 +235,5 @@ fn the_promise_is_refused_where_it_cannot_be_kept() {
     }
     node.stop();
     node.set("web.hook.delivery", "at_least_once");
-    assert!(node.emqx(&["check_conf"]).fails().contains("mqtt.session_durability"));
+    node.emqx(&["check_conf"]).has("needs mqtt.session_durability").fails();
 }
