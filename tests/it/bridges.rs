@@ -16,7 +16,7 @@ const PLUGIN: &str = "emqx_bridge_mqtt";
 const BOTH_WAYS: &str = "forwards = both/#,both/+; subscription.1.topic = both/#; subscription.1.qos = 2";
 
 /// Starts Mosquitto on a spare port of a node.
-fn mosquitto(node: &Node, lines: &str) -> Process {
+pub fn mosquitto(node: &Node, lines: &str) -> Process {
     let port = node.port(6);
     let text = format!(
         "user root\nallow_anonymous true\nmax_queued_messages 0\nset_tcp_nodelay true\n{lines}\nlistener {port} 127.0.0.1\n"
@@ -26,7 +26,7 @@ fn mosquitto(node: &Node, lines: &str) -> Process {
     Process::start(program, &["-c", "mosquitto.conf"], &node.root, "mosquitto").listening(port)
 }
 
-fn far(node: &Node, id: &str) -> Connect {
+pub fn far(node: &Node, id: &str) -> Connect {
     Connect::new(([127, 0, 0, 1], node.port(6)).into(), id)
 }
 
@@ -89,7 +89,7 @@ fn each_arrives_once(sides: &mut [Client; 2], case: &str) {
     }
 }
 
-fn subscribed(connect: Connect, filter: &str) -> Client {
+pub fn subscribed(connect: Connect, filter: &str) -> Client {
     let mut client = connect.open();
     client.subscribe(filter, 1);
     client
@@ -313,4 +313,19 @@ fn the_shipped_file_works_with_tls_and_the_commands() {
     bridges(&node, "add-subscription aws a 3").has("0, 1 or 2").fails();
     assert_eq!(bridges(&node, "stop none").fails(), "Stop bridge failed.");
     assert!(!has_alarm(&node));
+}
+
+#[test]
+fn a_subscription_that_is_removed_from_the_file_ends_at_the_other_broker() {
+    let mut node = new_node();
+    let (_broker, port) = (mosquitto(&node, ""), node.port(6));
+    let with = |topic| lines("b", port, &format!("clean_start = false; subscription.1.topic = {topic}"));
+    configure(&node, PLUGIN, &with("t/old"));
+    reaches(node.start(), "/status", json!("connected"));
+    node.stop();
+    configure(&node, PLUGIN, &with("t/new"));
+    reaches(node.start(), "/status", json!("connected"));
+    let (mut here, mut there) = (subscribed(node.connect("here"), "t/#"), far(&node, "there").open());
+    ["t/old", "t/new"].into_iter().for_each(|topic| there.publish(topic, "x", 1));
+    assert_eq!(next(&mut here).topic, "t/new");
 }

@@ -72,6 +72,7 @@ mod scram;
 mod sessions;
 mod shipped_rights;
 mod sinks;
+mod sources;
 mod tls_records;
 mod traces;
 mod upgrade;

@@ -17,6 +17,7 @@ mod frame;
 mod group_backlog;
 mod groups;
 pub mod holders;
+pub mod linked;
 mod lookup;
 mod mailbox;
 mod migration;

@@ -4,6 +4,7 @@
 //! `session.rs` and its two directions have the protocol, without sockets or a clock. `driver.rs` has the connection.
 
 mod driver;
+mod identifiers;
 mod incoming;
 mod options;
 mod outgoing;
@@ -11,8 +12,9 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use mqtt::Message;
 use parking_lot::Mutex;
@@ -21,6 +23,8 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use crate::Server;
 use driver::{Channels, Driver};
 pub use driver::{Consumer, Status};
+pub use identifiers::IDENTIFIED_LEVELS_MAX;
+use options::Wanted;
 pub use options::{Options, Subscriptions};
 pub use outgoing::PublishError;
 
@@ -31,7 +35,8 @@ pub struct Client {
     unstarted: Mutex<Option<Box<Driver>>>,
     jobs: mpsc::Sender<driver::Job>,
     /// `None` ends the client.
-    wanted: watch::Sender<Option<Subscriptions>>,
+    wanted: watch::Sender<Option<Wanted>>,
+    abandons: Arc<AtomicBool>,
     hurry: Arc<Notify>,
     status: watch::Receiver<Status>,
 }
@@ -40,12 +45,18 @@ impl Client {
     /// Without a consumer, messages of the broker are acknowledged and dropped.
     pub fn new(server: Server, options: Options, consumer: Option<Arc<dyn Consumer>>) -> Client {
         let (jobs, job_queue) = mpsc::channel(1);
-        let (wanted, wishes) = watch::channel(Some(BTreeMap::new()));
+        let (wanted, wishes) = watch::channel(Some(Wanted::default()));
         let (reports, status) = watch::channel(Status::Connecting);
-        let hurry = Arc::new(Notify::new());
-        let channels = Channels { jobs: job_queue, wanted: wishes, hurry: hurry.clone(), status: reports };
+        let (hurry, abandons) = (Arc::new(Notify::new()), Arc::<AtomicBool>::default());
+        let channels = Channels {
+            jobs: job_queue,
+            wanted: wishes,
+            abandons: abandons.clone(),
+            hurry: hurry.clone(),
+            status: reports,
+        };
         let driver = Box::new(Driver::new(server, options, consumer, channels));
-        Client { unstarted: Mutex::new(Some(driver)), jobs, wanted, hurry, status }
+        Client { unstarted: Mutex::new(Some(driver)), jobs, wanted, abandons, hurry, status }
     }
 
     pub fn status(&self) -> watch::Receiver<Status> {
@@ -54,7 +65,28 @@ impl Client {
 
     /// Replaces the subscriptions. They are made again on each connection, before any message is sent.
     pub fn subscribe(&self, all: Subscriptions) {
-        self.wanted.send_modify(|wanted| *wanted = wanted.as_ref().and(Some(all)));
+        self.change(|wanted| wanted.subscriptions = all);
+    }
+
+    /// Names filters that the session may have from an earlier client. The client unsubscribes the unwanted ones.
+    pub fn set_former_filters(&self, filters: BTreeSet<String>) {
+        self.change(|wanted| wanted.former = filters);
+    }
+
+    /// Decides whether a source unsubscribes an unknown filter when a message arrives through it.
+    pub fn set_removes_strays(&self, removes: bool) {
+        if self.wanted.borrow().as_ref().is_some_and(|wanted| wanted.removes_strays != removes) {
+            self.change(|wanted| wanted.removes_strays = removes);
+        }
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Wanted)) {
+        self.wanted.send_modify(|wanted| _ = wanted.as_mut().map(change));
+    }
+
+    /// Lets a session of 5.0 expire a minute after [`Client::close`], unless another client resumes it.
+    pub fn abandon_session(&self) {
+        self.abandons.store(true, Ordering::Relaxed);
     }
 
     /// Waits for the first attempt to connect, and returns the present state.

@@ -8,7 +8,7 @@
 mod forwarder;
 mod instance;
 mod link;
-mod receiver;
+pub(crate) mod receiver;
 mod setup;
 mod status;
 

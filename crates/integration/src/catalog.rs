@@ -2,7 +2,7 @@
 
 use crate::component::{ActionType, Behaviour, ResourceType};
 use crate::form::{Field, Kind};
-use crate::sinks;
+use crate::{mqtt_sources, sinks};
 
 #[rustfmt::skip]
 pub static RESOURCE_TYPES: &[&ResourceType] = &[
@@ -16,6 +16,8 @@ pub static RESOURCE_TYPES: &[&ResourceType] = &[
     &sinks::sql::BACKEND_TIMESCALE,
     &sinks::sql::TIMESCALEDB,
     &sinks::mqtt::BRIDGE_MQTT,
+    &mqtt_sources::CLUSTER_LINK,
+    &mqtt_sources::MQTT_SUBSCRIBER,
     &sinks::http::WEB_HOOK,
     &sinks::redis::SINGLE,
     &sinks::redis::SENTINEL,

@@ -34,7 +34,7 @@ use crate::definition::{Resource, Rule};
 use crate::delivery::{Delivery, Queue};
 use crate::environment::Environment;
 use crate::events::EventState;
-use crate::source::Sources;
+use crate::source::{Report, Sources};
 use host::{EventHost, Memories};
 use resource::{CHECK_INTERVAL, RunningResource};
 use rule::{Builder, RunningRule};
@@ -139,6 +139,11 @@ impl Engine {
             .collect()
     }
 
+    /// The answer to the poll of a peer. It has the demand if the peer knows one with another digest.
+    pub fn source_report(&self, id: &str, known: Option<u64>) -> Report {
+        self.sources.inlet(id).map(|inlet| inlet.report(known)).unwrap_or_default()
+    }
+
     /// Tries a resource that is not stored.
     pub async fn test_resource(&self, resource: &Resource) -> Result<(), String> {
         let sink = resource::open(resource, &self.environment())?;
@@ -233,6 +238,7 @@ impl Engine {
                 .switch_source(self.node.settings().modules.plugins.is_on(PLUGIN).then_some(&self.sources));
             running.resources.insert(new.id, resource);
         }
+        before.keys().filter_map(|id| self.sources.inlet(id)).for_each(|inlet| inlet.mark_deleted());
         changed.extend(before.into_keys());
         changed
     }

@@ -13,6 +13,7 @@ pub mod environment;
 pub mod events;
 pub mod exhook;
 pub mod form;
+mod mqtt_sources;
 mod service;
 pub mod sinks;
 pub mod source;

@@ -1,6 +1,7 @@
 //! A *source* is a resource that brings messages from another system (ADR 0044). It has no actions, and runs on each node while it is
 //! stored. A check or a test only opens it.
 
+pub(crate) mod election;
 mod inlet;
 mod running;
 
@@ -11,7 +12,7 @@ use serde_json::Value;
 
 use crate::delivery::{BoxFuture, Order, Outcome, Record, Sink, SinkLimits};
 pub(crate) use inlet::publish_safely;
-pub use inlet::{Inlet, SourceMetrics};
+pub use inlet::{Inlet, Report, SourceMetrics};
 pub(crate) use running::{RunningSource, Sources};
 
 /// Its futures run on the thread `sinks`, and may be dropped at any time.

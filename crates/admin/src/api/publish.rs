@@ -249,7 +249,7 @@ async fn publish_all(admin: &Admin, messages: Vec<Message>) -> Result<()> {
     let published = admin.publisher.publish(messages, Admission::New).await;
     let text = "the node is busy and has published nothing; try again";
     let receipt = published.map_err(|Busy| refused(DropReason::Busy, "busy", text))?;
-    let text = "no quorum of disks has confirmed the messages for persistent sessions; they may still arrive";
+    let text = "no quorum of disks has confirmed the messages, or the disk of this node fails; they may still arrive";
     if tokio::time::timeout(node.settings().broker.session_quorum_wait, receipt.confirmed()).await == Ok(true)
     {
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use integration::definition::Resource;
 use integration::engine::{ResourceStatus, check_resource};
 use integration::form::Params;
+use integration::source::Report;
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -40,6 +41,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 query_table! {
     "ResourceStatuses" Statuses -> BTreeMap<String, ResourceStatus> = |admin| last_statuses(admin).await;
     "CheckResource" Check(id: String) -> Option<ResourceStatus> = |admin| admin.integration.engine.resource_status(&id).await;
+    "SourceReport" PollSource(id: String, known: Option<u64>) -> Report = |admin| admin.integration.engine.source_report(&id, known);
     "ReconnectResource" Reconnect(id: String) -> Option<ResourceStatus> = |admin| {
         let engine = admin.integration.engine.clone();
         // The task goes on if the request is cancelled.

@@ -37,7 +37,7 @@ const OF_SOURCES: &[Row<SourceMetrics>] = &[
     ("source.active", Gauge, "1 if this node takes the messages of the source.", |it| one(it.is_active.into())),
     ("source.published", Counter, "Messages that were published and are safe.", |it| one(it.published)),
     ("source.waiting", Gauge, "Messages that were received and are not safe yet.", |it| one(it.waiting)),
-    ("source.skipped", Counter, "Copies, and messages that would loop.", |it| one(it.skipped)),
+    ("source.skipped", Counter, "Messages that would loop, or are outdated.", |it| one(it.skipped)),
     ("source.failed", Counter, "Messages that were dropped because they cannot be published.", |it| one(it.failed)),
 ];
 

@@ -99,7 +99,7 @@ impl Subscriber {
 pub(super) type Subscribed<'a> = Option<(Subscriber, &'a Subscription)>;
 
 pub(super) struct Filters {
-    plain: Table<Target>,
+    pub plain: Table<Target>,
     /// By the id of the filter.
     demands: Vec<Demand>,
     /// The number of plain filters that a connection has.

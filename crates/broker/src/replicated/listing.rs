@@ -10,6 +10,7 @@ use super::Replica;
 use super::request::{Change, Facts, Request, Subscription};
 use super::session::{Presence, Session};
 use crate::groups::shared_key;
+use crate::linked::{FilterPage, PAGE_FILTERS, is_link};
 use crate::routes::shared;
 use crate::stats::Gauges;
 use crate::{ClientFacts, ClientIdentity, ClientInfo, Options, SubscriptionInfo};
@@ -70,6 +71,23 @@ impl Replica {
 
     fn listed(&self, id: &str) -> Option<Listed<'_>> {
         self.listed_at(self.sessions().table.find(id)?)
+    }
+
+    pub fn filters_version(&self) -> [u64; 3] {
+        let (filters, counters) = (&self.sessions().filters, &self.sessions().counters);
+        [filters.plain.version(), filters.groups.len() as u64, counters.subscribed_in]
+    }
+
+    /// Of the replicated sessions of all nodes.
+    pub fn filter_page(&self, number: usize) -> FilterPage {
+        let (sessions, ids) = (self.sessions(), number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS);
+        let (plain, groups) = (&sessions.filters.plain, &sessions.filters.groups);
+        let (mut filters, has_more) =
+            plain.filters_with(ids.clone(), |target| !is_link(&sessions.table[target.session()].id));
+        filters.extend(
+            groups.keys().take(ids.end).skip(ids.start).filter_map(|key| Some(shared(key)?.1.into())),
+        );
+        FilterPage { filters, has_more: has_more || ids.end < groups.len() }
     }
 
     pub fn add_gauges(&self, gauges: &mut Gauges) {

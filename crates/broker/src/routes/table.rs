@@ -148,6 +148,18 @@ impl<T: Member> Table<T> {
         self.entries.iter().map(|(n, e)| (FilterId(n as u32), &*e.filter, e.members.as_slice()))
     }
 
+    /// The filters in a range of ids that have such a member, and whether there may be higher ids.
+    pub(crate) fn filters_with(
+        &self,
+        ids: std::ops::Range<usize>,
+        test: impl Fn(&T) -> bool,
+    ) -> (Vec<Arc<str>>, bool) {
+        let has_more = ids.end < self.entries.capacity();
+        let entries =
+            ids.filter_map(|id| self.entries.get(id)).filter(|e| e.members.as_slice().iter().any(&test));
+        (entries.map(|e| e.filter.clone()).collect(), has_more)
+    }
+
     /// The number of filters.
     pub fn len(&self) -> usize {
         self.entries.len()

@@ -12,10 +12,26 @@ use crate::client::{Client, ConnId, State};
 use crate::client_info::{ClientFacts, ClientIdentity, ClientInfo, SubscriptionInfo};
 use crate::effects::Effects;
 use crate::event::{Cause, SessionChange};
+use crate::linked::{FilterPage, PAGE_FILTERS, is_link};
 use crate::pending_conn::{ConnInfo, WaitingConn};
 use crate::routes::{GroupCount, shared};
 
 impl Shard {
+    /// Changes whenever a [`Shard::filter_page`] does.
+    pub fn filters_version(&self) -> u64 {
+        self.subscriptions.index.version()
+    }
+
+    /// A filter keeps its page while it has subscribers.
+    pub fn filter_page(&self, number: usize) -> FilterPage {
+        let ids = number * PAGE_FILTERS..(number + 1) * PAGE_FILTERS;
+        let (filters, has_more) = self.subscriptions.index.filters_with(ids, |target| {
+            target.group().is_some()
+                || self.clients.get(target.session()).is_some_and(|client| !is_link(&client.id))
+        });
+        FilterPage { filters, has_more }
+    }
+
     /// All clients, in an order that only their history decides.
     pub fn clients(&self) -> impl Iterator<Item = ClientInfo> {
         self.clients.iter().filter(|(_, c)| c.is_here()).map(|(_, client)| client.listed())

@@ -13,6 +13,7 @@ use crate::event::EventKind;
 use crate::frame::Publication;
 use crate::frame::Reach;
 use crate::groups::Pick;
+use crate::linked;
 use crate::mailbox::{Pushed, QueuedMessage};
 use crate::replicated::queue::packet_id;
 use crate::stats::Stats;
@@ -67,7 +68,7 @@ impl Shard {
 
     /// True if the client has published the message itself.
     pub(super) fn is_own(&self, slot: u32, message: &MessageRef<'_>, from: Option<u32>) -> bool {
-        let by_id = || self.clients.get(slot).is_some_and(|c| *message.publisher == *c.id.as_bytes());
+        let by_id = || self.clients.get(slot).is_some_and(|c| linked::is_own(message, &c.id));
         from.map_or_else(by_id, |from| from == slot)
     }
 

@@ -17,6 +17,7 @@ use super::handoff::ARRIVING_LIMIT_MS;
 use crate::client::{Arriving, ArrivingStep, State, unacknowledged};
 use crate::effects::{Effects, Extent};
 use crate::frame::Publication;
+use crate::linked;
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
 use crate::pending::Pending;
@@ -160,7 +161,7 @@ impl Shard {
             };
             for subscription in client.subscriptions().iter().filter(is_wanted) {
                 let mut options = subscription.options();
-                if options.no_local && *view.publisher == *client.id.as_bytes() {
+                if options.no_local && linked::is_own(&view, &client.id) {
                     continue;
                 }
                 options.qos = granted(options.qos, view.qos, &client.zone);

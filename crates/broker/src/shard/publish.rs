@@ -293,21 +293,25 @@ impl Shard {
         }
     }
 
-    /// The same for a message that has its final topic.
-    pub(super) fn publish_rewritten(&mut self, message: &MessageRef<'_>, fx: &mut impl Effects) {
-        // No client waits for the disk, so the tickets are dropped.
+    /// The same for a message that has its final topic. Returns the ticket of its write, if it is retained or delayed.
+    pub(super) fn publish_rewritten(
+        &mut self,
+        message: &MessageRef<'_>,
+        fx: &mut impl Effects,
+    ) -> Option<Ticket> {
         if self.is_delayed(message.topic) {
-            self.delay(None, message, fx);
-            return;
+            return self.delay(None, message, fx).1;
         }
         let mut cache = self.take_cache();
-        let retained = if message.retain { self.retain(message, &mut cache, fx).1 } else { None };
+        let (ticket, retained) =
+            if message.retain { self.retain(message, &mut cache, fx) } else { (None, None) };
         self.stats.messages_publish += 1;
         let mut routes = self.targets.relayed.take().unwrap_or_default();
         routes.token = self.rng.next();
         self.dispatch(message, &mut cache, None, retained, &mut routes, fx);
         self.targets.relayed = Some(routes);
         self.buffers.encode_cache = Some(cache);
+        ticket
     }
 
     /// Hands a message to the retained store. Returns the ticket of the answer if it comes later, and the stamp of the message if

@@ -4,6 +4,7 @@
 use super::Shard;
 use super::deliver::granted;
 use crate::effects::Effects;
+use crate::linked;
 use crate::mailbox::{QueuedMessage, Replay};
 use crate::retained::Search;
 use crate::subscription::Options;
@@ -57,6 +58,7 @@ impl Shard {
             return false;
         }
         let limit = client.zone.max_mqueue_len.map_or(REPLAY_BATCH, |max| REPLAY_BATCH.min(max));
+        let is_link = linked::is_link(&client.id);
         let mut batch = std::mem::take(&mut self.buffers.retained);
         let (mut looks_left, mut found) = (LOOKS_MAX, false);
         while let Some(replay) = client.mailbox.replays_mut().front_mut()
@@ -74,9 +76,10 @@ impl Shard {
                 client.mailbox.replays_mut().pop_front();
             }
             for message in batch.drain(..) {
-                if options.no_local && *message.view().publisher == *client.id.as_bytes() {
+                if options.no_local && linked::is_own(&message.view(), &client.id) {
                     continue;
                 }
+                let message = if is_link { linked::with_time(&message.view()) } else { message };
                 let qos = granted(options.qos, message.view().qos, &client.zone);
                 if client.is_replicated && qos > 0 {
                     self.outbox.queue_retained(

@@ -105,10 +105,16 @@ impl Shard {
     }
 
     /// Publishes messages of [`Shard::rewrite_all`]. Returns the batch that brings some of them to the Raft log, if any.
-    pub fn publish_all(&mut self, messages: &[Message], fx: &mut impl Effects) -> Option<u64> {
+    /// `writes` gets the tickets of retained and delayed messages.
+    pub fn publish_all(
+        &mut self,
+        messages: &[Message],
+        writes: &mut Vec<Ticket>,
+        fx: &mut impl Effects,
+    ) -> Option<u64> {
         let staged = self.outbox.staged_count;
         for message in messages {
-            self.publish_rewritten(&message.view(), fx);
+            writes.extend(self.publish_rewritten(&message.view(), fx));
             self.publish_follow_ups(None, fx);
         }
         (self.outbox.staged_count != staged).then(|| self.outbox.next_batch())

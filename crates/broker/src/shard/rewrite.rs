@@ -29,6 +29,10 @@ impl Shard {
         message: &MessageRef<'_>,
         fx: &impl Effects,
     ) -> Rewritten<Message> {
+        // The other cluster has applied its own rules.
+        if message.publisher == crate::linked::PUBLISHER {
+            return Ok(None);
+        }
         let client_id = str::from_utf8(message.publisher_id()).unwrap_or_default();
         let by = client.map_or(ClientNames { client_id, username: "" }, Into::into);
         let new = self.rewritten_topic(message.topic, by, fx)?;

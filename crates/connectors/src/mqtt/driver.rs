@@ -3,18 +3,19 @@
 use std::future::{pending, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
 use mqtt::packet::Disconnect;
-use mqtt::{Message, Now, Packet, Properties, Reason};
+use mqtt::{Message, Now, Packet, Properties, Property, Reason};
 use net::dial::AsyncStream;
 use platform::Clock;
 use tokio::io::{AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::options::{Options, Subscriptions, reason_text};
+use super::options::{Options, Wanted, reason_text};
 use super::outgoing::Outcomes;
 use super::session::{End, Grants, Session};
 use crate::Server;
@@ -24,6 +25,7 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(5);
 /// Time for the exchanges in flight when the client is closed.
 const CLOSE_MS: u64 = 2_000;
+const ABANDONED_EXPIRY_SECS: u32 = 60;
 const READ_BYTES: usize = 16 << 10;
 const CONNACK_BYTES_MAX: usize = 256 << 10;
 
@@ -45,10 +47,22 @@ pub enum Status {
     Down(String),
 }
 
+impl Status {
+    /// The cause of a lost connection, or of a refused subscription.
+    pub fn error(&self) -> Option<String> {
+        match self {
+            Status::Connecting => None,
+            Status::Connected(grants) => grants.values().find_map(|grant| grant.clone().err()),
+            Status::Down(why) => Some(why.clone()),
+        }
+    }
+}
+
 /// The ends of the channels to the handle.
 pub(super) struct Channels {
     pub jobs: mpsc::Receiver<Job>,
-    pub wanted: watch::Receiver<Option<Subscriptions>>,
+    pub wanted: watch::Receiver<Option<Wanted>>,
+    pub abandons: Arc<AtomicBool>,
     pub hurry: Arc<Notify>,
     pub status: watch::Sender<Status>,
 }
@@ -191,7 +205,11 @@ impl Driver {
             }
         }
         let mut last = std::mem::take(&mut self.session.out);
-        Disconnect { reason: Reason::Success, properties: Properties::NONE }
+        let mut list = Vec::new();
+        if self.options.version.is_v5() && self.channels.abandons.load(Ordering::Relaxed) {
+            Property::SessionExpiry(ABANDONED_EXPIRY_SECS).write(&mut list);
+        }
+        Disconnect { reason: Reason::Success, properties: Properties::trusted(&list) }
             .encode(self.options.version, &mut last);
         // Closing a socket with unread input would reset it, and the broker could lose the last acknowledgements.
         let leave = async {

@@ -7,6 +7,9 @@ use mqtt::message::is_forwarded;
 use mqtt::packet::{Ack, AckKind, Publish};
 use mqtt::{Epoch, Message, MessageRef, Properties, Property, QoS, Reason, Version};
 
+use super::identifiers::Copies;
+use super::options::Options;
+
 /// The socket is not read while so many bytes wait.
 const WAITING_BYTES_MAX: usize = 8 << 20;
 const BATCH_MAX: usize = 256;
@@ -19,6 +22,9 @@ pub(super) struct Incoming {
     taken: usize,
     /// Identifiers of QoS 2 between PUBLISH and PUBREL.
     unreleased: BTreeSet<u16>,
+    /// See [`Options::is_source`].
+    is_source: bool,
+    pub copies: Copies,
 }
 
 struct Entry {
@@ -34,6 +40,10 @@ impl Entry {
 }
 
 impl Incoming {
+    pub fn new(options: &Options) -> Incoming {
+        Incoming { is_source: options.is_source, ..Incoming::default() }
+    }
+
     pub fn is_full(&self) -> bool {
         self.bytes >= WAITING_BYTES_MAX
     }
@@ -52,17 +62,21 @@ impl Incoming {
         if !mqtt::topic::valid_name(topic, None) {
             return Err(Reason::TopicNameInvalid);
         }
-        let (mut forwarded, mut expiry) = (Vec::new(), None);
+        let (mut forwarded, mut identifiers, mut expiry) = (Vec::new(), Vec::new(), None);
         for property in packet.properties.iter() {
             match property {
                 Property::MessageExpiry(seconds) => expiry = Some(seconds),
+                Property::SubscriptionId(identifier) if self.is_source => identifiers.push(identifier),
                 _ if is_forwarded(&property) => property.write(&mut forwarded),
                 _ => {}
             }
         }
         let properties = Properties::trusted(&forwarded);
         let message = MessageRef { topic, payload, properties, qos, retain, created, expiry, publisher: b"" };
-        let is_new = qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id);
+        // Another node may have completed an exchange that this one has begun.
+        let is_new =
+            qos != QoS::ExactlyOnce || self.unreleased.insert(packet_id) || (self.is_source && !packet.dup);
+        let is_new = is_new && (identifiers.is_empty() || !self.copies.is_copy(&message, identifiers));
         self.push(is_new.then(|| message.to_message()), qos, packet_id);
         Ok(())
     }

@@ -1,6 +1,6 @@
 //! The options of a client, and the limits that its broker sets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use config::value::Secret;
@@ -14,6 +14,14 @@ const RECEIVE_MAX: u16 = 1_024;
 /// The options of each filter. Before 5.0 only the QoS counts.
 pub type Subscriptions = BTreeMap<String, SubscriptionOptions>;
 
+/// The subscriptions that the handle asks for.
+#[derive(Clone, Default)]
+pub(super) struct Wanted {
+    pub subscriptions: Subscriptions,
+    pub former: BTreeSet<String>,
+    pub removes_strays: bool,
+}
+
 #[derive(Clone)]
 pub struct Options {
     pub version: Version,
@@ -21,8 +29,11 @@ pub struct Options {
     /// An empty name or password is not sent.
     pub username: String,
     pub password: Secret,
-    /// Without it the broker keeps the session for ever, in all versions.
     pub clean_start: bool,
+    /// Of a session of 5.0 without `clean_start`.
+    pub session_expiry: Duration,
+    /// Several nodes take turns in the session. With 5.0 the subscriptions have identifiers, and overlapping filters give one copy.
+    pub is_source: bool,
     /// Sets the top bit of the protocol level. 5.0 has subscription options for that purpose.
     pub bridge_mode: bool,
     /// Zero sends no pings.
@@ -56,7 +67,8 @@ impl Options {
         if self.version.is_v5() {
             Property::ReceiveMax(RECEIVE_MAX).write(&mut properties);
             if !self.clean_start {
-                Property::SessionExpiry(u32::MAX).write(&mut properties);
+                Property::SessionExpiry(self.session_expiry.as_secs().try_into().unwrap_or(u32::MAX))
+                    .write(&mut properties);
             }
         }
         let password = Some(self.password.reveal().as_bytes()).filter(|password| !password.is_empty());
@@ -84,6 +96,7 @@ pub(super) struct Limits {
     pub window: u16,
     pub qos_max: QoS,
     pub retains: bool,
+    pub identifies: bool,
     pub packet_bytes_max: u32,
     pub keep_alive_secs: u16,
 }
@@ -96,6 +109,7 @@ impl Limits {
             window: options.inflight_max.clamp(1, 16_000),
             qos_max: QoS::ExactlyOnce,
             retains: true,
+            identifies: options.is_source && options.version.is_v5(),
             packet_bytes_max: PACKET_BYTES_MAX,
             keep_alive_secs: options.keep_alive_secs(),
         };
@@ -104,6 +118,7 @@ impl Limits {
                 Property::ReceiveMax(max) => limits.window = limits.window.min(max),
                 Property::MaxQos(max) => limits.qos_max = QoS::from_bits(max).unwrap_or_default(),
                 Property::RetainAvailable(flag) => limits.retains = flag == 1,
+                Property::SubscriptionIdAvailable(0) => limits.identifies = false,
                 Property::MaxPacketSize(max) => limits.packet_bytes_max = max.min(PACKET_BYTES_MAX),
                 Property::ServerKeepAlive(seconds) => limits.keep_alive_secs = seconds,
                 _ => {}

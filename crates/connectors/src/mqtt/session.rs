@@ -1,13 +1,16 @@
 //! The protocol state of a client: packets in, packets out, and the timers. It outlives its connections.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use mqtt::codec::announced_bytes;
-use mqtt::packet::{AckKind, Connack, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe, kind};
-use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Reason};
+use mqtt::packet::{
+    AckKind, Connack, Publish, Subscribe, SubscribeFilter, SubscriptionOptions, Unsubscribe, kind,
+};
+use mqtt::{Epoch, Frame, FrameError, Now, Packet, Properties, Property, Reason};
 
+use super::identifiers::{filter_of, identifier};
 use super::incoming::Incoming;
-use super::options::{Limits, Options, Subscriptions, reason_text};
+use super::options::{Limits, Options, Subscriptions, Wanted, reason_text};
 use super::outgoing::{MESSAGE_ID_MAX, Outgoing};
 
 /// A larger PUBLISH is skipped, and any other such packet ends the connection.
@@ -16,6 +19,8 @@ pub(super) const PACKET_BYTES_MAX: usize = 32 << 20;
 const HEAD_BYTES_MAX: usize = 5 + 2 + 65_535 + 2;
 /// A broker that sends and does not read is not read either, when so many bytes of answers wait.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
+/// Changes of subscriptions in flight. The acknowledgements of messages wait behind them at a slow broker.
+const CHANGES_MAX: usize = 256;
 
 /// The answer to each subscription: the reason if it was refused.
 pub type Grants = BTreeMap<String, Result<(), String>>;
@@ -43,6 +48,9 @@ pub(super) struct Session {
     answer_ms: u64,
     /// The subscriptions that the broker may have.
     subscribed: Subscriptions,
+    /// The former filters that were added to them.
+    former: BTreeSet<String>,
+    removes_strays: bool,
     conn: Conn,
 }
 
@@ -70,11 +78,13 @@ impl Session {
     pub fn new(options: &Options, answer_ms: u64, random: u16) -> Session {
         Session {
             outgoing: Outgoing::new(random),
-            incoming: Incoming::default(),
+            incoming: Incoming::new(options),
             limits: Limits::new(options, Properties::NONE),
             out: Vec::new(),
             answer_ms,
             subscribed: Subscriptions::new(),
+            former: BTreeSet::new(),
+            removes_strays: false,
             conn: Conn::default(),
         }
     }
@@ -92,7 +102,11 @@ impl Session {
     }
 
     /// Notes the differences from the subscriptions that the broker has confirmed on this connection.
-    pub fn subscribe(&mut self, wanted: &Subscriptions) {
+    pub fn subscribe(&mut self, Wanted { subscriptions: wanted, former, removes_strays }: &Wanted) {
+        for filter in former.difference(&self.former) {
+            self.subscribed.entry(filter.clone()).or_default();
+        }
+        (self.former, self.removes_strays) = (former.clone(), *removes_strays);
         let conn = &mut self.conn;
         conn.grants
             .retain(|filter, grant| grant.is_ok() && wanted.get(filter) == self.subscribed.get(filter));
@@ -155,7 +169,10 @@ impl Session {
             _ => (*frame, 0),
         };
         match Packet::decode(version, &frame)? {
-            Packet::Publish(packet) => self.incoming.receive(&packet, epoch)?,
+            Packet::Publish(packet) => {
+                self.incoming.receive(&packet, epoch)?;
+                self.remove_strays(&packet);
+            }
             Packet::Ack(ack) if ack.kind == AckKind::Pubrel => {
                 self.incoming.release(ack.packet_id, version, &mut self.out)
             }
@@ -180,6 +197,19 @@ impl Session {
             _ => return Err(Reason::ProtocolError.into()),
         }
         Ok(())
+    }
+
+    /// Unsubscribes the filters of a message that an earlier client has left in the session.
+    fn remove_strays(&mut self, packet: &Publish<'_>) {
+        for property in packet.properties.iter().filter(|_| self.removes_strays) {
+            if let Property::SubscriptionId(identifier) = property
+                && let Some(filter) = filter_of(identifier, packet.topic)
+                && !self.subscribed.contains_key(&filter)
+                && self.conn.changes.len() < STRAYS_MAX
+            {
+                self.conn.changes.entry(filter).or_insert(None);
+            }
+        }
     }
 
     fn answered(&mut self, id: u16) -> Result<String, Reason> {
@@ -221,7 +251,7 @@ impl Session {
         if self.next_ping().is_some_and(|at| at <= now) {
             self.ping(now);
         }
-        if self.conn.requests.is_empty() {
+        if self.conn.requests.is_empty() && !self.conn.changes.is_empty() {
             self.send_changes();
         }
         let must_prove_health = self.outgoing.is_probing() && self.conn.pinged.is_some();
@@ -233,21 +263,30 @@ impl Session {
         Ok(())
     }
 
-    /// Each filter has its own packet, as cloud services limit the filters in one.
+    /// Each filter has its own packet, as cloud services limit the filters in one. Removals go first: EMQ X 4.4 takes `t` and
+    /// `$share/g/t` for one subscription.
     fn send_changes(&mut self) {
         let version = self.limits.version;
-        for id in MESSAGE_ID_MAX + 1..=u16::MAX {
-            let Some((filter, options)) = self.conn.changes.pop_first() else { return };
+        let mut changes: Vec<_> =
+            std::iter::from_fn(|| self.conn.changes.pop_first()).take(CHANGES_MAX).collect();
+        changes.sort_by_key(|(_, options)| options.is_some());
+        let ended = changes.iter().filter(|(_, options)| options.is_none());
+        self.incoming.copies.forget(&ended.filter_map(|(filter, _)| identifier(filter)).collect());
+        for (id, (filter, options)) in (MESSAGE_ID_MAX + 1..=u16::MAX).zip(changes) {
             if let Some(all) = options {
                 let options = if version.is_v5() {
                     all
                 } else {
                     SubscriptionOptions { qos: all.qos, ..Default::default() }
                 };
+                let mut list = Vec::new();
+                if let Some(identifier) = identifier(&filter).filter(|_| self.limits.identifies) {
+                    Property::SubscriptionId(identifier).write(&mut list);
+                }
                 Subscribe::encode_for(
                     version,
                     id,
-                    Properties::NONE,
+                    Properties::trusted(&list),
                     &[SubscribeFilter { filter: &filter, options }],
                     &mut self.out,
                 );

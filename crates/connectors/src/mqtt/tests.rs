@@ -7,6 +7,8 @@ use mqtt::codec::Writer;
 use mqtt::packet::{Connack, Publish, SubscriptionOptions};
 use mqtt::{Epoch, Message, MessageRef, Now, Packet, Properties, Property, QoS, Reason, Version};
 
+use super::identifiers::identifier;
+use super::options::Wanted;
 use super::session::{End, PACKET_BYTES_MAX, Session};
 use super::{Options, PublishError};
 
@@ -19,6 +21,8 @@ fn options() -> Options {
         username: String::new(),
         password: Secret::new(String::new()),
         clean_start: false,
+        session_expiry: Duration::MAX,
+        is_source: false,
         bridge_mode: false,
         keep_alive: Duration::from_secs(10),
         inflight_max: 8,
@@ -45,6 +49,31 @@ fn publish(packet_id: u16, qos: QoS, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::new();
     Publish { dup: false, qos, retain: false, topic: "t", packet_id, properties: Properties::NONE, payload }
         .encode(Version::V5, &mut bytes);
+    bytes
+}
+
+fn wanted(filters: &[&str]) -> Wanted {
+    let all = filters.iter().map(|filter| (filter.to_string(), SubscriptionOptions::default()));
+    Wanted { subscriptions: all.collect(), ..Wanted::default() }
+}
+
+/// A message to `t` as it arrives through some filters.
+fn through(filters: &str, payload: &str) -> Vec<u8> {
+    let (mut list, mut bytes) = (Vec::new(), Vec::new());
+    filters
+        .split(',')
+        .for_each(|filter| Property::SubscriptionId(identifier(filter).unwrap()).write(&mut list));
+    let (properties, payload) = (Properties::trusted(&list), payload.as_bytes());
+    Publish {
+        dup: false,
+        qos: QoS::AtMostOnce,
+        retain: false,
+        topic: "t",
+        packet_id: 0,
+        properties,
+        payload,
+    }
+    .encode(Version::V5, &mut bytes);
     bytes
 }
 
@@ -205,12 +234,43 @@ fn invalid_packets_end_the_connection_and_unread_answers_stop_the_input() {
 #[test]
 fn messages_wait_for_the_subscriptions_and_a_refusal_is_reported() {
     let mut session = Session::with(&[]);
-    session.subscribe(&[("f".to_owned(), SubscriptionOptions::default())].into());
+    session.subscribe(&wanted(&["f"]));
     session.outgoing.begin(vec![message("a", QoS::AtMostOnce)]);
     assert_eq!((&*session.after(&[]), session.take_grants()), ("Subscribe", None));
     assert_eq!(session.after(&[0x90, 4, 0xea, 0x61, 0, 0x87]), "a 0 0001");
     assert!(session.take_grants().unwrap()["f"].as_ref().unwrap_err().contains("not_authorized"));
     session.resume(&[]);
-    session.subscribe(&[].into());
+    session.subscribe(&wanted(&[]));
     assert_eq!(session.after(&[]), "Unsubscribe");
+}
+
+#[test]
+fn a_source_gets_each_publication_once_through_overlapping_filters() {
+    for (arrivals, expected) in [
+        ("t:a #:a t:b #:b", "ab"),
+        ("t:a t:b #:a #:b", "ab"),
+        ("t:a #:a #:a t:a t:a t:a", "aaaa"),
+        ("t:a #:a t:a #:a t:a", "aaa"),
+        ("t,#:a #,t:a", "aa"),
+    ] {
+        let mut session = Session::new(&Options { is_source: true, ..options() }, 20_000, 0);
+        for (filters, payload) in arrivals.split(' ').filter_map(|one| one.split_once(':')) {
+            session.after(&through(filters, payload));
+        }
+        let payloads: Vec<_> =
+            session.incoming.take().unwrap().iter().map(|it| it.view().payload[0]).collect();
+        assert_eq!(payloads, expected.as_bytes(), "{arrivals}");
+    }
+}
+
+#[test]
+fn filters_of_an_earlier_client_are_unsubscribed() {
+    let mut session = Session::new(&Options { is_source: true, ..options() }, 20_000, 0);
+    let wanted = Wanted { former: ["t", "u"].map(String::from).into(), ..wanted(&["t"]) };
+    session.subscribe(&wanted);
+    assert_eq!(session.after(&[]), "Unsubscribe, Subscribe");
+    session.after(&[0xb0, 4, 0xea, 0x61, 0, 0, 0x90, 4, 0xea, 0x62, 0, 0]);
+    assert_eq!(session.after(&through("#", "a")), "");
+    session.subscribe(&Wanted { removes_strays: true, ..wanted });
+    assert_eq!([through("t", "b"), through("#", "c")].map(|it| session.after(&it)), ["", "Unsubscribe"]);
 }

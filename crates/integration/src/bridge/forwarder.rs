@@ -107,8 +107,9 @@ impl Observer for Forwarder {
         self.queue.buffer().is_some()
     }
 
-    fn blockage(&self, _: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        of(self.queue.buffer()?)
+    fn blockage(&self, event: &Event<'_>, _: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
+        let is_linked = event.about().1.is_some_and(|message| message.publisher == broker::linked::PUBLISHER);
+        of(self.queue.buffer().filter(|_| !is_linked)?)
     }
 
     fn records(&mut self) -> Option<&mut Records> {

@@ -7,7 +7,7 @@ use connectors::mqtt::{Client, Status, Subscriptions};
 use node::Node;
 use serde_json::json;
 use tokio::task::JoinHandle;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::receiver::Receiver;
 use super::setup::Setup;
@@ -15,8 +15,8 @@ use super::status::{BridgeState, Change, Counters};
 use crate::delivery::Delivery;
 use crate::sinks::mqtt::MqttSink;
 use crate::sinks::mqtt::echoes::Echoes;
+use crate::sinks::mqtt::subscribed::Subscribed;
 
-const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 /// A command waits so long for the other broker.
 const CONFIRM_LIMIT: Duration = Duration::from_secs(15);
 
@@ -53,7 +53,14 @@ impl Link {
     pub fn open(setup: &Setup, services: &Services) -> Link {
         let Services { node, delivery, counters } = services;
         let listener = format!("{}/{}", node.name, setup.name);
-        let receiver = Arc::new(Receiver::new(setup, listener.clone(), node, counters.clone()));
+        let receiver = Arc::new(Receiver::new(
+            &setup.name,
+            setup.broker,
+            &setup.receive_mountpoint,
+            listener.clone(),
+            node,
+            counters.clone(),
+        ));
         let client =
             Arc::new(Client::new(setup.server.clone(), setup.options.clone(), Some(receiver.clone())));
         let sink = Arc::new(MqttSink {
@@ -63,8 +70,8 @@ impl Link {
             sent: counters.sent.clone(),
         });
         subscribe(&client, &receiver, &setup.subscriptions);
-        let announcing = delivery.spawn(keep_announced(receiver.clone()));
-        let watching = delivery.spawn(watch(client.clone(), setup.name.clone(), services.clone()));
+        let announcing = delivery.spawn(receiver.clone().keep_announced());
+        let watching = delivery.spawn(run(client.clone(), setup.clone(), services.clone()));
         Link { sink, client, receiver, delivery: delivery.clone(), announcing, watching }
     }
 
@@ -79,7 +86,7 @@ impl Link {
         } else {
             BridgeState::Connecting
         };
-        (state, trouble(&status))
+        (state, status.error())
     }
 
     /// Waits until the peers and the other broker know of a change.
@@ -120,33 +127,27 @@ fn subscribe(client: &Client, receiver: &Receiver, all: &Subscriptions) {
     client.subscribe(all.clone());
 }
 
-async fn keep_announced(receiver: Arc<Receiver>) {
-    loop {
-        receiver.announce().await;
-        sleep(ANNOUNCE_EVERY).await;
+async fn run(client: Arc<Client>, setup: Setup, services: Services) {
+    if setup.options.clean_start {
+        return watch(&client, &setup.name, &services).await;
     }
+    let name = format!("bridge.mqtt.{}", setup.name);
+    let subscribed = Subscribed::load(&services.node, &name, &setup.subscriptions).await;
+    tokio::join!(subscribed.follow(&client), watch(&client, &setup.name, &services));
 }
 
 /// Connects, and keeps the alarm up to date.
-async fn watch(client: Arc<Client>, bridge: String, services: Services) {
+async fn watch(client: &Client, bridge: &str, services: &Services) {
     let (mut status, mut reported) = (client.status(), None);
     let _ = client.connected().await;
     while status.changed().await.is_ok() {
-        let error = trouble(&status.borrow_and_update());
+        let error = status.borrow_and_update().error();
         if error.is_none() {
             tracing::info!(bridge, "a bridge is connected");
         }
         if error != reported {
-            services.set_alarm(&bridge, error.as_deref());
+            services.set_alarm(bridge, error.as_deref());
             reported = error;
         }
-    }
-}
-
-fn trouble(status: &Status) -> Option<String> {
-    match status {
-        Status::Connecting => None,
-        Status::Connected(grants) => grants.values().find_map(|grant| grant.clone().err()),
-        Status::Down(why) => Some(why.clone()),
     }
 }

@@ -14,7 +14,6 @@ use node::{Node, Publisher};
 use parking_lot::Mutex;
 use serde_json::json;
 
-use super::setup::Setup;
 use super::status::Counters;
 use crate::delivery::BoxFuture;
 use crate::sinks::mqtt::echoes::{Claim, Listener};
@@ -22,12 +21,13 @@ use crate::sinks::mqtt::mark;
 use crate::sinks::mqtt::target::Mountpoint;
 use crate::source::publish_safely;
 
+const ANNOUNCE_EVERY: Duration = Duration::from_secs(2);
 const PEER_LIMIT: Duration = Duration::from_secs(3);
 /// A peer is not asked for echoes for so long after it had no sink for the broker, and after it was silent.
 const SKIP_IDLE: Duration = Duration::from_millis(100);
 const SKIP_SILENT: Duration = Duration::from_secs(10);
 
-pub(super) struct Receiver {
+pub(crate) struct Receiver {
     name: String,
     broker: u64,
     mountpoint: Mountpoint,
@@ -40,11 +40,18 @@ pub(super) struct Receiver {
 }
 
 impl Receiver {
-    pub fn new(setup: &Setup, listener: String, node: &Arc<Node>, counters: Arc<Counters>) -> Receiver {
+    pub fn new(
+        name: &str,
+        broker: u64,
+        mountpoint: &Mountpoint,
+        listener: String,
+        node: &Arc<Node>,
+        counters: Arc<Counters>,
+    ) -> Receiver {
         Receiver {
-            name: setup.name.clone(),
-            broker: setup.broker,
-            mountpoint: setup.receive_mountpoint.clone(),
+            name: name.to_owned(),
+            broker,
+            mountpoint: mountpoint.clone(),
             node: node.clone(),
             publisher: node.publisher(),
             counters,
@@ -80,6 +87,13 @@ impl Receiver {
             .await;
     }
 
+    pub async fn keep_announced(self: Arc<Self>) {
+        loop {
+            self.announce().await;
+            tokio::time::sleep(ANNOUNCE_EVERY).await;
+        }
+    }
+
     /// `admin/src/api/bridges.rs` answers this query.
     async fn ask(&self, peer: &str, claim: &Claim) -> Option<Vec<bool>> {
         let (name, body) =
@@ -98,7 +112,7 @@ impl Receiver {
     }
 
     /// Asks one node after the other, so that an echo uses up only one of several equal expectations.
-    async fn drop_echoes(&self, messages: &mut Vec<Message>) {
+    pub async fn drop_echoes(&self, messages: &mut Vec<Message>) {
         let remove = |messages: &mut Vec<Message>, answer: Option<Vec<bool>>| {
             let (before, mut is_echo) = (messages.len(), answer.into_iter().flatten());
             messages.retain(|_| is_echo.next() != Some(true));
@@ -115,16 +129,11 @@ impl Receiver {
         }
     }
 
-    fn mount_and_mark(&self, message: &MessageRef<'_>) -> Option<Message> {
-        let Some(topic) = &self.mountpoint.mount(message.topic) else {
-            tracing::error!(
-                bridge = self.name,
-                "a message is dropped, as receive_mountpoint makes its topic too long"
-            );
-            return None;
-        };
+    pub fn mount_and_mark(&self, message: &MessageRef<'_>) -> Result<Message, &'static str> {
+        let topic =
+            &self.mountpoint.mount(message.topic).ok_or("the mount point makes the topic too long")?;
         let publisher = mark::publisher(self.broker, &self.name, message.topic);
-        Some(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
+        Ok(MessageRef { topic, publisher: publisher.as_bytes(), ..*message }.to_message())
     }
 }
 
@@ -132,8 +141,11 @@ impl Consumer for Receiver {
     fn consume(self: Arc<Self>, mut messages: Vec<Message>) -> BoxFuture<'static, ()> {
         Box::pin(async move {
             self.drop_echoes(&mut messages).await;
-            let messages: Vec<_> =
-                messages.into_iter().filter_map(|message| self.mount_and_mark(&message.view())).collect();
+            let report = |why| tracing::error!(bridge = self.name, why, "a bridge drops a message");
+            let messages: Vec<_> = messages
+                .into_iter()
+                .filter_map(|message| self.mount_and_mark(&message.view()).map_err(report).ok())
+                .collect();
             publish_safely(&self.node, &self.publisher, &messages).await;
             self.counters.published.fetch_add(messages.len() as u64, Ordering::Relaxed);
         })

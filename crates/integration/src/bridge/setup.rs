@@ -11,7 +11,7 @@ use mqtt::{QoS, Version};
 
 use crate::delivery::{QueueOptions, Storage};
 use crate::sinks::mqtt::BATCH_MAX;
-use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, with_random_suffix};
+use crate::sinks::mqtt::target::{Address, INFLIGHT_DEFAULT, Mountpoint, parse_filter, with_random_suffix};
 
 const DISK_BYTES_DEFAULT: u64 = 2 << 30;
 
@@ -47,6 +47,8 @@ impl Setup {
             username: bridge.username.clone(),
             password: bridge.password.clone(),
             clean_start: bridge.clean_start,
+            session_expiry: Duration::MAX,
+            is_source: false,
             bridge_mode: bridge.bridge_mode,
             keep_alive: bridge.keep_alive,
             inflight_max: if bridge.inflight_max == 0 { INFLIGHT_DEFAULT } else { bridge.inflight_max },
@@ -73,7 +75,7 @@ impl Setup {
     }
 
     pub(super) fn add_forward(&mut self, filter: &str) -> Result<(), String> {
-        if matches!(parse(filter)?, ParsedFilter::Exclusive(_)) {
+        if matches!(parse_filter(filter)?, ParsedFilter::Exclusive(_)) {
             return Err(format!("{filter:?} cannot be forwarded: use $share/GROUP/ instead of $exclusive/"));
         }
         if !self.forwards.iter().any(|other| other == filter) {
@@ -86,7 +88,7 @@ impl Setup {
         let options = SubscriptionOptions {
             qos: QoS::from_bits(qos).ok_or_else(|| format!("the QoS of {filter:?} must be 0, 1 or 2"))?,
             // A shared subscription must not have this option. [MQTT-3.8.3-4]
-            no_local: !matches!(parse(filter)?, ParsedFilter::Shared { .. }),
+            no_local: !matches!(parse_filter(filter)?, ParsedFilter::Shared { .. }),
             retain_as_published: self.options.bridge_mode,
             // Retained messages come before the backlog leaves, and would replace newer ones.
             retain_handling: mqtt::packet::RetainHandling::IfNew,
@@ -115,11 +117,6 @@ impl Setup {
             );
         }
     }
-}
-
-fn parse(filter: &str) -> Result<ParsedFilter<'_>, String> {
-    let fits = filter.len() <= usize::from(u16::MAX) && !filter.contains('\0');
-    ParsedFilter::parse(filter, None).filter(|_| fits).ok_or_else(|| format!("{filter:?} is no topic filter"))
 }
 
 fn queue_options(bridge: &config::Bridge) -> QueueOptions {

@@ -61,7 +61,7 @@ pub enum ChangeError {
 
 /// The messages of all bridges of a node.
 #[derive(Default)]
-pub(super) struct Counters {
+pub(crate) struct Counters {
     pub queued: AtomicU64,
     pub sent: Arc<AtomicU64>,
     pub published: AtomicU64,

@@ -46,7 +46,7 @@ impl Observer for Runner {
             self.state.note(event);
         }
         if let Some(event_type) = events::event_type(event)
-            && !message.is_some_and(|message| self.ignores(message))
+            && !message.is_some_and(|message| self.ignores(message) || is_linked(event_type, message))
         {
             self.set.find(event_type, message.map_or("", |message| message.topic), &mut self.found);
             if !self.found.is_empty() {
@@ -69,7 +69,9 @@ impl Observer for Runner {
 
     /// The statement runs with empty memories, so that it has no effect.
     fn blockage(&self, event: &Event<'_>, now: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        let (message, mut found) = (event.about().1.filter(|message| !self.ignores(message))?, Vec::new());
+        let runs_rules =
+            |it: &&MessageRef<'_>| !self.ignores(it) && !is_linked(EventType::MessagePublish, it);
+        let (message, mut found) = (event.about().1.filter(runs_rules)?, Vec::new());
         self.set.find(EventType::MessagePublish, message.topic, &mut found);
         found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
             let reason = rule.buffers().find_map(|buffer| of(buffer))?;
@@ -164,6 +166,11 @@ impl Runner {
             });
         }
     }
+}
+
+/// The rules for the topic of a linked message have run in the cluster of its publisher.
+fn is_linked(event_type: EventType, message: &MessageRef<'_>) -> bool {
+    message.publisher == broker::linked::PUBLISHER && event_type == EventType::MessagePublish
 }
 
 /// Runs the actions for each result, and returns the first error.

@@ -3,6 +3,7 @@
 mod action;
 pub mod echoes;
 pub(crate) mod mark;
+pub(crate) mod subscribed;
 pub(crate) mod target;
 
 use std::sync::Arc;

@@ -1,6 +1,8 @@
 //! The side of the node that a running source sees.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use mqtt::Message;
@@ -10,6 +12,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const BUSY_PAUSE: Duration = Duration::from_millis(20);
 /// After a failed write. Connected subscribers get the messages again with each attempt.
@@ -24,6 +27,8 @@ pub struct Inlet {
     publisher: Publisher,
     pub(super) metrics: Mutex<SourceMetrics>,
     pub(super) is_ending: watch::Sender<bool>,
+    is_deleted: AtomicBool,
+    pub(super) demand: Mutex<Demand>,
     wants_check: Arc<Notify>,
     logged_at: Mutex<Option<Instant>>,
 }
@@ -38,12 +43,39 @@ pub struct SourceMetrics {
     pub published: u64,
     /// Messages that were received and are not safe yet.
     pub waiting: u64,
-    /// Copies, and messages that would loop.
+    /// Messages that would loop, or are outdated.
     pub skipped: u64,
     /// Messages that were dropped because they cannot be published.
     pub failed: u64,
     /// The cause for the last of them.
     pub last_failure: Option<String>,
+}
+
+/// The state of a source that peers poll.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The node runs the source, or stands by.
+    pub(super) is_candidate: bool,
+    pub(super) is_active: bool,
+    pub(super) demand: Option<Demand>,
+}
+
+/// The filters that the clients of one node want from a source.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Demand {
+    /// 0 without any filter.
+    pub digest: u64,
+    #[serde(serialize_with = "serialize_shared", deserialize_with = "deserialize_shared")]
+    pub filters: Arc<BTreeSet<String>>,
+}
+
+fn serialize_shared<S: serde::Serializer>(filters: &BTreeSet<String>, to: S) -> Result<S::Ok, S::Error> {
+    filters.serialize(to)
+}
+
+fn deserialize_shared<'a, D: serde::Deserializer<'a>>(from: D) -> Result<Arc<BTreeSet<String>>, D::Error> {
+    BTreeSet::deserialize(from).map(Arc::new)
 }
 
 /// Counts messages as waiting, also if the wait is cancelled.
@@ -57,6 +89,8 @@ impl Inlet {
             publisher: node.publisher(),
             metrics: Mutex::default(),
             is_ending: watch::Sender::new(false),
+            is_deleted: AtomicBool::new(false),
+            demand: Mutex::default(),
             wants_check,
             logged_at: Mutex::default(),
         }
@@ -75,6 +109,29 @@ impl Inlet {
     /// Returns when the resource was changed or deleted, or the node stops.
     pub async fn ending(&self) {
         let _ = self.is_ending.subscribe().wait_for(|is_ending| *is_ending).await;
+    }
+
+    /// True if the source ends because this node no longer has the resource. A cluster that the node has left may still have it.
+    pub(crate) fn is_deleted(&self) -> bool {
+        self.is_deleted.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn mark_deleted(&self) {
+        self.is_deleted.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_demand(&self, filters: BTreeSet<String>) {
+        let digest = filters.iter().fold(0, |seed, filter| xxh3_64_with_seed(filter.as_bytes(), seed));
+        *self.demand.lock() = Demand { digest, filters: Arc::new(filters) };
+    }
+
+    pub(crate) fn report(&self, known: Option<u64>) -> Report {
+        let demand = self.demand.lock().clone();
+        Report {
+            is_candidate: self.node.phase() == Phase::Running && !*self.is_ending.borrow(),
+            is_active: self.metrics.lock().is_active,
+            demand: known.is_some_and(|known| known != demand.digest).then_some(demand),
+        }
     }
 
     pub fn set_active(&self, is_active: bool) {

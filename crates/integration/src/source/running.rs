@@ -39,6 +39,10 @@ impl Sources {
         RunningSource(inlet)
     }
 
+    pub fn inlet(&self, id: &str) -> Option<Arc<Inlet>> {
+        self.tasks.lock().iter().map(|(inlet, _)| inlet).find(|inlet| inlet.id == id).cloned()
+    }
+
     /// Ends all sources, and waits for them.
     pub async fn stop(&self) {
         let tasks = std::mem::take(&mut *self.tasks.lock());

@@ -37,7 +37,8 @@ impl Publisher {
 }
 
 impl Receipt {
-    /// Waits until a quorum of disks has the messages for replicated sessions. Returns false if the node stops first.
+    /// Waits until a client would have got its PUBACK; with [`Admission::Accepted`] only for the Raft log. Returns false if a write
+    /// fails, or the node stops first.
     pub async fn confirmed(self) -> bool {
         self.0.await.is_ok()
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use broker::linked::FilterPage;
 use broker::replicated::Replica;
 use broker::stats::Gauges;
 use broker::{ClientFacts, Shard, SubscriptionInfo};
@@ -30,6 +31,21 @@ impl ShardView<'_> {
             replica.add_gauges(&mut gauges);
         }
         gauges
+    }
+
+    /// Changes whenever a [`ShardView::filter_page`] does.
+    pub fn filters_version(self) -> (u64, Option<[u64; 3]>) {
+        (self.shard.filters_version(), self.replica.map(Replica::filters_version))
+    }
+
+    /// The pages count from 0.
+    pub fn filter_page(self, number: usize) -> FilterPage {
+        let mut page = self.shard.filter_page(number);
+        if let Some(replicated) = self.replica.map(|replica| replica.filter_page(number)) {
+            page.filters.extend(replicated.filters);
+            page.has_more |= replicated.has_more;
+        }
+        page
     }
 
     pub fn index_entry(self, client: &str) -> Option<IndexEntry> {

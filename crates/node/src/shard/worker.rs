@@ -25,6 +25,7 @@ mod moving;
 mod observing;
 mod output;
 mod pending_conns;
+mod receipts;
 mod recording;
 mod replicating;
 mod reviewing;
@@ -57,7 +58,7 @@ use super::effects::ShardEffects;
 use super::flapping::{Flapping, FlappingPolicy};
 use super::handshakes::{self, Handshake};
 use super::lanes::{Lanes, ReceivedFrames};
-use super::message::{Adopted, Note, PeerChange, Reply, ShardHandle, ShardMessage};
+use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
 use super::output::{InputPause, StoredAfter};
 use super::pending::{Login, PendingConnection, Step};
 use super::rate_limit::{PublishQuota, RateLimiter};
@@ -131,8 +132,7 @@ pub struct Worker {
     storing: Storing,
     /// On shard 0: the replica of the sessions.
     host: Option<Box<Host>>,
-    /// Receipts that wait until a batch of this shard is in the Raft log.
-    unlogged: VecDeque<(u64, Reply<()>)>,
+    receipts: Vec<receipts::OpenReceipt>,
     stopping: bool,
 }
 
@@ -197,7 +197,7 @@ impl Worker {
             blocked: Default::default(),
             storing,
             host,
-            unlogged: VecDeque::new(),
+            receipts: Vec::new(),
             stopping: false,
         }
     }
@@ -365,6 +365,7 @@ impl Worker {
             ShardMessage::Release(ticket, reason) => {
                 self.shard.release(ticket, reason, now, &mut self.effects);
                 self.end_stored_turns();
+                self.release_receipts(ticket, reason);
             }
             ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
             ShardMessage::ChangesStored(changes) => self.changes_stored(changes),

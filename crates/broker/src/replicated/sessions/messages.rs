@@ -19,7 +19,7 @@ use crate::replicated::run::Requests;
 use crate::replicated::session::{Parting, Presence, Session};
 use crate::routes::shared;
 use crate::subscription::Target;
-use crate::{Options, OwnedProfile};
+use crate::{Options, OwnedProfile, linked};
 
 /// Messages of a run that are queued together, at most.
 const RUN_MAX: usize = 64;
@@ -150,7 +150,7 @@ impl Sessions {
         let options = options_for(target, session, &messages[0].stored);
         // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
         let is_wanted = match session.presence {
-            _ if options.no_local && *view.publisher == *session.id.as_bytes() => false,
+            _ if options.no_local && linked::is_own(view, &session.id) => false,
             Presence::Attached { .. } => options.qos > 0,
             Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
             Presence::Detached { how, index, .. } => {

@@ -1,14 +1,15 @@
 //! The resource `bridge_mqtt` and the action `data_to_mqtt_broker`.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use config::value::Secret;
 use connectors::mqtt::{Client, Options};
-use mqtt::{Epoch, MessageRef, Properties, QoS, Version};
+use mqtt::{Epoch, MessageRef, Properties, QoS};
 use rules::{Escape, Template, Value};
 
 use super::echoes::Echoes;
-use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, with_random_suffix};
+use super::target::{Address, EXAMPLE_FILES, INFLIGHT_DEFAULT, Mountpoint, version, with_random_suffix};
 use super::{MqttSink, mark};
 use crate::component::{ActionType, Behaviour, Encoder, Origin, ResourceType};
 use crate::delivery::Sink;
@@ -73,6 +74,9 @@ pub const DATA_TO_MQTT_BROKER: ActionType = ActionType {
             ["A template. Empty: the whole result as JSON.", "模板。留空则发送 JSON 格式的完整结果。"]).default(""),
         Field::new("qos", Kind::Choice(&["inherited_from_source_msg", "0", "1", "2"]), ["QoS", "QoS"],
             ["The QoS at the other broker.", "发往对端服务器的 QoS。"]).default("inherited_from_source_msg").advanced(),
+        Field::new("linked", Kind::Flag, ["Way back of a link", "集群连接的反方向"],
+            ["Keeps the properties of the message, and marks it so that no `cluster_link` takes it from the other broker. Needs `mqttv5`.",
+             "保留消息的属性并加上标记，使 `cluster_link` 不会再从对端服务器取回该消息。需要 `mqttv5`。"]).default("false").advanced(),
     ],
     behaviour: Behaviour::Send(compile),
 };
@@ -86,15 +90,13 @@ fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, Str
         (config.text("clientid").replace("${node}", &environment.node), config.flag("append"));
     let client = |_| {
         let options = Options {
-            version: match config.text("proto_ver") {
-                "mqttv3" => Version::V31,
-                "mqttv5" => Version::V5,
-                _ => Version::V311,
-            },
+            version: version(config.text("proto_ver")),
             client_id: if appends { with_random_suffix(&client_id) } else { client_id.clone() },
             username: config.text("username").to_owned(),
             password: Secret::new(config.text("password").to_owned()),
             clean_start: true,
+            session_expiry: Duration::ZERO,
+            is_source: false,
             bridge_mode: config.flag("bridge_mode"),
             keep_alive: config.duration("keepalive"),
             inflight_max: INFLIGHT_DEFAULT,
@@ -119,6 +121,7 @@ struct Forward {
     topic: Option<Template>,
     payload: Template,
     qos: Option<QoS>,
+    is_linked: bool,
 }
 
 fn compile(
@@ -128,7 +131,12 @@ fn compile(
 ) -> Result<Box<dyn Encoder>, String> {
     let template =
         |name, escape| Template::new(params.text(name), escape).map_err(|why| format!("{name}: {why}"));
+    let is_linked = params.flag("linked");
+    if is_linked && !version(resource.text("proto_ver")).is_v5() {
+        return Err("linked needs a resource with proto_ver mqttv5".into());
+    }
     Ok(Box::new(Forward {
+        is_linked,
         broker: Address::parse(resource.text("address"))?.key(),
         mountpoint: Mountpoint::new(resource.text("mountpoint"), &environment.node)?,
         topic: (!params.text("forward_topic").is_empty())
@@ -164,6 +172,16 @@ impl Encoder for Forward {
             expiry: None,
             publisher: b"",
         };
+        if self.is_linked {
+            let mut payload = Vec::new();
+            self.payload.render(result, &mut payload)?;
+            let MessageRef { properties, expiry, .. } = *original.unwrap_or(&message);
+            mark::encode_with_link_property(
+                &MessageRef { payload: &payload, properties, expiry, ..message },
+                out,
+            );
+            return Ok(());
+        }
         message.encode_head(out);
         self.payload.render(result, out)
     }

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use config::{BackEndTls, ServerAddress};
 use connectors::{Server, TimeLimits};
+use mqtt::Version;
+use mqtt::topic::ParsedFilter;
 use xxhash_rust::xxh3::xxh3_64;
 
 pub const INFLIGHT_DEFAULT: u16 = 32;
@@ -74,6 +76,19 @@ impl Mountpoint {
     /// `None` if the result is too long for a topic.
     pub fn mount(&self, topic: &str) -> Option<String> {
         Some([&self.0, topic].concat()).filter(|topic| topic.len() <= usize::from(u16::MAX))
+    }
+}
+
+pub fn parse_filter(filter: &str) -> Result<ParsedFilter<'_>, String> {
+    let fits = filter.len() <= usize::from(u16::MAX) && !filter.contains('\0');
+    ParsedFilter::parse(filter, None).filter(|_| fits).ok_or_else(|| format!("{filter:?} is no topic filter"))
+}
+
+pub fn version(proto_ver: &str) -> Version {
+    match proto_ver {
+        "mqttv3" => Version::V31,
+        "mqttv5" => Version::V5,
+        _ => Version::V311,
     }
 }
 

@@ -253,17 +253,8 @@ impl Worker {
             && !messages
                 .iter()
                 .any(|message| self.shard.is_log_short() && self.shard.is_for_log(message, &self.effects));
-        self.confirm_receipts();
         let (reply, logged) = has_capacity.then(oneshot::channel)?;
-        let Ok(batch) =
-            self.shard.with_all_records(None, |shard| shard.publish_all(messages, &mut self.effects))
-        else {
-            return Some(logged);
-        };
-        match batch {
-            Some(batch) => self.unlogged.push_back((batch, reply)),
-            None => answer(reply, ()),
-        }
+        self.publish_with_receipt(messages, admission, reply);
         Some(logged)
     }
 }

@@ -156,13 +156,4 @@ impl Worker {
         self.shard.receive_notices(notices, now, &mut self.effects);
         self.confirm_receipts();
     }
-
-    /// Also forgets the receipts whose callers have given up.
-    pub(super) fn confirm_receipts(&mut self) {
-        while let Some((_, reply)) =
-            self.unlogged.pop_front_if(|(batch, reply)| self.shard.is_logged(*batch) || reply.is_closed())
-        {
-            answer(reply, ());
-        }
-    }
 }

@@ -16,6 +16,8 @@ pub(super) struct Storing {
     /// Connections of earlier turns, the oldest first.
     turns: VecDeque<WaitingTurn>,
     last_turn: u32,
+    /// The ticket of this turn, if a receipt waits for it.
+    ticket: Option<Ticket>,
     /// Awaited changes of this shard's sessions that are on disk, see [`broker::Shard::awaited_changes`].
     stored: u64,
     /// Siblings that wait for this shard, with the ticket of their turn.
@@ -40,9 +42,14 @@ impl Storing {
 }
 
 impl Worker {
+    /// Returns a ticket that ends when the changes of this turn are on disk, also those in the siblings.
+    pub(super) fn ticket_of_turn(&mut self) -> Ticket {
+        *self.storing.ticket.get_or_insert_with(|| self.shard.tickets().hold(None))
+    }
+
     /// Sends the frames of this turn to the siblings, and writes what has changed of sessions.
     pub(super) fn store_sessions(&mut self, now: Now) {
-        let has_waiting = !self.effects.unstored.is_empty();
+        let has_waiting = !self.effects.unstored.is_empty() || self.storing.ticket.is_some();
         let siblings = if has_waiting { self.effects.siblings_with_frames() } else { Vec::new() };
         self.effects.send_frames();
         self.write_session_log();
@@ -54,7 +61,7 @@ impl Worker {
         }
         self.storing.last_turn = self.storing.last_turn % (u32::MAX - 1) + 1;
         let number = self.storing.last_turn;
-        let ticket = self.shard.tickets().hold(None);
+        let ticket = self.storing.ticket.take().unwrap_or_else(|| self.shard.tickets().hold(None));
         for sibling in &siblings {
             self.shard.tickets().hold(Some(ticket));
             let message = ShardMessage::AwaitStoring { from: self.number, ticket };

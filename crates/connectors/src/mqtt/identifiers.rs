@@ -1,0 +1,111 @@
+//! Subscription identifiers that describe their filters. With the topic of a message, any node can tell the filter that has brought
+//! it, although MQTT cannot list the subscriptions of a session (ADR 0044). The broker stores them, so the layout must not change:
+//!
+//! ```text
+//! bits 27–16: a checksum of the filter    bits 15–1: a 1, then for each level whether it is `+`    bit 0: `#` follows
+//! ```
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, RandomState};
+
+use mqtt::topic::ParsedFilter;
+use mqtt::{Epoch, MessageRef};
+
+/// A filter with more levels before its `#` has no identifier.
+pub const IDENTIFIED_LEVELS_MAX: usize = 14;
+/// A message is remembered for one to two periods. A period also ends with so many different messages.
+const PERIOD_MS: u64 = 4_000;
+const PERIOD_MESSAGES_MAX: usize = 14_000;
+
+/// `None` for a shared filter, and for one with too many levels.
+pub(super) fn identifier(filter: &str) -> Option<u32> {
+    let levels = filter.split('/').filter(|level| *level != "#");
+    let is_plain = matches!(ParsedFilter::parse(filter, None)?, ParsedFilter::Plain(_));
+    (is_plain && levels.clone().count() <= IDENTIFIED_LEVELS_MAX).then(|| {
+        let shape = levels.fold(1, |bits, level| bits << 1 | u32::from(level == "+"));
+        checksum(filter) << 16 | shape << 1 | u32::from(filter.ends_with('#'))
+    })
+}
+
+/// The inverse of [`identifier`]. `None` if the broker has rewritten the filter, or another program has subscribed it.
+pub(super) fn filter_of(identifier: u32, topic: &str) -> Option<String> {
+    let (shape, mut filter) = ((identifier & 0xffff) >> 1, String::with_capacity(topic.len() + 2));
+    for (bit, level) in (0..shape.checked_ilog2()?).rev().zip(topic.split('/')) {
+        filter.extend([if shape >> bit & 1 == 1 { "+" } else { level }, "/"]);
+    }
+    if identifier & 1 == 1 {
+        filter.push('#');
+    } else {
+        filter.pop();
+    }
+    (checksum(&filter) == identifier >> 16 && mqtt::topic::valid_filter(&filter, None)).then_some(filter)
+}
+
+/// Twelve bits of FNV-1a.
+fn checksum(filter: &str) -> u32 {
+    let hash =
+        filter.bytes().fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193));
+    (hash ^ hash >> 16) & 0xfff
+}
+
+/// Recognises the copies that a broker sends for overlapping filters. An equal message through the same filter is a new one.
+#[derive(Default)]
+pub(super) struct Copies {
+    /// By the hash of a message: the identifiers that its last publication has come with.
+    current: HashMap<u64, Vec<u32>>,
+    previous: HashMap<u64, Vec<u32>>,
+    began: Epoch,
+    hasher: RandomState,
+}
+
+impl Copies {
+    pub fn is_copy(&mut self, message: &MessageRef<'_>, identifiers: Vec<u32>) -> bool {
+        let age = message.created.0.abs_diff(self.began.0);
+        if age >= PERIOD_MS || self.current.len() >= PERIOD_MESSAGES_MAX {
+            (self.previous, self.began) = (std::mem::take(&mut self.current), message.created);
+            if age >= 2 * PERIOD_MS {
+                self.previous.clear();
+            }
+        }
+        let MessageRef { topic, payload, properties, qos, retain, .. } = message;
+        let hash = self.hasher.hash_one((topic, payload, properties.raw(), *qos as u8, retain));
+        let seen =
+            self.current.entry(hash).or_insert_with(|| self.previous.remove(&hash).unwrap_or_default());
+        let is_copy = !seen.is_empty() && !identifiers.iter().any(|identifier| seen.contains(identifier));
+        if is_copy {
+            seen.extend(identifiers);
+        } else {
+            *seen = identifiers;
+        }
+        is_copy
+    }
+
+    /// Forgets the messages of subscriptions that end, as the next equal message comes through the remaining filters alone.
+    pub fn forget(&mut self, ended: &BTreeSet<u32>) {
+        for period in [&mut self.current, &mut self.previous].into_iter().filter(|_| !ended.is_empty()) {
+            period.retain(|_, seen| !seen.iter().any(|identifier| ended.contains(identifier)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_identifier_and_a_topic_give_the_filter() {
+        let deep = ["+"; IDENTIFIED_LEVELS_MAX].join("/");
+        let cases =
+            [("#", "a/b"), ("a/#", "a"), ("a/+/c", "a/b/c"), ("+/", "/"), ("/", "/"), ("$x/+/#", "$x/b/c/d")];
+        for (filter, topic) in cases.into_iter().chain([(&*deep, &*deep.replace('+', "x"))]) {
+            let identifier = identifier(filter).unwrap();
+            assert!((1..1 << 28).contains(&identifier));
+            assert_eq!(filter_of(identifier, topic).as_deref(), Some(filter));
+        }
+        assert_eq!((identifier("$share/g/a"), identifier(&format!("{deep}/x"))), (None, None));
+        assert_eq!(
+            [0, 1, 7, identifier("old/+").unwrap()].map(|it| filter_of(it, "new/x")),
+            [const { None }; 4]
+        );
+    }
+}

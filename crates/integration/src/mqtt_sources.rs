@@ -1,0 +1,8 @@
+//! The sources that are clients of another MQTT broker (ADR 0044).
+
+mod link;
+mod remote;
+mod subscriber;
+
+pub use link::CLUSTER_LINK;
+pub use subscriber::MQTT_SUBSCRIBER;

@@ -1,0 +1,138 @@
+//! The resource `cluster_link`: it subscribes at another cluster to the filters that have subscribers in this one.
+//!
+//! ```text
+//! each node: scan → Demand ─ poll ─→ active node: Lingering → Client → other cluster
+//!                                                  Inlet ← Arrivals ←┘
+//! ```
+
+mod arrivals;
+mod scan;
+mod topics;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use broker::linked::CLIENT_PREFIX;
+use connectors::mqtt::Client;
+use mqtt::packet::{RetainHandling, SubscriptionOptions};
+use mqtt::{QoS, Version};
+
+use super::remote::fields::{
+    ADDRESS, KEEPALIVE, PASSWORD, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, USERNAME,
+};
+use super::remote::{Remote, watch};
+use crate::component::ResourceType;
+use crate::delivery::{BoxFuture, Sink};
+use crate::environment::{CACERTFILE, CERTFILE, Environment, KEYFILE, SERVER_NAME, VERIFY};
+use crate::form::{Field, Kind, Params};
+use crate::source::election::{Election, POLL_INTERVAL, SilentPeers};
+use crate::source::{self, Inlet, Source};
+use arrivals::Arrivals;
+use topics::{Lingering, Topics};
+
+#[rustfmt::skip]
+pub const CLUSTER_LINK: ResourceType = ResourceType {
+    name: "cluster_link",
+    provider: "emqx_bridge_mqtt",
+    title: ["Source: cluster link", "数据源：集群连接"],
+    description: ["Brings the messages of another cluster that have subscribers here.", "从另一个集群获取在本集群有订阅者的消息。"],
+    fields: &[
+        ADDRESS,
+        Field::new("topics", Kind::LongText, ["Topics", "主题"],
+            ["The topic filters that the link may carry, separated by commas or lines.", "连接可以传输的主题过滤器，以逗号或换行分隔。"]).required(),
+        Field::new("name", Kind::Text, ["Name", "名称"],
+            ["Unique among the links to the other cluster. The client id there is `flockmq-link:NAME`.",
+             "在连到对端集群的所有连接中必须唯一。对端看到的客户端 ID 为 `flockmq-link:NAME`。"]).required(),
+        USERNAME,
+        PASSWORD,
+        Field::new("on_demand", Kind::Flag, ["Only with subscribers", "仅限有订阅者"],
+            ["With false the link carries all of its topics, also without a subscriber.", "为 false 时，即使没有订阅者也传输全部主题。"]).default("true"),
+        Field::new("linger", Kind::Duration, ["Linger", "延迟退订"],
+            ["A filter stays for so long after its last subscriber.", "最后一个订阅者离开后，过滤器继续保留的时长。"]).default("10s").advanced(),
+        KEEPALIVE, RECONNECT_INTERVAL, SESSION_EXPIRY, SSL, CACERTFILE, CERTFILE, KEYFILE, VERIFY, SERVER_NAME,
+    ],
+    open,
+};
+
+/// For a link, *no local* also leaves out the messages that other links have brought to a FlockMQ.
+const OPTIONS: SubscriptionOptions = SubscriptionOptions {
+    qos: QoS::ExactlyOnce,
+    no_local: true,
+    retain_as_published: true,
+    retain_handling: RetainHandling::IfNew,
+};
+
+struct Link {
+    remote: Remote,
+    topics: Topics,
+    is_on_demand: bool,
+    linger: std::time::Duration,
+}
+
+fn open(config: &Params, environment: &Environment) -> Result<Arc<dyn Sink>, String> {
+    let name = config.text("name");
+    if !(1..=64).contains(&name.len())
+        || !name.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c))
+    {
+        return Err("name must have 1 to 64 letters, digits, dots, hyphens or underscores".into());
+    }
+    let linger = config.duration("linger");
+    if linger.as_secs() == 0 {
+        return Err("linger must be at least 1s, as sessions move between nodes".into());
+    }
+    Ok(source::resource(Link {
+        remote: Remote::new(config, environment, Version::V5, [CLIENT_PREFIX, name].concat())?,
+        topics: Topics::parse(config.text("topics"))?,
+        is_on_demand: config.flag("on_demand"),
+        linger,
+    }))
+}
+
+impl Source for Link {
+    fn run<'a>(&'a self, inlet: &'a Arc<Inlet>) -> BoxFuture<'a, ()> {
+        Box::pin(async {
+            if !self.is_on_demand {
+                inlet.set_demand(self.topics.all());
+            }
+            // The replica of an older node would queue linked messages for links, and so differ from the others.
+            let election = Election::new(inlet, SilentPeers::Await);
+            tokio::select! {
+                () = scan::keep_demand(inlet, &self.topics), if self.is_on_demand => {}
+                () = self.remote.run(&election, || self.serve(&election)) => {}
+            }
+        })
+    }
+
+    fn check(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.remote.check())
+    }
+}
+
+impl Link {
+    async fn serve(&self, election: &Election<'_>) {
+        let arrivals = Arrivals { inlet: election.inlet.clone(), topics: self.topics.clone() };
+        let client = self.remote.client("", Arc::new(arrivals));
+        tokio::join!(self.follow_demand(&client, election), watch(&client, election.inlet));
+    }
+
+    async fn follow_demand(&self, client: &Client, election: &Election<'_>) {
+        let (mut filters, mut digests) = (Lingering::new(self.linger), Vec::new());
+        let mut complete_since = Instant::now();
+        loop {
+            let (demands, now) = (election.demands(), Instant::now());
+            let before =
+                std::mem::replace(&mut digests, demands.iter().map(|demand| demand.digest).collect());
+            let wanted = demands.iter().flat_map(|demand| demand.filters.iter());
+            let has_new = before != digests && filters.want(self.topics.limited(wanted), now);
+            if filters.expire(now) || has_new {
+                client.subscribe(filters.all().map(|filter| (filter.clone(), OPTIONS)).collect());
+            }
+            // The former active node may have subscribed for sessions that this one does not know.
+            if election.inlet.node.shared.interest.load().is_cut() {
+                complete_since = now;
+            }
+            client.set_removes_strays(now >= complete_since + self.linger);
+            tokio::time::sleep(POLL_INTERVAL / 2).await;
+        }
+    }
+}

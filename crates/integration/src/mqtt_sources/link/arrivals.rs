@@ -1,0 +1,59 @@
+//! Marks the messages of the other cluster, and publishes them in this one.
+
+use std::sync::Arc;
+
+use broker::linked::{PUBLISHER, RETAINED_AT};
+use connectors::mqtt::Consumer;
+use mqtt::{Epoch, Message, MessageRef, Properties, Property};
+
+use super::topics::Topics;
+use crate::delivery::BoxFuture;
+use crate::sinks::mqtt::mark;
+use crate::source::Inlet;
+
+pub(super) struct Arrivals {
+    pub inlet: Arc<Inlet>,
+    pub topics: Topics,
+}
+
+impl Consumer for Arrivals {
+    fn consume(self: Arc<Self>, received: Vec<Message>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            let messages: Vec<_> = received.iter().filter_map(|message| self.admit(message.view())).collect();
+            self.inlet.count_skipped(received.len() - messages.len());
+            self.inlet.publish(&messages).await;
+        })
+    }
+}
+
+impl Arrivals {
+    fn admit(&self, message: MessageRef<'_>) -> Option<Message> {
+        if !self.topics.contain(message.topic) || mark::has_link_property(&message) {
+            return None;
+        }
+        let message = MessageRef { publisher: PUBLISHER, ..message };
+        match message.properties.iter().filter_map(retained_at).last().filter(|_| message.retain) {
+            Some(created) => self.admit_replayed(message, created.min(message.created)),
+            None => Some(message.to_message()),
+        }
+    }
+
+    /// Takes a retained message for a new subscription, unless this cluster has the same or a newer one.
+    fn admit_replayed(&self, message: MessageRef<'_>, created: Epoch) -> Option<Message> {
+        let own = self.inlet.node.shared.retained.read().find(message.topic);
+        let own = own.as_ref().filter(|(_, end)| end.is_none_or(|end| end > message.created.0));
+        if own.is_some_and(|(own, _)| own.view().created > created || own.view().payload == message.payload) {
+            return None;
+        }
+        let mut list = Vec::new();
+        message.properties.iter().filter(|it| retained_at(*it).is_none()).for_each(|it| it.write(&mut list));
+        let age = u32::try_from((message.created.0 - created.0) / 1_000).unwrap_or(u32::MAX);
+        let expiry = message.expiry.map(|left| left.saturating_add(age));
+        Some(MessageRef { properties: Properties::trusted(&list), created, expiry, ..message }.to_message())
+    }
+}
+
+fn retained_at(property: Property<'_>) -> Option<Epoch> {
+    let Property::User((RETAINED_AT, time)) = property else { return None };
+    time.parse().ok().map(Epoch)
+}

@@ -1,0 +1,69 @@
+//! The filters that a persistent session at another broker may have. They are in a file, so that a filter that was removed from the
+//! settings is also unsubscribed after a restart. The loss of the file only leaves such filters behind.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::PathBuf;
+
+use connectors::mqtt::{Client, Status, Subscriptions};
+use node::Node;
+use serde::{Deserialize, Serialize};
+use tokio::task::spawn_blocking;
+use xxhash_rust::xxh3::xxh3_64;
+
+const FORMAT: u32 = 1;
+
+pub(crate) struct Subscribed {
+    path: PathBuf,
+    filters: BTreeSet<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Content {
+    format: u32,
+    filters: BTreeSet<String>,
+}
+
+impl Subscribed {
+    /// Reads the file of a bridge or resource, and adds the filters of its settings.
+    pub async fn load(node: &Node, name: &str, wanted: &Subscriptions) -> Subscribed {
+        let file = format!("remote_subscriptions/{:016x}.json", xxh3_64(name.as_bytes()));
+        let path = node.settings().node.data_dir.join(file);
+        let copy = path.clone();
+        let read = spawn_blocking(|| serde_json::from_slice::<Content>(&fs::read(copy).ok()?).ok());
+        let content = read.await.ok().flatten().filter(|content| content.format == FORMAT);
+        let mut subscribed = Subscribed { path, filters: content.map(|it| it.filters).unwrap_or_default() };
+        subscribed.store(subscribed.filters.iter().chain(wanted.keys()).cloned().collect()).await;
+        subscribed
+    }
+
+    /// Has a client unsubscribe the filters that it does not want. The future then keeps the file up to date.
+    pub fn follow(mut self, client: &Client) -> impl Future<Output = ()> + use<> {
+        client.set_former_filters(self.filters.clone());
+        let mut status = client.status();
+        async move {
+            while status.changed().await.is_ok() {
+                let status = status.borrow_and_update().clone();
+                if let Status::Connected(grants) = status {
+                    self.store(grants.into_keys().collect()).await;
+                }
+            }
+        }
+    }
+
+    async fn store(&mut self, filters: BTreeSet<String>) {
+        if filters == self.filters {
+            return;
+        }
+        self.filters = filters.clone();
+        let (path, draft) = (self.path.clone(), self.path.with_extension("new"));
+        let write = move || {
+            path.parent().map(fs::create_dir_all).transpose()?;
+            fs::write(&draft, serde_json::to_vec(&Content { format: FORMAT, filters })?)?;
+            fs::rename(draft, path)
+        };
+        if let Ok(Err(why)) = spawn_blocking(write).await {
+            tracing::warn!(file = %self.path.display(), %why, "the subscriptions at another broker cannot be noted");
+        }
+    }
+}
