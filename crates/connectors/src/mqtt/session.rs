@@ -205,7 +205,7 @@ impl Session {
             if let Property::SubscriptionId(identifier) = property
                 && let Some(filter) = filter_of(identifier, packet.topic)
                 && !self.subscribed.contains_key(&filter)
-                && self.conn.changes.len() < STRAYS_MAX
+                && self.conn.changes.len() < CHANGES_MAX
             {
                 self.conn.changes.entry(filter).or_insert(None);
             }
