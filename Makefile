@@ -92,7 +92,7 @@ fix: ## formats and applies lint suggestions
 	@tools/setup.sh check
 	@tools/pages.sh fix
 
-bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk, ONLY=rules for rules
+bench: ## the same load on FlockMQ and on its peers, with a report in target/bench; ONLY=scenarios, ROUNDS=n; ONLY=durable for sessions on disk, ONLY=rules, ONLY=sinks
 	@tools/setup.sh bench
 	@tools/bench.sh
 
@@ -105,10 +105,10 @@ sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many
 	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS))
 
 chaos: ## real nodes under faults: ROUNDS=n of them, SEED=n for others, NODES=5, FAULTS=a,b
-	@tools/setup.sh lab
+	@tools/setup.sh chaos
 	@tools/release.sh quick
 	@. tools/lib.sh && build_bench
-	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) tests/lab/chaos.sh
+	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) HOLD_MS=$(or $(HOLD_MS),20000) BALLAST=$(or $(BALLAST),true) SINK=$(or $(SINK),true) tests/lab/chaos.sh
 	ROUNDS=$(or $(ROUNDS),100) SEED=$(or $(SEED),1) $(CARGO) test --locked --test it -- chaos --nocapture
 
 soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet loss, SEEDS=100000 of the simulation; reports to target/soak

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
 # passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=rules
-# runs `emqx_bench rules`, which a full run includes.
+# and ONLY=sinks run the commands of these names, which a full run includes.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -17,6 +17,11 @@ if [[ ${ONLY:-} == durable ]]; then
 fi
 if [[ ${ONLY:-rules} == rules ]]; then
 	"$(target_dir)/release/emqx_bench" rules --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} --rounds "${ROUNDS:-9}"
+	[[ -z ${ONLY:-} ]] || exit 0
+fi
+if [[ ${ONLY:-sinks} == sinks ]]; then
+	"$(target_dir)/release/emqx_bench" sinks --ours _rel/emqx ${ONLY:+${PARTS:+--parts "$PARTS"}} ${ROUNDS:+--rounds "$ROUNDS"} \
+		${BACKLOG_MB:+--backlog "$BACKLOG_MB"}
 	[[ -z ${ONLY:-} ]] || exit 0
 fi
 # docs/performance.md takes its figures from this report.

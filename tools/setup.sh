@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|released|bench|test
+# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|chaos|released|bench|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -128,12 +128,15 @@ lab() {
 	promtool
 }
 
+postgres() { compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql; }
+mariadb() { [[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }; }
+
 # The servers that a node connects to: databases, directories, another broker and gRPC. Tests start them themselves.
 back_ends() {
 	command -v redis-sentinel >/dev/null || { without_service redis-server; without_service redis-sentinel; }
 	[[ -x /usr/sbin/slapd ]] || without_service slapd
-	compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql
-	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
+	postgres
+	mariadb
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
 	command -v influxd >/dev/null || without_service influxdb
 	command -v kcat >/dev/null || apt kcat
@@ -225,6 +228,7 @@ rust | sinks)
 	;;
 clients) clients; browser ;;
 lab) lab ;;
+chaos) lab; postgres ;;
 released) released ;;
 packages) packages ;;
 image)
@@ -233,11 +237,15 @@ image)
 	[[ $(id -u) != 0 ]] || apt_update
 	;;
 bench)
+	postgres
+	mariadb
+	command -v redis-server >/dev/null || without_service redis-server
+	apt kcat procps
 	mosquitto_broker
 	command -v valgrind >/dev/null || apt valgrind
 	[[ -x /usr/sbin/nginx ]] || without_service nginx
 	;;
 install) lab; install ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|released|bench|test" ;;
+*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|chaos|released|bench|test" ;;
 esac

@@ -6,6 +6,10 @@
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 for part in clients dice disks nodes faults; do . "tests/lab/chaos/$part.sh"; done
+: "${SINK:=false}"
+# Only `quorum` has the log that `at_least_once` needs.
+[[ ${DURABILITY:-quorum} == quorum ]] || SINK=false
+if $SINK; then . tests/lab/chaos/sink.sh; fi
 read -ra kinds <<<"$(tr , ' ' <<<"${FAULTS:-$(all_faults)}")"
 : "${SEED:=1}" "${ROUNDS:=${#kinds[@]}}" "${NODES:=3}" "${DURABILITY:=quorum}" "${RATE:=150}"
 : "${REPLICAS:=3}" "${HOLD_MS:=3500}" "${BALLAST:=false}" "${BACKLOG_MB:=0}"
@@ -45,11 +49,12 @@ end_run() {
 	set +e
 	((rc == 0 || rc == 77)) || keep_evidence "$TARGET_DIR/chaos/seed-$SEED-$$"
 	remove_lab
+	if $SINK; then rm -rf "$sink_dir"; fi
 	((rc != 77)) || exit $rc
 	say "$round rounds on $NODES nodes in $SECONDS s: ${verdicts[rc]:-FAILED}"
 	for kind in "${kinds[@]}"; do printf '%6d %s\n' "${injected[$kind]:-0}" "$kind"; done
 	echo "$totals"
-	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST BACKLOG_MB=$BACKLOG_MB${FAULTS:+ FAULTS=$FAULTS}"
+	echo "repeat with: make chaos SEED=$SEED ROUNDS=$ROUNDS NODES=$NODES REPLICAS=$REPLICAS DURABILITY=$DURABILITY RATE=$RATE HOLD_MS=$HOLD_MS BALLAST=$BALLAST SINK=$SINK BACKLOG_MB=$BACKLOG_MB${FAULTS:+ FAULTS=$FAULTS}"
 	exit $rc
 }
 
@@ -57,7 +62,9 @@ lab "$NODES"
 trap end_run EXIT
 trap 'exit 130' INT TERM
 make_cluster
-start_clients --seed "$SEED" --rate "$RATE" --ballast "$BALLAST" --archive "$( ((BACKLOG_MB)) && echo true || echo false)"
+options=()
+if $SINK; then make_sink; options=(--sink "$(sink_address)"); fi
+start_clients "${options[@]}" --seed "$SEED" --rate "$RATE" --ballast "$BALLAST" --archive "$( ((BACKLOG_MB)) && echo true || echo false)"
 clients settle
 
 deck=()
@@ -75,7 +82,10 @@ while ((round < ROUNDS)); do
 	echo "round $round of $ROUNDS: $kind (at $SECONDS s, ${totals%%,*})"
 	note "round $round: $kind, leader ${leader:-unknown}"
 	wait_ms 100 600
+	# A third of the faults of nodes meet a backlog of records.
+	if $SINK && [[ $kind != sink_* ]] && ((RANDOM % 3 == 0)); then break_sink; wait_ms 300 1500; fi
 	"fault_$kind"
+	if $SINK; then repair_sink; fi
 	await_health
 	clients settle
 done

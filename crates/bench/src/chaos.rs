@@ -25,6 +25,7 @@ mod client;
 mod dice;
 mod history;
 mod publisher;
+mod sink;
 mod subscriber;
 mod wills;
 mod workload;
@@ -57,6 +58,8 @@ pub(crate) struct Options<'a> {
     pub seed: u64,
     /// Messages a second of all publishers.
     pub rate: u64,
+    /// The PostgreSQL into which a rule inserts all messages.
+    pub sink: Option<SocketAddr>,
     pub has_ballast: bool,
     /// One more subscriber gets all messages, and one more publisher sends the large ones of `bulk`.
     pub has_archive: bool,
@@ -84,6 +87,7 @@ struct Run {
 /// Runs the clients until `finish` or the first violation.
 pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
     let checker = if options.has_archive { Checker::with_archive() } else { Checker::default() };
+    let checker = if options.sink.is_some() { checker.with_sink() } else { checker };
     let run = &Run {
         balancer: Balancer::new(&options.nodes),
         seed: options.seed,
@@ -111,6 +115,9 @@ pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
         for (index, spec) in PUBLISHERS.iter().enumerate() {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
         }
+        if let Some(address) = options.sink {
+ scope.spawn(move || sink::run(run, address));
+}
         if options.has_ballast {
             scope.spawn(|| client::run(run, &BALLAST, &mut Ballast::default()));
         }

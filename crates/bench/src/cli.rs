@@ -13,7 +13,7 @@ use crate::scenarios::{Metrics, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
-use crate::{Fallible, chaos, compare, durable, guard, process, relay, rules, tables, tls};
+use crate::{Fallible, chaos, compare, durable, guard, process, relay, rules, sinks, tables, tls};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -134,6 +134,7 @@ fn command() -> Command {
         .subcommand(chaos_command())
         .subcommand(durable_command())
         .subcommand(rules_command())
+.subcommand(sinks_command())
 }
 
 fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {
@@ -150,6 +151,22 @@ fn rules_command() -> Command {
             "against" => arg.help("another build, for the part instructions"),
             "scale" => arg.help("multiplies rules, counted messages and the time of the hang"),
             "peer" | "backlog" | "size" | "windows" => arg.hide(true),
+            _ => arg,
+        })
+}
+
+fn sinks_command() -> Command {
+    durable_command()
+        .name("sinks")
+        .about("Measures sinks, with nodes and servers that it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_values(part_names(sinks::PARTS)).value_parser(part_names(sinks::PARTS)),
+            "rounds" => arg.default_value("9"),
+            "secs" => arg.default_value("1"),
+            "backlog" => arg.default_value("1000").help("megabytes of payloads in the part outage"),
+            "size" => arg.default_value("1000").help("bytes of a payload in the part outage"),
+            "scale" => arg.help("multiplies rates, messages, kills and the time that a sink is away"),
+            "peer" | "against" | "windows" => arg.hide(true),
             _ => arg,
         })
 }
@@ -197,6 +214,7 @@ fn chaos_command() -> Command {
         .arg(option("history", None, "", "the file for all events").required(true))
         .arg(number_option(option("seed", None, "1", "seed of the clients' choices")))
         .arg(number_option(option("rate", None, "150", "messages a second of all publishers")))
+        .arg(option("sink", None, "", "HOST:PORT of a PostgreSQL whose table `records` must get all messages"))
         .arg(switch("ballast", None, "false", "one more client sends large messages"))
         .arg(switch("archive", None, "false", "one more subscriber gets all messages, and can be sent away"))
         .arg(switch("ready", None, "false", "clients connect only to nodes whose GET /ready answers 200"))
@@ -299,6 +317,7 @@ pub fn main() -> ExitCode {
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
         Some(("durable", m)) => run_parts(m, durable::PARTS),
+        Some(("sinks", m)) => run_parts(m, sinks::PARTS),
         Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
         None => Ok(()),
@@ -486,6 +505,7 @@ fn run_chaos(m: &ArgMatches) -> Fallible<()> {
         nodes,
         seed: number(m, "seed"),
         rate: number(m, "rate"),
+        sink: text(m, "sink").map(|host| resolve(host, 5432)).transpose()?,
         has_ballast: flag(m, "ballast"),
         has_archive: flag(m, "archive"),
         follows_ready: flag(m, "ready"),

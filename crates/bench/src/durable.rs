@@ -14,6 +14,7 @@ mod size;
 
 use crate::{Fallible, report};
 pub(crate) use clean::PUBLISHES;
+pub(crate) use clients::{await_packets, open};
 pub(crate) use cluster::{Cluster, retry};
 pub(crate) use options::Options;
 pub(crate) use setup::{Kind, Setup};

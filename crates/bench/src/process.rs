@@ -29,6 +29,13 @@ fn threads_cpu(pid: u32) -> Option<Duration> {
     (nanos > 0).then_some(Duration::from_nanos(nanos))
 }
 
+/// Returns the CPU time of the calling thread.
+pub fn thread_cpu() -> io::Result<Duration> {
+    let line = fs::read_to_string("/proc/thread-self/schedstat")?;
+    let nanos = line.split_whitespace().next().and_then(|nanos| nanos.parse().ok());
+    nanos.map(Duration::from_nanos).ok_or_else(|| invalid("no schedstat"))
+}
+
 /// Returns `utime + stime` of `/proc/PID/stat`.
 pub fn ticks(pid: u32) -> io::Result<Duration> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;

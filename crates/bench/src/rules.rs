@@ -9,17 +9,20 @@ use serde_json::{Value, json};
 
 use crate::durable::{Cluster, Kind, Options, PUBLISHES, Part, Setup, median, retry};
 use crate::{Fallible, process};
-use devices::Devices;
+pub(crate) use devices::{DIGITS, Devices, READING};
 use nginx::Nginx;
 
 pub(crate) const PARTS: &[(&str, Part)] = &[("cpu", cpu), ("hang", hang), ("instructions", instructions)];
 
 const FILTERING: &str = r#"SELECT clientid, payload.temp AS t FROM "in/+" WHERE t > 30 OR payload.hum > 90"#;
 const PASSING: &str = r#"SELECT clientid, payload FROM "in/+" WHERE payload.temp < 30 AND payload.hum < 90"#;
+/// Messages in a second, of all devices.
+const RATE: u64 = 20_000;
 const WARM: Duration = Duration::from_millis(500);
 const BUFFER_MB: u64 = 64;
 
-fn setup(options: &Options) -> Setup {
+/// One node with one shard.
+pub(crate) fn setup(options: &Options) -> Setup {
     Setup {
         settings: "node.shards = 1\nmqtt.ignore_loop_deliver = false\n",
         ..Setup::ours(options, Kind::Memory, 1)
@@ -46,7 +49,7 @@ impl Case {
             node.control(&["resources", "create", "web_hook", "-i", "web", "-c", &config.to_string()])?;
             node.control(&["rules", "create", sql, &json!([action]).to_string(), "-i", "rule"])?;
         }
-        let mut devices = Devices::connect(&cluster, filter)?;
+        let mut devices = Devices::connect(&cluster, filter, RATE)?;
         devices.run(WARM)?;
         Ok(Case { devices, cluster })
     }

@@ -36,6 +36,6 @@ keep_evidence() {
 		LAB_TIMEOUT=5 ctl "$h" durable status --json >"$1/$h/status.json" 2>&1
 		cp -a "$DIR/$h"/{log,etc,data} "$1/$h/" 2>/dev/null
 	done
-	cp "$DIR/history" "$1/" 2>/dev/null
+	cp "$DIR"/{history,sink.log} "$1/" 2>/dev/null
 	echo "history, logs and data: $1"
 }

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::workload::{
-    self, ARCHIVE, BULK, CHANGING, Message, PUBLISHERS, SUBSCRIBERS, SubscriberSpec, WILLS,
+    self, ARCHIVE, BULK, CHANGING, Message, PUBLISHERS, SINK, SUBSCRIBERS, SubscriberSpec, WILLS,
 };
 
 /// An observation of a client, or of the script.
@@ -30,6 +30,11 @@ pub(super) enum Event {
         message: Message,
         qos: u8,
     },
+    /// The sink has a row with the message.
+    Inserted {
+        message: Message,
+        record_id: u128,
+    },
     /// The broker sent bytes that are not MQTT, or a changed topic or payload.
     Corrupt,
     /// The nodes have counted so many messages as dropped from the full queue of the archive.
@@ -52,6 +57,7 @@ pub(super) enum Rule {
     NoMatchingFilter,
     WrongQos,
     Corrupt,
+    RecordIdReused,
     NoProgress,
 }
 
@@ -91,6 +97,7 @@ enum Subscription {
 #[derive(Default)]
 pub(super) struct Checker {
     has_archive: bool,
+    sink: Option<Rows>,
     /// For each publisher and message number: the message is acknowledged.
     acknowledged: [Vec<bool>; BULK + 1],
     /// Published messages that a matching consumer has not received yet.
@@ -116,6 +123,15 @@ pub(super) struct Checker {
     counts: Counts,
 }
 
+/// The rows of the sink.
+#[derive(Default)]
+struct Rows {
+    count: usize,
+    by_record_id: BTreeMap<u128, Message>,
+    /// The newest message of each publisher, on any topic.
+    newest: BTreeMap<usize, Message>,
+}
+
 #[derive(Default)]
 struct Counts {
     acknowledged: u64,
@@ -129,6 +145,10 @@ struct Counts {
 impl Checker {
     pub fn with_archive() -> Checker {
         Checker { has_archive: true, ..Checker::default() }
+    }
+
+    pub fn with_sink(self) -> Checker {
+        Checker { sink: Some(Rows::default()), ..self }
     }
 
     fn subscribers(&self) -> &'static [SubscriberSpec] {
@@ -160,6 +180,9 @@ impl Checker {
                 let topic = message.topic();
                 let matching = self.subscribers().iter().filter(|spec| spec.matches(&topic));
                 self.undelivered.extend(matching.map(|spec| (message, spec.consumer())));
+                if self.sink.is_some() && message.publisher < PUBLISHERS.len() {
+                    self.undelivered.insert((message, SINK));
+                }
                 if SUBSCRIBERS[CHANGING].matches(&topic) {
                     self.changing_for.insert(message, self.changing);
                 }
@@ -173,6 +196,7 @@ impl Checker {
             }
             Event::Refused => self.counts.refused += 1,
             Event::Delivered { subscriber, message, qos } => self.deliver(subscriber, message, qos),
+            Event::Inserted { message, record_id } => self.insert(message, record_id),
             Event::Corrupt => self.report(Rule::Corrupt, format!("{client_id} got damaged bytes")),
             Event::Dropped(count) => self.dropped = count,
             Event::Repeats(true) => self.is_repeating = true,
@@ -229,7 +253,7 @@ impl Checker {
         let (spec, topic) = (&SUBSCRIBERS[subscriber], message.topic());
         let evidence = format!("{} got {message:?} with QoS {qos}", spec.login.client_id);
         self.counts.delivered += 1;
-        if self.acknowledged.get(message.publisher).is_none_or(|sent| message.number >= sent.len()) {
+        if !self.is_published(message) {
             return self.report(Rule::Corrupt, format!("{evidence}, which was never published"));
         }
         if !spec.matches(&topic) || self.subscription(spec.consumer(), message) == Subscription::Ended {
@@ -252,6 +276,28 @@ impl Checker {
             self.late.push((message, Violation { rule: Rule::Reordered, evidence }));
         }
         *newest = message.max(*newest);
+    }
+
+    fn insert(&mut self, message: Message, record_id: u128) {
+        let evidence = format!("{SINK} got {message:?} as {record_id:024x}");
+        if !self.is_published(message) {
+            return self.report(Rule::Corrupt, format!("{evidence}, which was never published"));
+        }
+        let Some(rows) = &mut self.sink else { return };
+        rows.count += 1;
+        let newest = rows.newest.entry(message.publisher).or_insert(message);
+        if self.undelivered.remove(&(message, SINK)) && message < *newest {
+            let evidence = format!("{evidence} after {newest:?}");
+            self.late.push((message, Violation { rule: Rule::Reordered, evidence }));
+        }
+        *newest = message.max(*newest);
+        if let Some(other) = rows.by_record_id.insert(record_id, message).filter(|other| *other != message) {
+            self.report(Rule::RecordIdReused, format!("{evidence}, the id of {other:?}"));
+        }
+    }
+
+    fn is_published(&self, message: Message) -> bool {
+        self.acknowledged.get(message.publisher).is_some_and(|sent| message.number < sent.len())
     }
 
     fn report(&mut self, rule: Rule, evidence: String) {
@@ -311,10 +357,13 @@ impl Checker {
         let Counts { acknowledged, refused, delivered, repeated, resumed, changes } = self.counts;
         let (published, late) = (self.mark().published.iter().sum::<usize>(), self.late.len());
         let wills = self.acknowledged[WILLS].iter().filter(|is_acknowledged| **is_acknowledged).count();
+        let rows = self.sink.as_ref().map_or(String::new(), |rows| {
+            format!("; {} rows in the sink ({} repeated)", rows.count, rows.count - rows.by_record_id.len())
+        });
         format!(
             "{acknowledged} acknowledged, {wills} of them wills, {refused} refused, {published} published; \
              {delivered} deliveries ({repeated} repeated with QoS 1, {late} late); {resumed} sessions resumed; \
-             {changes} changes of a subscription"
+             {changes} changes of a subscription{rows}"
         )
     }
 }

@@ -68,6 +68,9 @@ pub(super) const CHANGING: usize = ARCHIVE - 1;
 /// The subscriber that an operator story sends away, so that its queue has to survive the story.
 pub(super) const ARCHIVE: usize = SUBSCRIBERS.len() - 1;
 
+/// The name of the database as a consumer. It must get the messages of [`PUBLISHERS`], and may get wills.
+pub(super) const SINK: &str = "sink";
+
 pub(super) const BALLAST: Login = persistent("ballast", V5);
 
 /// Returns the client that publishes under this index. The wills have none.

@@ -60,7 +60,7 @@ pub(super) fn create_offline(
     Ok(())
 }
 
-pub(super) fn open(
+pub(crate) fn open(
     address: SocketAddr,
     spec: &ClientSpec,
     will: Option<Will<'_>>,
@@ -101,7 +101,7 @@ pub(super) fn publish(
 }
 
 /// Sends the output of a connection, and waits for so many answers of one kind.
-pub(super) fn await_packets(
+pub(crate) fn await_packets(
     connection: &mut BlockingConnection,
     count: usize,
     counts: fn(&Packet<'_>) -> bool,

@@ -130,6 +130,10 @@ impl Node {
         (Ipv4Addr::LOCALHOST, self.ports.plain).into()
     }
 
+    pub fn name(&self) -> String {
+        node_name(self.ports)
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.id()
     }

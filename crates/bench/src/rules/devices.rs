@@ -12,17 +12,17 @@ use crate::wire::{Ack, Packet, PublishTemplate, Version, ack};
 use crate::{Fallible, process};
 
 const DEVICES: usize = 2_000;
-/// Messages in a second, of all devices.
-const RATE: u64 = 20_000;
 /// 120 bytes. The digits are replaced by the time at which the message is due.
-const READING: &str = r#"{"at":"0000000000000000","device":"sensor-0001","temp":21.5,"hum":48,"battery":3.29,"state":"running","firmware":"1.24"}"#;
-const DIGITS: std::ops::Range<usize> = 7..23;
+pub(crate) const READING: &str = r#"{"at":"0000000000000000","device":"sensor-0001","temp":21.5,"hum":48,"battery":3.29,"state":"running","firmware":"1.24"}"#;
+pub(crate) const DIGITS: std::ops::Range<usize> = 7..23;
 const DRAIN_NANOS: u64 = 10_000_000_000;
 
-pub(super) struct Devices {
+pub(crate) struct Devices {
     connections: Connections,
     senders: Vec<(usize, PublishTemplate)>,
     has_subscriber: bool,
+    /// Messages in a second, of all devices.
+    rate: u64,
     pid: u32,
     pub sent: u64,
 }
@@ -34,8 +34,8 @@ struct Answers {
     failure: Option<String>,
 }
 
-pub(super) struct Measurement {
-    /// CPU time of the broker for a message, in microseconds.
+pub(crate) struct Measurement {
+    /// CPU time of the first node for a message, in microseconds.
     pub cpu: f64,
     /// Until the subscriber has a message.
     pub p99: Duration,
@@ -43,9 +43,9 @@ pub(super) struct Measurement {
 
 impl Devices {
     /// The devices publish to `in/N`. One subscriber takes `filter`.
-    pub fn connect(cluster: &Cluster, filter: Option<&str>) -> Fallible<Devices> {
+    pub fn connect(cluster: &Cluster, filter: Option<&str>, rate: u64) -> Fallible<Devices> {
         let mut connections = cluster.connections()?;
-        let specs: Vec<_> = (0..=DEVICES).map(|n| ClientSpec::clean(format!("device-{n}"))).collect();
+        let specs: Vec<_> = (0..=DEVICES).map(|n| ClientSpec::clean(format!("device-{n}")).at(n)).collect();
         let ids = connect_all(&mut connections, &specs, 100)?;
         let filters = filter.into_iter().map(str::to_owned).collect();
         subscribe_all(&mut connections, &[Subscriptions { id: ids[DEVICES], filters }], 1, 1, 1)?;
@@ -56,17 +56,23 @@ impl Devices {
             connections,
             senders,
             has_subscriber: filter.is_some(),
+            rate,
             pid: cluster.nodes[0].pid(),
             sent: 0,
         })
     }
 
+    /// Returns the number of messages of a run.
+    pub fn count(&self, time: Duration) -> u64 {
+        (time.as_secs_f64() * self.rate as f64) as u64
+    }
+
     /// Sends for a time, and waits for each acknowledgement and delivery.
     pub fn run(&mut self, time: Duration) -> Fallible<Measurement> {
         let (count, cpu, began) =
-            ((time.as_secs_f64() * RATE as f64) as u64, process::cpu(self.pid)?, self.connections.now());
+            (self.count(time), process::cpu(self.pid)?, self.connections.now());
         let (mut answers, mut events, mut sent) = (Answers::default(), Events::with_capacity(1024), 0);
-        let due = |number: u64| began + number * (1_000_000_000 / RATE);
+        let due = |number: u64| began + number * (1_000_000_000 / self.rate);
         while answers.acknowledged < count || (self.has_subscriber && answers.latencies.count() < count) {
             let now = self.connections.now();
             while sent < count && due(sent) <= now {

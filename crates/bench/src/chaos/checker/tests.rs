@@ -56,6 +56,25 @@ fn acknowledged_messages_of_one_topic_keep_their_order() {
 }
 
 #[test]
+fn the_sink_gets_each_acknowledged_message_in_the_order_of_its_client_and_with_an_id_of_its_own() {
+    let verdict = |rows: &[(usize, u128)]| {
+        let (mut checker, message) = (Checker::default().with_sink(), |number| Message { publisher: QOS_2, number });
+        (0..3).for_each(|number| checker.record("p", Event::Published(message(number))));
+        (0..2).for_each(|number| checker.record("p", Event::Acknowledged(message(number))));
+        for &(number, record_id) in rows {
+            checker.record(SINK, Event::Inserted { message: message(number), record_id });
+        }
+        let all = [checker.violations(), checker.missing(&checker.mark())].concat();
+        Vec::from_iter(all.iter().filter(|one| one.evidence.starts_with(SINK)).map(|one| one.rule))
+    };
+    assert_eq!(verdict(&[(0, 7), (1, 8), (0, 7), (1, 9)]), []);
+    assert_eq!(verdict(&[(1, 8)]), [Rule::MessageLost]);
+    assert_eq!(verdict(&[(1, 8), (0, 7)]), [Rule::Reordered]);
+    assert_eq!(verdict(&[(0, 7), (1, 7)]), [Rule::RecordIdReused]);
+    assert_eq!(verdict(&[(0, 7), (1, 8), (3, 9)]), [Rule::Corrupt]);
+}
+
+#[test]
 fn wills_come_once_in_any_order() {
     assert_eq!(broken(&history(WILLS, &[(ALL, 3), (ALL, 1)], &[1, 3])), []);
     assert_eq!(broken(&history(WILLS, &[(ALL, 1), (ALL, 1)], &[1])), [Rule::Qos2Duplicate]);

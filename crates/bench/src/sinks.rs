@@ -1,0 +1,25 @@
+//! Measures sinks with real servers: their cost, their rate, and their recovery from faults. `docs/performance.md` has the method.
+
+mod faults;
+mod publishers;
+mod rates;
+mod rule;
+mod server;
+mod subscriber;
+mod table;
+
+use crate::durable::Part;
+use server::System;
+
+pub(crate) const PARTS: &[(&str, Part)] = &[
+    ("kafka", |options| rates::best_effort(options, System::Kafka)),
+    ("postgres", |options| rates::best_effort(options, System::Postgres)),
+    ("mysql", |options| rates::best_effort(options, System::MySql)),
+    ("redis", |options| rates::best_effort(options, System::Redis)),
+    ("quorum", rates::at_least_once),
+    ("mosquitto", rates::beside_mosquitto),
+    ("pgbench", rates::beside_pgbench),
+    ("outage", faults::outage),
+    ("return", faults::returns),
+    ("fail-over", faults::fail_over),
+];
