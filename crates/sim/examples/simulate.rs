@@ -2,8 +2,8 @@
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
 //! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
 //! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts, from 17196646400 on
-//! with operator stories, and from 17448304640 on with two nodes that may go on alone. Seeds from 34359738368 on are those of the
-//! pipeline of a sink.
+//! with operator stories, and from 17448304640 on with two nodes that may go on alone. Each of these plus 4294967296 has a sink
+//! with `at_least_once`. Seeds from 34359738368 on are those of the pipeline of a sink.
 
 use std::process::ExitCode;
 use std::sync::Mutex;
@@ -41,7 +41,8 @@ fn main() -> ExitCode {
         return quorum(first..first.saturating_add(count), chaos);
     }
     let fails = |first: u64| quorum(first..first + 5 * count, chaos) != ExitCode::SUCCESS;
-    if seed.is_none() && (fails(sim::QUORUM_BURSTS) || fails(sim::QUORUM_STORIES) || fails(sim::QUORUM_PAIRS))
+    let kinds = [sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS];
+    if seed.is_none() && kinds.into_iter().any(|first| fails(first) || fails(first + sim::WITH_SINK))
     {
         return ExitCode::FAILURE;
     }

@@ -9,6 +9,9 @@ mod faults;
 mod history;
 mod host;
 mod process;
+mod rows;
+mod sender;
+mod sink;
 mod stories;
 
 use std::collections::{BTreeSet, VecDeque};
@@ -21,6 +24,8 @@ use clients::Device;
 pub use history::Counts;
 use history::History;
 use host::{Host, Input};
+use rows::Row;
+use sink::Sink;
 
 /// Milliseconds in which a cluster without faults has to be whole, and clients have to have all their messages.
 const PATIENCE_MS: u64 = 30_000;
@@ -41,6 +46,9 @@ enum Event {
     Start(usize),
     /// The links between all hosts work again.
     Heal,
+    /// The sink commits a batch of this host.
+    Insert(usize, Vec<Row>),
+    DisturbSink,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -69,6 +77,8 @@ struct World {
     loss: f64,
     devices: Vec<Device>,
     history: History,
+    /// See [`crate::WITH_SINK`].
+    sink: Option<Sink>,
     /// See [`crate::QUORUM_BURSTS`].
     has_bursts: bool,
     /// See [`crate::QUORUM_PAIRS`].
@@ -84,6 +94,7 @@ struct World {
 /// A property is violated.
 pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     let mut rng = StdRng::seed_from_u64(seed);
+    let (has_sink, seed) = (seed & crate::WITH_SINK != 0, seed & !crate::WITH_SINK);
     let count = [1, 2, 3, 3, 3, 3, 4, 5][rng.random_range(0..8)];
     let (count, is_pair) = if seed >= crate::QUORUM_PAIRS { (2, true) } else { (count, false) };
     let hosts = (0..count).map(|_| Host::new(&mut rng)).collect();
@@ -100,6 +111,7 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         loss: 0.0,
         devices,
         history,
+        sink: has_sink.then(|| Sink::new(seed)),
         has_bursts: seed >= crate::QUORUM_BURSTS,
         is_pair,
         has_rot: false,
@@ -114,6 +126,12 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         world.add_devices();
     }
     world.phase = Phase::Chaos;
+    if has_sink {
+        if !has_stories {
+            world.check_fail_over();
+        }
+        world.disturb_sink();
+    }
     if has_stories {
         (0..STORIES).for_each(|_| world.story());
     }
@@ -125,6 +143,9 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     world.run_until("all acknowledged messages and all wills arrive", |world| {
         world.history.missing().is_none()
     });
+    if has_sink {
+ world.check_sink();
+}
     world.run_until("all replicas are equal and have no message left", World::is_at_rest);
     world.history.counts
 }
@@ -158,6 +179,8 @@ impl World {
                 Event::PowerCut(host) => self.cut_power(host),
                 Event::Start(host) => self.start(host),
                 Event::Heal => self.heal(),
+Event::Insert(host, rows) => self.insert(host, &rows),
+Event::DisturbSink => self.disturb_sink(),
             }
         }
         self.now = end;

@@ -14,5 +14,7 @@ pub const QUORUM_BURSTS: u64 = QUORUM + (1 << 20);
 pub const QUORUM_STORIES: u64 = QUORUM + (1 << 24);
 /// First seed of those runs of [`quorum`] in which two nodes may go on alone.
 pub const QUORUM_PAIRS: u64 = QUORUM + (1 << 28);
+/// Added to any seed of [`quorum`], it gives a run of that kind with a sink and `at_least_once`.
+pub const WITH_SINK: u64 = 1 << 32;
 /// First seed of the runs of [`delivery`].
 pub const DELIVERY: u64 = 1 << 35;

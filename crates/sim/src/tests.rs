@@ -115,6 +115,19 @@ fn two_nodes_that_go_on_alone_lose_nothing_when_they_merge() {
 }
 
 #[test]
+fn acknowledged_messages_reach_the_sink_or_the_dead_letters() {
+    let seeds = [QUORUM_BURSTS, QUORUM_STORIES, QUORUM_PAIRS].into_iter().flat_map(|first| first..first + 15);
+    let run = |seed| {
+        println!("make sim SEED={}", seed + WITH_SINK);
+        quorum::run(seed + WITH_SINK, CHAOS, false)
+    };
+    let all: Vec<_> = seeds.map(run).collect();
+    assert!(all.iter().any(|c| c.rows > 100 && c.repeated_rows > 0 && c.dead_letters > 0 && c.snapshots > 0));
+    assert!(all.iter().any(|c| c.full_buffers > 0) && all.iter().any(|c| c.merges > 0));
+    assert_eq!(run(QUORUM_BURSTS), all[0], "a seed repeats its run");
+}
+
+#[test]
 fn seeds_that_have_found_faults_in_queues_on_disk_hold() {
     for seed in [
         17_196_647_082, // A voter imported its damaged log although the others had all of it.

@@ -18,6 +18,8 @@ enum Kind {
     Regular(Audience),
     /// Connects once with a will and is lost. Then it takes a new client id.
     Mortal,
+    /// Publishes with a clean session, in runs with a sink.
+    Clean,
 }
 
 pub(super) struct Device {
@@ -35,11 +37,12 @@ impl Device {
 impl World {
     pub(super) fn add_devices(&mut self) {
         let audiences = Audience::ALL.into_iter().chain([Audience::Group]);
-        for (n, kind) in audiences.map(Kind::Regular).chain([Kind::Mortal]).enumerate() {
+        let clean = self.sink.is_some().then_some(Kind::Clean);
+        for (n, kind) in audiences.map(Kind::Regular).chain([Kind::Mortal]).chain(clean).enumerate() {
             let (version, is_mortal) =
                 (if self.rng.random() { Version::V5 } else { Version::V311 }, kind == Kind::Mortal);
-            let client = Client::new(format!("c{n}"), version, true, is_mortal);
-            self.devices.push(Device { client, kind, has_subscribed: is_mortal });
+            let client = Client::new(format!("c{n}"), version, kind != Kind::Clean, is_mortal);
+            self.devices.push(Device { client, kind, has_subscribed: !matches!(kind, Kind::Regular(_)) });
             self.after(1..50, Event::Act(n));
         }
         self.run_until("all clients have subscribed", |world| {
@@ -55,7 +58,7 @@ impl World {
             Kind::Mortal => is_chaos,
             // It reads when the faults are over, so its wills outlast them in its queue.
             Kind::Regular(Audience::Wills) => !device.has_subscribed || self.phase == Phase::Recovery,
-            Kind::Regular(_) => true,
+            Kind::Regular(_) | Kind::Clean => true,
         };
         let Some(conn) = &device.client.conn else {
             if is_wanted {
@@ -68,12 +71,14 @@ impl World {
             let delay = if is_wanted && self.rng.random() { 3_000 } else { 1 };
             self.after(CLIENT_MS..CLIENT_MS + delay, Event::Input(conn.host, Input::Close(conn.attempt)));
             self.devices[n].client.conn = None;
-        } else if has_traffic && conn.accepted && n < PUBLISHERS {
+        } else if has_traffic && conn.accepted && (n < PUBLISHERS || device.kind == Kind::Clean) {
             let capacity = PENDING_MAX - device.client.pending.len();
             let mut bytes = Vec::new();
             for _ in 0..self.rng.random_range(0..=capacity.min(3)) {
                 let qos = if self.rng.random() || !is_chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
-                let (message, topic) = self.history.publish(n, qos);
+                // Without a subscriber, only its record makes a message wait for the log.
+let root = if self.sink.is_some() && self.rng.random() { 'r' } else { 't' };
+                let (message, topic) = self.history.publish(root, n, qos);
                 self.trace(format_args!("c{n} publishes {message} to {topic}"));
                 bytes.extend(self.devices[n].client.publish(
                     message,
@@ -98,7 +103,7 @@ impl World {
         if *kind == Kind::Mortal {
             client.id = attempt.to_string();
         }
-        let input = Input::Connect(attempt, client.version, client.connect(attempt, host, false));
+        let input = Input::Connect(attempt, client.version, client.connect(attempt, host, *kind == Kind::Clean));
         self.at(self.now + CLIENT_MS, Event::Input(host, input));
     }
 
@@ -119,7 +124,7 @@ impl World {
                 (ClientEvent::Connected { .. }, Kind::Regular(audience)) if !device.has_subscribed => {
                     out.extend(device.client.subscribe(vec![(audience.filter().into(), QoS::ExactlyOnce)]));
                 }
-                (ClientEvent::Connected { session_present }, _) => {
+                (ClientEvent::Connected { session_present }, Kind::Regular(_)) => {
                     assert!(session_present, "c{n} keeps its session")
                 }
                 (ClientEvent::Subscribed(_), _) => device.has_subscribed = true,

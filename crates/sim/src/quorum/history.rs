@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use consensus::Event;
 use mqtt::QoS;
 
+use super::rows::Row;
+
 /// A client, or the members of a shared group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Audience {
@@ -49,6 +51,12 @@ pub struct Counts {
     /// Times that one of two nodes has gone on alone, after which messages may come twice and out of order.
     pub alone: u64,
     pub merges: u64,
+    /// Rows of the sink, and the further copies of a record among them.
+    pub rows: u64,
+    pub repeated_rows: u64,
+    pub dead_letters: u64,
+    /// Messages that have met a full buffer.
+    pub full_buffers: u64,
 }
 
 struct Published {
@@ -59,6 +67,10 @@ struct Published {
     receivers: Vec<Audience>,
     /// It has reached somebody after a later one.
     is_late: bool,
+    /// A node has refused it and kept the connection. A client that misses this answer repeats it behind later messages.
+    was_refused: bool,
+    /// The sink lacks it, and each node that has got it runs the rule.
+    awaits_row: bool,
 }
 
 #[derive(Default)]
@@ -66,21 +78,23 @@ pub(super) struct History {
     pub counts: Counts,
     messages: Vec<Published>,
     latest: BTreeMap<(Audience, String), u64>,
+    /// The latest message of each client in the sink.
+    latest_rows: BTreeMap<u64, u64>,
     wills_expected: BTreeSet<String>,
     /// With their packet identifiers.
     wills_delivered: BTreeMap<String, u16>,
 }
 
 impl History {
-    /// Returns the number and the topic of a new message.
-    pub fn publish(&mut self, publisher: usize, qos: QoS) -> (u64, String) {
-        let topic = format!("t/{publisher}/{}", qos as u8);
+    /// Returns the number and the topic of a new message. Only the root `t` has subscribers.
+    pub fn publish(&mut self, root: char, publisher: usize, qos: QoS) -> (u64, String) {
+        let topic = format!("{root}/{publisher}/{}", qos as u8);
         self.messages.push(Published {
             topic: topic.clone(),
             qos,
             is_acknowledged: false,
             receivers: Vec::new(),
-            is_late: false,
+            is_late: false, was_refused: false, awaits_row: true,
         });
         (self.messages.len() as u64 - 1, topic)
     }
@@ -106,7 +120,7 @@ impl History {
 
     pub fn deliver(&mut self, audience: Audience, topic: &str, payload: &[u8]) {
         assert!(audience.wants(topic), "{audience:?} has a filter for {topic}");
-        let number = u64::from_be_bytes(payload.try_into().expect("a number"));
+        let number = number_of(payload);
         let message = &mut self.messages[number as usize];
         assert_eq!(message.topic, topic);
         if message.receivers.contains(&audience) {
@@ -117,12 +131,36 @@ impl History {
         }
         message.receivers.push(audience);
         let latest = self.latest.entry((audience, topic.into())).or_default();
-        message.is_late |= number < *latest && audience != Audience::Group && self.counts.alone == 0;
+        message.is_late |= number < *latest && audience != Audience::Group && !message.was_refused && self.counts.alone == 0;
         *latest = number.max(*latest);
         assert!(
             !(message.is_late && message.is_acknowledged),
             "message {number} keeps the order for {audience:?}"
         );
+    }
+
+    pub fn refuse(&mut self, payload: &[u8]) {
+        self.messages[number_of(payload) as usize].was_refused = true;
+    }
+
+    pub fn pass_without_rule(&mut self, payload: &[u8]) {
+        self.messages[number_of(payload) as usize].awaits_row = false;
+    }
+
+    /// First copies keep the order of their client across its topics, except dead letters that are sent again.
+    pub fn insert(&mut self, row: Row) {
+        self.counts.rows += 1;
+        let (number, latest) = (row.message, self.latest_rows.entry(row.client).or_default());
+        let message = &mut self.messages[number as usize];
+        let is_ordered = std::mem::take(&mut message.awaits_row) && !row.is_bad() && !message.was_refused;
+        message.is_late |= is_ordered && number < *latest && self.counts.alone == 0;
+        *latest = number.max(*latest);
+        assert!(!(message.is_late && message.is_acknowledged), "message {number} keeps the order for the sink");
+    }
+
+    /// The acknowledged messages that the sink lacks.
+    pub fn missing_rows(&self) -> impl Iterator<Item = u64> {
+        (0..).zip(&self.messages).filter(|(_, message)| message.is_acknowledged && message.awaits_row).map(|(number, _)| number)
     }
 
     /// An acknowledged message or a will that has not arrived.
@@ -151,4 +189,8 @@ impl History {
             Event::BlobsLost(_) | Event::Discarded | Event::Founded | Event::Damaged | Event::OldCopy => {}
         }
     }
+}
+
+fn number_of(payload: &[u8]) -> u64 {
+    u64::from_be_bytes(payload.try_into().expect("a number"))
 }

@@ -10,6 +10,7 @@ use rand::rngs::StdRng;
 
 use super::disk::Disk;
 use super::process::Process;
+use super::sender::SenderInput;
 use super::{Event, World};
 
 /// Milliseconds between a client and its node.
@@ -25,6 +26,7 @@ pub(super) enum Input {
     Read(u64, u64, Read),
     CheckpointWritten(u64, u64, bool),
     Routes(u64, Vec<Change>),
+    Sender(u64, SenderInput),
     /// From the client with this attempt.
     Connect(u64, Version, Vec<u8>),
     Bytes(u64, Vec<u8>),
@@ -40,7 +42,7 @@ pub(super) struct Host {
     /// The setting and the release of its next process.
     pub durability: SessionDurability,
     pub rules: u8,
-    run: u64,
+    pub run: u64,
     /// Its wall clock at the time 0.
     pub epoch: u64,
     pub paused_until: u64,
@@ -117,7 +119,11 @@ impl World {
             uptime,
         };
         let replica = Replica::new(setup, recovery, host.clock(self.now));
-        host.process = Some(Process::new(replica, host.durability, seed));
+        let process = host.process.insert(Process::new(replica, host.durability, seed));
+        // The release with the first rules has no rule engine.
+        if let Some(sink) = self.sink.as_ref().filter(|_| is_wanted && rules == Sessions::RULES) {
+            process.add_rule(sink.bytes_max, seed);
+        }
         self.take(n, Input::View);
         self.input(n, Input::Wake);
         self.update_views(1..300);
@@ -193,6 +199,7 @@ impl World {
                 changes.iter().for_each(|change| process.io.interest.apply(change));
                 process.replica.routes_in();
             }
+            (Input::Sender(run, input), Some(Process { sender: Some(sender), .. })) if run == host.run => sender.receive(input, now),
             (Input::Bytes(attempt, bytes), Some(process)) => {
                 if let Some(socket) = process.io.find(attempt) {
                     socket.input.extend(bytes);
@@ -211,12 +218,15 @@ impl World {
         let (now, clock, run) = (Now(self.now), host.clock(self.now), host.run);
         let Some(process) = &mut host.process else { return };
         process.io.epoch = Epoch(clock.unix);
-        while process.read(self.has_bursts, now) {}
+        while process.read(self.has_bursts, &mut self.history, now) {}
         process.shard.expire(now, &mut process.io);
         if let Some(batch) = process.shard.take_batch(now) {
             process.replica.submit(batch, clock);
         }
+        let sender = process.sender.as_mut().zip(self.sink.as_ref());
+        let attempts = sender.map(|(sender, sink)| sender.turn(&mut process.replica, sink.is_reached_by(n), clock));
         let Output { effects, notices, routes, imported } = process.replica.turn(clock);
+        let answers = process.replica.take_buffer_answers();
         process.importing -= imported;
         if imported > 0 && process.importing == 0 {
             host.disk.set_aside.remove(0);
@@ -229,7 +239,7 @@ impl World {
         while process.shard.has_unopened() && self.rng.random_bool(0.5) {
             process.shard.open_next(now, &mut process.io);
         }
-        while process.read(self.has_bursts, now) {}
+        while process.read(self.has_bursts, &mut self.history, now) {}
         let written = process.io.sockets.iter_mut().filter(|socket| socket.ended || !socket.out.is_empty());
         let outputs: Vec<Event> = written
             .map(|s| Event::Output { attempt: s.attempt, bytes: s.out.take_bytes(), is_closed: s.ended })
@@ -239,7 +249,8 @@ impl World {
         self.history.counts.dismissed += process.io.dismissed.drain(..).filter(is_used).count() as u64;
         let has_stopped = process.is_stopping && process.replica.set_stopping(true, clock);
         let shard = if process.shard.has_unopened() { Some(now) } else { process.shard.wake_at() };
-        let due = shard.map(|at| at.0).into_iter().chain(process.replica.wake_at(clock)).min();
+        let sender = process.sender.as_ref().and_then(|sender| sender.wake_at(clock));
+        let due = shard.into_iter().chain(sender).map(|at| at.0).chain(process.replica.wake_at(clock)).min();
         if let Some(due) =
             due.map(|due| due.max(now.0 + 1)).filter(|due| host.wake_at <= now.0 || *due < host.wake_at)
         {
@@ -251,6 +262,11 @@ impl World {
             self.after(0..5, Event::Input(n, Input::Routes(run, routes)));
         }
         effects.into_iter().for_each(|effect| self.carry_out(n, effect));
+        for (query, answer) in answers {
+            let delay = self.rng.random_range(0..3);
+            self.tell_sender(n, delay, SenderInput::Answer(query, answer));
+        }
+        attempts.into_iter().flatten().for_each(|(attempt, rows)| self.send_to_sink(n, attempt, rows));
         if has_stopped {
             self.trace(format_args!("n{n} has stopped"));
             self.kill(n);

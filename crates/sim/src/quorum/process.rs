@@ -3,22 +3,26 @@
 use std::sync::Arc;
 
 use broker::access::AllowAll;
-use broker::replicated::Replica;
+use broker::replicated::{Records, Replica};
 use broker::retained::Search;
 use broker::routes::{Destination, Interest};
 use broker::{
-    Cause, ConnId, ConnInfo, Effects, Event, Extent, Input, InterestChange, SessionDurability, Settings,
+    Cause, ConnId, ConnInfo, DropReason, Effects, Event, Extent, Input, InterestChange, SessionDurability, Settings,
     Shard, ShardConfig, Stamp, Ticket, Wait, Zone,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, Now, Packet, Version};
 
+use super::history::History;
+use super::rows::Rule;
+use super::sender::Sender;
 use crate::shard_io::Socket;
 
 pub(super) struct Process {
     pub shard: Shard,
     pub replica: Replica,
     pub io: Io,
+    pub sender: Option<Sender>,
     pub is_stopping: bool,
     /// Proposals of an import that are not applied yet.
     pub importing: usize,
@@ -32,6 +36,7 @@ pub(super) struct Io {
     pub sockets: Vec<Socket>,
     /// Connections that were ended for the sake of the log.
     pub dismissed: Vec<u64>,
+    rule: Option<Rule>,
 }
 
 impl Process {
@@ -52,15 +57,22 @@ impl Process {
             ..Zone::default()
         };
         let io =
-            Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: Vec::new() };
+            Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: Vec::new(), rule: None };
         Process {
             shard: Shard::new(config),
             replica,
             io,
+            sender: None,
             is_stopping: false,
             importing: 0,
             zone: Arc::new(zone),
         }
+    }
+
+    pub fn add_rule(&mut self, bytes_max: u64, seed: u64) {
+        let buffer = self.sender.insert(Sender::new(bytes_max, seed)).buffer.clone();
+        self.io.rule = Some(Rule { buffer, records: Records::default(), last_id: seed });
+        self.shard.select(Rule::selection());
     }
 
     pub fn accept(&mut self, attempt: u64, version: Version, input: Vec<u8>) {
@@ -71,7 +83,7 @@ impl Process {
     }
 
     /// Hands the next packet or burst of any connection to the shard. Returns false if there is none.
-    pub fn read(&mut self, has_bursts: bool, now: Now) -> bool {
+    pub fn read(&mut self, has_bursts: bool, history: &mut History, now: Now) -> bool {
         let mut sockets = self.io.sockets.iter_mut();
         let Some(socket) = sockets.find(|s| !s.paused && !s.ended && !s.input.is_empty()) else {
             return false;
@@ -97,12 +109,40 @@ impl Process {
                 self.shard.connect(conn, &connect, info, now, &mut self.io);
             }
             packet => {
-                let input = Input { bytes: if has_bursts { &input } else { &input[..used] }, packet: used };
+                if let Packet::Publish(publish) = &packet {
+                    self.check_buffer(conn, publish.payload, history);
+                }
+                let bytes = if has_bursts { &input } else { &input[..used] };
+let input = Input { bytes, packet: used };
                 used += self.shard.packets(conn, packet, input, now, &mut self.io);
+                if self.sender.is_none() {
+                    for_each_payload(self.io.socket(conn).version, &bytes[..used], |payload| history.pass_without_rule(payload));
+                }
             }
         }
         self.io.socket(conn).input = input[used..].to_vec();
         true
+    }
+
+    /// Refuses a PUBLISH whose buffer is blocked, as a node does at the end of its wait. Every second connection skips that, like a
+    /// message that reaches the rule by `republish`.
+    fn check_buffer(&mut self, conn: ConnId, payload: &[u8], history: &mut History) {
+        let Some(sender) = &self.sender else { return };
+        let (blockage, is_direct) = (self.shard.blockage(&sender.buffer), conn.0.is_multiple_of(2));
+        self.shard.refuse_next_publish(blockage.filter(|_| is_direct));
+        history.counts.full_buffers += u64::from(blockage == Some(DropReason::BufferFull));
+        if blockage.is_some_and(|reason| is_direct || reason != DropReason::NoQuorum) && self.io.socket(conn).version.is_v5() {
+            history.refuse(payload);
+        }
+    }
+}
+
+fn for_each_payload(version: Version, mut packets: &[u8], mut take: impl FnMut(&[u8])) {
+    while let Ok(Some(frame)) = mqtt::codec::frame(packets, usize::MAX) {
+        if let Ok(Packet::Publish(publish)) = Packet::decode(version, &frame) {
+            take(publish.payload);
+        }
+        packets = &packets[frame.length..];
     }
 }
 
@@ -159,6 +199,14 @@ impl Effects for Io {
         false
     }
 
+    fn event(&mut self, event: Event<'_>) {
+        self.rule.iter_mut().for_each(|rule| rule.observe(&event));
+    }
+
+    fn records(&mut self, take: impl FnMut(&mut Records)) {
+        self.rule.iter_mut().map(|rule| &mut rule.records).for_each(take);
+    }
+
     fn forward(&mut self, _: Destination, _: [&[u8]; 2]) {}
     fn interest_changed(&mut self, _: InterestChange<'_>) {}
     fn claim(&mut self, _: &Arc<str>, _: Option<Stamp>) {}
@@ -166,5 +214,4 @@ impl Effects for Io {
     fn give_back(&mut self, _: &str, _: Ticket) {}
     fn send_handoff(&mut self, _: Destination, _: &str, _: &[u8]) {}
     fn retained_by_peer(&mut self, _: &Message, _: Stamp) {}
-    fn event(&mut self, _: Event<'_>) {}
 }
