@@ -116,8 +116,8 @@ pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
         }
         if let Some(address) = options.sink {
- scope.spawn(move || sink::run(run, address));
-}
+            scope.spawn(move || sink::run(run, address));
+        }
         if options.has_ballast {
             scope.spawn(|| client::run(run, &BALLAST, &mut Ballast::default()));
         }

@@ -134,7 +134,7 @@ fn command() -> Command {
         .subcommand(chaos_command())
         .subcommand(durable_command())
         .subcommand(rules_command())
-.subcommand(sinks_command())
+        .subcommand(sinks_command())
 }
 
 fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {

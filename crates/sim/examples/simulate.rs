@@ -42,8 +42,7 @@ fn main() -> ExitCode {
     }
     let fails = |first: u64| quorum(first..first + 5 * count, chaos) != ExitCode::SUCCESS;
     let kinds = [sim::QUORUM_BURSTS, sim::QUORUM_STORIES, sim::QUORUM_PAIRS];
-    if seed.is_none() && kinds.into_iter().any(|first| fails(first) || fails(first + sim::WITH_SINK))
-    {
+    if seed.is_none() && kinds.into_iter().any(|first| fails(first) || fails(first + sim::WITH_SINK)) {
         return ExitCode::FAILURE;
     }
     // The failure report contains the message of a panic.

@@ -144,8 +144,8 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
         world.history.missing().is_none()
     });
     if has_sink {
- world.check_sink();
-}
+        world.check_sink();
+    }
     world.run_until("all replicas are equal and have no message left", World::is_at_rest);
     world.history.counts
 }
@@ -179,8 +179,8 @@ impl World {
                 Event::PowerCut(host) => self.cut_power(host),
                 Event::Start(host) => self.start(host),
                 Event::Heal => self.heal(),
-Event::Insert(host, rows) => self.insert(host, &rows),
-Event::DisturbSink => self.disturb_sink(),
+                Event::Insert(host, rows) => self.insert(host, &rows),
+                Event::DisturbSink => self.disturb_sink(),
             }
         }
         self.now = end;

@@ -69,8 +69,7 @@ impl Devices {
 
     /// Sends for a time, and waits for each acknowledgement and delivery.
     pub fn run(&mut self, time: Duration) -> Fallible<Measurement> {
-        let (count, cpu, began) =
-            (self.count(time), process::cpu(self.pid)?, self.connections.now());
+        let (count, cpu, began) = (self.count(time), process::cpu(self.pid)?, self.connections.now());
         let (mut answers, mut events, mut sent) = (Answers::default(), Events::with_capacity(1024), 0);
         let due = |number: u64| began + number * (1_000_000_000 / self.rate);
         while answers.acknowledged < count || (self.has_subscriber && answers.latencies.count() < count) {

@@ -20,7 +20,8 @@ const RETURN_LIMIT: Duration = Duration::from_secs(60);
 
 pub(super) fn outage(options: &Options) -> Fallible<()> {
     let mut server = Server::create(System::Postgres, &options.dir)?;
-    let cluster = Cluster::start(options, &Setup { settings: MEMORY, ..Setup::ours(options, Kind::Quorum, 3) })?;
+    let cluster =
+        Cluster::start(options, &Setup { settings: MEMORY, ..Setup::ours(options, Kind::Quorum, 3) })?;
     AT_LEAST_ONCE.create(&cluster, &server)?;
     let payload_bytes = options.payload_bytes.max(READING.len());
     let mut publishers = Publishers::connect(&cluster, &[0, 1, 2], payload_bytes)?;
@@ -64,10 +65,18 @@ pub(super) fn returns(options: &Options) -> Fallible<()> {
         settle(publishers.send(1)?)?;
         for is_killed in [false, true].into_iter().filter(|is_killed| !is_killed || system != System::Kafka) {
             let before = publishers.acknowledged();
-            if is_killed { server.kill()? } else { server.signal(Signal::STOP)? }
+            if is_killed {
+                server.kill()?
+            } else {
+                server.signal(Signal::STOP)?
+            }
             publishers.send(1_000)?;
             thread::sleep(away);
-            if is_killed { server.start()? } else { server.signal(Signal::CONT)? }
+            if is_killed {
+                server.start()?
+            } else {
+                server.signal(Signal::CONT)?
+            }
             let (begun, mut waiting) = (Instant::now(), rules.to_vec());
             while let Some(rule) = waiting.pop() {
                 if rule.delivered(&cluster)?[0] > before {
@@ -91,10 +100,13 @@ pub(super) fn fail_over(options: &Options) -> Fallible<()> {
     let mut cluster = Cluster::start(options, &Setup::ours(options, Kind::Quorum, 3))?;
     AT_LEAST_ONCE.create(&cluster, &server)?;
     let mut table = Table::open(&server)?;
-    println!("From kill -9 of the sending node until PostgreSQL has its backlog and a later message of each client (goal 5 s):");
+    println!(
+        "From kill -9 of the sending node until PostgreSQL has its backlog and a later message of each client (goal 5 s):"
+    );
     for _ in 0..options.scaled(6) {
         let (leader, victim) = (cluster.await_leader()?, sending_node(&cluster, &mut table)?);
-        let mut publishers = Publishers::connect(&cluster, &[(victim + 1) % 3, (victim + 2) % 3], READING.len())?;
+        let mut publishers =
+            Publishers::connect(&cluster, &[(victim + 1) % 3, (victim + 2) % 3], READING.len())?;
         table.clear()?;
         table.await_ids(publishers.send(options.scaled(20_000) as u64)? / 2)?;
         let begun = Instant::now();
@@ -103,7 +115,10 @@ pub(super) fn fail_over(options: &Options) -> Fallible<()> {
         let count = publishers.acknowledged();
         table.await_messages(count)?;
         let (time, role) = (begun.elapsed(), if victim == leader { "the leader" } else { "a follower" });
-        println!("- {role}: {time:.2?}; 0 of {count} missing, first copies in order, {} duplicates", table.verify(count)?);
+        println!(
+            "- {role}: {time:.2?}; 0 of {count} missing, first copies in order, {} duplicates",
+            table.verify(count)?
+        );
         cluster.nodes[victim].start()?;
     }
     Ok(())
@@ -116,6 +131,10 @@ fn sending_node(cluster: &Cluster, table: &mut Table) -> Fallible<usize> {
     table.await_messages(Publishers::connect(cluster, &[0, 1, 2], READING.len())?.send(1)?)?;
     retry(|| {
         let after = AT_LEAST_ONCE.delivered(cluster)?;
-        Ok(after.iter().zip(&before).position(|(after, before)| after > before).ok_or("no node counts a delivery")?)
+        Ok(after
+            .iter()
+            .zip(&before)
+            .position(|(after, before)| after > before)
+            .ok_or("no node counts a delivery")?)
     })
 }

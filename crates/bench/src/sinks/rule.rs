@@ -34,9 +34,12 @@ impl Rule {
                 "data_to_pgsql",
                 insert,
             ),
-            System::MySql => {
-                ("backend_mysql", json!({"server": address, "database": "test", "user": "root"}), "data_to_mysql", insert)
-            }
+            System::MySql => (
+                "backend_mysql",
+                json!({"server": address, "database": "test", "user": "root"}),
+                "data_to_mysql",
+                insert,
+            ),
             System::Redis => (
                 "backend_redis_single",
                 json!({"server": address}),
@@ -69,7 +72,8 @@ impl Rule {
     }
 
     fn metrics(self, cluster: &Cluster) -> Fallible<Value> {
-        let rule: Value = serde_json::from_slice(&cluster.nodes[0].control(&["rules", "show", self.0, "--json"])?)?;
+        let rule: Value =
+            serde_json::from_slice(&cluster.nodes[0].control(&["rules", "show", self.0, "--json"])?)?;
         Ok(rule["actions"][0]["metrics"].clone())
     }
 }

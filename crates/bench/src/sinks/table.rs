@@ -59,7 +59,10 @@ impl Table {
     /// Checks that the first copies of each publisher have consecutive numbers. Returns the number of further copies.
     pub fn verify(&mut self, count: u64) -> Fallible<u64> {
         self.await_messages(count)?;
-        let steps = format!("SELECT number - lag(number) OVER (PARTITION BY clientid ORDER BY id) AS step FROM {}", first_copies());
+        let steps = format!(
+            "SELECT number - lag(number) OVER (PARTITION BY clientid ORDER BY id) AS step FROM {}",
+            first_copies()
+        );
         match self.database.number(&format!("SELECT count(*) FROM ({steps}) steps WHERE step <> 1"))? {
             0 => Ok(self.database.number("SELECT count(*) FROM readings")? - count),
             wrong => Err(format!("{wrong} first copies are out of order").into()),

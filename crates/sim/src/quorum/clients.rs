@@ -77,7 +77,7 @@ impl World {
             for _ in 0..self.rng.random_range(0..=capacity.min(3)) {
                 let qos = if self.rng.random() || !is_chaos { QoS::AtLeastOnce } else { QoS::ExactlyOnce };
                 // Without a subscriber, only its record makes a message wait for the log.
-let root = if self.sink.is_some() && self.rng.random() { 'r' } else { 't' };
+                let root = if self.sink.is_some() && self.rng.random() { 'r' } else { 't' };
                 let (message, topic) = self.history.publish(root, n, qos);
                 self.trace(format_args!("c{n} publishes {message} to {topic}"));
                 bytes.extend(self.devices[n].client.publish(
@@ -103,7 +103,8 @@ let root = if self.sink.is_some() && self.rng.random() { 'r' } else { 't' };
         if *kind == Kind::Mortal {
             client.id = attempt.to_string();
         }
-        let input = Input::Connect(attempt, client.version, client.connect(attempt, host, *kind == Kind::Clean));
+        let input =
+            Input::Connect(attempt, client.version, client.connect(attempt, host, *kind == Kind::Clean));
         self.at(self.now + CLIENT_MS, Event::Input(host, input));
     }
 

@@ -94,7 +94,9 @@ impl History {
             qos,
             is_acknowledged: false,
             receivers: Vec::new(),
-            is_late: false, was_refused: false, awaits_row: true,
+            is_late: false,
+            was_refused: false,
+            awaits_row: true,
         });
         (self.messages.len() as u64 - 1, topic)
     }
@@ -131,7 +133,8 @@ impl History {
         }
         message.receivers.push(audience);
         let latest = self.latest.entry((audience, topic.into())).or_default();
-        message.is_late |= number < *latest && audience != Audience::Group && !message.was_refused && self.counts.alone == 0;
+        message.is_late |=
+            number < *latest && audience != Audience::Group && !message.was_refused && self.counts.alone == 0;
         *latest = number.max(*latest);
         assert!(
             !(message.is_late && message.is_acknowledged),
@@ -155,12 +158,18 @@ impl History {
         let is_ordered = std::mem::take(&mut message.awaits_row) && !row.is_bad() && !message.was_refused;
         message.is_late |= is_ordered && number < *latest && self.counts.alone == 0;
         *latest = number.max(*latest);
-        assert!(!(message.is_late && message.is_acknowledged), "message {number} keeps the order for the sink");
+        assert!(
+            !(message.is_late && message.is_acknowledged),
+            "message {number} keeps the order for the sink"
+        );
     }
 
     /// The acknowledged messages that the sink lacks.
     pub fn missing_rows(&self) -> impl Iterator<Item = u64> {
-        (0..).zip(&self.messages).filter(|(_, message)| message.is_acknowledged && message.awaits_row).map(|(number, _)| number)
+        (0..)
+            .zip(&self.messages)
+            .filter(|(_, message)| message.is_acknowledged && message.awaits_row)
+            .map(|(number, _)| number)
     }
 
     /// An acknowledged message or a will that has not arrived.

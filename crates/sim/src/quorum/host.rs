@@ -199,7 +199,9 @@ impl World {
                 changes.iter().for_each(|change| process.io.interest.apply(change));
                 process.replica.routes_in();
             }
-            (Input::Sender(run, input), Some(Process { sender: Some(sender), .. })) if run == host.run => sender.receive(input, now),
+            (Input::Sender(run, input), Some(Process { sender: Some(sender), .. })) if run == host.run => {
+                sender.receive(input, now)
+            }
             (Input::Bytes(attempt, bytes), Some(process)) => {
                 if let Some(socket) = process.io.find(attempt) {
                     socket.input.extend(bytes);
@@ -224,7 +226,8 @@ impl World {
             process.replica.submit(batch, clock);
         }
         let sender = process.sender.as_mut().zip(self.sink.as_ref());
-        let attempts = sender.map(|(sender, sink)| sender.turn(&mut process.replica, sink.is_reached_by(n), clock));
+        let attempts =
+            sender.map(|(sender, sink)| sender.turn(&mut process.replica, sink.is_reached_by(n), clock));
         let Output { effects, notices, routes, imported } = process.replica.turn(clock);
         let answers = process.replica.take_buffer_answers();
         process.importing -= imported;

@@ -7,8 +7,8 @@ use broker::replicated::{Records, Replica};
 use broker::retained::Search;
 use broker::routes::{Destination, Interest};
 use broker::{
-    Cause, ConnId, ConnInfo, DropReason, Effects, Event, Extent, Input, InterestChange, SessionDurability, Settings,
-    Shard, ShardConfig, Stamp, Ticket, Wait, Zone,
+    Cause, ConnId, ConnInfo, DropReason, Effects, Event, Extent, Input, InterestChange, SessionDurability,
+    Settings, Shard, ShardConfig, Stamp, Ticket, Wait, Zone,
 };
 use mqtt::session::OutputBuffer;
 use mqtt::{Epoch, Message, Now, Packet, Version};
@@ -56,8 +56,13 @@ impl Process {
             max_inflight: Some(4),
             ..Zone::default()
         };
-        let io =
-            Io { epoch: Epoch(0), interest: Interest::new(seed), sockets: Vec::new(), dismissed: Vec::new(), rule: None };
+        let io = Io {
+            epoch: Epoch(0),
+            interest: Interest::new(seed),
+            sockets: Vec::new(),
+            dismissed: Vec::new(),
+            rule: None,
+        };
         Process {
             shard: Shard::new(config),
             replica,
@@ -113,10 +118,12 @@ impl Process {
                     self.check_buffer(conn, publish.payload, history);
                 }
                 let bytes = if has_bursts { &input } else { &input[..used] };
-let input = Input { bytes, packet: used };
+                let input = Input { bytes, packet: used };
                 used += self.shard.packets(conn, packet, input, now, &mut self.io);
                 if self.sender.is_none() {
-                    for_each_payload(self.io.socket(conn).version, &bytes[..used], |payload| history.pass_without_rule(payload));
+                    for_each_payload(self.io.socket(conn).version, &bytes[..used], |payload| {
+                        history.pass_without_rule(payload)
+                    });
                 }
             }
         }
@@ -131,7 +138,9 @@ let input = Input { bytes, packet: used };
         let (blockage, is_direct) = (self.shard.blockage(&sender.buffer), conn.0.is_multiple_of(2));
         self.shard.refuse_next_publish(blockage.filter(|_| is_direct));
         history.counts.full_buffers += u64::from(blockage == Some(DropReason::BufferFull));
-        if blockage.is_some_and(|reason| is_direct || reason != DropReason::NoQuorum) && self.io.socket(conn).version.is_v5() {
+        if blockage.is_some_and(|reason| is_direct || reason != DropReason::NoQuorum)
+            && self.io.socket(conn).version.is_v5()
+        {
             history.refuse(payload);
         }
     }

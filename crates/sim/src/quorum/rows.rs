@@ -38,9 +38,14 @@ impl Rule {
 
     pub fn observe(&mut self, event: &Event<'_>) {
         let Event::Published { message, .. } = event else { return };
-        let client: u64 = message.topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher");
+        let client: u64 =
+            message.topic.split('/').nth(1).and_then(|level| level.parse().ok()).expect("a publisher");
         self.last_id = self.last_id.wrapping_add(1);
         self.records.trigger = event.into();
-        self.records.push(&self.buffer, message.created, &[&self.last_id.to_be_bytes(), &client.to_be_bytes(), message.payload]);
+        self.records.push(
+            &self.buffer,
+            message.created,
+            &[&self.last_id.to_be_bytes(), &client.to_be_bytes(), message.payload],
+        );
     }
 }

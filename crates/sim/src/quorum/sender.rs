@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Mark, Poll, Reading, Replica};
+use broker::replicated::{
+    Buffer, BufferAnswer, BufferQuery, BufferStatus, Cursor, LetterQuery, Mark, Poll, Reading, Replica,
+};
 use mqtt::{Epoch, Now};
 use pipeline::{Batch, Capacity, Effects, Options, Order, Outcome, Pipeline, Record, SinkLimits, Time};
 
@@ -52,7 +54,13 @@ pub(super) struct Sender {
 impl Sender {
     pub fn new(bytes_max: u64, seed: u64) -> Sender {
         let capacity = Capacity::Window([3_000, 1 << 20][(seed >> 8) as usize % 2]);
-        let options = Options { batch_size: LIMITS.batch_max, batch_ms: 10, capacity, ttl_ms: None, keeps_dead_letters: false };
+        let options = Options {
+            batch_size: LIMITS.batch_max,
+            batch_ms: 10,
+            capacity,
+            ttl_ms: None,
+            keeps_dead_letters: false,
+        };
         Sender {
             buffer: Buffer::new("action"),
             status: BufferStatus::default(),
@@ -80,7 +88,8 @@ impl Sender {
             SenderInput::Outcomes(attempt, outcomes) => {
                 if let Some(batch) = self.attempts.remove(&attempt) {
                     self.machine.complete(batch, outcomes, time, &mut self.effects);
-                    self.finished.extend(self.effects.finished.drain(..).filter_map(|at| self.marks.remove(&at)));
+                    self.finished
+                        .extend(self.effects.finished.drain(..).filter_map(|at| self.marks.remove(&at)));
                 }
             }
             SenderInput::DeadLetters(query) => {
@@ -95,7 +104,12 @@ impl Sender {
     }
 
     /// Returns the new attempts with their numbers.
-    pub fn turn(&mut self, replica: &mut Replica, reaches_sink: bool, now: consensus::Now) -> Vec<(u64, Vec<Row>)> {
+    pub fn turn(
+        &mut self,
+        replica: &mut Replica,
+        reaches_sink: bool,
+        now: consensus::Now,
+    ) -> Vec<(u64, Vec<Row>)> {
         let time = time_of(now);
         if !self.finished.is_empty() && self.report.is_none() {
             self.begin_report();
@@ -107,7 +121,12 @@ impl Sender {
         if self.poll.map_or(time.now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
             let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed() > 0);
             let is_in_doubt = self.status.is_owner_failing || self.machine.failing_since().is_some();
-            let poll = Poll { cursor, room, bytes_max: self.bytes_max, reaches_sink: is_in_doubt.then_some(reaches_sink) };
+            let poll = Poll {
+                cursor,
+                room,
+                bytes_max: self.bytes_max,
+                reaches_sink: is_in_doubt.then_some(reaches_sink),
+            };
             self.poll = Some((self.ask(BufferQuery::Poll(self.buffer.clone(), poll)), room));
         }
         self.queries.drain(..).for_each(|(number, query)| replica.query_buffer(number, query, now));
@@ -136,7 +155,8 @@ impl Sender {
     }
 
     fn begin_report(&mut self) {
-        let letters = self.effects.failed.drain(..).map(|(record, _)| (record.created, record.data.into())).collect();
+        let letters =
+            self.effects.failed.drain(..).map(|(record, _)| (record.created, record.data.into())).collect();
         let (count, marks) = (self.finished.len(), take(&mut self.finished));
         self.report = Some((self.ask(BufferQuery::Finish(self.buffer.clone(), marks, letters)), count));
     }
@@ -147,7 +167,12 @@ impl Sender {
         if self.poll.take_if(|(poll, _)| *poll == query).is_some() {
             self.polled(reading, time);
         } else if self.list == Some(query) {
-            self.dead_letters = reading.records.iter().flat_map(|(_, stored)| stored).map(|(_, bytes)| Row::decode(bytes)).collect();
+            self.dead_letters = reading
+                .records
+                .iter()
+                .flat_map(|(_, stored)| stored)
+                .map(|(_, bytes)| Row::decode(bytes))
+                .collect();
         } else if self.report.take_if(|(report, _)| *report == query).is_some() && !is_applied {
             self.forget(time);
         }
@@ -164,7 +189,10 @@ impl Sender {
                 self.finished.push(mark);
                 continue;
             };
-            assert!(self.marks.range(mark.position..).next().is_none(), "a cursor reads each record once and in order");
+            assert!(
+                self.marks.range(mark.position..).next().is_none(),
+                "a cursor reads each record once and in order"
+            );
             self.marks.insert(mark.position, mark);
             let record = Record::new(Row::decode(&bytes).client, created, &bytes);
             self.machine.push(mark.position, record, time, &mut self.effects);

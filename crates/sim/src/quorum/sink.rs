@@ -92,20 +92,28 @@ impl World {
             4 => self.ask_all(LetterQuery::Resend),
             _ => sink.state = State::Up,
         }
-        self.trace(format_args!("the sink is {:?} after step {choice} for n{n}", self.sink.as_ref().map(|sink| sink.state)));
+        self.trace(format_args!(
+            "the sink is {:?} after step {choice} for n{n}",
+            self.sink.as_ref().map(|sink| sink.state)
+        ));
         self.after(1..4_000, Event::DisturbSink);
     }
 
     /// Kills the sending node of a whole group.
     pub(super) fn check_fail_over(&mut self) {
-        self.run_until("rows arrive", |world| world.is_healthy() && world.history.counts.rows > 10 && world.owner().is_some());
+        self.run_until("rows arrive", |world| {
+            world.is_healthy() && world.history.counts.rows > 10 && world.owner().is_some()
+        });
         assert_eq!(self.history.counts.repeated_rows, 0, "no record comes twice without a fault");
         let Some(victim) = self.owner().filter(|_| self.hosts.len() >= 3) else { return };
         self.hosts[victim].is_retired = true;
         self.kill(victim);
         self.run_for(FAIL_OVER_MS);
         assert!(self.owner().is_some(), "another node goes on in time");
-        assert!(self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64, "only unconfirmed batches come twice");
+        assert!(
+            self.history.counts.repeated_rows <= 2 * UNCONFIRMED_MAX as u64,
+            "only unconfirmed batches come twice"
+        );
         self.hosts[victim].is_retired = false;
         self.start(victim);
     }
@@ -147,7 +155,10 @@ impl World {
     }
 
     fn senders(&self) -> impl Iterator<Item = (usize, &Sender)> {
-        self.hosts.iter().enumerate().filter_map(|(n, host)| Some((n, host.process.as_ref()?.sender.as_ref()?)))
+        self.hosts
+            .iter()
+            .enumerate()
+            .filter_map(|(n, host)| Some((n, host.process.as_ref()?.sender.as_ref()?)))
     }
 
     fn owner(&self) -> Option<usize> {

@@ -58,7 +58,8 @@ fn acknowledged_messages_of_one_topic_keep_their_order() {
 #[test]
 fn the_sink_gets_each_acknowledged_message_in_the_order_of_its_client_and_with_an_id_of_its_own() {
     let verdict = |rows: &[(usize, u128)]| {
-        let (mut checker, message) = (Checker::default().with_sink(), |number| Message { publisher: QOS_2, number });
+        let (mut checker, message) =
+            (Checker::default().with_sink(), |number| Message { publisher: QOS_2, number });
         (0..3).for_each(|number| checker.record("p", Event::Published(message(number))));
         (0..2).for_each(|number| checker.record("p", Event::Acknowledged(message(number))));
         for &(number, record_id) in rows {
