@@ -140,12 +140,13 @@ pub fn run(seed: u64, chaos: u64, is_traced: bool) -> Counts {
     world.end_faults();
     world.run_until("the group is whole again", World::is_healthy);
     world.phase = Phase::Recovery;
-    world.run_until("all acknowledged messages and all wills arrive", |world| {
-        world.history.missing().is_none()
-    });
+    // A full buffer keeps a client of MQTT 3.1.1 that publishes from taking its own messages, so the sink recovers first.
     if has_sink {
         world.check_sink();
     }
+    world.run_until("all acknowledged messages and all wills arrive", |world| {
+        world.history.missing().is_none()
+    });
     world.run_until("all replicas are equal and have no message left", World::is_at_rest);
     world.history.counts
 }
