@@ -1,12 +1,13 @@
 //! `delivery = at_least_once`: buffers of actions, the web hook and bridges in the Raft log.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::json;
 
 use super::*;
 use crate::client::Level;
-use crate::plugins::configure;
+use crate::plugins::{change, configure};
 use crate::rules::receiver::Receiver;
 use crate::rules::{api, becomes, data, get};
 
@@ -180,6 +181,31 @@ fn without_a_quorum_no_message_of_the_rule_is_acknowledged() {
     client.publish("t", "other", 1);
 }
 
+fn set_web_hook(node: &Node, url: &str) {
+    let lines = [
+        &format!("url = {url}"),
+        "delivery = at_least_once",
+        r#"rule.message.publish.1 = {"action": "on_message_publish"}"#,
+    ];
+    configure(node, "emqx_web_hook", &lines.map(|line| format!("web.hook.{line}\n")).concat());
+}
+
+#[test]
+fn a_node_that_reaches_the_sink_takes_over_from_one_that_does_not() {
+    let (receiver, nodes) = (Receiver::start(), quorum(2));
+    set_web_hook(&nodes[0], &format!("http://127.0.0.1:{}", nodes[0].port(6)));
+    change(&nodes[0], "load", "emqx_web_hook").ok();
+    publish(&nodes[0], 1..=1);
+    until("the first node has the lease", || {
+        get(&nodes[0], "web_hook").as_array().unwrap().iter().any(|it| it["retried"] != 0)
+    });
+    set_web_hook(&nodes[1], &receiver.url);
+    change(&nodes[1], "load", "emqx_web_hook").ok();
+    crate::node::until_within(Duration::from_secs(60), "the second one sends", || {
+        !receiver.accepted().is_empty()
+    });
+}
+
 #[test]
 fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
     let (receiver, mut far) = (Receiver::start(), Node::new());
@@ -188,12 +214,7 @@ fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
     absent(far.start(), "reader", "t", 1);
     far.stop();
     let mut nodes = quorum_with(3, |node| {
-        let hook = format!("web.hook.url = {}\nweb.hook.delivery = at_least_once\n", receiver.url);
-        configure(
-            node,
-            "emqx_web_hook",
-            &(hook + r#"web.hook.rule.message.publish.1 = {"action": "on_message_publish"}"#),
-        );
+        set_web_hook(node, &receiver.url);
         let address = format!("address = {}", far.mqtt());
         let lines = [
             &address,
@@ -214,7 +235,7 @@ fn the_web_hook_and_a_bridge_send_what_a_dead_node_has_acknowledged() {
     receiver.answer_with(200);
     let (mut reader, mut first_copies) = (resumed(far.start(), "reader"), Vec::new());
     becomes(numbers(1..=10), || {
-        let next = reader.message_within(std::time::Duration::from_millis(100)).map(|message| message.text());
+        let next = reader.message_within(Duration::from_millis(100)).map(|message| message.text());
         first_copies.extend(next.filter(|text| !first_copies.contains(text)));
         json!(first_copies)
     });

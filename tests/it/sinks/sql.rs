@@ -118,7 +118,7 @@ impl<'a> Resource<'a> {
         assert_eq!(run("select sum(c0 + c699) from wide"), "10100");
     }
 
-    /// Records wait for their table, and follow a change of it. A corrected statement is not blocked by the wrong one.
+    /// Records wait for their table, and follow a change of it. They also follow a corrected statement.
     fn write_to_a_changing_table(&self, run: impl Fn(&str) -> String, missing: &str, alter: &str) {
         self.rule("late", "insert into late (v) values (${item})");
         self.publish("late", json!([1]));
@@ -130,14 +130,14 @@ impl<'a> Resource<'a> {
         self.ends("late", [2, 0]);
 
         self.rule("typo", "insert into laet (v) values (${item})");
-        self.publish("typo", json!(["lost"]));
+        self.publish("typo", json!(["waited"]));
         self.fails("typo", missing);
         let mut actions = super::get(self.node, "rules/typo")["actions"].take();
         actions[0]["params"]["sql"] = "insert into late (v) values (${item})".into();
         data(self.node, "PUT rules/typo", json!({"actions": actions}));
         self.publish("typo", json!(["zero"]));
-        self.ends("typo", [1, 1]);
-        assert_eq!(run("select v from late order by v"), "1\ntwo\nzero");
+        self.ends("typo", [2, 0]);
+        assert_eq!(run("select v from late order by v"), "1\ntwo\nwaited\nzero");
     }
 
     /// Two lanes update the rows of `counts` in opposite orders. The procedure `meet` waits until both have locked their first.

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{BYTES, Resource, from_hex, readings, with};
 use crate::process::postgresql::Server;
 use crate::process::{free_port, wait_for};
-use crate::sinks::{AWKWARD, Example, Story, resource_error, started};
+use crate::sinks::{AWKWARD, Example, Story, data, resource_error, started};
 
 fn config(port: u16) -> Value {
     json!({"server": format!("localhost:{port}"), "database": "postgres", "username": "broker", "password": "secret", "request_timeout": "1m"})
@@ -48,6 +48,27 @@ fn the_example_survives_refusals_locks_a_hang_and_a_standby() {
     story.outage(&mut db, stall, |db| {
         drop(db.sql("set lock_timeout = '60s'; drop trigger stall on readings"))
     });
+}
+
+#[test]
+fn with_sync_the_acknowledgement_waits_for_the_row_or_for_its_time_limit() {
+    let (db, node) = (Server::new(), started());
+    db.sql("create table t (v text); grant insert on t to broker");
+    let resource = Resource::new(&node, "backend_pgsql", "data_to_pgsql", config(db.port));
+    let mut device = node.client("device");
+    for (topic, seconds, limit_ms) in [("slow", 1, 600_000), ("stuck", 200, 100)] {
+        let sql = format!("insert into t select ${{topic}}::text from pg_sleep({seconds})");
+        let params =
+            json!({"$resource": resource.id, "sql": sql, "insert_mode": "sync", "sync_timeout": limit_ms});
+        let actions = json!([{"name": resource.action, "params": params}]);
+        data(
+            &node,
+            "POST rules",
+            json!({"rawsql": format!("SELECT * FROM \"{topic}\""), "actions": actions}),
+        );
+        device.publish(topic, "", 1);
+        assert_eq!(db.sql("select v from t"), "slow");
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The action of all SQL databases. The parts of its record are the statement, and each parameter behind the number of its kind.
+//! The action of all SQL databases. The parts of its record are the statement, a hash of its placeholders, and each parameter behind
+//! the number of its kind.
 
 use std::any::Any;
 use std::marker::PhantomData;
@@ -10,13 +11,14 @@ use rules::{Escape, Template, Value};
 use super::sink::{SqlSink, Target};
 use super::syntax::{Parsed, Place, parse};
 use crate::component::{Encoder, Origin};
-use crate::delivery::Sink;
+use crate::delivery::{Sink, order_key};
 use crate::environment::Environment;
 use crate::form::Params;
 use crate::sinks::data::Writer;
 
 struct SqlEncoder<T> {
     statement: String,
+    placeholders: [u8; 8],
     parameters: Vec<Source>,
     /// The placeholders of all [`Source::Value`]. As one template they share the scan of a payload.
     values: Template,
@@ -38,6 +40,8 @@ pub(super) fn compile<T: Target>(
 ) -> Result<Box<dyn Encoder>, String> {
     let Parsed { statement, parameters } =
         parse(params.text("sql"), T::DIALECT).map_err(|why| format!("sql: {why}"))?;
+    let templates: Vec<_> = parameters.iter().map(|(template, _)| template.as_str()).collect();
+    let placeholders = order_key(templates.join("\0").as_bytes()).to_be_bytes();
     let mut values = String::new();
     let source = |(template, place): (String, Place)| {
         let name = template.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
@@ -49,6 +53,7 @@ pub(super) fn compile<T: Target>(
     };
     Ok(Box::new(SqlEncoder::<T> {
         statement,
+        placeholders,
         parameters: parameters.into_iter().map(source).collect::<Result<_, _>>()?,
         values: Template::new(&values, Escape::Plain)?,
         is_missing_null: params.flag("sql_insert_null"),
@@ -60,6 +65,7 @@ impl<T: Target> Encoder for SqlEncoder<T> {
     fn encode(&self, result: &Value<'_>, _: &Origin<'_>, out: &mut Vec<u8>) -> Result<(), String> {
         let mut record = Writer::new(T::FORMAT, out);
         record.part(self.statement.as_bytes());
+        record.part(&self.placeholders);
         let mut values = self.values.values(result);
         self.parameters.iter().try_for_each(|source| {
             record.part_with(|out| match source {
@@ -78,7 +84,7 @@ impl<T: Target> Encoder for SqlEncoder<T> {
 
     fn sink(&self, resource: Arc<dyn Sink>) -> Arc<dyn Sink> {
         match (&*resource as &dyn Any).downcast_ref::<SqlSink<T>>() {
-            Some(sink) => Arc::new(sink.for_action(&self.statement)),
+            Some(sink) => Arc::new(sink.for_action(&self.statement, self.placeholders)),
             // The resource could not be opened.
             None => resource,
         }

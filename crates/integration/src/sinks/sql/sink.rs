@@ -32,8 +32,8 @@ pub(super) trait Target: Send + Sync + 'static {
 pub(super) struct SqlSink<T> {
     target: Arc<T>,
     lanes: usize,
-    /// The statement that the action has now. Waiting records may have earlier ones.
-    latest: Option<String>,
+    /// The statement that the action has now, and the hash of its placeholders. Waiting records may have earlier ones.
+    latest: Option<(String, [u8; 8])>,
     last_conflict: Mutex<Option<Instant>>,
     serial: Semaphore,
 }
@@ -44,21 +44,40 @@ impl<T: Target> SqlSink<T> {
     }
 
     /// Returns the sink of one action. It shares the connections.
-    pub fn for_action(&self, statement: &str) -> SqlSink<T> {
-        SqlSink { latest: Some(statement.to_owned()), ..SqlSink::new(self.target.clone(), self.lanes) }
+    pub fn for_action(&self, statement: &str, placeholders: [u8; 8]) -> SqlSink<T> {
+        SqlSink {
+            latest: Some((statement.to_owned(), placeholders)),
+            ..SqlSink::new(self.target.clone(), self.lanes)
+        }
     }
 
     /// Returns outcomes for the first records.
     async fn send_some(&self, batch: &[Record]) -> Vec<Outcome> {
-        let Some(rows) = leading_rows(T::FORMAT, batch.iter().map(|record| &*record.data)) else {
+        let Some(mut rows) = leading_rows(T::FORMAT, batch.iter().map(|record| &*record.data)) else {
             return vec![Outcome::Rejected(FOREIGN.into())];
         };
         let is_serial = self.last_conflict.lock().is_some_and(|at| at.elapsed() < SERIAL_TIME);
         let _turn = OptionFuture::from(is_serial.then(|| self.serial.acquire())).await;
-        match self.target.write(&rows).await {
+        let mut written = self.target.write(&rows).await;
+        if let Err(error) = &written
+            && let Some(correction) = self.correction(error, &batch[0], &rows)
+        {
+            rows.statement = correction;
+            written = self.target.write(&rows).await;
+        }
+        match written {
             Ok(count) => vec![Outcome::Delivered; count],
             Err(error) => vec![self.outcome(error, &rows).await; rows.count()],
         }
+    }
+
+    /// The latest statement, if that of some rows has failed and their values fit both.
+    fn correction(&self, error: &WriteError, first: &Record, rows: &Rows<'_>) -> Option<Statement<'_>> {
+        let (latest, placeholders) = self.latest.as_ref().filter(|(latest, _)| latest != rows.statement.0)?;
+        let is_final =
+            error.class == ErrorClass::Statement || (error.class == ErrorClass::Value && rows.count() == 1);
+        (is_final && Reader::new(T::FORMAT, &first.data)?.nth(1)? == placeholders)
+            .then_some(Statement(latest))
     }
 
     async fn outcome(&self, error: WriteError, rows: &Rows<'_>) -> Outcome {
@@ -87,7 +106,7 @@ impl<T: Target> SqlSink<T> {
 
     /// True if the action has another statement now, which the server accepts. Records with a typo would block it for ever.
     async fn is_corrected(&self, failed: Statement<'_>) -> bool {
-        match self.latest.as_deref().map(Statement) {
+        match self.latest.as_ref().map(|(latest, _)| Statement(latest)) {
             Some(latest) if latest != failed => self.target.write(&Rows::new(latest)).await.is_ok(),
             _ => false,
         }
@@ -128,10 +147,13 @@ impl<T: Target> Sink for SqlSink<T> {
 /// Reads records for as long as they have the statement of the first. `None`: the first is not of this format.
 pub(super) fn leading_rows<'a>(format: Format, records: impl Iterator<Item = &'a [u8]>) -> Option<Rows<'a>> {
     let mut records = records.map_while(|data| Reader::new(format, data)).peekable();
-    let statement = records.peek()?.clone().next_text()?;
+    let mut first = records.peek()?.clone();
+    let (statement, placeholders) = (first.next_text()?, first.next()?);
     let mut rows = Rows::new(Statement(statement));
     for mut parts in records {
-        if parts.next() != Some(statement.as_bytes()) || !rows.push(parts.map_while(Parameter::decode)) {
+        if !parts.by_ref().take(2).eq([statement.as_bytes(), placeholders])
+            || !rows.push(parts.map_while(Parameter::decode))
+        {
             break;
         }
     }

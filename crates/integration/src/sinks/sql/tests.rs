@@ -54,7 +54,7 @@ fn record<T: Target>(sql: &str, payload: &str) -> Vec<u8> {
 
 fn send(latest: &str, batch: &[&[u8]]) -> Vec<Outcome> {
     let batch: Vec<_> = batch.iter().map(|data| Record::new(0, Epoch(0), data)).collect();
-    SqlSink::new(Arc::new(Fake), 1).for_action(latest).send(0, &batch).now_or_never().unwrap()
+    SqlSink::new(Arc::new(Fake), 1).for_action(latest, [0; 8]).send(0, &batch).now_or_never().unwrap()
 }
 
 /// `?` is a parameter, and `|` encloses the row that is repeated.
@@ -139,7 +139,7 @@ fn a_record_has_each_value_with_its_type() {
 #[test]
 fn the_stored_format_stays_and_other_bytes_are_rejected() {
     let data = record::<Fake>("call p(${p})", "x");
-    assert_eq!(data, b"\x81\0\0\0\x09call p(\0)\0\0\0\x02\x01x");
+    assert_eq!(data, b"\x81\0\0\0\x09call p(\0)\0\0\0\x08\x83\x28\xc9\x53\x67\x94\xd1\x2c\0\0\0\x02\x01x");
     for cut in (0..data.len()).map(|length| &data[..length]) {
         assert_eq!(send("", &[cut, &data]), [Outcome::Rejected(FOREIGN.into()), Outcome::Skipped]);
         assert_eq!(send("", &[&data, cut, &data]), [Outcome::Delivered, Outcome::Skipped, Outcome::Skipped]);
