@@ -87,7 +87,9 @@ fn the_example_stores_each_reading_once() {
 #[test]
 #[ignore = "make test-sinks"]
 fn records_wait_for_a_majority_and_follow_the_primary() {
-    let [Some(mut first), Some(mut second)] = ["--replSet rs"; 2].map(Server::new) else { return };
+    // With several threads a secondary stores documents in another order than the primary.
+    let options = "--replSet rs --setParameter replWriterThreadCount=1";
+    let [Some(mut first), Some(mut second)] = [options; 2].map(Server::new) else { return };
     let (node, members) = (started(), [address(&first), address(&second)]);
     wait(first.initiate(&members));
     run_example(&node, "backend_mongo_rs", json!({"servers": members.join(","), "rs_set_name": "rs"}));
@@ -96,7 +98,7 @@ fn records_wait_for_a_majority_and_follow_the_primary() {
     story.outage(&mut first, |_| second.process.freeze(), |_| second.process.thaw());
     story.outage(&mut first, |it| it.process.freeze(), |it| it.process.thaw());
     let fail_over = |second: &mut Server| {
-        first.restart("--replSet rs");
+        first.restart(options);
         second.process.thaw();
         wait(second.elect());
     };

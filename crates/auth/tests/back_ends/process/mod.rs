@@ -65,8 +65,8 @@ impl Process {
     }
 
     fn wait_for_port(&mut self, port: u16) {
-        // RabbitMQ may take a minute.
-        let end = Instant::now() + Duration::from_secs(150);
+        // RabbitMQ may take minutes on a busy machine.
+        let end = Instant::now() + Duration::from_secs(400);
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(self.runs(), "the server ended: {}", self.output());
             assert!(Instant::now() < end, "port {port} stays closed: {}", self.output());
