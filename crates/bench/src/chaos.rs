@@ -116,7 +116,7 @@ pub(crate) fn run(options: &Options<'_>) -> Fallible<()> {
             scope.spawn(move || client::run(run, &spec.login, &mut Publisher::new(index, interval)));
         }
         if let Some(address) = options.sink {
-            scope.spawn(move || sink::run(run, address));
+            scope.spawn(move || sink::run(&run.history, &run.is_over, address));
         }
         if options.has_ballast {
             scope.spawn(|| client::run(run, &BALLAST, &mut Ballast::default()));

@@ -1,23 +1,23 @@
 //! Passes the rows that a rule has inserted into PostgreSQL to the checker. `tests/lab/chaos/sink.sh` has the table and the rule.
 
 use std::net::SocketAddr;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, thread};
 
-use super::Run;
 use super::checker::Event;
+use super::history::History;
 use super::workload::{Message, SINK};
 use crate::postgres::Postgres;
 
 const INTERVAL: Duration = Duration::from_millis(200);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn run(run: &Run, address: SocketAddr) {
+pub(super) fn run(history: &History, is_over: &AtomicBool, address: SocketAddr) {
     let mut checked = Vec::new();
-    while !run.is_over.load(Ordering::Relaxed) {
-        if let Err(e) = read(run, address, &mut checked) {
-            run.history.note(SINK, &format!("cannot be read: {e}"));
+    while !is_over.load(Ordering::Relaxed) {
+        if let Err(e) = read(history, is_over, address, &mut checked) {
+            history.note(SINK, &format!("cannot be read: {e}"));
             thread::sleep(INTERVAL);
         }
     }
@@ -25,9 +25,14 @@ pub(super) fn run(run: &Run, address: SocketAddr) {
 
 /// Transactions do not commit in the order of their ids, so the highest id is no cursor. Each query deletes the rows of the previous
 /// answer instead. A lost answer then hides no row.
-fn read(run: &Run, address: SocketAddr, checked: &mut Vec<String>) -> io::Result<()> {
+fn read(
+    history: &History,
+    is_over: &AtomicBool,
+    address: SocketAddr,
+    checked: &mut Vec<String>,
+) -> io::Result<()> {
     let mut database = Postgres::connect(address, TIMEOUT)?;
-    while !run.is_over.load(Ordering::Relaxed) {
+    while !is_over.load(Ordering::Relaxed) {
         let rows = database.query(&format!(
             "DELETE FROM records WHERE id = ANY('{{{}}}'); SELECT id, record_id, topic, payload FROM records ORDER BY id",
             checked.join(",")
@@ -39,7 +44,7 @@ fn read(run: &Run, address: SocketAddr, checked: &mut Vec<String>) -> io::Result
                 (Some(message), Ok(record_id)) => Event::Inserted { message, record_id },
                 _ => Event::Corrupt,
             };
-            run.history.record(SINK, event);
+            history.record(SINK, event);
             checked.push(row[0].clone());
         }
         thread::sleep(INTERVAL);

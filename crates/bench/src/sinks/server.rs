@@ -126,7 +126,7 @@ impl Server {
         Ok(command)
     }
 
-    /// Signals the server and its children. Those of PostgreSQL have process groups of their own.
+    /// Signals the server and its children. Each child of PostgreSQL has a process group of its own.
     pub fn signal(&self, signal: Signal) -> Fallible<()> {
         let child = self.child.as_ref().ok_or("the server does not run")?;
         // A stopped server starts no further child.
