@@ -144,6 +144,59 @@ groups:
           summary: "Most TLS handshakes with {{ $labels.instance }} fail"
           action: "Look at the end of the certificates; the log has the reasons."
 
+      - alert: EmqxResourceDown
+        expr: count by (job, resource) (emqx_resource_up == 0)
+        for: 2m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} nodes cannot reach the resource {{ $labels.resource }}"
+          action: "`emqx_ctl resources list --json` has the last error."
+
+      - alert: EmqxRecordsLate
+        expr: max by (job, buffer) (emqx_buffer_oldest_seconds) > 300
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The oldest record of {{ $labels.buffer }} has waited for {{ $value | humanizeDuration }}"
+          action: "`emqx_ctl buffers list` has the last error."
+
+      - alert: EmqxBufferNearlyFull
+        expr: max by (job, buffer) (emqx_buffer_queued_bytes / emqx_buffer_max_bytes) > 0.8
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The buffer {{ $labels.buffer }} is {{ $value | humanizePercentage }} full, and will drop records or refuse publishers"
+          action: "Repair the receiver, resend or delete dead letters, or raise max_buffer_bytes."
+
+      - alert: EmqxRecordsDropped
+        expr: sum by (job, buffer) (increase(emqx_buffer_dropped[5m])) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "The buffer {{ $labels.buffer }} drops records"
+          action: "`emqx_ctl alarms list` and `alarms history` have the cause."
+
+      - alert: EmqxDeadLetters
+        expr: sum by (job, buffer) (emqx_buffer_dead_letters) > 0
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "The buffer {{ $labels.buffer }} has {{ $value }} dead letters"
+          action: "Read them with `emqx_ctl buffers dead-letters`, then resend or delete them."
+
+      - alert: EmqxActionFails
+        expr: sum by (job, rule) (increase(emqx_action_failed[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "An action of the rule {{ $labels.rule }} fails"
+          action: "`emqx_ctl rules list --json` has the last error."
+
+      - alert: EmqxSourceDrops
+        expr: sum by (job, resource) (increase(emqx_source_failed[5m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "The source {{ $labels.resource }} drops messages that it cannot publish"
+          action: "`emqx_ctl resources list --json` has the cause."
+
       - alert: EmqxAlarm
         expr: emqx_alarms_active > 0
         for: 1m

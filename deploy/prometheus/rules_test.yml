@@ -74,3 +74,69 @@ tests:
             exp_annotations:
               summary: "a drops or refuses messages: no_quorum"
               action: "`emqx_ctl alarms list` and `alarms history` name the clients."
+  - interval: 30s
+    input_series:
+      - {series: 'emqx_resource_up{job="emqx",instance="a",resource="db"}', values: '0x20'}
+      - {series: 'emqx_resource_up{job="emqx",instance="b",resource="db"}', values: '1x20'}
+      - {series: 'emqx_buffer_oldest_seconds{job="emqx",instance="a",buffer="r/a"}', values: '600x20'}
+      - {series: 'emqx_buffer_oldest_seconds{job="emqx",instance="a",buffer="web_hook"}', values: '5x20'}
+      - {series: 'emqx_buffer_queued_bytes{job="emqx",instance="a",buffer="r/a"}', values: '90x20'}
+      - {series: 'emqx_buffer_queued_bytes{job="emqx",instance="b",buffer="r/a"}', values: '0x20'}
+      - {series: 'emqx_buffer_max_bytes{job="emqx",instance="a",buffer="r/a"}', values: '100x20'}
+      - {series: 'emqx_buffer_max_bytes{job="emqx",instance="b",buffer="r/a"}', values: '100x20'}
+      - {series: 'emqx_buffer_dropped{job="emqx",instance="a",buffer="r/a"}', values: '0x5 7x15'}
+      - {series: 'emqx_buffer_dropped{job="emqx",instance="a",buffer="web_hook"}', values: '7x20'}
+      - {series: 'emqx_buffer_dead_letters{job="emqx",instance="a",buffer="r/a"}', values: '2x20'}
+      - {series: 'emqx_buffer_dead_letters{job="emqx",instance="b",buffer="r/a"}', values: '3x20'}
+      - {series: 'emqx_action_failed{job="emqx",instance="a",rule="r",action="a"}', values: '0x5 7x15'}
+      - {series: 'emqx_source_failed{job="emqx",instance="a",resource="db"}', values: '0x5 7x15'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: EmqxResourceDown
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, resource: db}
+            exp_annotations:
+              summary: 1 nodes cannot reach the resource db
+              action: "`emqx_ctl resources list --json` has the last error."
+      - eval_time: 5m
+        alertname: EmqxRecordsLate
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, buffer: r/a}
+            exp_annotations:
+              summary: The oldest record of r/a has waited for 10m 0s
+              action: "`emqx_ctl buffers list` has the last error."
+      - eval_time: 5m
+        alertname: EmqxBufferNearlyFull
+        exp_alerts:
+          - exp_labels: {severity: page, job: emqx, buffer: r/a}
+            exp_annotations:
+              summary: The buffer r/a is 90% full, and will drop records or refuse publishers
+              action: "Repair the receiver, resend or delete dead letters, or raise max_buffer_bytes."
+      - eval_time: 5m
+        alertname: EmqxRecordsDropped
+        exp_alerts:
+          - exp_labels: {severity: page, job: emqx, buffer: r/a}
+            exp_annotations:
+              summary: The buffer r/a drops records
+              action: "`emqx_ctl alarms list` and `alarms history` have the cause."
+      - eval_time: 5m
+        alertname: EmqxDeadLetters
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, buffer: r/a}
+            exp_annotations:
+              summary: The buffer r/a has 5 dead letters
+              action: "Read them with `emqx_ctl buffers dead-letters`, then resend or delete them."
+      - eval_time: 5m
+        alertname: EmqxActionFails
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, rule: r}
+            exp_annotations:
+              summary: An action of the rule r fails
+              action: "`emqx_ctl rules list --json` has the last error."
+      - eval_time: 5m
+        alertname: EmqxSourceDrops
+        exp_alerts:
+          - exp_labels: {severity: ticket, job: emqx, resource: db}
+            exp_annotations:
+              summary: The source db drops messages that it cannot publish
+              action: "`emqx_ctl resources list --json` has the cause."
