@@ -5,5 +5,5 @@
 import { finish } from "./dashboard/browser.js";
 
 // The steps about the cluster end a node, so they are last.
-for (const topic of ["pages", "clients", "access", "messages", "rules", "accounts", "node", "cluster"]) await import(`./dashboard/${topic}.js`);
+for (const topic of ["pages", "clients", "access", "messages", "rules", "sinks", "accounts", "node", "cluster"]) await import(`./dashboard/${topic}.js`);
 await finish();

@@ -89,6 +89,7 @@ export async function send(method, path, body) {
 export const dialog = page.locator("dialog");
 export const heading = (name) => page.getByRole("heading", { name, level: 1, exact: true });
 export const card = (title) => page.locator(`section:has(h2:text-is("${title}"))`);
+export const group = (name, within = page) => within.getByRole("group", { name, exact: true });
 export const row = (...texts) => texts.reduce((rows, hasText) => rows.filter({ hasText }), page.locator("tbody tr")).first();
 export const click = (name, within = page) => within.locator(`button:text-is("${name}")`).first().click();
 export const loaded = () => page.waitForFunction(() => !/Loading…|加载中|正在加载/.test(document.querySelector("main").textContent));
@@ -135,6 +136,18 @@ export async function violations() {
   // The policy of the pages allows no foreign script, so it runs outside of it.
   if (!(await page.evaluate(() => "axe" in window))) await page.evaluate(readFileSync(require.resolve("axe-core/axe.min.js"), "utf8"));
   return page.evaluate(`axe.run({ resultTypes: ["violations"] }).then((result) => result.violations.map((one) => one.id + ": " + one.nodes.map((node) => node.html).join(" ")))`);
+}
+
+/** Checks the page narrow and dark, then wide and light. */
+export async function looksRight(name) {
+  for (const [width, colorScheme] of [[360, "dark"], [1280, "light"]]) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
+    await picture(`${name} ${colorScheme}`);
+    await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
+    assert.deepEqual(await violations(), [], `${name}, ${colorScheme}`);
+  }
 }
 
 export async function logIn(username = "admin", password = "public") {

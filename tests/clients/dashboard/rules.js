@@ -3,11 +3,10 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
-import { a, act, b, card, click, confirm, connect, dialog, fill, get, heading, inChinese, loaded, logIn, ODD } from "./browser.js";
-import { open, page, picture, row, send, shows, showsChinese, step, submit, until, violations } from "./browser.js";
+import { a, act, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, logIn, ODD } from "./browser.js";
+import { looksRight, open, page, picture, row, send, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const SQL = `SELECT\n  clientid, float(payload.celsius) AS celsius\nFROM\n  "ovens/+"\nWHERE\n  payload.celsius > 250`;
-const group = (name, within = page) => within.getByRole("group", { name, exact: true });
 const heat = (oven, celsius) => oven.publishAsync("ovens/7", JSON.stringify({ celsius }), { qos: 1 });
 
 /** A web server that answers with `status`, and keeps the requests that it has taken. */
@@ -20,18 +19,6 @@ async function webServer() {
   });
   await once(server.listen(0, "127.0.0.1").unref().on("connection", (socket) => socket.unref()), "listening");
   return Object.assign(web, { host: `127.0.0.1:${server.address().port}` });
-}
-
-/** Checks the page narrow and dark, then wide and light. */
-async function looksRight(name) {
-  for (const [width, colorScheme] of [[360, "dark"], [1280, "light"]]) {
-    await page.setViewportSize({ width, height: 900 });
-    await page.emulateMedia({ colorScheme });
-    await page.locator(`html[data-theme=${colorScheme}]`).waitFor();
-    await picture(`${name} ${colorScheme}`);
-    await page.waitForFunction(() => document.documentElement.scrollWidth <= innerWidth);
-    assert.deepEqual(await violations(), [], `${name}, ${colorScheme}`);
-  }
 }
 
 async function writeSql(oven) {

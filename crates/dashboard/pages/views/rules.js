@@ -11,6 +11,7 @@ import { Card, Page, Silent, State, Tabs } from "../parts/page.js";
 import { Pager } from "../parts/table.js";
 import { href, setQuery, useRoute } from "../route.js";
 import { t } from "../words.js";
+import { BufferPage, Buffers } from "./rules/buffers.js";
 import { actionTotal, titleOf, total, useCatalog } from "./rules/data.js";
 import { RuleEditor } from "./rules/editor.js";
 import { Flow, RuleState, ruleLink } from "./rules/flow.js";
@@ -23,22 +24,25 @@ import { RulePage, Switch } from "./rules/rule.js";
 export function Rules({ parts: [tab = "list", id] }) {
   const catalog = useCatalog();
   if (tab === "edit" && may("administrator")) return html`<${RuleEditor} key=${id} id=${id} catalog=${catalog} />`;
+  if (tab === "buffers" && id !== undefined) return html`<${BufferPage} key=${id} name=${id} />`;
   if (id !== undefined) return html`<${RulePage} key=${id} id=${id} catalog=${catalog} />`;
   const tabs = [
     { name: "list", title: t("Rules") },
     { name: "flow", title: t("Data flow") },
     { name: "resources", title: t("Resources") },
+    { name: "buffers", title: t("Buffers") },
   ];
   const current = tabs.some((one) => one.name === tab) ? tab : "list";
+  const Content = { resources: Resources, buffers: Buffers }[current] ?? RuleList;
   const types = catalog.resourceTypes;
   const add =
     current === "resources"
-      ? html`<button class="main" disabled=${!types.length} onClick=${() => editResource(types, catalog.resources.reload)}>${t("New resource")}</button>`
+      ? html`<button class="main" disabled=${!types.length} onClick=${() => editResource(catalog, catalog.resources.reload)}>${t("New resource")}</button>`
       : html`<button class="main" onClick=${() => location.assign(href(["rules", "edit"]))}>${t("New rule")}</button>`;
   return html`
     <${Page} title=${t("Rules")} actions=${may("administrator") && add}>
       <${Tabs} tabs=${tabs} current=${current} href=${(/** @type {string} */ name) => href(["rules", name])} />
-      ${current === "resources" ? html`<${Resources} catalog=${catalog} />` : html`<${RuleList} key=${current} isFlow=${current === "flow"} catalog=${catalog} />`}
+      <${Content} key=${current} isFlow=${current === "flow"} catalog=${catalog} />
     <//>
   `;
 }
@@ -55,7 +59,9 @@ function RuleList({ isFlow, catalog }) {
   ]} />`;
   const empty = Object.keys(query).length
     ? t("Nothing here.")
-    : t("There are no rules yet. A rule selects messages or events by SQL, and sends them to a web server, a broker or a topic.");
+    : t(
+        "There are no rules yet. A rule selects messages or events by SQL, and sends them to a database, a web server, a broker or a topic.",
+      );
   if (isFlow) {
     return html`
       ${filters}

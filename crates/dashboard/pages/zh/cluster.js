@@ -254,7 +254,8 @@ export const cluster = {
   "New records wait in memory, and would not survive a restart.": "新记录暂存在内存中，重启后会丢失。",
   "Free some space, or correct the rights of the directory.": "请释放磁盘空间，或修正目录权限。",
   "A buffer is nearly full": "缓冲区即将写满",
-  "A full buffer drops its oldest records.": "缓冲区写满后会丢弃最早的记录。",
+  "A full buffer drops its oldest records. With at_least_once it refuses publishers.":
+    "缓冲区满时丢弃最早的记录；at_least_once 时则拒绝发布者。",
   "A receiver takes no records": "接收方不接收记录",
   "Records for it wait in their buffers.": "发往它的记录在缓冲区中等待。",
   "A bridge is down": "桥接已断开",

@@ -520,6 +520,12 @@ export const descriptions = {
   "Sends small requests at once (`TCP_NODELAY`).": "立即发送小请求（`TCP_NODELAY`）。",
   "Receive buffer of a connection in the kernel.": "连接在内核中的接收缓冲区。",
   "Send buffer of a connection in the kernel.": "连接在内核中的发送缓冲区。",
+  "Lists the buffers of each running node, with backlog, delay and last error.":
+    "列出各运行节点的缓冲区及其积压、延迟和最近错误。",
+  "Returns a buffer on each running node that has it.": "返回某个缓冲区在各运行节点上的状态。",
+  "Lists the refused records of a buffer, the newest of each node first.": "列出缓冲区中被拒绝的记录，各节点最新的在前。",
+  "Sends all refused records of a buffer again.": "重发缓冲区中所有被拒绝的记录。",
+  "Deletes all refused records of a buffer.": "删除缓冲区中所有被拒绝的记录。",
   "Lists the hook servers of this node with their hooks, calls and errors.": "列出本节点的钩子服务器及其钩子、调用次数和错误。",
   "Enables a hook server on this node, and tries to load it.": "在本节点启用钩子服务器，并尝试加载。",
   "Disables a hook server on this node, until the plugin is loaded again.": "在本节点停用钩子服务器，直到插件再次加载。",

@@ -7,8 +7,8 @@ export const rules = {
   "New resource": "新建资源",
   "New rule": "新建规则",
   "Topic or event": "主题或事件",
-  "There are no rules yet. A rule selects messages or events by SQL, and sends them to a web server, a broker or a topic.":
-    "还没有规则。规则用 SQL 筛选消息或事件，并将其发往 Web 服务器、MQTT 服务器或主题。",
+  "There are no rules yet. A rule selects messages or events by SQL, and sends them to a database, a web server, a broker or a topic.":
+    "还没有规则。规则用 SQL 筛选消息或事件，并将其发往数据库、Web 服务器、MQTT 服务器或主题。",
   "Rule actions": "动作",
   "Per second": "每秒",
   Passed: "通过",
@@ -61,8 +61,8 @@ export const rules = {
   "Test connection": "测试连接",
   "The nodes have connected again.": "各节点已重新连接。",
   Reconnect: "重新连接",
-  "There are no resources yet. A resource is a server to which the actions of rules send.":
-    "还没有资源。资源是接收规则动作数据的服务器。",
+  "There are no resources yet. A resource is a server to which the actions of rules send, or a source of messages.":
+    "还没有资源。资源是接收规则动作数据的服务器，或消息来源。",
   "Change the resource {id}": "修改资源 {id}",
   Type: "类型",
   "Messages and events pass it by until it is switched on again.": "重新开启之前，它不处理任何消息和事件。",
@@ -90,4 +90,39 @@ export const rules = {
   "Test with live data": "用实时数据测试",
   rule: "规则",
   "Switch these rules off first, as they use the resource: {rules}": "以下规则正在使用该资源，请先关闭：{rules}",
+  "Brokers and web services": "消息服务器与 Web 服务",
+  "Databases and storage": "数据库与存储",
+  "Sources of messages": "消息来源",
+  Debugging: "调试",
+  "Certificates for TLS": "TLS 证书",
+  default: "默认",
+  "Add a row": "添加一行",
+  "Best effort": "尽力投递",
+  "At least once": "至少一次",
+  "Records wait on one node. They can be lost with that node, and a full buffer drops the oldest.":
+    "记录在单个节点上等待，可能随该节点一起丢失；缓冲区满时丢弃最早的记录。",
+  "An acknowledged message arrives even if a node dies. A full buffer refuses publishers. Needs `mqtt.session_durability = quorum`.":
+    "即使节点宕机，已确认的消息也会送达；缓冲区满时拒绝发布者。需要 `mqtt.session_durability = quorum`。",
+  "In a template, {column} is a column that SELECT names. {id} lets a receiver remove duplicates.":
+    "模板中的 {column} 是 SELECT 选出的字段。接收方可用 {id} 去重。",
+  "Runs on {nodes}": "运行于 {nodes}",
+  "Runs on no node": "未在任何节点上运行",
+  "{published} published, {waiting} waiting, {skipped} skipped, {failed} failed":
+    "已发布 {published}，等待 {waiting}，跳过 {skipped}，失败 {failed}",
+  Buffers: "缓冲区",
+  Buffer: "缓冲区",
+  "All buffers": "所有缓冲区",
+  "Mean delay": "平均延迟",
+  "Dead letter": "死信",
+  failing: "持续失败",
+  "The list has {n} of {all}. The buttons act on all of them.": "共 {all} 条，此处列出 {n} 条。按钮作用于全部死信。",
+  "There are too many buffers for this list. Some are missing.": "缓冲区过多，此列表不完整。",
+  "There are no buffers. Each action with a resource, the web hook and each bridge has one.":
+    "没有缓冲区。每个使用资源的动作、WebHook 和每个桥接各有一个缓冲区。",
+  "Records are late": "记录延迟",
+  "The receiver is away, or slower than the publishers.": "接收方不可用，或慢于发布者。",
+  "Repair the receiver, or give it more connections or larger batches.": "修复接收方，或增加连接数、加大批量。",
+  "A buffer has dead letters": "缓冲区中有死信",
+  "The receiver has refused these records.": "接收方拒绝了这些记录。",
+  "Read their causes under Rules, Buffers. Then resend or delete them.": "在“规则”的“缓冲区”页查看原因，然后重发或删除。",
 };

@@ -185,13 +185,23 @@ function kinds() {
     },
     buffer_high: {
       title: t("A buffer is nearly full"),
-      text: t("A full buffer drops its oldest records."),
+      text: t("A full buffer drops its oldest records. With at_least_once it refuses publishers."),
       todo: t("Repair the receiver, or raise the limits of the buffer."),
     },
     receiver_failing: {
       title: t("A receiver takes no records"),
       text: t("Records for it wait in their buffers."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+    },
+    buffer_late: {
+      title: t("Records are late"),
+      text: t("The receiver is away, or slower than the publishers."),
+      todo: t("Repair the receiver, or give it more connections or larger batches."),
+    },
+    dead_letters: {
+      title: t("A buffer has dead letters"),
+      text: t("The receiver has refused these records."),
+      todo: t("Read their causes under Rules, Buffers. Then resend or delete them."),
     },
     bridge_down: {
       title: t("A bridge is down"),

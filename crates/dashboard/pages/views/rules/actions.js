@@ -3,7 +3,7 @@
 import { html } from "../../html.js";
 import { reported } from "../../reported.js";
 import { t } from "../../words.js";
-import { local, targetOf, titleOf } from "./data.js";
+import { grouped, local, targetOf, titleOf } from "./data.js";
 import { Field, initialValues, Params } from "./form.js";
 import { editResource } from "./resources.js";
 
@@ -58,8 +58,15 @@ export function ActionForms({ actions, catalog, areFallbacks, onChange }) {
   };
   return html`
     <div class="state">${actions.map(form)}</div>
-    <div class="filters" role="group" aria-label=${areFallbacks ? t("Add a fallback") : t("Add an action")}>
-      ${catalog.actions.map((type) => html`<button type="button" value=${type.name} onClick=${() => add(type)}>+ ${local(type.title)}</button>`)}
+    <div class="kinds" role="group" aria-label=${areFallbacks ? t("Add a fallback") : t("Add an action")}>
+      ${grouped(catalog.actions, []).map(
+        ({ label, types }) => html`<div>
+          <p class="note">${label}</p>
+          <div class="filters">
+            ${types.map((type) => html`<button type="button" value=${type.name} onClick=${() => add(type)}>+ ${local(type.title)}</button>`)}
+          </div>
+        </div>`,
+      )}
     </div>
   `;
 }
@@ -78,7 +85,7 @@ function ResourceChoice({ names, catalog, id = "", onChange }) {
   return html`
     <div class="filters">
       <${Field} name="resource" label=${t("Resource")} required choices=${choices} value=${id} onChange=${onChange} />
-      <button type="button" disabled=${!types.length} onClick=${() => editResource(types, created)}>${t("New resource")}</button>
+      <button type="button" disabled=${!types.length} onClick=${() => editResource({ ...catalog, resourceTypes: types }, created)}>${t("New resource")}</button>
     </div>
   `;
 }

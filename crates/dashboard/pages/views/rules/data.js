@@ -1,15 +1,15 @@
 /** Rules, resources and their forms as the API gives them. */
 
 import { useAnswer } from "../../answer.js";
-import { language } from "../../words.js";
+import { language, t } from "../../words.js";
 
 /**
  * @typedef {Record<string, string>} Label A text by language.
  * @typedef {Record<string, any>} Values The parameters of an action or a resource.
  * @typedef {{ type: string | string[], title: Label, description: Label, order?: number, required?: boolean, advanced?: boolean,
- *   default?: unknown, enum?: unknown[], input?: string }} Param
- * @typedef {{ name: string, title: Label, description: Label, params: Record<string, Param>, types?: string[] }} Type
- *   A type of action or resource. `types` are the resource types of an action.
+ *   default?: unknown, enum?: unknown[], input?: string, items?: { schema: Record<string, Param> } }} Param
+ * @typedef {{ name: string, title: Label, description: Label, params: Record<string, Param>, types?: string[],
+ *   category?: string }} Type A type of action or resource. `types` are the resource types of an action.
  * @typedef {{ node: string, last_error?: string | null } & Record<string, any>} OfNode Counters or state on one node.
  * @typedef {{ id?: string, name: string, params: Values, fallbacks: Action[], metrics?: OfNode[] }} Action
  * @typedef {{ id: string, rawsql: string, description: string, on_action_failed: string, actions: Action[] }} Draft
@@ -44,14 +44,32 @@ export const withFallbacks = (actions) => actions.flatMap((one) => [one, ...with
 /** The sum of a counter over all actions of a rule. @param {Rule} rule @param {string} name */
 export const actionTotal = (rule, name) => withFallbacks(rule.actions).reduce((sum, one) => sum + total(one, name), 0);
 
-/** The parameters that a form shows, in their order. @param {Type} type */
+/** The parameters that a form shows, in their order. @param {Pick<Type, "params">} type */
 export const paramsOf = (type) =>
   Object.entries(type.params)
     .filter(([name]) => name !== "$resource")
     .sort(([, a], [, b]) => (a.order ?? 0) - (b.order ?? 0));
 
-/** The first required value, such as the address of a server. @param {Type[]} types @param {string} name @param {Values} values */
+/** Types by their kind of system. A type of resource that no action uses is a source. @param {Type[]} types @param {Type[]} actions */
+export function grouped(types, actions) {
+  const labels = {
+    data_forward: t("Brokers and web services"),
+    data_persist: t("Databases and storage"),
+    source: t("Sources of messages"),
+    debug: t("Debugging"),
+  };
+  const categoryOf = (/** @type {Type} */ type) =>
+    type.category ?? actions.find((one) => one.types?.includes(type.name))?.category ?? "source";
+  const sorted = types.toSorted((a, b) => a.title.en.localeCompare(b.title.en));
+  return Object.entries(labels)
+    .map(([category, label]) => ({ label, types: sorted.filter((type) => categoryOf(type) === category) }))
+    .filter((group) => group.types.length > 0);
+}
+
+/** The address of a server, or else the first required value. @param {Type[]} types @param {string} name @param {Values} values */
 export function targetOf(types, name, values) {
+  if (values.host) return `${values.host}:${values.port}`;
+  if (values.servers) return String(values.servers);
   const type = types.find((one) => one.name === name);
   const first = type && paramsOf(type).find(([, param]) => param.required && param.type === "string");
   return first ? String(values[first[0]] ?? "") : "";

@@ -18,10 +18,12 @@ import { Tester } from "./tester.js";
 
 /** @import { Catalog, Draft, RuleEvent, Values } from "./data.js" */
 
+const PLACEHOLDERS = { column: `\`\${clientid}\``, id: `\`\${record_id}\`` };
+
 /** @type {Draft} */
 const NEW = {
   id: "",
-  rawsql: 'SELECT\n  clientid, payload\nFROM\n  "sensors/#"',
+  rawsql: 'SELECT\n  clientid, topic, payload\nFROM\n  "sensors/#"',
   description: "",
   on_action_failed: "continue",
   actions: [],
@@ -99,6 +101,7 @@ function RuleForm({ rule, events, catalog }) {
     </div>
     <form class="plain" onSubmit=${save}>
       <${Card} title=${t("Rule actions")} note=${t("Each result of the SQL goes to all of them, in this order.")}>
+        <p class="note">${reported(t("In a template, {column} is a column that SELECT names. {id} lets a receiver remove duplicates.", PLACEHOLDERS))}</p>
         <${ActionForms} actions=${draft.actions} catalog=${catalog} onChange=${set("actions")} />
       <//>
       <${Card}>

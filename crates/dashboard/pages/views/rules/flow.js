@@ -11,11 +11,17 @@ import { actionTotal, targetOf, titleOf, total, withFallbacks } from "./data.js"
 
 /** @import { Action, Catalog, OfNode, Resource, Rule } from "./data.js" */
 
-/** Age of the oldest waiting record from which an action counts as delayed, in milliseconds. */
+/** Wait beyond the batch time from which an action counts as delayed, in milliseconds. */
 const LATE = 5000;
 
-/** @param {Action} action */
-const oldest = ({ metrics = [] }) => Math.max(0, ...metrics.map((node) => node.oldest_ms ?? 0));
+/** @param {{ metrics?: OfNode[] }} buffer */
+export const oldest = ({ metrics = [] }) => Math.max(0, ...metrics.map((node) => node.oldest_ms ?? 0));
+
+/** The mean time from the creation of a record to its delivery. @param {{ metrics?: OfNode[] }} buffer */
+export function meanDelay({ metrics = [] }) {
+  const count = metrics.flatMap((node) => node.delay?.counts ?? []).reduce((sum, one) => sum + one, 0);
+  return count > 0 ? metrics.reduce((sum, node) => sum + (node.delay?.sum_ms ?? 0), 0) / count : undefined;
+}
 
 /** @param {string} id */
 export const ruleLink = (id) => html`<a href=${href(["rules", "list", id])}>${id}</a>`;
@@ -24,7 +30,7 @@ export const ruleLink = (id) => html`<a href=${href(["rules", "list", id])}>${id
 export const RuleState = ({ rule }) => html`
   <div class="badges">
     <${Badge} kind=${rule.enabled ? "good" : "plain"}>${rule.enabled ? t("on") : t("off")}<//>
-    ${withFallbacks(rule.actions).some((one) => oldest(one) > LATE) && html`<${Badge} kind="warn">${t("backlog")}<//>`}
+    ${withFallbacks(rule.actions).some((one) => oldest(one) > LATE + (one.params.batch_time ?? 0)) && html`<${Badge} kind="warn">${t("backlog")}<//>`}
     ${total(rule, "exception") + actionTotal(rule, "failed") > 0 && html`<${Badge} kind="bad">${t("errors")}<//>`}
   </div>
 `;
@@ -92,6 +98,7 @@ function Branch({ action, isFallback, catalog }) {
   const rows = [
     [t("Per second"), number(total(action, "speed"))],
     [t("Succeeded"), number(total(action, "success"))],
+    meanDelay(action) !== undefined && [t("Mean delay"), duration(meanDelay(action))],
     queued > 0 && [t("Backlog"), `${number(queued)} · ${bytes(total(action, "queued_bytes"))}`],
     queued > 0 && [t("Longest wait"), duration(oldest(action))],
     ...counted(action, { retried: t("Retries"), failed: t("Failed"), dropped: t("Dropped"), dead_letters: t("Dead letters") }),
@@ -100,6 +107,7 @@ function Branch({ action, isFallback, catalog }) {
     <div class=${isFallback ? "branch fallback" : "branch"}>
       <${Stage} label=${isFallback ? t("Fallback") : t("Rule action")} rows=${rows} errors=${action.metrics}>
         <strong>${titleOf(catalog.actions, action.name)}</strong>
+        ${action.params.delivery === "at_least_once" && html`<p><${Badge}>${t("At least once")}<//></p>`}
       <//>
       ${target && html`<${Stage} label=${t("Target")}>${topicText(target)}<//>`}
       ${

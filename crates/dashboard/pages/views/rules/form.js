@@ -10,15 +10,24 @@ import { local, paramsOf } from "./data.js";
 /**
  * @import { Param, Type, Values } from "./data.js"
  * @typedef {{ currentTarget: HTMLInputElement }} Typed
+ * @typedef {{ label: string, value?: string, choices?: Choice[] }} Choice An option, or a group of options.
  * @typedef {{ name: string, param: Param, value: any, onChange: (value: any) => void }} ParamProps
  */
 
 const FILE_BYTES_MAX = 1 << 20;
-let lastList = 0;
+/** The parameters that matter only with TLS. */
+const OF_TLS = ["cacertfile", "certfile", "keyfile", "verify", "server_name_indication", "ciphers"];
+let lastId = 0;
+
+/** @param {Choice} choice @returns {unknown} */
+const option = ({ label, value, choices }) =>
+  choices
+    ? html`<optgroup key=${label} label=${label}>${choices.map(option)}</optgroup>`
+    : html`<option key=${value} value=${value}>${label}</option>`;
 
 /**
  * A field whose value belongs to its owner. With `choices` it is a selection, and with `rows` a text of several lines.
- * @param {{ label: string, help?: unknown, onChange: (value: string) => void, choices?: { value: string, label: string }[],
+ * @param {{ label: string, help?: unknown, onChange: (value: string) => void, choices?: Choice[],
  *   rows?: number }} props Further properties go to the element.
  */
 export function Field({ label, help, onChange, choices, rows, ...rest }) {
@@ -29,7 +38,7 @@ export function Field({ label, help, onChange, choices, rows, ...rest }) {
       <span>${label}</span>
       ${
         choices
-          ? html`<select ...${all}>${choices.map((one) => html`<option key=${one.value} value=${one.value}>${one.label}</option>`)}</select>`
+          ? html`<select ...${all}>${choices.map(option)}</select>`
           : rows
             ? html`<textarea class="code" rows=${rows} ...${all}></textarea>`
             : html`<input ...${all} />`
@@ -47,19 +56,18 @@ export const initialValues = (type) =>
 
 /** @param {{ type: Type, values: Values, onChange: (changes: Values) => void }} props */
 export function Params({ type, values, onChange }) {
-  const [usual, advanced] = [false, true].map((isAdvanced) =>
+  const fields = (/** @type {string} */ section) =>
     paramsOf(type)
-      .filter(([, param]) => Boolean(param.advanced) === isAdvanced)
-      .map(
-        ([
-          name,
-          param,
-        ]) => html`<${ParamField} key=${name} name=${name} param=${param} value=${values[name] ?? param.default ?? ""}
-          onChange=${(/** @type {unknown} */ value) => onChange({ [name]: value })} />`,
-      ),
-  );
+      .filter(([name, param]) => section === (OF_TLS.includes(name) ? "tls" : param.advanced ? "advanced" : "usual"))
+      .map(([name, param]) => {
+        const set = (/** @type {unknown} */ value) => onChange({ [name]: value });
+        return html`<${ParamField} key=${name} name=${name} param=${param} value=${values[name] ?? param.default ?? ""} onChange=${set} />`;
+      });
+  const [usual, tls, advanced] = ["usual", "tls", "advanced"].map(fields);
+  const hasTls = Boolean(values.ssl || values.https_enabled) || /^https:/i.test(values.url ?? values.server);
   return html`
     ${usual.length > 0 && html`<div class="fields">${usual}</div>`}
+    ${tls.length > 0 && html`<details open=${hasTls}><summary>${t("Certificates for TLS")}</summary><div class="fields">${tls}</div></details>`}
     ${advanced.length > 0 && html`<details><summary>${t("Advanced")}</summary><div class="fields">${advanced}</div></details>`}
   `;
 }
@@ -67,9 +75,11 @@ export function Params({ type, values, onChange }) {
 /** @param {ParamProps} props */
 function ParamField(props) {
   const { name, param, value, onChange } = props;
-  const [list] = useState(() => `suggestions-${++lastList}`);
+  const [id] = useState(() => `param-${++lastId}`);
   if (param.type === "file") return html`<${FileField} ...${props} />`;
   if (param.type === "object") return html`<${PairsField} ...${props} />`;
+  if (param.type === "array") return html`<${RowsField} ...${props} />`;
+  if (name === "delivery") return html`<${DeliveryField} ...${props} name=${id} />`;
   const known = param.type === "boolean" ? [false, true] : param.enum;
   const field = {
     name,
@@ -80,15 +90,15 @@ function ParamField(props) {
     onChange: (/** @type {string} */ text) => onChange(known?.find((one) => String(one) === text) ?? text),
   };
   if (param.input === "editable_select") {
-    return html`<${Field} ...${field} list=${list} /><datalist id=${list}>${known?.map((one) => html`<option value=${String(one)} />`)}</datalist>`;
+    return html`<${Field} ...${field} list=${id} /><datalist id=${id}>${known?.map((one) => html`<option value=${String(one)} />`)}</datalist>`;
   }
   if (known) {
     const label = (/** @type {string} */ text) =>
-      param.type === "boolean" && text ? (text === "true" ? t("on") : t("off")) : text;
+      param.type === "boolean" && text ? (text === "true" ? t("on") : t("off")) : text || t("default");
     const texts = new Set([...known.map(String), String(param.default ?? ""), field.value]);
     return html`<${Field} ...${field} choices=${[...texts].map((text) => ({ value: text, label: label(text) }))} />`;
   }
-  if (param.input === "textarea") return html`<${Field} ...${field} rows=${2} />`;
+  if (param.input === "textarea") return html`<${Field} ...${field} rows=${3} />`;
   if (param.type === "password") return html`<${Field} ...${field} type="password" autocomplete="new-password" />`;
   return html`<${Field} ...${field} inputmode=${param.type === "number" ? "numeric" : undefined} />`;
 }
@@ -140,6 +150,65 @@ function PairsField({ param, value, onChange }) {
         </div>`,
       )}
       <small>${reported(local(param.description))}</small>
+    </div>
+  `;
+}
+
+/** A list of objects, such as the topics of a source. @param {ParamProps} props */
+function RowsField({ param, value, onChange }) {
+  const columns = paramsOf({ params: param.items?.schema ?? {} });
+  const blank = Object.fromEntries(columns.map(([name, column]) => [name, column.default ?? ""]));
+  /** @type {Values[]} */
+  const rows = value.length > 0 ? value : param.required ? [blank] : [];
+  const line = (/** @type {Values} */ row, /** @type {number} */ at) => html`
+    <div class="filters">
+      ${columns.map(
+        ([
+          name,
+          column,
+        ]) => html`<${Field} name=${name} label=${local(column.title)} title=${local(column.description)} required=${column.required}
+          value=${row[name] ?? ""} onChange=${(/** @type {string} */ text) => onChange(rows.with(at, { ...row, [name]: text }))} />`,
+      )}
+      <button type="button" aria-label=${t("Remove")} onClick=${() => onChange(rows.toSpliced(at, 1))}>×</button>
+    </div>
+  `;
+  return html`
+    <div class="field wide rows" role="group" aria-label=${local(param.title)}>
+      <span>${local(param.title)}</span>
+      <small>${reported(local(param.description))}</small>
+      ${rows.map(line)}
+      <div><button type="button" onClick=${() => onChange([...rows, blank])}>${t("Add a row")}</button></div>
+    </div>
+  `;
+}
+
+/** The two promises of an action, each with its price. `name` is unique on the page. @param {ParamProps} props */
+function DeliveryField({ name, param, value, onChange }) {
+  const promises = [
+    [
+      "best_effort",
+      t("Best effort"),
+      t("Records wait on one node. They can be lost with that node, and a full buffer drops the oldest."),
+    ],
+    [
+      "at_least_once",
+      t("At least once"),
+      t(
+        "An acknowledged message arrives even if a node dies. A full buffer refuses publishers. Needs `mqtt.session_durability = quorum`.",
+      ),
+    ],
+  ];
+  return html`
+    <div class="field wide" role="radiogroup" aria-label=${local(param.title)}>
+      <span>${local(param.title)}</span>
+      <div class="fields">
+        ${promises.map(
+          ([word, title, text]) => html`<label class="promise">
+            <input type="radio" name=${name} value=${word} checked=${value === word} onChange=${() => onChange(word)} />
+            <strong>${title}</strong><small>${reported(text)}</small>
+          </label>`,
+        )}
+      </div>
     </div>
   `;
 }

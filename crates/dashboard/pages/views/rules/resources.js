@@ -1,17 +1,20 @@
-/** Resources: the servers to which actions send. */
+/** Resources: the servers to which actions send, and sources of messages. */
 
 import { may, request, segment } from "../../api.js";
+import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
 import { Rows } from "../../parts/list.js";
+import { nodeNames } from "../../parts/names.js";
+import { reported } from "../../reported.js";
 import { store, useStore } from "../../store.js";
 import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
-import { local, targetOf, titleOf } from "./data.js";
+import { grouped, local, targetOf, titleOf, total } from "./data.js";
 import { LastErrors, ResourceState } from "./flow.js";
 import { Field, initialValues, Params } from "./form.js";
 
-/** @import { Catalog, Resource, Type, Values } from "./data.js" */
+/** @import { Catalog, Resource, Values } from "./data.js" */
 
 /** @param {Resource} resource */
 const bodyOf = ({ id, type, description, config }) => ({ id: id || undefined, type, description, config });
@@ -20,7 +23,8 @@ const bodyOf = ({ id, type, description, config }) => ({ id: id || undefined, ty
 const test = (resource) => request("POST", "resources", { query: { test: true }, body: bodyOf(resource) });
 
 /** @param {{ catalog: Catalog }} props */
-export function Resources({ catalog: { resources, resourceTypes } }) {
+export function Resources({ catalog }) {
+  const { resources, resourceTypes } = catalog;
   const send = (/** @type {string} */ method, /** @type {Resource} */ one) =>
     request(method, `resources/${segment(one.id)}`).finally(resources.reload);
   const remove = (/** @type {Resource} */ one) =>
@@ -38,7 +42,10 @@ export function Resources({ catalog: { resources, resourceTypes } }) {
       cell: (one) =>
         html`<span class="code">${targetOf(resourceTypes, one.type, one.config)}</span><p class="note">${titleOf(resourceTypes, one.type)}</p>`,
     },
-    { title: t("State"), cell: (one) => html`<${ResourceState} resource=${one} /><${LastErrors} nodes=${one.status} />` },
+    {
+      title: t("State"),
+      cell: (one) => html`<${ResourceState} resource=${one} /><${LastErrors} nodes=${one.status} />${sourceState(one)}`,
+    },
     {
       title: "",
       cell: (one) =>
@@ -46,21 +53,35 @@ export function Resources({ catalog: { resources, resourceTypes } }) {
         html`<div class="actions">
           <button onClick=${() => change(test(one), t("The connection works."))}>${t("Test connection")}</button>
           <button onClick=${() => change(send("POST", one), t("The nodes have connected again."))}>${t("Reconnect")}</button>
-          <button onClick=${() => editResource(resourceTypes, resources.reload, one)}>${t("Change")}</button>
+          <button onClick=${() => editResource(catalog, resources.reload, one)}>${t("Change")}</button>
           <button class="danger" onClick=${() => remove(one)}>${t("Delete")}</button>
         </div>`,
     },
   ];
   return html`<${Rows} of=${resources} caption=${t("Resources")} columns=${columns} id=${(/** @type {Resource} */ one) => one.id}
-    empty=${t("There are no resources yet. A resource is a server to which the actions of rules send.")} />`;
+    empty=${t("There are no resources yet. A resource is a server to which the actions of rules send, or a source of messages.")} />`;
 }
 
-/** Opens the form of a resource, or of a new one. @param {Type[]} types @param {(id: string) => void} onSaved @param {Resource} [old] */
-export function editResource(types, onSaved, old) {
-  const draft = store(old ?? { id: "", type: types[0].name, description: "", config: initialValues(types[0]) });
+/** The nodes and counters of a source. @param {Resource} resource */
+function sourceState({ status = [] }) {
+  const metrics = status.flatMap(({ node, source }) => (source ? [{ ...source, node, last_error: source.last_failure }] : []));
+  if (metrics.length === 0) return null;
+  const nodes = nodeNames(metrics.filter((one) => one.is_active).map((one) => one.node));
+  const counts = ["published", "waiting", "skipped", "failed"].map((name) => [name, number(total({ metrics }, name))]);
+  return html`
+    <p class="note">${nodes ? t("Runs on {nodes}", { nodes }) : t("Runs on no node")}</p>
+    <p class="note">${t("{published} published, {waiting} waiting, {skipped} skipped, {failed} failed", Object.fromEntries(counts))}</p>
+    <${LastErrors} nodes=${metrics} />
+  `;
+}
+
+/** Opens the form of a resource, or of a new one. @param {Catalog} catalog @param {(id: string) => void} onSaved @param {Resource} [old] */
+export function editResource(catalog, onSaved, old) {
+  const [first] = grouped(catalog.resourceTypes, catalog.actions)[0].types;
+  const draft = store(old ?? { id: "", type: first.name, description: "", config: initialValues(first) });
   ask({
     title: old ? t("Change the resource {id}", { id: old.id }) : t("New resource"),
-    text: html`<${ResourceForm} types=${types} draft=${draft} isNew=${!old} />`,
+    text: html`<${ResourceForm} catalog=${catalog} draft=${draft} isNew=${!old} />`,
     yes: t("Save"),
     action: async () => {
       const body = bodyOf(draft.value);
@@ -72,8 +93,8 @@ export function editResource(types, onSaved, old) {
   });
 }
 
-/** @param {{ types: Type[], draft: import("../../store.js").Store<Resource>, isNew: boolean }} props */
-function ResourceForm({ types, draft, isNew }) {
+/** @param {{ catalog: Catalog, draft: import("../../store.js").Store<Resource>, isNew: boolean }} props */
+function ResourceForm({ catalog: { resourceTypes: types, actions }, draft, isNew }) {
   const resource = useStore(draft);
   const [outcome, setOutcome] = useState({ text: "", kind: "" });
   const type = types.find((one) => one.name === resource.type);
@@ -83,6 +104,10 @@ function ResourceForm({ types, draft, isNew }) {
   };
   const setType = (/** @type {string} */ name) =>
     update({ type: name, config: initialValues(types.find((one) => one.name === name) ?? types[0]) });
+  const choices = grouped(types, actions).map((group) => ({
+    label: group.label,
+    choices: group.types.map((one) => ({ value: one.name, label: local(one.title) })),
+  }));
   const runTest = async () => {
     setOutcome({ text: t("Connecting…"), kind: "" });
     const result = await test(resource).then(
@@ -93,13 +118,13 @@ function ResourceForm({ types, draft, isNew }) {
   };
   return html`
     <div class="fields resource">
-      <${Field} name="type" label=${t("Type")} disabled=${!isNew} value=${resource.type} onChange=${setType}
-        choices=${types.map((one) => ({ value: one.name, label: local(one.title) }))} />
+      <${Field} name="type" label=${t("Type")} disabled=${!isNew} value=${resource.type} onChange=${setType} choices=${choices} />
       <${Field} name="id" label=${t("Name")} disabled=${!isNew} placeholder=${t("automatic")} value=${resource.id}
         onChange=${(/** @type {string} */ id) => update({ id })} />
       <${Field} name="description" label=${t("Description")} value=${resource.description}
         onChange=${(/** @type {string} */ description) => update({ description })} />
     </div>
+    <p class="note">${type && reported(local(type.description))}</p>
     <div class="state">
       ${
         type &&

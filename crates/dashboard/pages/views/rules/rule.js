@@ -2,27 +2,19 @@
 
 import { useAnswer } from "../../answer.js";
 import { may, request, segment } from "../../api.js";
-import { number, time } from "../../format.js";
+import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
-import { Rows } from "../../parts/list.js";
-import { Card, Facts, Page, Silent, State } from "../../parts/page.js";
-import { indented } from "../../parts/payload.js";
+import { Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
-import { translated } from "../../reported.js";
 import { href } from "../../route.js";
-import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 import { actionTotal, withFallbacks } from "./data.js";
+import { DeadLetters } from "./dead-letters.js";
 import { Flow } from "./flow.js";
 import { Sql, Warnings } from "./sql.js";
 
-/**
- * @import { Catalog, OfNode, Rule } from "./data.js"
- * @typedef {{ node: string, action: string, time: number, error: string, target: string, payload: string }} DeadLetter
- */
-
-const LETTERS_PER_PAGE = 10;
+/** @import { Catalog, OfNode, Rule } from "./data.js" */
 
 /** @param {{ rule: Rule, onDone: () => void }} props */
 export function Switch({ rule: { id, enabled }, onDone }) {
@@ -88,52 +80,4 @@ export function RulePage({ id, catalog }) {
       }
     <//>
   `;
-}
-
-/** @param {{ path: string, count: number, onDone: () => void }} props */
-function DeadLetters({ path, count, onDone }) {
-  const [wanted, setPage] = useState(1);
-  const page = Math.max(1, Math.min(wanted, Math.ceil(count / LETTERS_PER_PAGE)));
-  /** @type {import("../../answer.js").Live<DeadLetter[]>} */
-  const found = useAnswer(path, { _page: page, _limit: LETTERS_PER_PAGE }, { isKept: true });
-  const action = (/** @type {string} */ method, /** @type {string} */ to) => () =>
-    request(method, to).then(found.reload).then(onDone);
-  const resend = () =>
-    ask({
-      title: t("Resend all dead letters?"),
-      text: t("They are sent as they are, so they may arrive after newer data."),
-      yes: t("Resend all"),
-      action: action("POST", `${path}/resend`),
-    });
-  const remove = () =>
-    ask({ title: t("Delete all dead letters?"), yes: t("Delete all"), isDanger: true, action: action("DELETE", path) });
-  /** @type {import("../../parts/table.js").Column<DeadLetter>[]} */
-  const columns = [
-    { title: t("Time"), cell: (one) => time(one.time) },
-    { title: t("Target"), cell: (one) => html`<span class="code">${one.target}</span>` },
-    { title: t("Cause"), cell: (one) => translated(one.error) },
-    { title: t("Payload"), cell: (one) => html`<span class="code">${one.payload.replace(/^(.{44}).+/su, "$1…")}</span>` },
-    { title: "", cell: (one) => html`<button onClick=${() => show(one)}>${t("Show")}</button>` },
-  ];
-  const buttons = html`<button onClick=${resend}>${t("Resend all")}</button><button class="danger" onClick=${remove}>${t("Delete all")}</button>`;
-  return html`
-    <${Card} title=${t("Dead letters")} note=${t("Results that a server has rejected.")} actions=${may("operator") && Boolean(found.data?.length) && buttons}>
-      <${Rows} of=${found} caption=${t("Dead letters")} columns=${columns} onPage=${setPage} />
-    <//>
-  `;
-}
-
-/** @param {DeadLetter} letter */
-function show(letter) {
-  const rows = [
-    [t("Time"), time(letter.time)],
-    [t("Node"), letter.node],
-    [t("Rule action"), letter.action],
-    [t("Cause"), translated(letter.error)],
-  ];
-  ask({
-    title: letter.target,
-    text: html`<${Facts} rows=${rows} /><pre tabindex="0">${indented(letter.payload)}</pre>`,
-    yes: t("Close"),
-  });
 }

@@ -1,0 +1,74 @@
+/** The records that a receiver has refused. */
+
+import { useAnswer } from "../../answer.js";
+import { may, request } from "../../api.js";
+import { number, time } from "../../format.js";
+import { html } from "../../html.js";
+import { ask } from "../../parts/dialog.js";
+import { Rows } from "../../parts/list.js";
+import { Card, Facts } from "../../parts/page.js";
+import { indented } from "../../parts/payload.js";
+import { translated } from "../../reported.js";
+import { useState } from "../../vendor/preact.js";
+import { t } from "../../words.js";
+
+/** @typedef {{ node: string, action?: string, time: number, error: string, target: string, payload: string }} DeadLetter */
+
+const LETTERS_PER_PAGE = 10;
+
+/** @param {string} text */
+const beginning = (text) => html`<span class="code">${text.replace(/^(.{44}).+/su, "$1…")}</span>`;
+
+/** @param {{ path: string, count: number, onDone: () => void }} props */
+export function DeadLetters({ path, count, onDone }) {
+  const [wanted, setPage] = useState(1);
+  const page = Math.max(1, Math.min(wanted, Math.ceil(count / LETTERS_PER_PAGE)));
+  /** @type {import("../../answer.js").Live<DeadLetter[]>} */
+  const found = useAnswer(path, { _page: page, _limit: LETTERS_PER_PAGE }, { isKept: true });
+  const action = (/** @type {string} */ method, /** @type {string} */ to) => () =>
+    request(method, to).then(found.reload).then(onDone);
+  const resend = () =>
+    ask({
+      title: t("Resend all dead letters?"),
+      text: t("They are sent as they are, so they may arrive after newer data."),
+      yes: t("Resend all"),
+      action: action("POST", `${path}/resend`),
+    });
+  const remove = () =>
+    ask({ title: t("Delete all dead letters?"), yes: t("Delete all"), isDanger: true, action: action("DELETE", path) });
+  /** @type {import("../../parts/table.js").Column<DeadLetter>[]} */
+  const columns = [
+    { title: t("Time"), cell: (one) => time(one.time) },
+    { title: t("Target"), cell: (one) => beginning(one.target) },
+    { title: t("Cause"), cell: (one) => translated(one.error) },
+    { title: t("Payload"), cell: (one) => beginning(one.payload) },
+    { title: "", cell: (one) => html`<button onClick=${() => show(one)}>${t("Show")}</button>` },
+  ];
+  const listed = found.meta?.count ?? 0;
+  const note =
+    listed > 0 && listed < count
+      ? t("The list has {n} of {all}. The buttons act on all of them.", { n: number(listed), all: number(count) })
+      : t("Results that a server has rejected.");
+  const buttons = html`<button onClick=${resend}>${t("Resend all")}</button><button class="danger" onClick=${remove}>${t("Delete all")}</button>`;
+  return html`
+    <${Card} title=${t("Dead letters")} note=${note} actions=${may("operator") && Boolean(found.data?.length) && buttons}>
+      <${Rows} of=${found} caption=${t("Dead letters")} columns=${columns} onPage=${setPage} />
+    <//>
+  `;
+}
+
+/** @param {DeadLetter} letter */
+function show(letter) {
+  const rows = [
+    [t("Time"), time(letter.time)],
+    [t("Node"), letter.node],
+    [t("Rule action"), letter.action],
+    [t("Target"), letter.target],
+    [t("Cause"), translated(letter.error)],
+  ].filter(([, value]) => value);
+  ask({
+    title: t("Dead letter"),
+    text: html`<${Facts} rows=${rows} /><pre tabindex="0">${indented(letter.payload)}</pre>`,
+    yes: t("Close"),
+  });
+}
