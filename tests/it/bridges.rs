@@ -256,6 +256,9 @@ fn refused_messages_become_dead_letters_and_a_hanging_broker_loses_none() {
         reaches(&node, "/queue/queued", json!(0));
         bridges(&node, "show b").has(&format!("dead letters : {count}"));
         bridges(&node, "dead-letters b").has(cause).has("payload=largelarge");
+        node.ctl(&["buffers", "dead-letters", "bridge:b"])
+            .has(cause)
+            .has("target='t/open', payload='largelarge");
         bridges(&node, "dead-letters b delete").ok();
     }
     reload(&node, &lines("b", node.port(6), "forwards = t/#; retry_interval = 1s"));

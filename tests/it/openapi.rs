@@ -100,6 +100,9 @@ GET bridges
 GET nodes/SELF/bridges
 GET nodes/SELF/bridges/b
 GET nodes/SELF/bridges/b/dead_letters
+GET buffers
+GET buffers/bridge:b
+GET buffers/bridge:b/dead_letters
 GET web_hook
 GET web_hook/dead_letters
 GET banned
@@ -243,6 +246,8 @@ DELETE nodes/SELF/bridges/b/forwards/up
 DELETE nodes/SELF/bridges/b/subscriptions/down
 PUT nodes/SELF/bridges/b/start
 PUT nodes/SELF/bridges/b/stop
+POST buffers/bridge:b/dead_letters/resend
+DELETE buffers/bridge:b/dead_letters
 POST nodes/SELF/bridges/b/dead_letters/resend
 DELETE nodes/SELF/bridges/b/dead_letters
 DELETE data/file/mine.json
@@ -296,7 +301,7 @@ fn every_path_answers_as_the_document_says() {
             // No web server refuses events here.
             let has_items = method == "GET"
                 && !path.ends_with("web_hook/dead_letters")
-                && !path.ends_with("/b/dead_letters");
+                && !path.ends_with("b/dead_letters");
             let fault = answer_fault(&document, types, &answer, has_items);
             faults.extend(fault.map(|fault| {
                 format!("{example}: {fault}\n    {}", answer.body.chars().take(600).collect::<String>())

@@ -13,6 +13,7 @@ mod rabbitmq;
 mod redis;
 mod sql;
 mod story;
+mod watching;
 
 use serde_json::Value;
 

@@ -1,9 +1,11 @@
-//! The records of a rule that their receiver has refused. Each is reported by one node.
+//! The records of a rule or of a buffer that their receiver has refused. Each is reported by one node.
 
+use integration::Integration;
 use integration::delivery::{DeadLetter, Queue};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::buffers;
 use super::rules::find;
 use crate::rest::paging::{self, Part, Slice};
 use crate::rest::{
@@ -14,28 +16,38 @@ use crate::state::Admin;
 const TEXT_CHARS_MAX: usize = 65_536;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node first." -> Listing<RuleDeadLetter>;
+    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node first." -> Listing<RefusedRecord>;
     POST "/api/v4/rules/{id}/dead_letters/resend" resend, "Sends the refused records of a rule again." -> DeadLetterCount;
     DELETE "/api/v4/rules/{id}/dead_letters" delete, "Deletes the refused records of a rule." -> DeadLetterCount;
+    GET "/api/v4/buffers/{name}/dead_letters" list_of_buffer, "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
+    POST "/api/v4/buffers/{name}/dead_letters/resend" change_buffer(ResendOfBuffer), "Sends all refused records of a buffer again." -> DeadLetterCount;
+    DELETE "/api/v4/buffers/{name}/dead_letters" change_buffer(DeleteOfBuffer), "Deletes all refused records of a buffer." -> DeadLetterCount;
 };
 
 query_table! {
-    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RuleDeadLetter> = |admin| local(admin, &rule, part).await;
+    "RuleDeadLetters" List(rule: String, part: Part) -> Slice<RefusedRecord> = |admin| local(admin, admin.integration.engine.queues(&rule), part).await;
     "ResendRuleDeadLetters" Resend(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::resend_dead_letters).await;
     "DeleteRuleDeadLetters" Delete(rule: String) -> Changed = |admin| change(queues(admin, &rule), Queue::delete_dead_letters).await;
+    "BufferDeadLetters" ListOfBuffer(name: String, part: Part) -> Slice<RefusedRecord> =
+        |admin| local(admin, Vec::from_iter(named(admin, &name).await), part).await;
+    "ResendBufferDeadLetters" ResendOfBuffer(name: String) -> Changed =
+        |admin| change(named(admin, &name).await.unzip().1, Queue::resend_dead_letters).await;
+    "DeleteBufferDeadLetters" DeleteOfBuffer(name: String) -> Changed =
+        |admin| change(named(admin, &name).await.unzip().1, Queue::delete_dead_letters).await;
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
-pub(super) struct RuleDeadLetter {
+pub(super) struct RefusedRecord {
     node: String,
-    /// The id of the action.
+    /// The id of the action. The web hook and bridges have none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     action: String,
     /// Its number for this node and action.
     id: u64,
     /// Milliseconds since 1970.
     time: u64,
     error: String,
-    /// Method and path, or topic.
+    /// Its destination, such as a path, a topic or a statement.
     target: String,
     /// The first 65,536 characters.
     payload: String,
@@ -61,6 +73,39 @@ async fn delete(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&DeadLetterCount { count: total(counts)? })
 }
 
+async fn list_of_buffer(admin: &Admin, request: Request) -> Result<Answer> {
+    let (name, page) = (request.path_part("name"), request.page()?);
+    buffers::find(admin, &name).await?;
+    Answer::list(
+        &paging::collect(admin, Scope::Cluster, page, |part| ListOfBuffer(name.clone(), part)).await?,
+        page,
+    )
+}
+
+async fn change_buffer<Q: query::Query<Reply = Changed>>(
+    admin: &Admin,
+    of_name: fn(String) -> Q,
+    request: Request,
+) -> Result<Answer> {
+    let name = request.path_part("name");
+    buffers::find(admin, &name).await?;
+    Answer::data(&DeadLetterCount { count: total(query::cluster(admin, of_name(name)).await?)? })
+}
+
+/// Returns the queue with this name, and the id of its action, if it belongs to one.
+async fn named(admin: &Admin, name: &str) -> Option<(String, Queue)> {
+    let Integration { engine, web_hook, bridges, .. } = &*admin.integration;
+    let of_plugin = match name.strip_prefix("bridge:") {
+        Some(bridge) => bridges.queue(bridge).await,
+        None => web_hook.queue().filter(|_| name == "web_hook"),
+    };
+    // The ids of the rule and of the action may both contain slashes.
+    let of_rule = |(at, _): (usize, _)| {
+        engine.queues(&name[..at]).into_iter().find(|(action, _)| *action == name[at + 1..])
+    };
+    name.match_indices('/').find_map(of_rule).or(of_plugin.map(|queue| (String::new(), queue)))
+}
+
 /// The number of dead letters that a node has resent or deleted.
 pub(super) type Changed = std::result::Result<usize, String>;
 
@@ -83,8 +128,8 @@ fn queues(admin: &Admin, rule: &str) -> impl Iterator<Item = Queue> {
     admin.integration.engine.queues(rule).into_iter().map(|(_, queue)| queue)
 }
 
-async fn local(admin: &Admin, rule: &str, part: Part) -> Slice<RuleDeadLetter> {
-    let (queues, mut all) = (admin.integration.engine.queues(rule), Vec::new());
+async fn local(admin: &Admin, queues: Vec<(String, Queue)>, part: Part) -> Slice<RefusedRecord> {
+    let mut all = Vec::new();
     for (action, queue) in &queues {
         all.extend(queue.dead_letters().await.into_iter().map(|letter| (letter, action, queue)));
     }
@@ -95,7 +140,7 @@ async fn local(admin: &Admin, rule: &str, part: Part) -> Slice<RuleDeadLetter> {
         let shown = queue.describe(&record);
         let [target, payload] = ["target", "payload"]
             .map(|name| shown[name].as_str().unwrap_or_default().chars().take(TEXT_CHARS_MAX).collect());
-        RuleDeadLetter {
+        RefusedRecord {
             node: admin.node.name.clone(),
             action: action.clone(),
             id,

@@ -10,6 +10,7 @@ pub mod alarms;
 pub mod audit;
 pub mod bans;
 pub(crate) mod bridges;
+pub(crate) mod buffers;
 pub mod certificates;
 pub mod clients;
 pub mod cluster;

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{
-    accounts, acl, alarms, audit, bans, bridges, certificates, clients, cluster, cluster_traces,
+    accounts, acl, alarms, audit, bans, bridges, buffers, certificates, clients, cluster, cluster_traces,
     dashboard_sessions, data, dead_letters, delayed, durable, explain, health, history, hook_servers, limits,
     links, listeners, log, measured, message_trace, metrics, modules, monitor, nodes, openapi, publish,
     resources, retained, rule_types, rules, settings, shared, subscriptions, telemetry, traces, users,
@@ -40,6 +40,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("accounts", accounts::ENDPOINTS, &[]),
     Topic("measured", measured::ENDPOINTS, measured::QUERIES),
     Topic("rules", rules::ENDPOINTS, rules::QUERIES),
+    Topic("buffers", buffers::ENDPOINTS, buffers::QUERIES),
     Topic("dead_letters", dead_letters::ENDPOINTS, dead_letters::QUERIES),
     Topic("resources", resources::ENDPOINTS, resources::QUERIES),
     Topic("rule_types", rule_types::ENDPOINTS, &[]),

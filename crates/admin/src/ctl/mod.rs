@@ -13,6 +13,7 @@ mod alarms;
 mod api_client;
 mod bans;
 mod bridges;
+mod buffers;
 mod clients;
 mod cluster;
 mod command;
@@ -72,6 +73,7 @@ static TOPICS: &[&[Command]] = &[
     message_trace::COMMANDS,
     retained::COMMANDS,
     bridges::COMMANDS,
+    buffers::COMMANDS,
 ];
 
 fn commands() -> impl Iterator<Item = &'static Command> {

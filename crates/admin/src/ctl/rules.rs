@@ -91,13 +91,14 @@ fn change_rule(call: &mut Call<'_>, method: Method, part: &str) -> Outcome {
 }
 
 fn dead_letters(call: &mut Call<'_>) -> Outcome {
-    call.print_list(&(path("rules", &call.arg(0)) + "/dead_letters"), |letter: &Value| {
-        let time = local_time(letter["time"].as_u64().unwrap_or_default());
-        format!(
-            "dead_letter(time='{time}', {})\n",
-            quoted(letter, &["node", "action", "error", "target", "payload"])
-        )
-    })
+    call.print_list(&(path("rules", &call.arg(0)) + "/dead_letters"), dead_letter_line)
+}
+
+pub(super) fn dead_letter_line(letter: &Value) -> String {
+    let time = local_time(letter["time"].as_u64().unwrap_or_default());
+    let mut names = vec!["node", "action", "error", "target", "payload"];
+    names.retain(|name| !letter[name].is_null());
+    format!("dead_letter(time='{time}', {})\n", quoted(letter, &names))
 }
 
 fn create_resource(call: &mut Call<'_>) -> Outcome {

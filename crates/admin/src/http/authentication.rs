@@ -305,6 +305,7 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
         "retainer",
         "delayed",
         "web_hook",
+        "buffers",
         "rule_sample",
     ];
     let mut topic = path.trim_start_matches("/api/v4").trim_start_matches('/');
@@ -399,6 +400,7 @@ mod tests {
         assert_eq!(role(Method::GET, "/api/v4/cluster/doctor"), Role::Administrator);
         assert_eq!(role(Method::POST, "/api/v4/rule_sample"), Role::Operator);
         assert_eq!(role(Method::POST, "/api/v4/rules/r/dead_letters/resend"), Role::Operator);
+        assert_eq!(role(Method::DELETE, "/api/v4/buffers/bridge:b/dead_letters"), Role::Operator);
         assert_eq!(role(Method::DELETE, "/api/v4/rules/dead_letters"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/audit"), Role::Administrator);
         assert_eq!(role(Method::GET, "/api/v4/data/file/x"), Role::Administrator);

@@ -49,6 +49,8 @@ const OF_BUFFERS: &[Row<QueueMetrics>] = &[
     ("buffer.dropped", Counter, "Records lost to a full buffer, their time to live or a damaged file.", |it| one(it.dropped)),
     ("buffer.queued", Gauge, "Records that wait or are in flight.", |it| one(it.queued)),
     ("buffer.queued_bytes", Gauge, "Bytes of the queued records.", |it| one(it.queued_bytes)),
+    ("buffer.max_bytes", Gauge, "Limit of these bytes.", |it| one(it.max_bytes)),
+    ("buffer.failing", Gauge, "1 while records wait and attempts fail.", |it| one(it.is_failing.into())),
     ("buffer.oldest_seconds", Gauge, "Age of the oldest queued record.", |it| Values::One(seconds(it.oldest_ms))),
     ("buffer.dead_letters", Gauge, "Rejected records that are kept.", |it| one(it.dead_letters)),
     ("buffer.delay_seconds", Histogram, "Time from the creation of a record to its delivery.", delays),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use mqtt::Now;
 use serde_json::{Value, json};
@@ -13,6 +14,8 @@ const LOW_PERCENT: u64 = 60;
 const DROPPING_MS: u64 = 15_000;
 /// `receiver_failing` begins when all attempts have failed for so long.
 const FAILING_MS: u64 = 15_000;
+/// `buffer_late` begins at this wait, and ends below half of it.
+const LATE_MS: u64 = 60_000;
 const LOG_EVERY_MS: u64 = 60_000;
 
 /// Activates or updates an alarm with its details and message, or deactivates it.
@@ -23,6 +26,11 @@ pub(crate) type SetAlarm = Arc<dyn Fn(&str, Option<(Value, String)>) + Send + Sy
 pub(super) struct Sample {
     pub bytes: u64,
     pub bytes_max: u64,
+    pub queued: u64,
+    /// The age of the oldest record, and the part of it that is intended.
+    pub oldest_ms: u64,
+    pub batch_time: Duration,
+    pub dead_letters: u64,
     pub dropped: u64,
     pub drop_cause: &'static str,
     pub rejected: u64,
@@ -106,7 +114,30 @@ impl Alarms {
             )
         };
         self.set("buffer_disk_failed", sample.disk_fault.as_ref().map(fault));
+        self.update_backlog(sample);
         self.log(sample, now);
+    }
+
+    fn update_backlog(&mut self, sample: &Sample) {
+        let Sample { queued, oldest_ms, batch_time, dead_letters, last_error, .. } = sample;
+        let name = self.name.clone();
+
+        let threshold = if self.active.contains("buffer_late") { LATE_MS / 2 } else { LATE_MS };
+        let late = || {
+            (
+                json!({ "buffer": name, "queued": queued, "oldest_ms": oldest_ms, "error": last_error }),
+                format!("{name} has {queued} waiting records, the oldest for {} s", oldest_ms / 1_000),
+            )
+        };
+        self.set("buffer_late", (*oldest_ms >= threshold + batch_time.as_millis() as u64).then(late));
+
+        let refused = || {
+            (
+                json!({ "buffer": name, "count": dead_letters }),
+                format!("{name} has {dead_letters} dead letters"),
+            )
+        };
+        self.set("dead_letters", (*dead_letters > 0).then(refused));
     }
 
     fn log(&mut self, sample: &Sample, now: Now) {
@@ -146,6 +177,20 @@ impl Alarms {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_long_wait_beyond_the_batch_time_and_dead_letters_are_alarms() {
+        let (mut alarms, batch_time) = (Alarms::new("q", Arc::new(|_, _| ())), Duration::from_secs(100));
+        for (oldest_ms, dead_letters, expected) in [
+            (159_000, 0, &[][..]),
+            (160_000, 1, &["buffer_late", "dead_letters"]),
+            (130_000, 0, &["buffer_late"]),
+            (129_000, 0, &[]),
+        ] {
+            alarms.update(&Sample { oldest_ms, batch_time, dead_letters, ..Sample::default() }, Now(0));
+            assert_eq!(Vec::from_iter(alarms.active.clone()), expected, "{oldest_ms} ms");
+        }
+    }
 
     #[test]
     fn alarms_begin_and_end_with_their_conditions_and_do_not_flutter() {

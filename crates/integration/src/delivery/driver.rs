@@ -18,6 +18,7 @@ use super::alarms::{Alarms, Sample};
 use super::attempts::Attempts;
 use super::disk::{DiskBuffer, Job, Report, joined};
 use super::holds::Holds;
+use super::metrics::age_ms;
 use super::options::{READ_BYTES_MIN, Setup, WINDOW_BYTES};
 use super::queue::{CLOSED, Phase, Shared, State};
 
@@ -314,6 +315,10 @@ impl Driver {
             } else {
                 self.setup.memory_max()
             },
+            queued: machine.queued() + state.unread,
+            oldest_ms: age_ms(machine.oldest()),
+            batch_time: self.setup.options.batch_time,
+            dead_letters: machine.dead_letters().len() as u64,
             dropped: state.dropped_before_reset + stats.dropped,
             drop_cause: self.drop_cause,
             rejected: stats.rejected,

@@ -1,7 +1,7 @@
 //! The metrics of a queue, as the REST API shows them.
 
 use mqtt::Epoch;
-use pipeline::{DELAY_BOUNDS_MS, Stats};
+use pipeline::{DELAY_BOUNDS_MS, Pipeline};
 use platform::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,9 @@ pub struct QueueMetrics {
     pub queued: u64,
     /// Their bytes of memory, or of files.
     pub queued_bytes: u64,
-    /// The age of the oldest one.
+    /// The limit of these bytes.
+    pub max_bytes: u64,
+    /// The age of the oldest record.
     pub oldest_ms: u64,
     /// Failed attempts after which the record was kept.
     pub retried: u64,
@@ -26,13 +28,17 @@ pub struct QueueMetrics {
     pub dropped: u64,
     /// Rejected records that are kept.
     pub dead_letters: u64,
+    /// Records wait, and no attempt has succeeded since the last failed one.
+    pub is_failing: bool,
     /// The cause of the last failed attempt.
     pub last_error: Option<String>,
     pub delay: Delays,
 }
 
 impl QueueMetrics {
-    pub(super) fn add_stats(&mut self, stats: &Stats) {
+    pub(super) fn add_stats(&mut self, machine: &Pipeline) {
+        let stats = &machine.stats;
+        self.is_failing |= machine.failing_since().is_some() && machine.queued() > 0;
         self.success += stats.delivered;
         self.failed += stats.rejected + stats.dropped;
         self.retried += stats.retried;
@@ -47,9 +53,12 @@ impl QueueMetrics {
     pub(super) fn add_backlog(&mut self, records: u64, bytes: u64, oldest: Option<Epoch>) {
         self.queued += records;
         self.queued_bytes += bytes;
-        self.oldest_ms =
-            self.oldest_ms.max(oldest.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0)));
+        self.oldest_ms = self.oldest_ms.max(age_ms(oldest));
     }
+}
+
+pub(super) fn age_ms(created: Option<Epoch>) -> u64 {
+    created.map_or(0, |created| Clock::epoch().0.saturating_sub(created.0))
 }
 
 /// A histogram of the time from the creation of a record to its delivery.

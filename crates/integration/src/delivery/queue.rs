@@ -252,15 +252,17 @@ impl Shared {
 
     pub fn metrics(&self) -> QueueMetrics {
         let state = self.state.lock();
+        let max_bytes = self.setup().options.bytes_max;
         let (machine, inbox) = (&state.machine, self.inbox.lock());
         let dead_letters = machine.dead_letters().len() as u64;
         let mut metrics = QueueMetrics {
             failed: inbox.dropped,
             dropped: inbox.dropped,
             dead_letters,
+            max_bytes,
             ..QueueMetrics::default()
         };
-        metrics.add_stats(&machine.stats);
+        metrics.add_stats(machine);
         metrics.add_backlog(
             inbox.records.len() as u64,
             inbox.bytes,

@@ -45,7 +45,7 @@ impl Replicated {
 
     /// Only the node with the lease counts the backlog, so that the metrics of all nodes add up.
     pub fn add_to(&self, metrics: &mut QueueMetrics) {
-        metrics.add_stats(&self.machine.lock().stats);
+        metrics.add_stats(&self.machine.lock());
         let status = *self.status.lock();
         if status.is_owner {
             metrics.add_backlog(status.records, status.bytes, status.oldest);

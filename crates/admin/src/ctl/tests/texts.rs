@@ -49,6 +49,11 @@ const CASES: &[(&str, u8, &str)] = &[
     ("bridges dead-letters b", 0, "DeadLetter(topic=up/1, time=7, error=denied, payload=x)\n"),
     ("bridges dead-letters b resend", 0, "ok\n"),
     ("bridges dead-letters b delete", 0, "ok\n"),
+    ("buffers list", 0, "buffer(name='r/a', node='e@h', queued=2, queued_bytes=300, oldest_ms=4000, mean_delay_ms=12, success=5, \
+        dropped=0, dead_letters=1, is_failing=true, last_error='denied')\n"),
+    ("buffers dead-letters r/a", 0, ""),
+    ("buffers dead-letters r/a resend", 0, "Dead letters resent: 2\n"),
+    ("buffers dead-letters r/a delete", 0, "Dead letters deleted: 2\n"),
     ("cluster status", 0, STATUS_LINE),
     ("cluster join emqx@s1.emqx.io", 0, "Ignore.\n"),
     ("cluster join emqx", 0, "Ignore.\n"),

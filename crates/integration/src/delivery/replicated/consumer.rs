@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use super::format;
 use crate::delivery::alarms::{Alarms, Sample};
 use crate::delivery::attempts::Attempts;
+use crate::delivery::metrics::age_ms;
 use crate::delivery::options::{READ_BYTES_MIN, Setup, Storage, WINDOW_BYTES};
 use crate::delivery::queue::Shared;
 
@@ -288,8 +289,13 @@ impl Consumer {
             machine,
         );
         let failing_since = machine.failing_since().filter(|_| machine.queued() > 0);
+        let owned = if self.status.is_owner { self.status } else { BufferStatus::default() };
         let sample = Sample {
-            bytes: if self.status.is_owner { self.status.bytes } else { 0 },
+            bytes: owned.bytes,
+            queued: owned.records,
+            oldest_ms: age_ms(owned.oldest),
+            batch_time: self.setup.options.batch_time,
+            dead_letters: owned.dead_letters,
             bytes_max: self.setup.options.bytes_max,
             dropped: self.drops.0,
             drop_cause: self.drops.1,

@@ -1,0 +1,58 @@
+//! The buffers of actions, the web hook, bridges and hook servers, by the names that their alarms and metrics have.
+
+use integration::delivery::QueueMetrics;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::paging::{self, Part, Slice};
+use crate::rest::{
+    Answer, Endpoint, Listing, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
+};
+use crate::state::Admin;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/buffers" list, "Lists the buffers of each running node, with backlog, delay and last error." -> Listing<NodeBuffer>;
+    GET "/api/v4/buffers/{name}" show, "Returns a buffer on each running node that has it." -> Vec<NodeBuffer>;
+};
+
+query_table! {
+    "Buffers" List(part: Part) -> Slice<NodeBuffer> = |admin| local_part(admin, part);
+    "Buffer" Find(name: String) -> Option<NodeBuffer> = |admin| local(admin).find(|it| it.name == name);
+}
+
+/// A buffer on one node.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeBuffer {
+    pub node: String,
+    /// `RULE/ACTION`, `web_hook`, `bridge:NAME` or `exhook:NAME`.
+    pub name: String,
+    #[serde(flatten)]
+    pub metrics: QueueMetrics,
+}
+
+async fn list(admin: &Admin, request: Request) -> Result<Answer> {
+    let page = request.page()?;
+    Answer::list(&paging::collect(admin, Scope::Cluster, page, List).await?, page)
+}
+
+async fn show(admin: &Admin, request: Request) -> Result<Answer> {
+    Answer::data(&find(admin, &request.path_part("name")).await?)
+}
+
+/// Refuses a name that no running node has.
+pub(super) async fn find(admin: &Admin, name: &str) -> Result<Vec<NodeBuffer>> {
+    let found: Vec<_> = query::cluster(admin, Find(name.to_owned())).await?.into_iter().flatten().collect();
+    if found.is_empty() { Err(Refusal::not_found(format!("there is no buffer {name}"))) } else { Ok(found) }
+}
+
+fn local(admin: &Admin) -> impl Iterator<Item = NodeBuffer> {
+    let queues = admin.integration.delivery.queues().into_iter();
+    queues.map(|(name, metrics)| NodeBuffer { node: admin.node.name.clone(), name, metrics })
+}
+
+fn local_part(admin: &Admin, part: Part) -> Slice<NodeBuffer> {
+    let mut all: Vec<_> = local(admin).collect();
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    let count = all.len();
+    Slice::new(all.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
+}

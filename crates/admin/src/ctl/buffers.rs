@@ -1,0 +1,50 @@
+//! Commands about the buffers of all nodes: `buffers`.
+
+use hyper::Method;
+use integration::delivery::QueueMetrics;
+use serde_json::Value;
+
+use super::api_client::path_part;
+use super::command::{Call, Command, command_table};
+use super::failure::Outcome;
+use super::rules::dead_letter_line;
+use super::term::plain;
+use crate::api::buffers::NodeBuffer;
+
+pub(super) const COMMANDS: &[Command] = command_table! {
+    "buffers list" => |call| call.print_list("/api/v4/buffers", line), "Show backlog, delay and last error of each action, the web hook and each bridge";
+    "buffers dead-letters <Name>" => |call| call.print_list(&path(call), dead_letter_line), "List the records that a receiver has refused";
+    "buffers dead-letters <Name> resend" => |call| change(call, Method::POST, "/resend", "resent"), "Send all of them again";
+    "buffers dead-letters <Name> delete" => |call| change(call, Method::DELETE, "", "deleted"), "Delete all of them";
+};
+
+fn line(NodeBuffer { node, name, metrics }: &NodeBuffer) -> String {
+    let QueueMetrics {
+        queued,
+        queued_bytes,
+        oldest_ms,
+        is_failing,
+        success,
+        dropped,
+        dead_letters,
+        delay,
+        ..
+    } = metrics;
+    format!(
+        "buffer(name='{}', node='{node}', queued={queued}, queued_bytes={queued_bytes}, oldest_ms={oldest_ms}, mean_delay_ms={}, \
+         success={success}, dropped={dropped}, dead_letters={dead_letters}, is_failing={is_failing}, last_error='{}')\n",
+        plain(name),
+        delay.sum_ms / success.max(&1),
+        plain(metrics.last_error.as_deref().unwrap_or_default())
+    )
+}
+
+fn path(call: &Call<'_>) -> String {
+    format!("/api/v4/buffers/{}/dead_letters", path_part(&call.arg(0)))
+}
+
+fn change(call: &mut Call<'_>, method: Method, rest: &str, verb: &str) -> Outcome {
+    let path = path(call) + rest;
+    let done: Value = call.api.send(method, &path, None)?;
+    call.print(&done, format!("Dead letters {verb}: {}\n", done["count"]))
+}
