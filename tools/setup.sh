@@ -135,8 +135,8 @@ mariadb() { [[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service ma
 back_ends() {
 	command -v redis-sentinel >/dev/null || { without_service redis-server; without_service redis-sentinel; }
 	[[ -x /usr/sbin/slapd ]] || without_service slapd
-	postgresql
-	[[ -x /usr/sbin/mariadbd ]] || { apt mariadb-server; stop_service mariadb; }
+	postgres
+	mariadb
 	[[ -x /usr/sbin/pgbouncer ]] || without_service pgbouncer
 	command -v influxd >/dev/null || without_service influxdb
 	command -v kcat >/dev/null || apt kcat
@@ -147,8 +147,6 @@ back_ends() {
 	dns_server
 	conda databases mongodb=8.0 mysql-server=8.4
 }
-
-postgresql() { compgen -G '/usr/lib/postgresql/*/bin/postgres' >/dev/null || without_service postgresql; }
 
 # The servers that are too large or too slow for `make test`.
 heavy_sinks() {
@@ -228,7 +226,7 @@ rust | sinks)
 	back_ends
 	[[ $1 == rust ]] || heavy_sinks
 	;;
-clients) clients; browser; postgresql ;;
+clients) clients; browser; postgres ;;
 lab) lab ;;
 chaos) lab; postgres ;;
 released) released ;;
