@@ -48,5 +48,6 @@ fn metric(node: &Node, rule: &str, name: &str) -> Value {
 /// Returns the error with which the test of a resource fails; `None`: the node can use the resource.
 fn resource_error(node: &Node, kind: &str, config: &Value) -> Option<String> {
     let answer = api(node, "POST resources?test=true", serde_json::json!({"type": kind, "config": config}));
-    (answer["code"] != 0).then(|| answer["message"].as_str().unwrap().to_owned())
+    (answer["code"] != 0)
+        .then(|| answer.get("cause").unwrap_or(&answer["message"]).as_str().unwrap().to_owned())
 }
