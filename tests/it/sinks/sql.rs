@@ -32,7 +32,7 @@ impl<'a> Resource<'a> {
     }
 
     fn rule(&self, id: &str, sql: &str) {
-        self.selecting("FOREACH payload DO item, clientid", id, sql);
+        self.selecting("FOREACH json_decode(payload) DO item, clientid", id, sql);
     }
 
     fn selecting(&self, select: &str, id: &str, sql: &str) {
