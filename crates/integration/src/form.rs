@@ -228,6 +228,10 @@ fn flag(text: &str) -> Option<bool> {
 }
 
 fn duration(text: &str) -> Option<Duration> {
+    // Settings files have no zero with a unit, but the exports of EMQX Enterprise do.
+    if matches!(text.trim(), "0ms" | "0s" | "0m" | "0h") {
+        return Some(Duration::ZERO);
+    }
     let time =
         text.trim().parse().map(Duration::from_millis).or_else(|_| config::value::duration(text.trim()));
     time.ok().filter(|time| time.as_secs() <= 366 * 86_400)
