@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::process::{Command, Stdio};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::story::Reading;
 use super::{AWKWARD, Example, Story, becomes, data, get, metric, resource_error, started};
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, until, until_within};
 use crate::process::{Process, certificates, free_port, openssl};
+
+/// The mock takes 5 s for each, and may need several.
+const REBALANCES: Duration = Duration::from_secs(90);
 
 struct Kafka {
     process: Process,
@@ -286,8 +290,7 @@ fn nodes_share_the_partitions_of_a_source_and_one_takes_over_from_a_dead_one() {
         });
         let mut missing = BTreeSet::from_iter((0..4).map(|partition| format!("commands/d{partition}")));
         while !missing.is_empty() {
-            let message =
-                device.message_within(std::time::Duration::from_secs(90)).expect("a message from Kafka");
+            let message = device.message_within(REBALANCES).expect("a message from Kafka");
             missing.retain(|topic| *topic != message.topic || message.text() != value);
         }
     };
@@ -306,7 +309,7 @@ fn nodes_share_the_partitions_of_a_source_and_one_takes_over_from_a_dead_one() {
     until("the count of the bad record", || {
         sources(&nodes[0], "last_failure").iter().any(|why| why.to_string().contains("offset 0"))
     });
-    becomes(json!([true, true]), || sources(&nodes[0], "is_active").into());
+    until_within(REBALANCES, "two members", || sources(&nodes[0], "is_active") == [true, true]);
     nodes[1].kill();
     exchange("off");
 }

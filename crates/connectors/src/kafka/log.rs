@@ -24,6 +24,8 @@ impl Log {
     }
 
     pub fn line(&self, level: RDKafkaLogLevel, facility: &str, text: &str) {
+        // The library takes each broker that hangs for a very old one.
+        let text = text.split(": probably due to broker version").next().unwrap_or(text);
         if facility == "FAIL" {
             *self.failure.lock() = Some(text.to_owned());
         }
