@@ -1,6 +1,7 @@
 //! Rules that write to real servers. The test of a sink runs the [`Example`] of its page, and then the [`Story`] that all sinks share.
 #![allow(dead_code, unused_imports, reason = "a build without some sinks uses a part of it")]
 
+mod enterprise;
 pub mod example;
 mod influxdb;
 #[cfg(feature = "kafka")]

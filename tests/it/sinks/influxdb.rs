@@ -7,8 +7,8 @@ use serde_json::{Value, json};
 
 use super::story::Reading;
 use super::{AWKWARD, Example, Story, becomes, data, metric, resource_error, started};
-use crate::node::{Node, until};
-use crate::process::{Process, certificates, free_port};
+use crate::node::Node;
+use crate::process::{Process, certificates, free_port, wait_for};
 use crate::rules::receiver::Receiver;
 
 struct Server {
@@ -97,7 +97,7 @@ fn points_keep_their_names_and_times_over_tls() {
         "https_enabled": true, "verify": true, "cacertfile": node.root.join("ca.pem"), "server_name_indication": "localhost",
     });
     data(&node, "POST resources", json!({"id": "db", "type": "backend_influxdb_http", "config": config}));
-    until("the health check", || resource_error(&node, "backend_influxdb_http", &config).is_none());
+    wait_for("the health check", || resource_error(&node, "backend_influxdb_http", &config).is_none());
     for (name, value, error) in [
         ("password", json!("wrong"), "401"),
         ("database", json!("other"), "database not found"),
@@ -106,7 +106,7 @@ fn points_keep_their_names_and_times_over_tls() {
     ] {
         let mut config = config.clone();
         config[name] = value;
-        until(error, || resource_error(&node, "backend_influxdb_http", &config).unwrap().contains(error));
+        wait_for(error, || resource_error(&node, "backend_influxdb_http", &config).unwrap().contains(error));
     }
 
     let (mut client, text) = (node.client("writer"), "${payload}");

@@ -8,8 +8,7 @@ use serde_json::{Value, json};
 
 use super::story::Reading;
 use super::{AWKWARD, Example, Story, resource_error, started};
-use crate::node::until;
-use crate::process::{Process, certificates, conda, free_port};
+use crate::process::{Process, certificates, conda, free_port, wait_for};
 
 /// Returns the lines of all files below a path, in the order of their names.
 fn lines_below(path: &Path) -> String {
@@ -118,7 +117,7 @@ fn the_example_for_s3_stores_each_reading() {
     let mut s3 = Seaweed::start(&program, &node.root);
     let (url, authority) = (format!("https://localhost:{}", s3.port), node.root.join("ca.pem"));
     let config = json!({"url": url, "cacertfile": authority, "bucket": "iot", "access_key_id": "KEY_ID", "secret_access_key": "SECRET"});
-    until("the health check", || resource_error(&node, "backend_s3", &config).is_none());
+    wait_for("the health check", || resource_error(&node, "backend_s3", &config).is_none());
     for (name, value, error) in [
         ("secret_access_key", "wrong", "SignatureDoesNotMatch"),
         ("bucket", "other", "NoSuchBucket"),
@@ -126,7 +125,7 @@ fn the_example_for_s3_stores_each_reading() {
     ] {
         let mut config = config.clone();
         config[name] = json!(value);
-        until(error, || resource_error(&node, "backend_s3", &config).expect(error).contains(error));
+        wait_for(error, || resource_error(&node, "backend_s3", &config).expect(error).contains(error));
     }
 
     // With the notes in the keys, the signature has to cover all kinds of characters.
