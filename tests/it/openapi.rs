@@ -101,8 +101,6 @@ GET nodes/SELF/bridges
 GET nodes/SELF/bridges/b
 GET nodes/SELF/bridges/b/dead_letters
 GET buffers
-GET buffers/bridge:b
-GET buffers/bridge:b/dead_letters
 GET web_hook
 GET web_hook/dead_letters
 GET banned
@@ -246,6 +244,8 @@ DELETE nodes/SELF/bridges/b/forwards/up
 DELETE nodes/SELF/bridges/b/subscriptions/down
 PUT nodes/SELF/bridges/b/start
 PUT nodes/SELF/bridges/b/stop
+GET buffers/bridge:b
+GET buffers/bridge:b/dead_letters
 POST buffers/bridge:b/dead_letters/resend
 DELETE buffers/bridge:b/dead_letters
 POST nodes/SELF/bridges/b/dead_letters/resend

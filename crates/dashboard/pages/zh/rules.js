@@ -95,7 +95,6 @@ export const rules = {
   "Sources of messages": "消息来源",
   Debugging: "调试",
   "Certificates for TLS": "TLS 证书",
-  default: "默认",
   "Add a row": "添加一行",
   "Best effort": "尽力投递",
   "At least once": "至少一次",

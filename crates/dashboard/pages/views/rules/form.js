@@ -94,7 +94,7 @@ function ParamField(props) {
   }
   if (known) {
     const label = (/** @type {string} */ text) =>
-      param.type === "boolean" && text ? (text === "true" ? t("on") : t("off")) : text || t("default");
+      param.type === "boolean" && text ? (text === "true" ? t("on") : t("off")) : text;
     const texts = new Set([...known.map(String), String(param.default ?? ""), field.value]);
     return html`<${Field} ...${field} choices=${[...texts].map((text) => ({ value: text, label: label(text) }))} />`;
   }
