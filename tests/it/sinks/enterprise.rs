@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{column, get, started};
+use crate::http_api::{DASHBOARD, send};
 use crate::process::free_port;
 use crate::rules::receiver::Receiver;
 
@@ -73,7 +74,7 @@ fn an_export_loads_and_names_what_stays_behind() {
         ids.sort();
         assert_eq!(ids, expected);
     }
-    let users = get(&node, "users");
+    let users = send(&node, DASHBOARD, "admin:public", "GET /api/v4/users", "").json()["data"].take();
     let guest = users.as_array().unwrap().iter().find(|user| user["username"] == "guest").unwrap();
     assert_eq!([&guest["role"], &guest["tags"]], ["viewer", "reception"]);
     node.client("pump").publish("series", r#"{"rpm": 900}"#, 1);
