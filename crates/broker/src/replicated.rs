@@ -31,7 +31,7 @@ mod pace;
 mod paged;
 mod patrol;
 pub(crate) mod queue;
-mod records;
+pub(crate) mod records;
 mod replica;
 pub(crate) mod request;
 mod route_feed;

@@ -130,7 +130,7 @@ pub struct Shard {
     window_stalls: u64,
     buffers: Buffers,
     source: events::Source,
-    recording: records::Recording,
+    recording: crate::replicated::records::Recording,
 }
 
 /// Buffers that are reused, so that a message costs no allocation.

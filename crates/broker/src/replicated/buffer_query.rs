@@ -1,4 +1,4 @@
-//! What the consumer of a buffer and the replica of its node say to each other (ADR 0043).
+//! Queries of the consumer of a buffer to the replica of its node, and their answers (ADR 0043).
 
 use std::sync::Arc;
 

@@ -8,7 +8,7 @@ use mqtt::{Epoch, MessageRef, Properties, QoS};
 
 use super::request::{Change, Checked, Request, Rules, Terms};
 use crate::client::NEVER;
-use crate::{Event, Options};
+use crate::{DropReason, Event, Options};
 
 /// The ids of the two sessions of a buffer begin with these. No client id has U+0000. [MQTT-1.5.4-2]
 pub(super) const RECORDS: &str = "\0buffer ";
@@ -90,6 +90,18 @@ impl Records {
         self.messages.shrink_to(64 << 10);
         self.list.shrink_to(1 << 10);
     }
+}
+
+/// The fate of the records of one message, and of its follow-ups.
+#[derive(Default)]
+pub(crate) struct Recording {
+    /// The QoS of the message, if a client publishes it.
+    pub client_qos: Option<QoS>,
+    /// The reason why the Raft log has not taken one of them.
+    pub failure: Option<DropReason>,
+    pub wants_hold: bool,
+    /// See [`crate::Shard::refuse_next_publish`].
+    pub refusal: Option<DropReason>,
 }
 
 /// Queues hold messages, so a record is the payload of one.

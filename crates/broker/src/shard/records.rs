@@ -13,19 +13,7 @@ use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
 use crate::event::{Event, Profile};
 use crate::replicated::notice::Mode;
-use crate::replicated::{Buffer, Records, Trigger};
-
-/// The fate of the records of one message, and of its follow-ups.
-#[derive(Default)]
-pub(super) struct Recording {
-    /// The QoS of the message, if a client publishes it.
-    client_qos: Option<QoS>,
-    /// The reason why the Raft log has not taken one of them.
-    failure: Option<DropReason>,
-    wants_hold: bool,
-    /// See [`Shard::refuse_next_publish`].
-    pub refusal: Option<DropReason>,
-}
+use crate::replicated::records::{Buffer, Recording, Records, Trigger};
 
 /// The side of the driver.
 impl Shard {

@@ -128,7 +128,7 @@ impl Queue {
         self.0.end(Phase::Closing);
     }
 
-    /// Drops and counts all records of this node, without fallbacks, and removes the files. Those in the Raft log stay.
+    /// Drops and counts all records of this node, without fallbacks, and removes the files. The Raft log keeps its records.
     pub fn delete(&self) {
         self.0.end(Phase::Deleted);
     }
