@@ -101,7 +101,8 @@ fn publish(node: &Node, numbers: RangeInclusive<u32>) {
     numbers.for_each(|number| publisher.publish("t", &number.to_string(), 1));
 }
 
-/// The client gets these numbers from `t`, each once, and nothing else.
+/// The client gets these numbers from `t`, each once, and nothing else. Not for clean sessions: only the Raft log keeps the order
+/// between two publishers.
 fn gets(node: &Node, client: &mut Client, numbers: RangeInclusive<u32>) {
     node.client("last").publish("t", "end", 1);
     assert_eq!(client.lines_until("end"), numbers.map(|number| format!("t {number}")).collect::<Vec<_>>());

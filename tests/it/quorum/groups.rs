@@ -108,8 +108,9 @@ fn no_message_waits_for_an_absent_member() {
         assert!(
             other.subscribe(GROUP, 1).lines_until("150").into_iter().eq((1..150).map(|n| format!("t {n}")))
         );
-        publish(&nodes[0], 151..=200);
-        gets(&nodes[0], &mut other, 151..=200);
+        // The end has the same publisher: that of another one could overtake on its way to a clean session.
+        publish(&nodes[0], 151..=201);
+        assert_eq!(other.lines_until("201"), Vec::from_iter((151..=200).map(|n| format!("t {n}"))));
     }
 }
 
