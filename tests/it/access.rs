@@ -151,9 +151,10 @@ fn a_banned_client_is_disconnected_and_refused_on_every_node() {
     until("the ban is over", || {
         matches!(nodes[0].connect("bad").answer().1, Packet::Connack { code: 0, .. })
     });
-    nodes[0].ctl(&["banned", "add", "peerhost", "127.0.0.1", "1"]).ok();
+    // A ban ends at a whole second, so one of 1 s may be over before the other node has it.
+    nodes[0].ctl(&["banned", "add", "peerhost", "127.0.0.1", "5"]).ok();
     good.ended();
-    until("a second has passed", || {
+    until("the ban has expired", || {
         matches!(nodes[1].connect("good").answer().1, Packet::Connack { code: 0, .. })
     });
     nodes[0].ctl(&["banned", "add", "peerhost", "no-address"]).fails();

@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 
 use crate::authority::Authority;
-use crate::node::{Node, cluster, until};
+use crate::node::{Node, cluster, cluster_with, sessions_of_4_4, until};
 use crate::wire::Wire;
 
 /// Returns status and body of a request to the node's own socket.
@@ -44,7 +44,8 @@ fn names(alarms: &Value) -> Vec<&str> {
 
 #[test]
 fn alarms_of_all_nodes_are_listed_and_their_history_survives_a_restart() {
-    let mut nodes = cluster(2);
+    // Replicated sessions would add their alarms a moment after those of the split.
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     let [first, second] = &mut nodes[..] else { panic!("two nodes") };
     let of_first = format!("/api/v4/nodes/{}/alarms", first.name);
     let mut watcher = first.client("watcher");
@@ -89,7 +90,7 @@ fn alarms_of_all_nodes_are_listed_and_their_history_survives_a_restart() {
 fn a_listener_whose_port_is_taken_opens_when_the_port_is_free() {
     let mut node = Node::new();
     let http = ("127.0.0.1", node.port(8));
-    let taken = [("127.0.0.1", 0), ("127.0.0.1", 0), http].map(|at| TcpListener::bind(at).unwrap());
+    let taken = [6, 7, 8].map(|i| TcpListener::bind(("127.0.0.1", node.port(i))).unwrap());
     let at = [0, 1].map(|i: usize| taken[i].local_addr().unwrap());
     node.set("listener.tcp.first", &at[0].to_string());
     node.set("listener.tcp.second", &at[1].to_string());

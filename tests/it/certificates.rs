@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use crate::authority::{Authority, Pair};
 use crate::carriers::{Tls, Web, client_config, tls};
 use crate::client::LIMIT;
-use crate::node::Node;
+use crate::node::{Node, until};
 use crate::wire::{Wire, bytes};
 
 /// Starts a node whose TLS listeners ask clients for a certificate of the returned authority.
@@ -140,8 +140,7 @@ fn a_client_without_a_certificate_is_refused_where_one_is_required() {
         }
     }
     Wire::on(over_tls(&node, 2, &config(&authority.file, &authority.issue("ann", &[])))).login("ann");
-    let listed = node.ctl(&["listeners"]);
-    assert!(listed.ok().contains("{ssl_error,2}"), "{listed:?}");
+    until("both are counted", || node.ctl(&["listeners"]).ok().contains("{ssl_error,2}"));
 }
 
 #[test]
@@ -242,8 +241,7 @@ fn configured_cipher_suites_are_used_and_unknown_ones_are_logged() {
     let both = "DHE-RSA-AES128-SHA,ECDHE-ECDSA-AES256-GCM-SHA384,NO-SUCH-SUITE,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     let (mut node, authority) =
         node_with_client_auth(&[("ciphers", both), ("tls_versions", "tlsv1.3, tlsv1.2, tlsv1.1")]);
-    let said = node.console();
-    assert!(said.contains("DHE-RSA-AES128-SHA, NO-SUCH-SUITE"), "{said}");
+    node.logs("DHE-RSA-AES128-SHA, NO-SUCH-SUITE");
     let suite = |node: &Node, order: &[rustls::CipherSuite]| {
         let stream = tls(connected(node, 2), &speaking(&authority, order)).ok()?;
         stream.conn.negotiated_cipher_suite().map(|suite| suite.suite())
@@ -435,12 +433,12 @@ fn revocation_lists_are_fetched_regularly() {
     let clients = numbered(&authority);
     assert!(can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1]));
     *document.lock().unwrap() = list(&[71]);
-    crate::node::until("the new list counts", || {
+    until("the new list counts", || {
         !can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1])
     });
     // An invalid answer leaves the previous list in force.
     *document.lock().unwrap() = "not found".into();
-    crate::node::until("the log says so", || node.console().contains("what comes is no revocation list"));
+    until("the log says so", || node.console().contains("what comes is no revocation list"));
     assert!(!can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1]));
     // A list with an unknown version is invalid too.
     let mut strange = CertificateRevocationListDer::from_pem_slice(&list(&[])).unwrap().to_vec();
@@ -450,13 +448,13 @@ fn revocation_lists_are_fetched_regularly() {
     let before = refusals();
     *document.lock().unwrap() = strange;
     // One answer of the previous kind may have been under way.
-    crate::node::until("the log says so", || refusals() > before + 1);
+    until("the log says so", || refusals() > before + 1);
     assert!(!can_connect(&node, 2, &clients[0]) && can_connect(&node, 2, &clients[1]));
     // A very long list is accepted.
     let long = list(&(1_000..300_000).chain([72]).collect::<Vec<_>>());
     assert!(long.len() > 8 << 20, "{}", long.len());
     *document.lock().unwrap() = long;
-    crate::node::until("the long list counts", || {
+    until("the long list counts", || {
         can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1])
     });
     *document.lock().unwrap() = "not found".into();
@@ -589,7 +587,7 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
         .dangerous()
         .with_custom_certificate_verifier(stapled.clone());
     let config = Arc::new(config.with_no_client_auth());
-    crate::node::until("an answer is stapled", || {
+    until("an answer is stapled", || {
         let _ = tls(connected(&node, 2), &config);
         !stapled.0.lock().unwrap().is_empty()
     });
@@ -605,7 +603,7 @@ fn an_ocsp_response_is_stapled_to_the_certificate() {
     let judged = String::from_utf8_lossy(&judged.stdout).into_owned();
     assert!(judged.contains("stapled-cert.pem: good"), "{judged}");
     // The responder is gone. The last response stays in use, and the log has a warning.
-    crate::node::until("it is said", || node.console().contains("the state of a certificate cannot be had"));
+    until("it is said", || node.console().contains("the state of a certificate cannot be had"));
     stapled.0.lock().unwrap().clear();
     tls(connected(&node, 2), &config).unwrap();
     assert!(!stapled.0.lock().unwrap().is_empty());

@@ -198,8 +198,7 @@ fn control_commands_have_the_texts_and_exit_states_of_4_4() {
 fn a_kick_fails_if_the_client_may_be_on_a_node_that_does_not_answer() {
     let nodes = cluster(2);
     let _client = nodes[1].client("x");
-    let stopped = std::process::Command::new("kill").args(["-STOP", &nodes[1].pid().to_string()]).status();
-    assert!(stopped.is_ok_and(|status| status.success()));
+    nodes[1].signal("STOP");
     nodes[0].ctl(&["clients", "kick", "x"]).has(&format!("{} does not answer", nodes[1].name)).fails();
 }
 

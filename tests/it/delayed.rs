@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use crate::client::Level;
+use crate::client::{Level, Packet};
 use crate::node::{Node, until};
 
 fn with_module() -> Node {
@@ -55,9 +55,11 @@ fn kill_9_loses_no_delayed_message_that_was_acknowledged() {
     let mut node = with_module();
     node.start();
     let mut publisher = node.client("p");
+    // None may be due before the kill, so they do not wait for the disk one by one.
     for n in 0..300 {
-        publisher.publish(&format!("$delayed/2/t/{n:03}"), "x", 1);
+        publisher.send_publish(&format!("$delayed/5/t/{n:03}"), b"x", 1, false, vec![]);
     }
+    assert!((0..300).all(|_| matches!(publisher.packet(), Packet::Puback { code: 0, .. })));
     node.kill();
     node.start();
     let mut subscriber = node.client("s");

@@ -214,7 +214,7 @@ fn devices_with_a_pre_shared_key_need_no_certificate() {
     fs::write(node.conf(), conf.join("\n")).unwrap();
     listener(&node, &[("psk_ciphers", "PSK-AES128-CBC-SHA,PSK-AES256-CBC-SHA,PSK-RC4-SHA")]);
     node.start();
-    assert!(node.console().contains("PSK-RC4-SHA"), "what is not spoken is named: {}", node.console());
+    node.logs("PSK-RC4-SHA");
     // OpenSSL expects the key in hexadecimal.
     let keyed = |node: &Node, identity: &str, key: &str| {
         answer(&folder, node.port(2), &format!("-psk_identity {identity} -psk {key}")) == ACCEPTED

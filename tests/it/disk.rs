@@ -9,13 +9,13 @@ use crate::node::{Node, cluster, until};
 
 const PAGE: u64 = 4096;
 
-fn journal(node: &Node) -> PathBuf {
+pub fn journal(node: &Node) -> PathBuf {
     let files = fs::read_dir(node.root.join("data/store")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "jnl")).max().unwrap()
 }
 
 /// Returns the offsets of some bytes in a file.
-fn offsets(path: &Path, bytes: &[u8]) -> Vec<u64> {
+pub fn offsets(path: &Path, bytes: &[u8]) -> Vec<u64> {
     let content = fs::read(path).unwrap();
     // Most of a new journal is zeros.
     let end = content.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);

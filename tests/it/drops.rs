@@ -141,7 +141,7 @@ fn messages_beyond_a_limit_are_reported_with_their_publisher() {
     let publish = |client: &mut Client, topic: &str| client.publish_with(topic, "x", 1, false, vec![]);
     let mut greedy = node.client("greedy");
     assert_eq!([(); 5].map(|()| publish(&mut greedy, "t"))[3..], [0x97, 0x97]);
-    assert_eq!(names(node, "messages_refused/quota", "greedy")["count"], 2);
+    until("both are counted", || names(node, "messages_refused/quota", "greedy")["count"] == 2);
     node.client("keeper").retain("t", "more than ten bytes");
     assert_eq!(names(node, "messages_refused/retained", "keeper")["count"], 1, "$SYS does not count");
     let mut planner = node.client("planner");

@@ -21,10 +21,9 @@ fn subscriber(node: &Node, number: usize) -> Client {
     node.connect(&format!("subscriber-{number}")).expiry(600).open()
 }
 
-/// Reads messages until none comes for a while. Returns their numbers.
+/// Returns the numbers of the messages before `end`.
 fn numbers(client: &mut Client) -> Vec<u32> {
-    let next = |client: &mut Client| client.message_within(Duration::from_millis(700));
-    std::iter::from_fn(|| Some(next(client)?.text().parse().expect("a number"))).collect()
+    client.lines_until("end").iter().map(|line| line["t ".len()..].parse().expect("a number")).collect()
 }
 
 #[test]
@@ -51,6 +50,7 @@ fn a_killed_node_has_all_acknowledged_messages_for_its_sessions() {
         node.start();
         assert_eq!(node.ctl(&["clients", "show", "subscriber-0"]).code, 0, "round {round}");
     }
+    node.client("publisher").publish("t", "end", 1);
     for number in 0..SUBSCRIBERS {
         let mut client = subscriber(&node, number);
         assert!(client.present);

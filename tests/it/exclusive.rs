@@ -2,8 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
-
 use crate::client::{Client, Connect, Level, Packet};
 use crate::node::{Node, cluster_with, sessions_of_4_4, until};
 
@@ -229,14 +227,14 @@ fn after_a_network_split_the_later_of_two_exclusive_subscriptions_ends() {
     });
     let (mut a, mut b) = (nodes[0].client("a"), nodes[1].client("b"));
     assert_eq!(ask(&mut b, "$exclusive/before"), 1);
-    signal(&nodes[1], Signal::STOP);
+    nodes[1].signal("STOP");
     // A client waits for a silent peer until that counts as down, but at most 3 s.
     let asked = Instant::now();
     assert!(matches!(ask(&mut a, "$exclusive/silent"), 1 | TAKEN));
     assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
     a.unsubscribe("$exclusive/silent");
     nodes[0].sees(&[&nodes[0]], &[&nodes[1]]);
-    signal(&nodes[1], Signal::CONT);
+    nodes[1].signal("CONT");
     nodes[1].sees(&[&nodes[1]], &[&nodes[0]]);
     // The two nodes do not wait for each other any more.
     for filter in ["$exclusive/t", "$exclusive/before"] {
@@ -249,6 +247,7 @@ fn after_a_network_split_the_later_of_two_exclusive_subscriptions_ends() {
         out(0) == "a -> t\n" && out(1) == "b -> before\n"
     });
     for (node, client, filter) in [(0, "a", "before"), (1, "b", "t")] {
+        nodes[node].logs("this one's subscription ends");
         let said = nodes[node].console();
         let line = said.lines().find(|line| line.contains("this one's subscription ends"));
         let line = line.unwrap_or_else(|| panic!("not logged: {said}"));
@@ -258,9 +257,4 @@ fn after_a_network_split_the_later_of_two_exclusive_subscriptions_ends() {
     assert_eq!(ask(&mut b, "$exclusive/t"), TAKEN);
     b.publish("t", "x", 1);
     assert_eq!(a.message().line(), "t x");
-}
-
-fn signal(node: &Node, signal: Signal) {
-    let pid = i32::try_from(node.pid()).ok().and_then(Pid::from_raw).unwrap();
-    kill_process(pid, signal).unwrap();
 }

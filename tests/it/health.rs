@@ -60,7 +60,7 @@ fn all_signals_show_a_missing_copy_and_a_missing_quorum_until_the_nodes_are_back
     nodes[2].kill();
     reports(&nodes[0], &nodes[1], "sessions_copy_missing");
     until("the node with a quorum is ready", || ready(&nodes[1]).0 == 200);
-    assert!(has_metric(&nodes[1], "emqx_sessions_replicated_copies_missing 1"));
+    until("one copy is missing", || has_metric(&nodes[1], "emqx_sessions_replicated_copies_missing 1"));
 
     nodes[1].kill();
     let last = &nodes[0];

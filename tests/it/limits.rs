@@ -305,11 +305,11 @@ fn a_silent_client_is_disconnected_after_the_keep_alive_backoff(zones: &Zones) {
 
 fn a_rate_limit_slows_a_publisher_and_a_quota_refuses_messages(zones: &Zones) {
     let mut wire = Wire::v5(zones.at("paced"), "quota");
+    let from = Instant::now();
     wire.send("32 * 'no' 0001 {} | 32 * 'no' 0002 {} | 32 * 'no' 0003 {}");
     wire.gets("40 * 0001 10 | 40 * 0002 10 | 40 * 0003 97");
     wire.send("34 * 'no' 0004 {}").gets("50 * 0004 97");
     // The rate allows five messages a second, and this is the fifth.
-    let from = Instant::now();
     for id in 5..=8 {
         wire.send(&format!("32 * 'no' 000{id} {{}}"));
     }

@@ -58,7 +58,7 @@ fn the_messages_of_a_topic_are_counted_on_all_nodes() {
 #[test]
 fn a_subscription_that_gets_its_messages_late_is_listed() {
     let mut node = Node::new();
-    node.set("module.slow_subs.threshold", "200ms");
+    node.set("module.slow_subs.threshold", "2s");
     node.start();
     let off = json!({"message": "module_not_loaded"});
     assert_eq!(ask(&node, "GET slow_subscriptions", ""), off);
@@ -72,7 +72,7 @@ fn a_subscription_that_gets_its_messages_late_is_listed() {
     quick.message();
     let late = slow.message();
     // The client works on the message for longer than the threshold.
-    std::thread::sleep(Duration::from_millis(250));
+    std::thread::sleep(Duration::from_millis(2_050));
     slow.ack(0x40, late.id);
     let mut found = json!([]);
     until("the slow subscription is listed", || {
@@ -83,7 +83,7 @@ fn a_subscription_that_gets_its_messages_late_is_listed() {
         (found.as_array().unwrap().len(), &found[0]["clientid"], &found[0]["topic"]),
         (1, &json!("slow"), &json!("t"))
     );
-    assert!(found[0]["timespan"].as_u64().unwrap() >= 250, "{found}");
+    assert!(found[0]["timespan"].as_u64().unwrap() >= 2_050, "{found}");
     assert_eq!(ask(&node, "DELETE slow_subscriptions", ""), json!({"code": 0}));
     assert_eq!(ask(&node, "GET slow_subscriptions", "")["data"], json!([]));
     node.stop();

@@ -353,8 +353,9 @@ fn a_client_that_returns_in_time_cancels_its_delayed_will() {
     let mut listener = node.client("listener");
     listener.subscribe("wills/#", 1);
     let will = || node.connect("w").expiry(60).will("wills/w", "gone", 1, false);
-    drop(will().will_delay(1).open());
+    let client = will().will_delay(1).open();
     let begin = Instant::now();
+    drop(client);
     assert_eq!(listener.message().line(), "wills/w gone");
     assert!(begin.elapsed() > Duration::from_millis(700), "after {:?}", begin.elapsed());
     drop(will().will_delay(1).open());
@@ -368,8 +369,8 @@ fn keep_alive_ends_a_silent_client_and_sends_its_will() {
     node.start();
     let mut listener = node.client("listener");
     listener.subscribe("wills/#", 1);
-    let mut silent = node.connect("silent").keep_alive(1).will("wills/s", "silent", 0, false).open();
     let begin = Instant::now();
+    let mut silent = node.connect("silent").keep_alive(1).will("wills/s", "silent", 0, false).open();
     assert_eq!(silent.ended(), Some(0x8d));
     let took = begin.elapsed();
     assert!(took > Duration::from_millis(1200) && took < Duration::from_millis(3500), "{took:?}");

@@ -252,6 +252,11 @@ impl Node {
         text
     }
 
+    /// Waits until the log has this text. Another thread writes it, so a line may come later than the answer to a client.
+    pub fn logs(&self, text: &str) {
+        until(&format!("the log of {} has {text:?}", self.name), || self.console().contains(text));
+    }
+
     /// Kills the process, as a power cut would: clients and peers get no message.
     pub fn kill(&mut self) {
         if let Some(mut child) = self.child.take() {
@@ -281,8 +286,7 @@ impl Node {
 
     /// Sends a signal to the process, such as `STOP` or `CONT`.
     pub fn signal(&self, signal: &str) {
-        let sent = Command::new("kill").args(["-s", signal, &self.pid().to_string()]).status();
-        assert!(sent.is_ok_and(|status| status.success()), "{signal} for {}", self.name);
+        crate::process::signal(self.pid(), signal);
     }
 
     pub fn connect(&self, id: &str) -> Connect {
@@ -381,8 +385,11 @@ pub fn copy_folder(from: &Path, to: &Path) {
         let target = to.join(entry.file_name());
         if entry.file_type().expect("an entry has a type").is_dir() {
             copy_folder(&entry.path(), &target);
-        } else if entry.file_type().is_ok_and(|kind| kind.is_file()) {
-            fs::copy(entry.path(), &target).expect("a file can be copied");
+        } else if entry.file_type().is_ok_and(|kind| kind.is_file())
+            && let Err(why) = fs::copy(entry.path(), &target)
+        {
+            // A running node renames its temporary files.
+            assert_eq!(why.kind(), std::io::ErrorKind::NotFound, "{}: {why}", target.display());
         }
     }
 }

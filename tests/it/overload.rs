@@ -40,15 +40,12 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     let mut good = node.client("good");
     good.subscribe("q0", 0);
     node.connect("away").expiry(3600).open().subscribe("big/#", 1);
-    let mut old = node.connect("old").level(Level::V311).keep_alive(1).open();
+    let mut old = node.connect("old").level(Level::V311).keep_alive(600).open();
     let mut new = node.client("new");
     // No client takes these messages, so they are kept until there is no room.
     let payload = "x".repeat(50_000);
     let mut refused = 0;
-    for n in 0..4_000 {
-        if n % 100 == 0 {
-            old.ping();
-        }
+    for _ in 0..4_000 {
         match new.publish_with("big/1", &payload, 1, false, vec![]) {
             QUOTA_EXCEEDED => refused += 1,
             code => assert!(code < 0x80, "{code:#x}"),
@@ -68,6 +65,10 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     assert_eq!(node.connect("late").refused(), SERVER_BUSY);
     assert_eq!(node.connect("late").level(Level::V311).refused(), 3);
     assert!(counter(&node, "overload.connects") >= 2);
+    old.ping();
+    let (_, said) =
+        crate::alarms::request(&node, "PUT", "/api/v4/clients/old/keepalive", r#"{"interval":1}"#);
+    assert!(said.contains(r#""code":0"#), "{said}");
     // Before 5.0 there is no reason code for it: the packet waits, and the following ones too.
     old.send_publish("big/2", b"waits", 1, false, vec![]);
     old.send_raw(&[0xc0, 0]);

@@ -1,11 +1,24 @@
 //! The port between nodes depends on the node name.
 
+use std::fs;
 use std::net::TcpStream;
 
 use crate::node::Node;
 
 fn open(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok()
+}
+
+/// For a port that is not reserved for the node: the node of another test may have it.
+fn listens(node: &Node, port: u16) -> bool {
+    let descriptors = fs::read_dir(format!("/proc/{}/fd", node.pid())).unwrap().flatten();
+    let own: Vec<_> = descriptors.flat_map(|descriptor| fs::read_link(descriptor.path())).collect();
+    let tables =
+        ["/proc/net/tcp", "/proc/net/tcp6"].map(|table| fs::read_to_string(table).unwrap_or_default());
+    tables.concat().lines().any(|line| {
+        let words: Vec<_> = line.split_whitespace().collect();
+        words[1].ends_with(&format!(":{port:04X}")) && own.contains(&format!("socket:[{}]", words[9]).into())
+    })
 }
 
 #[test]
@@ -20,7 +33,7 @@ fn the_number_at_the_end_of_the_node_name_is_the_port_offset() {
         }
         node.start();
         assert!(open(node.port(5)), "{} listens on {}", node.name, node.port(5));
-        assert!(!open(node.port(5) + 1000) || node.port(5) + 1000 > 32000, "no second port between nodes");
+        assert!(!listens(&node, node.port(5) + 1000), "no second port between nodes");
     }
 }
 

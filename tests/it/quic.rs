@@ -402,14 +402,14 @@ fn unacknowledged_small_messages_take_little_memory() {
 #[test]
 fn a_port_in_use_is_opened_when_it_is_free_and_a_unix_path_is_refused() {
     let mut node = Node::new();
-    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let socket = UdpSocket::bind(("127.0.0.1", node.port(6))).unwrap();
     let at = socket.local_addr().unwrap();
     node.set("listener.quic.external", &at.to_string());
     node.set("listener.quic.external.certfile", "etc/certs/cert.pem");
     node.set("listener.quic.external.keyfile", "etc/certs/key.pem");
     let why = format!("Failed to start {ID} listener on {at}: port {} is in use", at.port());
     node.start();
-    assert!(node.console().contains(&why), "{}", node.console());
+    node.logs(&why);
     node.ctl(&["listeners", "start", ID]).has("is in use").fails();
     drop(socket);
     until("the alarm is over", || node.console().contains("Alarm listener_closed is deactivated"));
@@ -520,7 +520,7 @@ fn an_incomplete_connect_takes_little_memory_over_quic() {
                 let config = quinn::ClientConfig::new(crypto.clone());
                 let connection = endpoint.connect_with(config, at, "localhost").unwrap().await.unwrap();
                 let (mut send, recv) = connection.open_bi().await.unwrap();
-                let sent = tokio::time::timeout(Duration::from_millis(500), send.write_all(&begun)).await;
+                let sent = tokio::time::timeout(LIMIT, send.write_all(&begun)).await;
                 all.push((connection, send, recv, matches!(sent, Ok(Ok(())))));
             }
             (endpoint, all)

@@ -144,9 +144,15 @@ fn operators_see_and_change_sessions_without_a_connection() {
     nodes[0].ctl(&["subscriptions", "add", "device", "t", "1"]).ok();
     nodes[0].ctl(&["subscriptions", "del", "device", "old"]).ok();
     until("the subscriptions have changed", || subscriptions() == "device -> t\n");
-    publish(&nodes[1], 1..=2);
+    // Unlike a SUBACK, the command does not wait for the routes of other nodes.
+    let mut publisher = nodes[1].client("publisher");
+    until("the topic has a subscriber", || publisher.publish_with("t", "1", 1, false, vec![]) != 0x10);
+    publisher.publish("t", "2", 1);
     nodes[1].routes("t", &nodes[0]);
-    nodes[1].ctl(&["durable", "status"]).has("1 replicated session with 2 messages").has("voter, lag 0");
+    until("the status has both messages", || {
+        let status = nodes[1].ctl(&["durable", "status"]).out;
+        status.contains("1 replicated session with 2 messages") && status.contains("voter, lag 0")
+    });
     nodes[0].ctl(&["banned", "add", "clientid", "device"]).ok();
     until("the ban has ended the session", || replica(&nodes[1])["sessions"] == 0);
 }

@@ -75,5 +75,5 @@ fn the_api_confirms_a_message_only_with_a_quorum_and_the_metrics_show_the_replic
     let began = Instant::now();
     assert_eq!(post(&nodes[2]), serde_json::json!({"message": "no_quorum"}));
     assert!((Duration::from_secs(1)..Duration::from_secs(4)).contains(&began.elapsed()));
-    assert_eq!(metric(&nodes[2], "no_quorum"), 1.0);
+    until("the leader is missed", || metric(&nodes[2], "no_quorum") == 1.0);
 }

@@ -171,21 +171,14 @@ fn counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 #[cfg(test)]
+#[path = "../../../auth/tests/back_ends/process/ports.rs"]
+mod ports;
+
+#[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicU32, Ordering};
-
     use super::super::{RegisterError, Registration, lookup};
+    use super::ports::free_port;
     use super::*;
-
-    /// Returns a free port below the range for outgoing connections: a port of that range may be taken before it is bound.
-    fn free_port() -> u16 {
-        static CALLS: AtomicU32 = AtomicU32::new(0);
-        // Each test searches from another port, in the same process or not.
-        let first = std::process::id() * 7 + CALLS.fetch_add(1, Ordering::Relaxed) * 1_000;
-        let mut ports = (0..20_000).map(|n| 10_000 + ((first + n) % 20_000) as u16);
-        let is_free = |port: &u16| std::net::TcpListener::bind(("127.0.0.1", *port)).is_ok();
-        ports.find(is_free).expect("a port")
-    }
 
     async fn wait_until(mut done: impl AsyncFnMut() -> bool) {
         for _ in 0..500 {

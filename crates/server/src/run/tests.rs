@@ -1,5 +1,8 @@
 //! Features on a real node in this process. They have nothing but its handle.
 
+#[path = "../../../auth/tests/back_ends/process/ports.rs"]
+mod ports;
+
 use broker::{Event, EventKind, Interception, Profile, Scope, Selector};
 use mqtt::{Epoch, Message, MessageRef, Properties, QoS};
 use net::pipe::{ClientEnd, Closed};
@@ -11,12 +14,10 @@ use super::*;
 fn with_node(feature: impl AsyncFnOnce(&Node)) {
     tls::install_provider();
     let root = tempfile::tempdir().expect("a directory");
-    let free =
-        std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr()).expect("a port");
     let file = format!(
         "node.name = handle{}@127.0.0.1\nnode.shards = 3\nmqtt.session_durability = quorum\nallow_anonymous = true\nacl_nomatch = allow\n\
          listener.tcp.only = {}/mqtt.sock\nlistener.tcp.only.max_connections = 2\n",
-        free.port() - cluster::port_of("handle"),
+        ports::free_port() - cluster::port_of("handle"),
         root.path().display(),
     );
     for directory in ["etc", "data"] {

@@ -118,6 +118,21 @@ impl Drop for Process {
     }
 }
 
+/// Sends a signal. After `STOP` it waits for all threads: they go on until one of them has run and taken the signal.
+pub fn signal(pid: u32, name: &str) {
+    let sent = Command::new("kill").args(["-s", name, &pid.to_string()]).status();
+    assert!(sent.expect("kill runs").success(), "{name}");
+    let has_stopped = |task: std::fs::DirEntry| {
+        std::fs::read_to_string(task.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
+    };
+    if name == "STOP" {
+        wait_for("the stop", || {
+            std::fs::read_dir(format!("/proc/{pid}/task"))
+                .is_ok_and(|mut tasks| tasks.all(|task| task.is_ok_and(has_stopped)))
+        });
+    }
+}
+
 /// Counts the open connections to a server on this host.
 pub fn connections(port: u16) -> usize {
     let all = std::fs::read_to_string("/proc/net/tcp").expect("Linux lists them");
