@@ -434,6 +434,9 @@ impl Shard {
 
     /// Does `pending` once the destinations in `extent` know all routes of this shard.
     fn when_routes_in(&mut self, extent: Extent, pending: Pending, now: Now, fx: &mut impl Effects) {
+        if matches!(pending, Pending::Subscribe { .. }) {
+            self.subscriptions.has_unawaited_routes = false;
+        }
         let ticket = self.pending.ticket();
         self.pending.insert(ticket, pending);
         if fx.routes(extent, ticket) == Wait::Over {

@@ -38,6 +38,9 @@ pub(crate) struct Subscriptions {
     pub(crate) count: u64,
     /// Shared ones among them.
     pub(crate) shared_count: u64,
+    /// A filter was announced after the last SUBACK began to wait for routes. Other destinations may not know it yet, and its
+    /// next subscriber announces nothing.
+    pub(crate) has_unawaited_routes: bool,
 }
 
 /// The result of [`Subscriptions::add`].
@@ -70,6 +73,7 @@ impl Subscriptions {
             exclusive: BTreeMap::new(),
             count: 0,
             shared_count: 0,
+            has_unawaited_routes: false,
         }
     }
 
@@ -146,8 +150,9 @@ impl Subscriptions {
 
     /// Tells the other destinations of a filter that has just got its first plain subscriber.
     #[inline]
-    fn announce_if_first(&self, id: FilterId, fx: &mut impl Effects) -> bool {
+    fn announce_if_first(&mut self, id: FilterId, fx: &mut impl Effects) -> bool {
         let is_first = self.index.members(id).iter().filter(|t| t.group().is_none()).take(2).count() == 1;
+        self.has_unawaited_routes |= is_first;
         if is_first && let Some(filter) = self.index.shared_filter(id) {
             fx.interest_changed(InterestChange::Add(filter));
         }

@@ -156,3 +156,17 @@ fn operators_see_and_change_sessions_without_a_connection() {
     nodes[0].ctl(&["banned", "add", "clientid", "device"]).ok();
     until("the ban has ended the session", || replica(&nodes[1])["sessions"] == 0);
 }
+
+#[test]
+fn a_suback_waits_for_the_route_that_a_replicated_session_has_just_announced() {
+    let nodes = quorum_with(2, |node| node.set("node.shards", "1"));
+    let (mut first, mut second) = (device(&nodes[0], "first"), nodes[0].client("second"));
+    let mut publisher = nodes[1].client("publisher");
+    for topic in (0..60).map(|round| format!("t/{round}")) {
+        let id = first.send_subscribe(&[&topic], 1, vec![]);
+        second.subscribe(&topic, 1);
+        publisher.publish(&topic, "x", 1);
+        assert_eq!(second.message().topic, topic);
+        first.suback(id);
+    }
+}

@@ -211,6 +211,7 @@ impl Shard {
     pub(super) fn delays_suback(&self, answer: &ExclusiveSubscribe) -> bool {
         answer.is_announced
             || self.clients[answer.slot].is_replicated
+            || self.subscriptions.has_unawaited_routes
             || self.pending.delays_suback(answer.serial)
     }
 
