@@ -255,6 +255,6 @@ fn the_promise_is_refused_where_it_cannot_be_kept() {
         assert!(answer["code"] == 400 && answer.to_string().contains(cause), "{answer}");
     }
     node.stop();
-    node.set("web.hook.delivery", "at_least_once");
+    set_web_hook(&node, "http://127.0.0.1");
     node.emqx(&["check_conf"]).has("needs mqtt.session_durability").fails();
 }

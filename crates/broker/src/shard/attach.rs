@@ -148,8 +148,16 @@ impl Shard {
     }
 
     pub(super) fn open_now(&mut self, serial: u64, now: Now, fx: &mut impl Effects) {
-        if let Some(Unopened { slot, attached, items }) = self.outbox.unopened.remove(&serial) {
+        if let Some(Unopened { slot, mut attached, items }) = self.outbox.unopened.remove(&serial) {
+            // The items count as backlog until they are delivered. Otherwise live messages of QoS 0 would stop waiting for them.
+            let backlog = attached.backlog;
+            attached.backlog.len += items.len() as u64;
             self.log_answered(slot, serial, Answer::Attached(attached), now, fx);
+            self.outbox
+                .attachment(slot)
+                .into_iter()
+                .filter(|own| own.serial == serial)
+                .for_each(|own| own.backlog = backlog);
             items.into_iter().for_each(|item| self.deliver_logged(slot, serial, item, fx));
             self.feed_touched(fx);
         }

@@ -89,11 +89,7 @@ impl Process {
 
     /// Sends a signal, such as `STOP` for a server that hangs.
     pub fn signal(&self, name: &str) {
-        match name {
-            "STOP" => self.freeze(),
-            "CONT" => self.thaw(),
-            _ => tree::signal(name, &[self.child.id()]),
-        }
+        signal(self.child.id(), name);
     }
 
     /// Kills the server and its child processes, and waits for their end.
@@ -120,16 +116,10 @@ impl Drop for Process {
 
 /// Sends a signal. After `STOP` it waits for all threads: they go on until one of them has run and taken the signal.
 pub fn signal(pid: u32, name: &str) {
-    let sent = Command::new("kill").args(["-s", name, &pid.to_string()]).status();
-    assert!(sent.expect("kill runs").success(), "{name}");
-    let has_stopped = |task: std::fs::DirEntry| {
-        std::fs::read_to_string(task.path().join("stat")).is_ok_and(|stat| stat.contains(") T "))
-    };
-    if name == "STOP" {
-        wait_for("the stop", || {
-            std::fs::read_dir(format!("/proc/{pid}/task"))
-                .is_ok_and(|mut tasks| tasks.all(|task| task.is_ok_and(has_stopped)))
-        });
+    match name {
+        "STOP" => drop(tree::freeze(pid)),
+        "CONT" => tree::thaw(pid),
+        _ => tree::signal(name, &[pid]),
     }
 }
 
