@@ -150,7 +150,8 @@ impl Sessions {
         let options = options_for(target, session, &messages[0].stored);
         // A shard makes the other deliveries of plain subscriptions, or may have made them while it had the session.
         let is_wanted = match session.presence {
-            _ if options.no_local && linked::is_own(view, &session.id) => false,
+            _ if options.no_local && view.publisher == session.id.as_bytes() => false,
+            _ if options.no_local && self.has_current_rules() && linked::is_own(view, &session.id) => false,
             Presence::Attached { .. } => options.qos > 0,
             Presence::Detached { .. } if options.qos == 0 && !session.rules.keeps_qos0 => false,
             Presence::Detached { how, index, .. } => {
