@@ -47,7 +47,7 @@ pub use import::{Import, Known};
 pub use item::Mark;
 pub use notice::Notices;
 pub use patrol::{QueueMetrics, Survey};
-pub use records::{Buffer, Records, Trigger};
+pub use records::{Buffer, Records, Root, Trigger};
 pub use replica::{Output, Replica, ReplicaMetrics};
 pub use request::Batch;
 pub use sessions::Sessions;

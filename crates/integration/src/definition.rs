@@ -60,8 +60,13 @@ impl Rule {
     pub fn name_actions(&mut self, earlier: Option<&Rule>) {
         let is_free = |old: &&Action| self.all_actions().all(|new| new.id != old.id);
         let mut free: Vec<_> = earlier.into_iter().flat_map(Rule::all_actions).filter(is_free).collect();
-        let tests: [fn(&Action, &Action) -> bool; 3] = [
+        let tests: [fn(&Action, &Action) -> bool; 5] = [
             |old, new| old.plain_params() == new.plain_params(),
+            |old, new| {
+                old.params.is_at_least_once() == new.params.is_at_least_once()
+                    && old.resource() == new.resource()
+            },
+            |old, new| old.params.is_at_least_once() && new.params.is_at_least_once(),
             |old, new| old.resource() == new.resource(),
             |_, _| true,
         ];

@@ -9,7 +9,7 @@ use super::*;
 use crate::client::Level;
 use crate::plugins::{change, configure};
 use crate::rules::receiver::Receiver;
-use crate::rules::{api, becomes, data, get};
+use crate::rules::{api, becomes, column, data, get};
 
 /// A rule that posts `CLIENT PAYLOAD ID`, with further parameters.
 fn rule(mut params: Value) -> Value {
@@ -105,19 +105,21 @@ fn a_buffer_that_stays_full_refuses_messages_and_goes_with_its_rule() {
     let (mut client, mut watcher) = (node.client("device"), node.client("watcher"));
     client.publish_with("t", &"x".repeat(70_000), 1, false, vec![]);
     becomes(json!(1), || total(node, "queued"));
-    assert_eq!(client.publish_with("copied", "1", 1, false, vec![]), 0x97);
     watcher.subscribe("t", 1);
     let mut old = node.connect("old").level(Level::V311).open();
-    old.send_publish("t", b"2", 1, true, vec![]);
+    old.send_publish("copied", b"2", 1, true, vec![]);
     assert_eq!(client.publish_burst("t", 3..=7), [0x97; 5]);
     assert_eq!(old.ended(), None);
-    assert_ne!(api(node, "POST mqtt/publish", json!({"topic": "t", "payload": "8", "qos": 1}))["code"], 0);
+    assert_ne!(
+        api(node, "POST mqtt/publish", json!({"topic": "copied", "payload": "8", "qos": 1}))["code"],
+        0
+    );
     until("an alarm says why", || has_alarm(node, "messages_refused/buffer_full"));
-    assert!(!node.retained().contains(&"t".to_owned()));
+    assert!(node.retained().iter().all(|line| !line.contains("copied")));
     data(node, "DELETE rules/r", Value::Null);
     assert_eq!(replica(node)["queued"], 0);
     client.publish("t", "end", 1);
-    assert_eq!(watcher.lines_until("end").into_iter().find(|line| line != "t 1"), None);
+    assert_eq!(watcher.lines_until("end"), [""; 0]);
 }
 
 #[test]
@@ -145,6 +147,32 @@ fn dead_letters_outlive_a_crash_and_are_sent_again_after_a_correction() {
     becomes(json!(1), || total(node, "dead_letters"));
     assert_eq!(data(node, "DELETE rules/r/dead_letters", Value::Null)["count"], 1);
     becomes(json!(0), || replica(node)["queued"].clone());
+}
+
+#[test]
+fn expired_records_become_dead_letters_that_can_all_be_read() {
+    let node = &quorum(1)[0];
+    posting(node, 500, json!({"request_ttl": "1ms"}));
+    let mut client = node.client("device");
+    (0..50).for_each(|_| client.publish("t", &"x".repeat(50_000), 1));
+    becomes(json!(50), || total(node, "dead_letters"));
+    assert_eq!(column(&get(node, "rules/r/dead_letters"), "id"), (1..=50).rev().collect::<Value>());
+    assert_eq!(column(&get(node, "rules/r/dead_letters?_page=2&_limit=48"), "id"), json!([2, 1]));
+}
+
+#[test]
+fn an_edit_deletes_no_backlog_by_a_guess() {
+    let node = &quorum(1)[0];
+    posting(node, 503, json!({}));
+    let put = |all: &[Value]| {
+        let actions: Vec<_> = all.iter().map(|params| rule(params.clone())["actions"][0].take()).collect();
+        api(node, "PUT rules/r", json!({"actions": actions}))["code"].take()
+    };
+    assert_eq!(put(&[json!({"delivery": "best_effort"}), json!({"path": "/a"}), json!({"path": "/b"})]), 0);
+    publish(node, 1..=5);
+    assert_eq!(put(&[json!({"path": "/b", "batch_size": 7})]), 400);
+    assert_eq!(put(&[json!({"path": "/b", "batch_size": 7}), json!({"path": "/a"})]), 0);
+    assert_eq!(replica(node)["queued"], 10);
 }
 
 #[test]
@@ -248,12 +276,8 @@ fn the_promise_is_refused_where_it_cannot_be_kept() {
     let mut node = Node::new();
     node.set("mqtt.session_durability", "local");
     posting(node.start(), 200, json!({"delivery": "best_effort"}));
-    for (params, cause) in
-        [(json!({}), "mqtt.session_durability"), (json!({"request_ttl": "5s"}), "request_ttl")]
-    {
-        let answer = api(&node, "PUT rules/r", rule(params));
-        assert!(answer["code"] == 400 && answer.to_string().contains(cause), "{answer}");
-    }
+    let answer = api(&node, "PUT rules/r", rule(json!({})));
+    assert!(answer["code"] == 400 && answer.to_string().contains("mqtt.session_durability"), "{answer}");
     node.stop();
     set_web_hook(&node, "http://127.0.0.1");
     node.emqx(&["check_conf"]).has("needs mqtt.session_durability").fails();

@@ -116,9 +116,9 @@ async fn dead_letters(admin: &Admin, request: Request) -> Result<Answer> {
 }
 
 async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMessage> {
-    let letters = match admin.integration.bridges.queue(name).await {
-        Some(queue) => queue.dead_letters().await,
-        None => Vec::new(),
+    let (letters, count) = match admin.integration.bridges.queue(name).await {
+        Some(queue) => queue.dead_letters(part.skip, part.limit).await,
+        None => (Vec::new(), 0),
     };
     let refused = |letter: &DeadLetter| {
         let data = &*letter.record.data;
@@ -132,9 +132,5 @@ async fn local_refused(admin: &Admin, name: &str, part: Part) -> Slice<RefusedMe
             payload: String::from_utf8_lossy(&payload[..payload.len().min(PAYLOAD_BYTES_MAX)]).into_owned(),
         }
     };
-    Slice::new(
-        letters.iter().rev().skip(part.skip).take(part.limit).map(refused).collect(),
-        letters.len(),
-        part,
-    )
+    Slice::new(letters.iter().map(refused).collect(), count, part)
 }

@@ -16,7 +16,7 @@ use crate::state::Admin;
 const TEXT_CHARS_MAX: usize = 65_536;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node first." -> Listing<RefusedRecord>;
+    GET "/api/v4/rules/{id}/dead_letters" list, "Lists the refused records of a rule, the newest of each node and action first." -> Listing<RefusedRecord>;
     POST "/api/v4/rules/{id}/dead_letters/resend" resend, "Sends the refused records of a rule again." -> DeadLetterCount;
     DELETE "/api/v4/rules/{id}/dead_letters" delete, "Deletes the refused records of a rule." -> DeadLetterCount;
     GET "/api/v4/buffers/{name}/dead_letters" list_of_buffer, "Lists the refused records of a buffer, the newest of each node first." -> Listing<RefusedRecord>;
@@ -129,13 +129,17 @@ fn queues(admin: &Admin, rule: &str) -> impl Iterator<Item = Queue> {
 }
 
 async fn local(admin: &Admin, queues: Vec<(String, Queue)>, part: Part) -> Slice<RefusedRecord> {
-    let mut all = Vec::new();
+    let (mut page, mut count) = (Vec::new(), 0);
     for (action, queue) in &queues {
-        all.extend(queue.dead_letters().await.into_iter().map(|letter| (letter, action, queue)));
+        // After a queue that has given only a part, the next query goes on there.
+        let (skip, limit) = (part.skip + page.len())
+            .checked_sub(count)
+            .map_or((0, 0), |skip| (skip, part.limit - page.len()));
+        let (letters, all) = queue.dead_letters(skip, limit).await;
+        page.extend(letters.into_iter().map(|letter| (letter, action, queue)));
+        count += all;
     }
-    all.sort_by_key(|(letter, ..)| letter.time);
-    let count = all.len();
-    let items = all.into_iter().rev().skip(part.skip).take(part.limit).map(|(letter, action, queue)| {
+    let items = page.into_iter().map(|(letter, action, queue)| {
         let DeadLetter { id, time, error, record } = letter;
         let shown = queue.describe(&record);
         let [target, payload] = ["target", "payload"]

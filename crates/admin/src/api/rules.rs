@@ -133,8 +133,22 @@ async fn delete_former_buffers(admin: &Admin, id: &str) -> Result<()> {
 /// Checks a rule, and writes it with the ids and defaults of its actions.
 async fn save(admin: &Admin, tables: &Tables, mut rule: Rule) -> Result<Rule> {
     let earlier = tables.rules.by_id.get(&rule.id);
+    let named: Vec<_> = rule.all_actions().map(|action| action.id.clone()).collect();
     // The request may have the parameters as an answer has shown them.
     inherit_action_ids(&mut rule, earlier.cloned().map(secrets::hide_in_rule).as_ref());
+    // An inherited id is a guess, which must not decide whose acknowledged records are deleted.
+    let removed = earlier
+        .into_iter()
+        .flat_map(Rule::all_actions)
+        .filter(|old| rule.all_actions().all(|new| new.id != old.id));
+    for old in removed.filter(|old| old.params.is_at_least_once()) {
+        if rule.all_actions().any(|new| new.name == old.name && !named.contains(&new.id)) {
+            return Err(Refusal::bad_arguments(format!(
+                "this change would delete the records of {}: give each action that stays its id",
+                old.id
+            )));
+        }
+    }
     secrets::restore_in_rule(&mut rule, earlier).map_err(Refusal::bad_arguments)?;
     // A rule that has lost its resource can still be disabled.
     if rule.enabled || earlier.is_none_or(|old| (&old.rawsql, &old.actions) != (&rule.rawsql, &rule.actions))

@@ -75,9 +75,9 @@ fn local_status(admin: &Admin) -> WebHookStatus {
 }
 
 async fn local_refused(admin: &Admin, part: Part) -> Slice<RefusedEvent> {
-    let letters = match admin.integration.web_hook.queue() {
-        Some(queue) => queue.dead_letters().await,
-        None => Vec::new(),
+    let (letters, count) = match admin.integration.web_hook.queue() {
+        Some(queue) => queue.dead_letters(part.skip, part.limit).await,
+        None => (Vec::new(), 0),
     };
     let event = |letter: &DeadLetter| RefusedEvent {
         node: admin.node.name.clone(),
@@ -86,9 +86,5 @@ async fn local_refused(admin: &Admin, part: Part) -> Slice<RefusedEvent> {
         error: letter.error.to_string(),
         payload: String::from_utf8_lossy(&letter.record.data).into_owned(),
     };
-    Slice::new(
-        letters.iter().rev().skip(part.skip).take(part.limit).map(event).collect(),
-        letters.len(),
-        part,
-    )
+    Slice::new(letters.iter().map(event).collect(), count, part)
 }

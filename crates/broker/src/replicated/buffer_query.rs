@@ -18,14 +18,17 @@ pub enum BufferQuery {
     Close(Arc<Buffer>),
     /// Deletes the buffers whose names pass the test.
     Delete(Box<dyn Fn(&str) -> bool + Send>),
-    /// Only the owner of the lease has dead letters, so that answers of all nodes add up.
+    /// Only the reporter has dead letters.
     DeadLetters(Arc<Buffer>, LetterQuery),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LetterQuery {
-    /// Reads the oldest ones.
-    List,
+    /// Reads some, the newest first. Large ones end the answer before its limit.
+    List {
+        skip: usize,
+        limit: usize,
+    },
     Resend,
     Delete,
 }
@@ -73,6 +76,8 @@ pub struct BufferStatus {
     /// The Raft log surely has no such buffer.
     pub is_absent: bool,
     pub is_owner: bool,
+    /// This node has the lease, or stands in for an owner that is down. Only it reports the buffer, so that the answers of all nodes add up.
+    pub is_reporter: bool,
     /// Some node has the lease, and does not reach the sink.
     pub is_owner_failing: bool,
     pub records: u64,

@@ -111,15 +111,22 @@ impl Replica {
             }
             BufferQuery::Delete(is_wanted) => self.put_deletions(is_wanted, &mut requests),
             BufferQuery::DeadLetters(buffer, what) => {
-                let slot =
-                    self.sessions().find_buffer(&buffer.dead_id).filter(|_| self.inspect(&buffer).0.is_owner);
+                let status = self.inspect(&buffer).0;
+                let slot = self.sessions().find_buffer(&buffer.dead_id).filter(|_| status.is_reporter);
                 let Some(slot) = slot else {
                     return self.consumers.answers.push((query, BufferAnswer::Applied(0)));
                 };
                 let queue = &self.sessions().table[slot].queue;
-                if what == LetterQuery::List {
-                    let items = within(queue.iter(0).take(LETTERS_MAX), READ_BYTES);
-                    return self.read(query, slot, &items, Reading::default());
+                if let LetterQuery::List { skip, limit } = what {
+                    let end = (queue.len() as usize).saturating_sub(skip);
+                    let count = limit.min(LETTERS_MAX).min(end);
+                    let page: Vec<_> = queue.iter(end - count).take(count).collect();
+                    return self.read(
+                        query,
+                        slot,
+                        &within(page.into_iter().rev(), READ_BYTES),
+                        Reading { status, ..Reading::default() },
+                    );
                 }
                 let to = (what == LetterQuery::Resend).then_some(&*buffer.id);
                 Extension::Buffer(&buffer.dead_id, BufferRequest::Move { before: queue.next, to })
@@ -227,6 +234,9 @@ impl Replica {
             is_absent: false,
             // Before that, the journal may have a lease that has long ended.
             is_owner: lease.owner == Some(self.node) && self.group.has_begun(),
+            is_reporter: lease.owner == Some(self.node)
+                || (lease.owner.is_none_or(|owner| !self.running.contains(&owner))
+                    && self.is_preferred_for(&buffer.id)),
             is_owner_failing: lease.is_failing,
             records: queue.len(),
             dead_letters: dead.map_or(0, |dead| dead.len()),

@@ -80,6 +80,10 @@ impl Records {
         self.list.is_empty()
     }
 
+    pub(crate) fn has_overflowed(&self) -> bool {
+        self.list.iter().any(|(_, trigger, length)| *length == 0 && *trigger != Trigger::Event)
+    }
+
     /// Takes all records as encoded messages. `None` stands for one that was too large.
     pub(crate) fn drain(&mut self, mut take: impl FnMut(&Buffer, Trigger, Option<&[u8]>)) {
         let mut rest = &self.messages[..];
@@ -92,11 +96,19 @@ impl Records {
     }
 }
 
+/// The message that is being published with its follow-ups, and its QoS.
+#[derive(Clone, Copy, Default)]
+pub enum Root {
+    #[default]
+    Unknown,
+    Client(QoS),
+    Feature(QoS),
+}
+
 /// The fate of the records of one message, and of its follow-ups.
 #[derive(Default)]
 pub(crate) struct Recording {
-    /// The QoS of the message, if a client publishes it.
-    pub client_qos: Option<QoS>,
+    pub root: Root,
     /// The reason why the Raft log has not taken one of them.
     pub failure: Option<DropReason>,
     pub wants_hold: bool,

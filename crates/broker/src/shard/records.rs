@@ -13,7 +13,7 @@ use crate::drops::DropReason;
 use crate::effects::{Effects, Ticket};
 use crate::event::{Event, Profile};
 use crate::replicated::notice::Mode;
-use crate::replicated::records::{Buffer, Recording, Records, Trigger};
+use crate::replicated::records::{Buffer, Recording, Records, Root, Trigger};
 
 /// The side of the driver.
 impl Shard {
@@ -67,32 +67,38 @@ impl Shard {
         self.recording.refusal = reason;
     }
 
-    /// Runs `publish`, and returns its result unless the Raft log has not taken a record of a message with QoS 1 or 2. The driver passes no QoS.
+    /// Runs `publish`, and returns its result unless the Raft log has not taken a record of a message with QoS 1 or 2.
     pub fn with_all_records<T>(
         &mut self,
-        client_qos: Option<QoS>,
+        root: Root,
         publish: impl FnOnce(&mut Shard) -> T,
     ) -> Result<T, DropReason> {
-        self.recording = Recording { client_qos, ..Recording::default() };
+        self.recording = Recording { root, ..Recording::default() };
         let result = publish(self);
-        self.recording.client_qos = None;
+        self.recording.root = Root::Unknown;
         self.recording.failure.map_or(Ok(result), Err)
     }
 
     /// Requests records for their buffers.
     pub fn log_records(&mut self, records: &mut Records) {
         self.recording.wants_hold |= std::mem::take(&mut records.wants_hold);
+        // A message that is too large gets none of its records, as its client will repeat it.
+        let is_too_much = self.outbox.is_full() || records.has_overflowed();
         records.drain(|buffer, trigger, message| {
             let is_of_message = trigger != Trigger::Event;
-            let is_refusable = is_of_message && self.recording.client_qos > Some(QoS::AtMostOnce);
-            // No publisher would repeat a will or a delayed message, so these may pass the limit.
-            let is_last_copy = self.recording.client_qos.is_none()
-                && matches!(trigger, Trigger::Published(qos) if qos > QoS::AtMostOnce);
+            // Subscribers get the message of a feature or a will in any case, so its records may pass the limit.
+            let (is_refusable, is_last_copy) = match (self.recording.root, trigger) {
+                (_, Trigger::Event) => (false, false),
+                (Root::Client(qos), _) => (qos > QoS::AtMostOnce, false),
+                (Root::Feature(qos), _) | (Root::Unknown, Trigger::Published(qos)) => {
+                    (false, qos > QoS::AtMostOnce)
+                }
+            };
             let outbox = &mut self.outbox;
             let failure = match message {
                 _ if outbox.mode == Mode::Off => DropReason::NoQuorum,
                 _ if !is_last_copy && outbox.full_buffers.contains(&buffer.id) => DropReason::BufferFull,
-                _ if outbox.is_full() || outbox.is_short => DropReason::NoCapacity,
+                _ if is_too_much || outbox.is_short => DropReason::NoCapacity,
                 _ if outbox.is_crowded() && !is_last_copy && !is_refusable => DropReason::NoCapacity,
                 None => DropReason::NoCapacity,
                 Some(message) => {
@@ -124,7 +130,7 @@ impl Shard {
             fx.records(|records| self.log_records(records));
             return (Observed::Done, false);
         }
-        match self.with_all_records(Some(message.qos), |shard| shard.publish_follow_ups(from, fx)) {
+        match self.with_all_records(Root::Client(message.qos), |shard| shard.publish_follow_ups(from, fx)) {
             Ok(has_published) if self.recording.wants_hold => (Observed::Held, has_published),
             Ok(has_published) => (Observed::Done, has_published),
             Err(reason) => {

@@ -91,11 +91,17 @@ impl Queue {
         self.0.shared.replicated.machine.lock().stats = Stats::default();
     }
 
-    /// The oldest is the first. Of those in the Raft log it has up to 1,000.
-    pub async fn dead_letters(&self) -> Vec<DeadLetter> {
-        let mut all = self.0.shared.replicated.dead_letters().await;
-        all.extend(self.0.shared.state.lock().machine.dead_letters().iter().cloned());
-        all
+    /// Returns some dead letters, the newest first, and the number of all. Large ones may end the list before its limit.
+    pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
+        let (mut page, own) = {
+            let state = self.0.shared.state.lock();
+            let all = state.machine.dead_letters();
+            (Vec::from_iter(all.iter().rev().skip(skip).take(limit).cloned()), all.len())
+        };
+        let (more, replicated) =
+            self.0.shared.replicated.dead_letters(skip.saturating_sub(own), limit - page.len()).await;
+        page.extend(more);
+        (page, own + replicated)
     }
 
     /// See [`super::Sink::describe`].

@@ -43,24 +43,23 @@ impl Replicated {
         }
     }
 
-    /// Only the node with the lease counts the backlog, so that the metrics of all nodes add up.
     pub fn add_to(&self, metrics: &mut QueueMetrics) {
         metrics.add_stats(&self.machine.lock());
         let status = *self.status.lock();
-        if status.is_owner {
+        if status.is_reporter {
             metrics.add_backlog(status.records, status.bytes, status.oldest);
             metrics.dead_letters += status.dead_letters;
         }
     }
 
-    pub async fn dead_letters(&self) -> Vec<DeadLetter> {
-        let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List);
-        let Some(log) = &self.log else { return Vec::new() };
-        let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return Vec::new() };
+    pub async fn dead_letters(&self, skip: usize, limit: usize) -> (Vec<DeadLetter>, usize) {
+        let query = BufferQuery::DeadLetters(self.buffer.clone(), LetterQuery::List { skip, limit });
+        let Some(log) = &self.log else { return (Vec::new(), 0) };
+        let Ok(BufferAnswer::Read(reading)) = log.ask(query).await else { return (Vec::new(), 0) };
         let letters = reading.records.into_iter().filter_map(|(mark, record)| {
             record.and_then(|(created, bytes)| format::decode_letter(mark.position + 1, created, &bytes))
         });
-        letters.collect()
+        (letters.collect(), reading.status.dead_letters as usize)
     }
 
     /// Returns their number.

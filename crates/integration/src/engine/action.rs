@@ -92,7 +92,8 @@ impl RunningAction {
         if self.fallbacks.is_empty() { record } else { Record { fallback: run.encode(), ..record } }
     }
 
-    fn attempt(&self, run: &Run<'_>, output: &mut Output) -> Result<Count, String> {
+    /// Runs the action alone, and counts nothing.
+    pub fn attempt(&self, run: &Run<'_>, output: &mut Output) -> Result<Count, String> {
         let (Run { result, origin, now, .. }, scratch) = (run, &mut output.scratch);
         scratch.clear();
         match self.effect.as_ref()? {

@@ -76,8 +76,6 @@ fn check_actions(
 fn check_promise(action: &Action, environment: &Environment) -> Result<(), &'static str> {
     if action.resource().is_none() {
         Err("is for actions with a resource")
-    } else if !action.params.duration("request_ttl").is_zero() {
-        Err("keeps records without a time limit: remove request_ttl")
     } else if environment.lacks_log {
         Err("needs the Raft log: mqtt.session_durability = quorum, and release 0.3 or later on all members")
     } else {

@@ -169,7 +169,9 @@ fn queue_options(params: &Params, resource: &Params, on_failure: Option<OnFailur
             Storage::Memory
         },
         bytes_max: params.bytes(limit),
-        ttl: ttl.or(on_failure.is_some().then_some(FALLBACK_TTL)).filter(|ttl| !ttl.is_zero()),
+        ttl: ttl
+            .or((on_failure.is_some() && !params.is_at_least_once()).then_some(FALLBACK_TTL))
+            .filter(|ttl| !ttl.is_zero()),
         on_failure,
         ..QueueOptions::default()
     }

@@ -8,6 +8,7 @@ use mqtt::{Epoch, Message, MessageRef};
 use node::{BlockageOf, Hold, Observer};
 use rules::{EventType, Input};
 
+use super::action::Effect;
 use super::counters::Count;
 use super::host::{EventHost, Memories};
 use super::output::Output;
@@ -67,21 +68,18 @@ impl Observer for Runner {
         self.set.rules.iter().any(|rule| rule.buffers().next().is_some())
     }
 
-    /// The statement runs with empty memories, so that it has no effect.
+    /// Follows the chains of `republish`, up to a limit.
     fn blockage(&self, event: &Event<'_>, now: Epoch, of: BlockageOf<'_>) -> Option<DropReason> {
-        let runs_rules =
-            |it: &&MessageRef<'_>| !self.ignores(it) && !is_linked(EventType::MessagePublish, it);
-        let (message, mut found) = (event.about().1.filter(runs_rules)?, Vec::new());
-        self.set.find(EventType::MessagePublish, message.topic, &mut found);
-        found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
-            let reason = rule.buffers().find_map(|buffer| of(buffer))?;
-            let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
-            let input = Input::new(&columns);
-            let mut host =
-                EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
-            let results = rule.statement.as_ref()?.run(&input, &rule.definition.id, &mut host).ok()?;
-            (!results.is_empty()).then_some(reason)
-        })
+        let mut chain = Output::default();
+        let mut reason = self.preview(event, now, of, &mut chain);
+        while reason.is_none()
+            && let Some(next) = chain.next_message()
+        {
+            let event =
+                Event::Published { client: None, message: &next.view(), is_retained: false, is_dup: false };
+            reason = self.preview(&event, now, of, &mut chain);
+        }
+        reason
     }
 
     fn records(&mut self) -> Option<&mut Records> {
@@ -130,6 +128,36 @@ impl Runner {
             && ((self.set.ignores_sys && events::is_sys(message))
                 || (message.topic.starts_with("$events/")
                     && message.publisher == EVENTS_PUBLISHER.as_bytes()))
+    }
+
+    /// Runs the rules of a message with empty memories, so that they have no effect. `chain` gets the messages that they would publish.
+    fn preview(
+        &self,
+        event: &Event<'_>,
+        now: Epoch,
+        of: BlockageOf<'_>,
+        chain: &mut Output,
+    ) -> Option<DropReason> {
+        let runs_rules =
+            |it: &&MessageRef<'_>| !self.ignores(it) && !is_linked(EventType::MessagePublish, it);
+        let (message, mut found) = (event.about().1.filter(runs_rules)?, Vec::new());
+        self.set.find(EventType::MessagePublish, message.topic, &mut found);
+        let columns = EventColumns::new(event, EventType::MessagePublish, now, &self.state);
+        let (input, origin) = (Input::new(&columns), Origin { message: Some(*message), ..Origin::default() });
+        found.into_iter().map(|at| &self.set.rules[at]).find_map(|rule| {
+            let reason = rule.buffers().find_map(|buffer| of(buffer));
+            let republishing =
+                || rule.actions.iter().filter(|action| matches!(action.effect, Ok(Effect::Republish(_))));
+            let statement =
+                rule.statement.as_ref().filter(|_| reason.is_some() || republishing().next().is_some())?;
+            let mut host =
+                EventHost { node: self.state.node(), client_id: "", memories: &mut Memories::new() };
+            let results = statement.run(&input, &rule.definition.id, &mut host).ok()?;
+            for run in results.iter().map(|result| Run { result, origin, now, is_indirect: false }) {
+                republishing().for_each(|action| drop(action.attempt(&run, chain)));
+            }
+            reason.filter(|_| !results.is_empty())
+        })
     }
 
     fn run_found(&mut self, event: &Event<'_>, event_type: EventType, origin: Origin<'_>, now: Epoch) {

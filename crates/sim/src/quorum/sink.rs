@@ -123,11 +123,15 @@ impl World {
     pub(super) fn check_sink(&mut self) {
         let cut = self.owner().filter(|_| self.hosts.len() > 1 && self.rng.random_ratio(1, 4));
         self.sink.iter_mut().for_each(|sink| sink.state = cut.map_or(State::Up, State::CutFrom));
-        self.ask_until("each record is in the sink or a dead letter", LetterQuery::List, |world| {
-            let letters = || world.senders().flat_map(|(_, sender)| &sender.dead_letters);
-            assert!(letters().all(|row| row.is_bad()), "only rejected records are dead letters");
-            world.history.missing_rows().all(|message| letters().any(|row| row.message == message))
-        });
+        self.ask_until(
+            "each record is in the sink or a dead letter",
+            LetterQuery::List { skip: 0, limit: usize::MAX },
+            |world| {
+                let letters = || world.senders().flat_map(|(_, sender)| &sender.dead_letters);
+                assert!(letters().all(|row| row.is_bad()), "only rejected records are dead letters");
+                world.history.missing_rows().all(|message| letters().any(|row| row.message == message))
+            },
+        );
         self.history.counts.dead_letters = self.history.missing_rows().count() as u64;
         self.sink.iter_mut().for_each(|sink| sink.is_mended = true);
         self.ask_until("the dead letters arrive", LetterQuery::Resend, |world| {

@@ -144,12 +144,8 @@ impl Consumer {
 
     fn configure(&mut self, machine: &mut Pipeline, time: Time) {
         let capacity = Capacity::Window(WINDOW_BYTES);
-        let options = pipeline::Options {
-            capacity,
-            ttl_ms: None,
-            keeps_dead_letters: false,
-            ..self.setup.machine_options()
-        };
+        let options =
+            pipeline::Options { capacity, keeps_dead_letters: false, ..self.setup.machine_options() };
         machine.configure(options, time, &mut self.effects);
         self.expects_records |= self.setup.options.storage == Storage::Replicated;
         // The next poll has the new limit. It reads again what this one may have.
@@ -219,7 +215,9 @@ impl Consumer {
             let has_read = !reading.records.is_empty();
             for (mark, stored) in reading.records {
                 consumer.marks.insert(mark.position, mark);
-                if let Some(record) = stored.and_then(|(created, bytes)| format::decode(created, &bytes)) {
+                if let Some(record) =
+                    stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes))
+                {
                     machine.push(mark.position, record, time, &mut consumer.effects);
                 } else {
                     consumer.count_drops(1, "no disk has an intact copy", machine);
@@ -289,7 +287,7 @@ impl Consumer {
             machine,
         );
         let failing_since = machine.failing_since().filter(|_| machine.queued() > 0);
-        let owned = if self.status.is_owner { self.status } else { BufferStatus::default() };
+        let owned = if self.status.is_reporter { self.status } else { BufferStatus::default() };
         let sample = Sample {
             bytes: owned.bytes,
             queued: owned.records,

@@ -28,9 +28,10 @@ pub(super) fn encode_letter(
     [&head(*key, data, fallback)[..], data, fallback, &time.0.to_be_bytes(), error.as_bytes()].concat()
 }
 
-/// Also reads a dead letter that is sent again.
-pub(super) fn decode(created: Epoch, bytes: &[u8]) -> Option<Record> {
-    Some(split(created, bytes)?.0)
+/// Also reads a dead letter that is sent again. Its time to live begins anew.
+pub(super) fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
+    split(created, bytes)
+        .map(|(record, rest)| if rest.is_empty() { record } else { Record { created: now, ..record } })
 }
 
 pub(super) fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
@@ -67,7 +68,7 @@ mod tests {
         assert_eq!(encode_letter(&record, Epoch(9), "why"), bytes);
         assert!(
             (0..bytes.len())
-                .all(|end| decode(Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone()))
+                .all(|end| decode(Epoch(5), Epoch(5), &bytes[..end]) == (end >= 21).then(|| record.clone()))
         );
         assert_eq!(
             decode_letter(1, Epoch(5), bytes),

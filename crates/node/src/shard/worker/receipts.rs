@@ -22,14 +22,15 @@ impl Worker {
         reply: Reply<()>,
     ) {
         let mut tickets = Vec::new();
-        let published = self
-            .shard
-            .with_all_records(None, |shard| shard.publish_all(messages, &mut tickets, &mut self.effects));
+        let qos = messages.iter().map(|message| message.view().qos).fold(QoS::AtMostOnce, Ord::max);
+        let published = self.shard.with_all_records(broker::replicated::Root::Feature(qos), |shard| {
+            shard.publish_all(messages, &mut tickets, &mut self.effects)
+        });
         let Ok(batch) = published else { return };
         if admission == Admission::Accepted {
             // A failing disk must not hold up messages that nobody would repeat.
             tickets.clear();
-        } else if self.storing.is_on && messages.iter().any(|message| message.view().qos > QoS::AtMostOnce) {
+        } else if self.storing.is_on && qos > QoS::AtMostOnce {
             tickets.push(self.ticket_of_turn());
         }
         self.receipts.push(OpenReceipt { batch, tickets, reply });
