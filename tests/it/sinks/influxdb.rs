@@ -113,7 +113,7 @@ fn points_keep_their_names_and_times_over_tls() {
     let params = json!({"measurement": text, "tags": {"tag": text}, "fields": {text: text, "z": "1"}});
     add_rule(&node, "names", "SELECT payload", params);
     let mut names: Vec<_> = AWKWARD.iter().filter(|it| !it.contains('\n') && !it.ends_with('\\')).collect();
-    AWKWARD.iter().for_each(|text| _ = client.publish("names", text, 1));
+    AWKWARD.iter().for_each(|text| client.publish("names", text, 1));
     becomes(json!([names.len(), AWKWARD.len() - names.len()]), || {
         json!(["success", "failed"].map(|it| metric(&node, "names", it)))
     });

@@ -96,7 +96,9 @@ impl Shard {
             };
             let outbox = &mut self.outbox;
             let failure = match message {
-                _ if outbox.mode == Mode::Off => DropReason::NoQuorum,
+                _ if outbox.mode == Mode::Off || (is_refusable && outbox.mode != Mode::Ready) => {
+                    DropReason::NoQuorum
+                }
                 _ if !is_last_copy && outbox.full_buffers.contains(&buffer.id) => DropReason::BufferFull,
                 _ if is_too_much || outbox.is_short => DropReason::NoCapacity,
                 _ if outbox.is_crowded() && !is_last_copy && !is_refusable => DropReason::NoCapacity,

@@ -230,10 +230,17 @@ fn classify(trouble: Trouble) -> WriteError {
     };
     let is_in = |classes: &[&str]| classes.iter().any(|class| code.starts_with(class));
     let class = match code.as_str() {
+        // An exhausted sequence fails every row.
+        "2200H" => ErrorClass::Server,
         // Data exceptions, constraints, the check of a view, and JSON that is nested too deeply.
         _ if is_in(&["22", "23", "44", "54001"]) => ErrorClass::Value,
-        // A value is too long for an index. A database that needs a vacuum reports the same code.
-        "54000" if message.starts_with("index row") => ErrorClass::Value,
+        // A value is too large for its index or type. A database that needs a vacuum reports the same code.
+        "54000" if ["index row", "array", "tsvector"].iter().any(|word| message.contains(word)) => {
+            ErrorClass::Value
+        }
+        "42601" if ["in tsvector", "in tsquery"].iter().any(|words| message.contains(words)) => {
+            ErrorClass::Value
+        }
         "40001" | "40P01" => ErrorClass::Conflict,
         "57014" => ErrorClass::Timeout,
         // A standby, or a session with other prepared statements than ours. Both need a new connection.

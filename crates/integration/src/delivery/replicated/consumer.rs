@@ -1,4 +1,5 @@
 //! The task that sends the records of a buffer in the Raft log. It runs on every node, and gets records while its node has the lease.
+//! The simulation has a model of it in `sim/src/quorum/sender.rs`: change both together.
 
 use std::collections::BTreeMap;
 use std::mem::take;
@@ -258,9 +259,14 @@ impl Consumer {
 
     /// Leaves the records at hand to the next read from the head, on whichever node.
     async fn forget(&mut self) {
+        // The end of these attempts is no error of the sink.
+        let last_error = self.with_machine(|_, machine, _| machine.stats.last_error.clone());
         self.attempts.cancel();
         self.await_attempts().await;
-        self.with_machine(|_, machine, _| machine.take_waiting());
+        self.with_machine(|_, machine, _| {
+            machine.stats.last_error = last_error;
+            machine.take_waiting()
+        });
         self.marks.clear();
         (self.cursor, self.poll) = (None, None);
     }

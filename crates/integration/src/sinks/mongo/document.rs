@@ -20,7 +20,7 @@ pub(super) enum DocumentTemplate {
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Id {
     Added,
-    WithRecordId,
+    OfRecord,
     Other,
 }
 
@@ -39,7 +39,7 @@ impl DocumentTemplate {
         }
         let json: Json = quote_placeholders(text).parse().map_err(|why| format!("it is not JSON: {why}"))?;
         let id = json.get("_id").map_or(Id::Added, |id| {
-            if id.to_string().contains("${record_id}") { Id::WithRecordId } else { Id::Other }
+            if id.to_string().contains("${record_id}") { Id::OfRecord } else { Id::Other }
         });
         match Part::new(&json)? {
             Part::Object(members) => Ok(DocumentTemplate::Members(members, id)),
