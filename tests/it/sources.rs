@@ -68,6 +68,8 @@ fn a_subscriber_acknowledges_only_stored_messages_and_drops_removed_filters() {
         assert_eq!(next(&mut here).text(), text);
     }
 
+    // A message arrives before its receipt. A receipt that met the failing disk would hold back the next message.
+    becomes(json!(0), || source(&node, "resource:plant")["waiting"].take());
     subscribed(node.connect("archive").expiry(600), "plant/sensors/2").close();
     fs::write(&disk_fails, "").unwrap();
     there.publish("sensors/2", "precious", 1);
