@@ -46,7 +46,8 @@ cp deploy/image/docker-entrypoint.sh "$dir/root/usr/bin/"
 install -d -m 1777 "$dir"/volumes/{data,log}
 
 size=$(du -sb "$dir/root" | cut -f 1)
-[[ $built == *development* ]] || ((size < 40000000)) || die "the image has $size bytes; 40 MB are the limit"
+[[ $built == *development* ]] || ((size < ${IMAGE_MB:=40} * 1000000)) ||
+	die "the image has $size bytes; $IMAGE_MB MB are the limit. IMAGE_MB=$((size / 1000000 + 1)) builds it all the same"
 
 name=flockmq:$version
 licences="Apache-2.0 AND LGPL-2.1-or-later AND GPL-3.0-or-later WITH GCC-exception-3.1 AND GPL-2.0-only AND MPL-2.0"
