@@ -878,7 +878,8 @@ export const descriptions = {
   "Sets the counters of a rule to 0.": "将规则的计数清零。",
   "Waits up to 5 s for a message or event that fits FROM of rawsql, and returns it as ctx for a test.":
     "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
-  "Lists the refused records of a rule, the newest of each node and action first.": "列出规则被拒绝的记录，每个节点和动作最新的在前。",
+  "Lists the refused records of a rule, the newest of each node and action first.":
+    "列出规则被拒绝的记录，每个节点和动作最新的在前。",
   "Sends the refused records of a rule again.": "重新发送规则被拒绝的记录。",
   "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
   "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":
