@@ -880,6 +880,10 @@ export const descriptions = {
     "最多等待 5 秒，取得一条符合 rawsql 中 FROM 的消息或事件，作为测试的 ctx 返回。",
   "Lists the refused records of a rule, the newest of each node and action first.":
     "列出规则被拒绝的记录，每个节点和动作最新的在前。",
+  "With `at_least_once` a message is acknowledged when its copy is on a quorum of disks, and a full buffer refuses publishers.":
+    "选择 `at_least_once` 时，副本写入多数节点的磁盘后才确认消息，缓冲区满时拒绝发布者。",
+  "With `at_least_once` a message is acknowledged when its event is on a quorum of disks, and a full buffer refuses publishers.":
+    "选择 `at_least_once` 时，事件写入多数节点的磁盘后才确认消息，缓冲区满时拒绝发布者。",
   "Sends the refused records of a rule again.": "重新发送规则被拒绝的记录。",
   "Deletes the refused records of a rule.": "删除规则被拒绝的记录。",
   "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect.":
