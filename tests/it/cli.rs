@@ -257,13 +257,16 @@ fn a_node_serves_within_150_ms_and_is_small_when_idle() {
     let begin = Instant::now();
     node.start();
     assert!(begin.elapsed() < Duration::from_millis(1500), "served after {:?}", begin.elapsed());
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
-    let rss: u64 = status
-        .lines()
-        .find_map(|l| l.strip_prefix("VmRSS:"))
-        .and_then(|v| v.trim().trim_end_matches(" kB").parse().ok())
-        .unwrap();
-    assert!(rss < 60_000, "{rss} kB");
+    // The node releases the code of its start after it has begun to serve.
+    until("the node has less than 60,000 kB", || {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();
+        let rss: u64 = status
+            .lines()
+            .find_map(|l| l.strip_prefix("VmRSS:"))
+            .and_then(|v| v.trim().trim_end_matches(" kB").parse().ok())
+            .unwrap();
+        rss < 60_000
+    });
 }
 
 #[test]
