@@ -35,7 +35,7 @@ pub enum LetterQuery {
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Poll {
-    /// That of the last answer. `None` starts at the oldest record.
+    /// The cursor of the last answer. `None` starts at the oldest record.
     pub cursor: Option<Cursor>,
     /// Bytes of memory for records.
     pub room: u64,
