@@ -27,6 +27,8 @@ export const [a, b] = [2, 4].map((at) => nodeAt(process.argv[at], Number(process
 const browser = await require("playwright-core").chromium.launch({ executablePath: process.env.BROWSER, args: ["--no-sandbox"] });
 export const page = await browser.newPage({ locale: "en-GB", baseURL: a.address, viewport: { width: 1280, height: 900 } });
 page.setDefaultTimeout(PATIENCE);
+if (process.env.PAGES)
+  await page.route("**/static/**", (route) => route.fulfill({ path: `${process.env.PAGES}/${route.request().url().split("/static/")[1]}` }));
 const faults = [];
 page.on("pageerror", (error) => faults.push(`${page.url()}: ${error.stack}`));
 // A request that is in flight when a login ends gets 401.

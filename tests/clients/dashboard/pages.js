@@ -1,11 +1,11 @@
 // The login, and the form of all pages.
 import assert from "node:assert/strict";
-import { a, b, connect, heading, loaded, ODD, page, step, violations } from "./browser.js";
+import { a, b, click, connect, heading, loaded, ODD, page, step, violations } from "./browser.js";
 
 const WIDTHS = [360, 1280, 2560];
 
 await step("wrong passwords are refused, right ones let in", async () => {
-  await page.goto("/");
+  await click("Log out");
   await page.getByLabel("User name").fill("admin");
   await page.getByLabel("Password").fill("wrong");
   await page.keyboard.press("Enter");
