@@ -15,3 +15,13 @@ export function nodeNames(names) {
   const all = [...names];
   return all.length > 3 ? t("{n} nodes", { n: all.length }) : all.join(", ");
 }
+
+/** A link to the page of a node. @param {string} name */
+export const nodeLink = (name) => (name ? html`<a href=${href(["nodes", name])}>${name}</a>` : "–");
+
+/** Links to few nodes, or one link to the list of all. @param {Iterable<string>} names */
+export function nodeLinks(names) {
+  const all = [...names];
+  if (all.length > 3) return html`<a href=${href(["nodes"])} title=${all.join(", ")}>${nodeNames(all)}</a>`;
+  return all.map((name, at) => [at > 0 && ", ", nodeLink(name)]);
+}
