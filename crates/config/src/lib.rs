@@ -50,6 +50,7 @@ pub use settings::cluster::{
     AddressType, ClientTls, Cluster, Discovery, DnsDiscovery, DnsRecords, EtcdDiscovery, EtcdVersion,
     K8sDiscovery, McastDiscovery, ProtoDist, StaticDiscovery,
 };
+pub use settings::deflate::{Deflate, DeflateStrategy, DeflateWindow};
 pub use settings::exhook::{ExHook, HookServer, SocketOptions};
 pub use settings::listener::{AccessRule, Listener, Origins, Protocol, WebSocket};
 pub use settings::log::{Audit, Level, Log, LogTo};

@@ -8,6 +8,7 @@ pub(crate) mod back_ends;
 pub(crate) mod bridge;
 pub(crate) mod broker;
 pub(crate) mod cluster;
+pub(crate) mod deflate;
 pub(crate) mod exhook;
 pub(crate) mod gateways;
 pub(crate) mod listener;

@@ -1,5 +1,6 @@
 //! MQTT over WebSocket on a non-blocking [`Wire`]: the upgrade, binary messages, and answers to plain HTTP requests.
 
+mod deflate;
 mod request;
 
 use std::io::{self, IoSlice, Read, Write};
@@ -11,13 +12,14 @@ use tungstenite::{Bytes, Message, WebSocket};
 
 use crate::stream::EMPTY_RECORDS_MAX;
 use crate::wire::Wire;
+use deflate::Compression;
 use request::Answer;
 
 /// Size of the read buffer of each open WebSocket.
 const WEB_READ_BYTES: usize = 2048;
 /// Maximum bytes that one [`crate::stream::Stream::read`] takes from the wire. Frames without MQTT data must not keep other
 /// clients waiting.
-const WEB_TURN_BYTES: usize = 16 << 10;
+const WEB_TURN_BYTES: u32 = 16 << 10;
 /// Maximum length of a WebSocket message to a client.
 const WEB_WRITE_BYTES: usize = 64 << 10;
 /// Before the login: maximum length of a message, and of unsent output. Enough for any CONNECT and its answer.
@@ -32,13 +34,15 @@ pub struct WebRules {
     pub subprotocols: Vec<String>,
     /// Whether a client must name a subprotocol.
     pub subprotocol_required: bool,
-    /// Maximum length of a message.
+    /// Maximum length of a message, both before and after its decompression.
     pub message_bytes_max: usize,
     /// Web pages that may connect; `None`: all.
     pub origins: Option<Origins>,
     /// Headers in which a proxy names the client's address and port. An empty name: the header is ignored.
     pub address_header: String,
     pub port_header: String,
+    /// Compression for clients that offer it; `None`: off.
+    pub compression: Option<config::Deflate>,
 }
 
 /// Web pages that may connect.
@@ -82,9 +86,11 @@ enum WebState {
 /// A wire that allows only a number of bytes to be read. Then it returns `WouldBlock`.
 struct Metered {
     wire: Wire,
-    bytes_left: usize,
+    bytes_left: u32,
     /// The last read has taken all input of the wire, so an event announces any more.
     is_drained: bool,
+    /// It is here because it must see the input before the library does.
+    compression: Option<Box<Compression>>,
 }
 
 impl Read for Metered {
@@ -100,8 +106,11 @@ impl Read for Metered {
             }
             outcome => outcome?,
         };
-        self.bytes_left = self.bytes_left.saturating_sub(count);
+        self.bytes_left = self.bytes_left.saturating_sub(count as u32);
         self.is_drained = count < buffer.len() && !self.wire.may_hold_more();
+        if let Some(compression) = &mut self.compression {
+            compression.marks.strip(&mut buffer[..count]);
+        }
         Ok(count)
     }
 }
@@ -119,7 +128,7 @@ impl Write for Metered {
 impl WebStream {
     /// Creates a stream that awaits the upgrade request on `wire`.
     pub fn new(wire: Wire, rules: Arc<WebRules>) -> WebStream {
-        let metered = Metered { wire, bytes_left: WEB_TURN_BYTES, is_drained: false };
+        let metered = Metered { wire, bytes_left: WEB_TURN_BYTES, is_drained: false, compression: None };
         WebStream {
             state: WebState::Upgrading(Some(metered), Vec::new()),
             unread: Bytes::new(),
@@ -187,11 +196,14 @@ impl WebStream {
         let (Some(mut wire), mut head) = (metered.take(), std::mem::take(head)) else { return Ok(()) };
         match answer {
             Answer::Incomplete => {}
-            Answer::Upgrade { request, response, forwarded } => {
+            Answer::Upgrade { request, response, forwarded, compression } => {
                 wire.write_all(&response)?;
                 self.forwarded = (forwarded != Forwarded::default()).then_some(forwarded);
                 let config = config_before_login(self.rules.message_bytes_max);
-                let behind = head.split_off(request);
+                let mut behind = head.split_off(request);
+                if let Some(agreed) = compression {
+                    wire.compression.insert(Box::new(Compression::new(&agreed))).marks.strip(&mut behind);
+                }
                 let socket = WebSocket::from_partially_read(wire, behind, Role::Server, Some(config));
                 self.state = WebState::Open(socket);
             }
@@ -243,8 +255,22 @@ impl WebStream {
             WebState::Upgrading(..) => return Err(io::ErrorKind::NotConnected.into()),
         };
         while self.unread.is_empty() {
+            let bytes_max = socket.get_config().max_message_size;
+            if let Some(compression) = &mut socket.get_mut().compression
+                && let Some(count) = compression.inflater.read(buffer, bytes_max.unwrap_or(usize::MAX))?
+            {
+                return Ok(count);
+            }
             match socket.read().map_err(into_io) {
-                Ok(Message::Binary(bytes)) => self.unread = bytes,
+                Ok(Message::Binary(bytes)) => {
+                    if let Some(compression) = &mut socket.get_mut().compression
+                        && compression.marks.take()
+                    {
+                        compression.inflater.begin(bytes);
+                    } else {
+                        self.unread = bytes;
+                    }
+                }
                 Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_)) => {}
                 Ok(Message::Close(_)) => {
                     // Sends the answer to the close frame. Without it a browser reports a broken connection.
@@ -276,7 +302,12 @@ impl WebStream {
             message.extend_from_slice(&piece[..piece.len().min(space)]);
         }
         let bytes = message.len();
-        match socket.write(Message::Binary(message.into())).map_err(into_io) {
+        let message = match &mut socket.get_mut().compression {
+            // A compressor is large, so a stranger gets none.
+            Some(compression) if self.is_logged_in => compression.deflater.message(message)?,
+            _ => Message::Binary(message.into()),
+        };
+        match socket.write(message).map_err(into_io) {
             Ok(()) => Ok(bytes),
             // The message is in the buffer of the socket. `push` sends the rest.
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(bytes),

@@ -4,6 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::deflate::{Deflate, deflate};
 use super::tls::{CertPart, ListenerTls, RevocationPace};
 use super::zone::{Zone, Zones};
 use crate::reader::{
@@ -119,6 +120,25 @@ settings! {
             "listener.{ws,wss}.$name.allow_origin_absence": Boolean = "true";
             /// Accepted origins, separated by commas.
             "listener.{ws,wss}.$name.check_origins": Text;
+        };
+        /// Compression of messages; `None`: off.
+        compression: Option<Deflate> = deflate, {
+            /// Compresses messages for clients that offer permessage-deflate. It saves bandwidth, and costs CPU time and memory.
+            "listener.{ws,wss}.$name.compress": Boolean = "false";
+            /// Effort of the compression. With `none` only clients compress.
+            "listener.{ws,wss}.$name.deflate_opts.level": OneOf["none", "default", "best_compression", "best_speed"] = "default";
+            /// Memory of a compressor for one block, from 1 to 9. Each step doubles it.
+            "listener.{ws,wss}.$name.deflate_opts.mem_level": Integer = "8";
+            /// Compression strategy of zlib. `default` suits text and JSON.
+            "listener.{ws,wss}.$name.deflate_opts.strategy": OneOf["default", "filtered", "huffman_only", "rle"] = "default";
+            /// Lets messages to a client refer to earlier ones. Short messages shrink more, but each connection needs a compressor.
+            "listener.{ws,wss}.$name.deflate_opts.server_context_takeover": OneOf["takeover", "no_takeover"] = "takeover";
+            /// Lets messages from a client refer to earlier ones. The node then keeps a window for each connection.
+            "listener.{ws,wss}.$name.deflate_opts.client_context_takeover": OneOf["takeover", "no_takeover"] = "takeover";
+            /// Window for messages to a client, from 8 (256 bytes) to 15 (32 KiB).
+            "listener.{ws,wss}.$name.deflate_opts.server_max_window_bits": Integer = "15";
+            /// Window for messages from a client, from 8 to 15. A client that does not offer this parameter uses 15.
+            "listener.{ws,wss}.$name.deflate_opts.client_max_window_bits": Integer = "15";
         };
     }
 }
@@ -273,9 +293,6 @@ fn origins([on, absence, allowed]: &[Setting; 3]) -> Option<Origins> {
     flag(on).then(|| Origins { allow_absence: flag(absence), allowed: list(allowed) })
 }
 
-const UNCOMPRESSED: &str =
-    "frames are not compressed: that costs memory for each connection, and every client can do without";
-
 /// Settings of EMQ X 4.4 without an effect.
 const IGNORED: &[Row] = rows! {
     "listener.{tcp,ssl,ws,wss,quic}.$name.acceptors": Integer = "8" => NoEffect("every core accepts and reads as much as is there");
@@ -295,14 +312,6 @@ const IGNORED: &[Row] = rows! {
     "listener.quic.$name.nodelay": Boolean => NoEffect("QUIC never waits to fill a packet");
     "listener.quic.$name.tls_versions": Text => NoEffect("QUIC is TLS 1.3, always");
     "listener.quic.$name.psk_ciphers": Text => NoEffect("TLS 1.3, which QUIC speaks, has none");
-    "listener.{ws,wss}.$name.compress": Boolean => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.level": OneOf["none", "default", "best_compression", "best_speed"] => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.mem_level": Integer => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.strategy": OneOf["default", "filtered", "huffman_only", "rle"] => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.server_context_takeover": OneOf["takeover", "no_takeover"] => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.client_context_takeover": OneOf["takeover", "no_takeover"] => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.server_max_window_bits": Integer => NoEffect(UNCOMPRESSED);
-    "listener.{ws,wss}.$name.deflate_opts.client_max_window_bits": Integer => NoEffect(UNCOMPRESSED);
     "listener.{ws,wss}.$name.mqtt_piggyback": OneOf["single", "multiple"] = "multiple" => NoEffect("frames may hold any number of packets, and parts of packets");
 };
 

@@ -251,6 +251,20 @@ export const descriptions = {
   "Checks the Origin header of browsers.": "检查浏览器的 Origin 头。",
   "Accepts clients without an Origin header.": "接受没有 Origin 头的客户端。",
   "Accepted origins, separated by commas.": "接受的来源，以逗号分隔。",
+  "Compresses messages for clients that offer permessage-deflate. It saves bandwidth, and costs CPU time and memory.":
+    "为提供 permessage-deflate 的客户端压缩消息。节省带宽，但消耗 CPU 时间和内存。",
+  "Effort of the compression. With `none` only clients compress.": "压缩级别。为 `none` 时只有客户端压缩。",
+  "Memory of a compressor for one block, from 1 to 9. Each step doubles it.":
+    "压缩器用于一个块的内存，取值 1 到 9。每增加一级，内存翻倍。",
+  "Compression strategy of zlib. `default` suits text and JSON.": "zlib 的压缩策略。`default` 适合文本和 JSON。",
+  "Lets messages to a client refer to earlier ones. Short messages shrink more, but each connection needs a compressor.":
+    "允许发往客户端的消息引用之前的消息。短消息压缩得更小，但每个连接需要一个压缩器。",
+  "Lets messages from a client refer to earlier ones. The node then keeps a window for each connection.":
+    "允许来自客户端的消息引用之前的消息。节点因此为每个连接保留一个窗口。",
+  "Window for messages to a client, from 8 (256 bytes) to 15 (32 KiB).":
+    "发往客户端的消息所用的窗口，取值 8（256 字节）到 15（32 KiB）。",
+  "Window for messages from a client, from 8 to 15. A client that does not offer this parameter uses 15.":
+    "来自客户端的消息所用的窗口，取值 8 到 15。未提供此参数的客户端使用 15。",
   "Address of a listener for MQTT over WebSocket with TLS: a port, an address with a port, or the absolute path of a Unix socket.":
     "MQTT WebSocket（TLS）监听器的地址：端口、地址加端口，或 Unix 套接字的绝对路径。",
   "File that lists the modules and whether they are on.": "记录各模块是否启用的文件。",

@@ -3,10 +3,11 @@
 
 use std::str::FromStr;
 
+use config::Deflate;
 use httparse::{Header, Status};
 use tungstenite::handshake::derive_accept_key;
 
-use super::{Forwarded, Origins, WebRules};
+use super::{Forwarded, Origins, WebRules, deflate};
 
 /// Maximum length of a request's headers, and their maximum number.
 const HEAD_BYTES_MAX: usize = 64 << 10;
@@ -20,7 +21,7 @@ pub(super) enum Answer {
     /// The request is incomplete.
     Incomplete,
     /// The connection becomes a WebSocket after this response. `request` is the length of the request.
-    Upgrade { request: usize, response: Vec<u8>, forwarded: Forwarded },
+    Upgrade { request: usize, response: Vec<u8>, forwarded: Forwarded, compression: Option<Deflate> },
     /// The connection is closed after this response.
     Refusal { status: u16, response: Vec<u8> },
 }
@@ -48,18 +49,18 @@ pub(super) fn answer(bytes: &[u8], rules: &WebRules) -> Answer {
         Ok(Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
             Err(Refusal(431, "", "The headers of the request are too large."))
         }
-        Ok(Status::Complete(length)) => upgrade(&request, rules).map(|response| (length, response)),
+        Ok(Status::Complete(length)) => upgrade(&request, rules).map(|accepted| (length, accepted)),
         Err(_) => {
             Err(Refusal(400, "", "This is no HTTP request. MQTT without WebSocket has a port of its own."))
         }
     };
     match outcome {
-        Ok((length, response)) => {
+        Ok((length, (response, compression))) => {
             let forwarded = Forwarded {
                 address: first_word(&request, &rules.address_header),
                 port: first_word(&request, &rules.port_header),
             };
-            Answer::Upgrade { request: length, response, forwarded }
+            Answer::Upgrade { request: length, response, forwarded, compression }
         }
         Err(refusal) => {
             let response = refusal.response(request.method == Some("HEAD"));
@@ -89,8 +90,11 @@ impl Refusal {
     }
 }
 
-/// Returns the response that upgrades the connection.
-fn upgrade(request: &httparse::Request<'_, '_>, rules: &WebRules) -> Result<Vec<u8>, Refusal> {
+/// Returns the response that upgrades the connection, and the compression that it announces.
+fn upgrade(
+    request: &httparse::Request<'_, '_>,
+    rules: &WebRules,
+) -> Result<(Vec<u8>, Option<Deflate>), Refusal> {
     let path = path(request.path.unwrap_or_default());
     let is_same = path == rules.path || {
         let wanted = segments(path).ok_or(Refusal(400, "", "The path of the request is malformed."))?;
@@ -131,10 +135,14 @@ fn upgrade(request: &httparse::Request<'_, '_>, rules: &WebRules) -> Result<Vec<
     let key = key.ok_or(Refusal(400, "", "The header Sec-WebSocket-Key is missing."))?;
     let accept = derive_accept_key(key.as_bytes());
     let protocol = chosen.map_or(String::new(), |word| format!("sec-websocket-protocol: {word}\r\n"));
+    let offers = words(request, "sec-websocket-extensions");
+    let (compression, extension) =
+        rules.compression.and_then(|ours| deflate::negotiate(ours, offers)).unzip();
+    let extension = extension.map_or(String::new(), |value| format!("sec-websocket-extensions: {value}\r\n"));
     let response = format!(
-        "HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-accept: {accept}\r\n{protocol}\r\n"
+        "HTTP/1.1 101 Switching Protocols\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-accept: {accept}\r\n{protocol}{extension}\r\n"
     );
-    Ok(response.into_bytes())
+    Ok((response.into_bytes(), compression))
 }
 
 /// Returns the path of a request target, which may be an absolute URL.
@@ -204,12 +212,12 @@ fn first_word<T: FromStr>(request: &httparse::Request<'_, '_>, name: &str) -> Op
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    const UPGRADE: &str = "connection: keep-alive, Upgrade\r\nupgrade: WebSocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-protocol: mqtt\r\n";
+    pub const UPGRADE: &str = "connection: keep-alive, Upgrade\r\nupgrade: WebSocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: dGhlIHNhbXBsZSBub25jZQ==\r\nsec-websocket-protocol: mqtt\r\n";
 
-    fn rules() -> WebRules {
+    pub fn rules() -> WebRules {
         WebRules {
             path: "/mqtt".into(),
             subprotocols: vec!["mqtt".into(), "mqtt-v3".into()],
@@ -218,6 +226,7 @@ mod tests {
             origins: None,
             address_header: "X-Forwarded-For".into(),
             port_header: "X-Forwarded-Port".into(),
+            compression: None,
         }
     }
 
@@ -254,7 +263,8 @@ mod tests {
     fn the_example_of_the_rfc_is_accepted() {
         let request =
             format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}X-forwarded-FOR: 10.1.2.3, 10.0.0.1\r\n\r\n\x01\0");
-        let Answer::Upgrade { request: length, response, forwarded } = answer(request.as_bytes(), &rules())
+        let Answer::Upgrade { request: length, response, forwarded, .. } =
+            answer(request.as_bytes(), &rules())
         else {
             panic!("refused");
         };

@@ -37,6 +37,7 @@ pub(super) fn listener(
             // These headers are ignored if the load balancer sends a PROXY header.
             address_header: header(&web.proxy_address_header, from),
             port_header: header(&web.proxy_port_header, from),
+            compression: web.compression,
         })
     });
     Ok(Listener {

@@ -1,0 +1,84 @@
+//! Compresses the messages to a client (RFC 7692 §7.2.1).
+
+use std::cell::Cell;
+use std::io;
+
+use config::DeflateStrategy;
+use tungstenite::Message;
+use tungstenite::protocol::frame::Frame;
+use tungstenite::protocol::frame::coding::{Data, OpCode};
+use zlib_rs::{Deflate, DeflateConfig, DeflateFlush, Strategy};
+
+/// Shorter messages are sent as they are. So a client that only gets acknowledgements needs no compressor.
+const MESSAGE_BYTES_MIN: usize = 64;
+/// Each flush ends with the same four bytes, which are not sent.
+const FLUSH_BYTES: usize = 4;
+
+thread_local! {
+    /// The compressor that connections without context takeover share.
+    static SHARED: Cell<Option<(DeflateConfig, Deflate)>> = const { Cell::new(None) };
+}
+
+pub struct Deflater {
+    config: DeflateConfig,
+    takeover: bool,
+    /// With context takeover, from the first compressed message on.
+    own: Option<Deflate>,
+}
+
+impl Deflater {
+    pub fn new(agreed: &config::Deflate) -> Deflater {
+        let config = DeflateConfig {
+            level: agreed.level.into(),
+            // The sign omits the header of zlib. zlib has no window of 8 bits, but with 9 it refers back by at most 250 bytes.
+            window_bits: -i32::from(agreed.server.bits.max(9)),
+            mem_level: agreed.mem_level.into(),
+            strategy: match agreed.strategy {
+                DeflateStrategy::Default => Strategy::Default,
+                DeflateStrategy::Filtered => Strategy::Filtered,
+                DeflateStrategy::HuffmanOnly => Strategy::HuffmanOnly,
+                DeflateStrategy::Rle => Strategy::Rle,
+            },
+            ..DeflateConfig::default()
+        };
+        Deflater { config, takeover: agreed.server.takeover, own: None }
+    }
+
+    /// Returns the message for these bytes. It must be sent, as later messages may refer to it.
+    pub fn message(&mut self, plain: Vec<u8>) -> io::Result<Message> {
+        if plain.len() < MESSAGE_BYTES_MIN || self.config.level == 0 {
+            return Ok(Message::binary(plain));
+        }
+        let config = self.config;
+        let create = || Deflate::new_with_config(config);
+        let payload = if self.takeover {
+            compress(self.own.get_or_insert_with(create), &plain)?
+        } else {
+            let shared = SHARED.take().filter(|(its, _)| *its == config);
+            let mut stream = shared.map_or_else(create, |(_, stream)| stream);
+            let payload = compress(&mut stream, &plain)?;
+            stream.reset();
+            SHARED.set(Some((config, stream)));
+            if payload.len() >= plain.len() {
+                return Ok(Message::binary(plain));
+            }
+            payload
+        };
+        let mut frame = Frame::message(payload, OpCode::Data(Data::Binary), true);
+        frame.header_mut().rsv1 = true;
+        Ok(Message::Frame(frame))
+    }
+}
+
+fn compress(stream: &mut Deflate, plain: &[u8]) -> io::Result<Vec<u8>> {
+    // Random bytes grow by at most an eighth and the headers of their blocks.
+    let mut payload = vec![0; plain.len() + plain.len() / 4 + 64];
+    let before = stream.total_out();
+    let outcome = stream.compress(plain, &mut payload, DeflateFlush::SyncFlush);
+    let written = (stream.total_out() - before) as usize;
+    if outcome.is_err() || !(FLUSH_BYTES..payload.len()).contains(&written) {
+        return Err(io::Error::other("a WebSocket message cannot be compressed"));
+    }
+    payload.truncate(written - FLUSH_BYTES);
+    Ok(payload)
+}

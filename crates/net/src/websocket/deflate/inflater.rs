@@ -1,0 +1,125 @@
+//! Decompresses the messages of a client (RFC 7692 §7.2.2).
+//!
+//! A message goes piece by piece into the buffer of the reader, and never exists as a whole. So it needs no memory however much it
+//! expands, and the limits for packets and rates apply as without compression.
+
+use std::collections::VecDeque;
+use std::io;
+
+use config::DeflateWindow;
+use tungstenite::Bytes;
+use zlib_rs::{Inflate, InflateError, InflateFlush, Status};
+
+/// Maximum input between two pauses. Blocks without data must not keep other clients waiting.
+const STEP_BYTES: usize = 16 << 10;
+/// The four bytes that the sender has removed, and an empty final block.
+const TAIL: [u8; 9] = [0, 0, 0xff, 0xff, 1, 0, 0, 0xff, 0xff];
+
+/// Between two messages it holds only the window.
+pub struct Inflater {
+    /// The end of the output so far, to which later blocks may refer.
+    history: VecDeque<u8>,
+    window: DeflateWindow,
+    /// The rest of the current message.
+    input: Bytes,
+    /// `None` between messages, and after a final block.
+    stream: Option<Inflate>,
+    /// Output of the current message so far.
+    inflated: usize,
+    must_pause: bool,
+}
+
+impl Inflater {
+    pub fn new(window: DeflateWindow) -> Inflater {
+        Inflater {
+            history: VecDeque::new(),
+            window,
+            input: Bytes::new(),
+            stream: None,
+            inflated: 0,
+            must_pause: false,
+        }
+    }
+
+    /// Takes the next message, after [`Inflater::read`] has returned `None`.
+    pub fn begin(&mut self, message: Bytes) {
+        (self.input, self.inflated) = (message, 0);
+    }
+
+    /// Reads at least one byte of the current message; `None` at its end. Fails with `Interrupted` to let other clients have a turn.
+    pub fn read(&mut self, buffer: &mut [u8], message_bytes_max: usize) -> io::Result<Option<usize>> {
+        while self.has_message() {
+            if std::mem::take(&mut self.must_pause) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            let count =
+                self.step(buffer).map_err(|_| invalid("a compressed WebSocket message is malformed"))?;
+            self.inflated += count;
+            if self.inflated > message_bytes_max {
+                return Err(invalid("a WebSocket message is too long after decompression"));
+            }
+            self.remember(&buffer[..count]);
+            if count > 0 {
+                return Ok(Some(count));
+            }
+        }
+        Ok(None)
+    }
+
+    fn has_message(&self) -> bool {
+        self.stream.is_some() || !self.input.is_empty()
+    }
+
+    fn step(&mut self, buffer: &mut [u8]) -> Result<usize, InflateError> {
+        let mut stream = self.stream.take().map_or_else(|| self.resume(), Ok)?;
+        let (read, written) = (stream.total_in(), stream.total_out());
+        let input = &self.input[..self.input.len().min(STEP_BYTES)];
+        let status = stream.decompress(input, buffer, InflateFlush::NoFlush)?;
+        self.input = self.input.slice((stream.total_in() - read) as usize..);
+        let count = (stream.total_out() - written) as usize;
+        let is_full = count == buffer.len();
+        self.must_pause = !is_full && !self.input.is_empty();
+        match status {
+            // More blocks may follow a final one (§7.2.3.4).
+            Status::StreamEnd => {}
+            _ if is_full || !self.input.is_empty() => self.stream = Some(stream),
+            _ => check_end(stream)?,
+        }
+        Ok(count)
+    }
+
+    fn resume(&self) -> Result<Inflate, InflateError> {
+        let mut stream = Inflate::new(false, *DeflateWindow::BITS.end());
+        let (older, newer) = self.history.as_slices();
+        stream.set_dictionary(older)?;
+        stream.set_dictionary(newer)?;
+        Ok(stream)
+    }
+
+    fn remember(&mut self, output: &[u8]) {
+        if !self.window.takeover && !self.has_message() {
+            self.history = VecDeque::new();
+            return;
+        }
+        let size = 1 << self.window.bits;
+        let output = &output[output.len().saturating_sub(size)..];
+        self.history.drain(..(self.history.len() + output.len()).saturating_sub(size));
+        // A capacity that is a power of two never exceeds the window.
+        let capacity = (self.history.len() + output.len()).next_power_of_two();
+        self.history.reserve_exact(capacity - self.history.len());
+        self.history.extend(output);
+    }
+}
+
+/// Fails if the message has ended inside a block.
+fn check_end(mut stream: Inflate) -> Result<(), InflateError> {
+    let written = stream.total_out();
+    match stream.decompress(&TAIL, &mut [0], InflateFlush::NoFlush)? {
+        Status::StreamEnd if stream.total_out() == written => Ok(()),
+        _ => Err(InflateError::DataError),
+    }
+}
+
+fn invalid(why: &'static str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, why)
+}
