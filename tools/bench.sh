@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
 # passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=rules
-# and ONLY=sinks run the commands of these names, which a full run includes.
+# and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -14,6 +14,10 @@ if [[ ${ONLY:-} == durable ]]; then
 	done
 	exec "$(target_dir)/release/emqx_bench" durable --ours _rel/emqx "${peers[@]}" ${PARTS:+--parts "$PARTS"} \
 		${AGAINST:+--against "$AGAINST"} ${ROUNDS:+--rounds "$ROUNDS"} ${BACKLOG_MB:+--backlog "$BACKLOG_MB"} "$@"
+fi
+if [[ ${ONLY:-} == operations ]]; then
+	[[ ${PARTS:-upgrade-earlier} != *upgrade-earlier* ]] || AGAINST=${AGAINST:-$(tools/released.sh 9598d99)}
+	exec "$(target_dir)/release/emqx_bench" operations --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} "$@"
 fi
 if [[ ${ONLY:-rules} == rules ]]; then
 	"$(target_dir)/release/emqx_bench" rules --ours _rel/emqx ${PARTS:+--parts "$PARTS"} ${AGAINST:+--against "$AGAINST"} --rounds "${ROUNDS:-9}"

@@ -117,7 +117,7 @@ browser() {
 
 lab() {
 	local c
-	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl jq:jq mkfs.ext4:e2fsprogs nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
+	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl jq:jq socat:socat mkfs.ext4:e2fsprogs nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
 		command -v "${c%%:*}" >/dev/null || apt "${c#*:}"
 	done
 	# Only the programs are needed, not the servers that the packages start.
@@ -241,6 +241,7 @@ bench)
 	mariadb
 	command -v redis-server >/dev/null || without_service redis-server
 	apt kcat procps
+	command -v haproxy >/dev/null || without_service haproxy
 	mosquitto_broker
 	command -v valgrind >/dev/null || apt valgrind
 	[[ -x /usr/sbin/nginx ]] || without_service nginx

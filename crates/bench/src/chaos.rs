@@ -37,6 +37,7 @@ use std::time::{Duration, Instant};
 use std::{io, thread};
 
 use crate::Fallible;
+pub(crate) use balancer::is_ready;
 use balancer::{Balancer, Node};
 use ballast::Ballast;
 use changing::ChangingSubscriber;

@@ -13,7 +13,9 @@ use crate::scenarios::{Metrics, Needs, RunOptions, SCENARIOS, Scenario};
 use crate::stream::Layers;
 use crate::tool::{self, Kind, Login, Output, Plan};
 use crate::wire::Version;
-use crate::{Fallible, chaos, compare, durable, guard, process, relay, rules, sinks, tables, tls};
+use crate::{
+    Fallible, chaos, compare, durable, guard, operations, process, relay, rules, sinks, tables, tls,
+};
 
 fn option(long: &'static str, short: Option<char>, default: &'static str, help: &'static str) -> Arg {
     let arg = Arg::new(long).long(long).help(help).action(ArgAction::Set);
@@ -135,6 +137,8 @@ fn command() -> Command {
         .subcommand(durable_command())
         .subcommand(rules_command())
         .subcommand(sinks_command())
+        .subcommand(operations_command())
+        .subcommand(devices_command())
 }
 
 fn part_names(parts: &[(&'static str, durable::Part)]) -> Vec<&'static str> {
@@ -169,6 +173,33 @@ fn sinks_command() -> Command {
             "peer" | "against" | "windows" => arg.hide(true),
             _ => arg,
         })
+}
+
+fn operations_command() -> Command {
+    let parts =
+        "upgrade-quorum,upgrade-memory,upgrade-earlier,hand-over,latency-quorum,latency-memory,setting";
+    durable_command()
+        .name("operations")
+        .about("Measures upgrades, drains and changes of settings, with nodes that it starts on this host")
+        .mut_args(|arg| match arg.get_id().as_str() {
+            "parts" => arg.default_value(parts).value_parser(part_names(operations::PARTS)),
+            "against" => arg.help("the earlier release, for the part upgrade-earlier"),
+            "secs" => arg.help("seconds of traffic between two steps"),
+            "scale" => arg.help("multiplies clients, sessions and rates"),
+            "peer" | "rounds" | "backlog" | "size" | "windows" => arg.hide(true),
+            _ => arg,
+        })
+}
+
+fn devices_command() -> Command {
+    Command::new("devices")
+        .about("Persistent clients that send QoS 1 messages until standard input ends, and count losses")
+        .arg(option("host", None, "", "HOST or HOST:PORT; several with commas between").required(true))
+        .arg(option("count", None, "300", "connected clients").value_parser(value_parser!(u64).range(2..)))
+        .arg(number_option(option("absent", None, "60", "further clients, which return at the end")))
+        .arg(number_option(option("rate", None, "200", "messages a second of all clients")))
+        .arg(number_option(option("patience", None, "60", "seconds that each wait may take")))
+        .arg(option("prefix", None, "", "start of client ids and topics; each run needs a new one"))
 }
 
 fn durable_command() -> Command {
@@ -317,6 +348,8 @@ pub fn main() -> ExitCode {
         Some(("compare", m)) => compare_brokers(m),
         Some(("chaos", m)) => run_chaos(m),
         Some(("durable", m)) => run_parts(m, durable::PARTS),
+        Some(("operations", m)) => run_parts(m, operations::PARTS),
+        Some(("devices", m)) => run_devices(m),
         Some(("sinks", m)) => run_parts(m, sinks::PARTS),
         Some(("rules", m)) => run_parts(m, rules::PARTS),
         Some((name, m)) => tool(name, m),
@@ -498,11 +531,24 @@ fn print(scenario: &Scenario, metrics: &Metrics, as_json: bool) {
     }
 }
 
+fn hosts(m: &ArgMatches) -> Fallible<Vec<SocketAddr>> {
+    text(m, "host").unwrap_or_default().split(',').map(|host| resolve(host, 1883)).collect()
+}
+
+fn run_devices(m: &ArgMatches) -> Fallible<()> {
+    let plan = operations::Plan {
+        prefix: text(m, "prefix").map_or_else(|| format!("device{}", std::process::id()), str::to_owned),
+        connected: number(m, "count").try_into()?,
+        absent: number(m, "absent").try_into()?,
+        rate: number(m, "rate").try_into()?,
+        patience: Duration::from_secs(number(m, "patience")),
+    };
+    operations::follow_input(&plan, hosts(m)?)
+}
+
 fn run_chaos(m: &ArgMatches) -> Fallible<()> {
-    let hosts = text(m, "host").unwrap_or_default().split(',');
-    let nodes = hosts.map(|host| resolve(host, 1883)).collect::<Fallible<_>>()?;
     chaos::run(&chaos::Options {
-        nodes,
+        nodes: hosts(m)?,
         seed: number(m, "seed"),
         rate: number(m, "rate"),
         sink: text(m, "sink").map(|host| resolve(host, 5432)).transpose()?,

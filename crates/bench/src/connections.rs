@@ -213,6 +213,10 @@ impl Connections {
                 with_input += 1;
                 self.read(id, callbacks);
             }
+            // The end of the stream gets no event of its own if it has come with data.
+            if event.is_read_closed() {
+                self.read(id, callbacks);
+            }
         }
         self.free_ids.append(&mut self.closed_ids);
         Ok(with_input)

@@ -14,6 +14,7 @@ pub mod fleet;
 mod guard;
 pub mod histogram;
 pub mod hot;
+mod operations;
 mod plot;
 mod postgres;
 pub mod process;

@@ -73,20 +73,25 @@ impl Node {
     /// Runs the health checks until the run is over, and reports each change of their result.
     pub fn watch(&self, is_over: &AtomicBool, changed: impl Fn(bool)) {
         while !is_over.load(Ordering::Relaxed) {
-            let is_ready = self.check().unwrap_or(false);
+            let is_ready = is_ready((self.address.ip(), API_PORT).into());
             if self.is_ready.swap(is_ready, Ordering::Relaxed) != is_ready {
                 changed(is_ready);
             }
             thread::sleep(CHECK_INTERVAL);
         }
     }
+}
 
-    fn check(&self) -> io::Result<bool> {
-        let mut stream = TcpStream::connect_timeout(&(self.address.ip(), API_PORT).into(), CHECK_TIMEOUT)?;
-        stream.set_read_timeout(Some(CHECK_TIMEOUT))?;
-        stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
-        let mut answer = String::new();
-        stream.read_to_string(&mut answer)?;
-        Ok(answer.split(' ').nth(1) == Some("200"))
-    }
+/// Returns whether the HTTP API at this address answers `GET /ready` with 200.
+pub(crate) fn is_ready(api: SocketAddr) -> bool {
+    check(api).unwrap_or(false)
+}
+
+fn check(api: SocketAddr) -> io::Result<bool> {
+    let mut stream = TcpStream::connect_timeout(&api, CHECK_TIMEOUT)?;
+    stream.set_read_timeout(Some(CHECK_TIMEOUT))?;
+    stream.write_all(b"GET /ready HTTP/1.0\r\n\r\n")?;
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer)?;
+    Ok(answer.split(' ').nth(1) == Some("200"))
 }

@@ -2,15 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
 use serde_json::Value;
 
-use super::setup::{Kind, Setup};
+use super::setup::{Kind, Setup, place_program};
 use super::{Options, clients};
+use crate::chaos::is_ready;
 use crate::connections::{Connections, Target};
 use crate::contender::{Ports, node_name};
 use crate::stream::Layers;
@@ -34,10 +35,12 @@ impl Cluster {
         }
         // A start under callgrind is slow.
         let limit = if setup.is_counted { 10 * READY_LIMIT } else { READY_LIMIT };
-        if setup.kind == Kind::Quorum && !setup.is_counted {
+        if matches!(setup.kind, Kind::Memory | Kind::Quorum) {
             for node in &cluster.nodes[1..] {
                 retry(|| node.control(&["cluster", "join", &node_name(all[0])]))?;
             }
+        }
+        if setup.kind == Kind::Quorum && !setup.is_counted {
             cluster.await_leader()?;
         }
         for (index, node) in cluster.nodes.iter().enumerate() {
@@ -77,10 +80,14 @@ impl Cluster {
         })
     }
 
+    pub fn addresses(&self) -> Vec<SocketAddr> {
+        self.nodes.iter().map(Node::address).collect()
+    }
+
     /// Returns a load generator for MQTT 3.1.1, the only version of NATS. Its addresses provide ports for a million connections.
     pub fn connections(&self) -> io::Result<Connections> {
         Connections::new(Target {
-            addresses: self.nodes.iter().map(Node::address).collect(),
+            addresses: self.addresses(),
             version: Version::V4,
             layers: Layers::default(),
             sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
@@ -93,7 +100,9 @@ fn distinct_ports(nodes: usize) -> Fallible<Vec<Ports>> {
     let (mut all, mut taken, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
     while all.len() < nodes {
         let ports = Ports::free()?;
-        if taken.insert(ports.plain) && taken.insert(ports.tls) && names.insert(node_name(ports)) {
+        if [ports.plain, ports.tls, ports.web].into_iter().all(|port| taken.insert(port))
+            && names.insert(node_name(ports))
+        {
             all.push(ports);
         }
     }
@@ -128,6 +137,16 @@ impl Node {
 
     pub fn address(&self) -> SocketAddr {
         (Ipv4Addr::LOCALHOST, self.ports.plain).into()
+    }
+
+    /// See [`Setup::has_api`].
+    pub fn api_port(&self) -> u16 {
+        self.ports.web
+    }
+
+    pub fn await_ready(&self) -> Fallible<()> {
+        let api = SocketAddr::new(self.address().ip(), self.api_port());
+        retry(|| if is_ready(api) { Ok(()) } else { Err(format!("{} is not ready", self.name()).into()) })
     }
 
     pub fn name(&self) -> String {
@@ -170,7 +189,34 @@ impl Node {
         self.child.wait().map(drop)
     }
 
-    /// Starts a killed node, and does not wait for it.
+    /// Runs `emqx stop`, and waits for the end of the process.
+    pub fn stop(&mut self) -> Fallible<()> {
+        let stop = Command::new(self.home.join("bin/emqx")).arg("stop").output()?;
+        if !stop.status.success() {
+            return Err(format!(
+                "emqx stop: {}",
+                String::from_utf8_lossy(&[stop.stdout, stop.stderr].concat())
+            )
+            .into());
+        }
+        Ok(self.child.wait().map(drop)?)
+    }
+
+    pub fn replace_program(&self, new: &Path) -> Fallible<()> {
+        let program = self.home.join("bin/emqx");
+        fs::remove_file(&program)?;
+        place_program(new, &program)
+    }
+
+    /// Sets a line of `emqx.conf`.
+    pub fn configure(&self, key: &str, value: &str) -> io::Result<()> {
+        let (file, start) = (self.home.join("etc/emqx.conf"), format!("{key} = "));
+        let text = fs::read_to_string(&file)?;
+        let others: String = text.split_inclusive('\n').filter(|line| !line.starts_with(&start)).collect();
+        fs::write(file, format!("{others}{start}{value}\n"))
+    }
+
+    /// Starts a node that has ended, and does not wait for it.
     pub fn start(&mut self) -> io::Result<()> {
         self.child = self.command.spawn()?;
         Ok(())

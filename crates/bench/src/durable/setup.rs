@@ -18,6 +18,8 @@ pub(crate) struct Setup {
     pub settings: &'static str,
     /// It runs under callgrind.
     pub is_counted: bool,
+    /// The HTTP API listens on the port that is meant for WebSocket.
+    pub has_api: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,6 +59,7 @@ impl Setup {
             program: options.ours.clone(),
             settings: "",
             is_counted: false,
+            has_api: false,
         }
     }
 
@@ -86,6 +89,7 @@ impl Setup {
             program: program.into(),
             settings: "",
             is_counted: false,
+            has_api: false,
         };
         // Older versions of NATS cannot sync each write.
         let can_sync = version.split('.').map_while(|part| part.parse::<u32>().ok()).ge([2, 10]);
@@ -131,12 +135,8 @@ impl Setup {
     }
 
     fn install_ours(&self, home: &Path, own: Ports) -> Fallible<Command> {
-        let (program, original) = (home.join("bin/emqx"), fs::canonicalize(&self.program)?);
-        // A copy would be written to the disk during the measurement.
-        if fs::hard_link(&original, &program).is_err() {
-            fs::copy(&original, &program)?;
-            fs::File::open(&program)?.sync_all()?;
-        }
+        let program = home.join("bin/emqx");
+        place_program(&self.program, &program)?;
         std::os::unix::fs::symlink("emqx", home.join("bin/emqx_ctl"))?;
         let (name, port, durability) = (node_name(own), own.plain, self.kind.mode());
         let settings = format!(
@@ -155,6 +155,11 @@ impl Setup {
              log.level = error\n"
         );
         fs::write(home.join("etc/emqx.conf"), settings + self.settings)?;
+        if self.has_api {
+            fs::create_dir_all(home.join("etc/plugins"))?;
+            let line = format!("management.listener.http = 127.0.0.1:{}\n", own.web);
+            fs::write(home.join("etc/plugins/emqx_management.conf"), line)?;
+        }
         let mut command = Command::new(if self.is_counted { Path::new("valgrind") } else { &program });
         if self.is_counted {
             command.args(["--tool=callgrind", "--callgrind-out-file=callgrind"]).arg(&program);
@@ -162,6 +167,15 @@ impl Setup {
         command.arg("foreground").current_dir(home);
         Ok(command)
     }
+}
+
+pub(super) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
+    // A copy would be written to the disk during the measurement.
+    if fs::hard_link(fs::canonicalize(original)?, program).is_err() {
+        fs::copy(original, program)?;
+        fs::File::open(program)?.sync_all()?;
+    }
+    Ok(())
 }
 
 fn mosquitto(port: u16, data: &str) -> String {

@@ -1,0 +1,103 @@
+//! Parts in which all nodes keep running: the latency during a reload and a drain, and the time of a change of a setting.
+
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::devices::Devices;
+use super::nodes::{NODES, plan, setup};
+use super::population::Population;
+use crate::Fallible;
+use crate::durable::{Cluster, Kind, Options, await_packets, median, open, retry};
+use crate::fleet::ClientSpec;
+use crate::wire::{Packet, Version};
+
+/// A setting of the zone of all devices, whose effect a probe can see.
+const KEY: &str = "zone.external.max_clientid_len";
+const CHANGE_INTERVAL: Duration = Duration::from_millis(500);
+const CHANGES: usize = 9;
+
+pub(super) fn latency(options: &Options, kind: Kind) -> Fallible<()> {
+    let cluster = Cluster::start(options, &setup(options, kind))?;
+    let group = |prefix, sizes| Devices::new(plan(options, prefix, sizes), Version::V5, cluster.addresses());
+    let (mut others, mut drained) =
+        (group("others", [1_000, 0, 1_000])?, group("drained", [3_333, 1_000, 500])?);
+    others.direct(1..NODES);
+    drained.direct(0..1);
+    let mut population = Population([others, drained]);
+    population.each(|devices| devices.enrol().map(|()| devices.direct(1..NODES)))?;
+    let mut p99 = |name: &str, operation: &dyn Fn() -> Fallible<()>| -> Fallible<Duration> {
+        population.during(operation)?;
+        let times = population.0[0].take_latency();
+        let [p50, p99, most] = [0.5, 0.99, 1.0].map(|share| times.quantile(share));
+        println!("{name}: p50 {p50:.2?}, p99 {p99:.2?}, most {most:.2?} of {} messages", times.count());
+        Ok(p99)
+    };
+    let rest = |times: u32| {
+        move || {
+            thread::sleep(times * options.measure);
+            Ok(())
+        }
+    };
+    p99("warm-up", &rest(1))?;
+    let quiet = p99("quiet", &rest(3))?;
+    let [reload, drain] = [p99("reload", &|| reload(&cluster))?, p99("drain", &|| drain(&cluster))?]
+        .map(|time| time.div_duration_f64(quiet));
+    println!("p99 of the others against the quiet one: reload {reload:.2}, drain {drain:.2} (goal: 2)");
+    population.finish().map(drop)
+}
+
+fn reload(cluster: &Cluster) -> Fallible<()> {
+    for (limit, node) in (100..).zip(cluster.nodes.iter().cycle().take(CHANGES)) {
+        node.configure(KEY, &limit.to_string())?;
+        node.control(&["conf", "reload"])?;
+        thread::sleep(CHANGE_INTERVAL);
+    }
+    Ok(())
+}
+
+/// Evacuates the first node at the default rates. The waits are short, as they would count as quiet time.
+fn drain(cluster: &Cluster) -> Fallible<()> {
+    let node = &cluster.nodes[0];
+    node.control(&[
+        "rebalance",
+        "start",
+        "--evacuation",
+        "--wait-health-check",
+        "1",
+        "--wait-takeover",
+        "2",
+    ])?;
+    node.control(&["rebalance", "wait"]).map(drop)
+}
+
+pub(super) fn setting(options: &Options) -> Fallible<()> {
+    let cluster = Cluster::start(options, &setup(options, Kind::Quorum))?;
+    let plan = plan(options, "devices", [10_000, 0, 2_000]);
+    let mut population = Population::halves(&plan, [cluster.addresses(), cluster.addresses()])?;
+    population.each(Devices::enrol)?;
+    let change = |round: usize| {
+        thread::sleep(CHANGE_INTERVAL);
+        let (limit, begun) = (100 + round, Instant::now());
+        cluster.nodes[round % NODES].control(&["conf", "set", KEY, &limit.to_string()])?;
+        cluster.nodes.iter().try_for_each(|node| retry(|| expect_limit(node.address(), limit)))?;
+        Ok(begun.elapsed().as_secs_f64())
+    };
+    let times: Vec<f64> = population.during(|| (0..CHANGES).map(change).collect())?;
+    let (most, median) = (times.iter().copied().fold(0.0, f64::max), median(times.into_iter()));
+    println!("conf set is in force on all nodes: median {median:.3} s, most {most:.3} s (goal: 1 s)");
+    println!("disconnects: {} (goal: 0)", population.finish()?.reconnects);
+    Ok(())
+}
+
+/// Fails unless this is the length of the longest client id that the node accepts.
+fn expect_limit(address: SocketAddr, limit: usize) -> Fallible<()> {
+    let connect = |length: usize| {
+        let mut connection = open(address, &ClientSpec::clean(format!("{:0length$}", address.port())), None)?;
+        await_packets(&mut connection, 1, |packet| matches!(packet, Packet::ConnAck { .. }))
+    };
+    match connect(limit + 1) {
+        Ok(()) => Err(format!("{address} does not apply {KEY} = {limit}").into()),
+        Err(_) => connect(limit),
+    }
+}

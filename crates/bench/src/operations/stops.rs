@@ -1,0 +1,87 @@
+//! Parts that stop nodes: a rolling upgrade behind HAProxy, and the hand-over of many absent sessions.
+
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::devices::Devices;
+use super::haproxy::HaProxy;
+use super::nodes::{NODES, plan, setup};
+use super::population::Population;
+use crate::Fallible;
+use crate::durable::{Cluster, Kind, Options};
+
+const QUEUED: usize = 10;
+/// Longer than `node.stop_will_delay`, so that wrong wills of the last stop are counted.
+const WILL_WAIT: Duration = Duration::from_secs(11);
+
+/// The way in which the balancer learns where clients should go.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Steering {
+    /// The operator sets weights, as in `docs/guide/upgrade-without-loss.md`.
+    Weights,
+    HealthCheck,
+}
+
+pub(super) fn upgrade(
+    options: &Options,
+    kind: Kind,
+    earlier: Option<&Path>,
+    steering: Steering,
+) -> Fallible<()> {
+    let mut setup = setup(options, kind);
+    setup.program = earlier.unwrap_or(&options.ours).to_owned();
+    if steering == Steering::HealthCheck {
+        setup.settings = "node.stop_wait_health_check = 2s\n";
+    }
+    let mut cluster = Cluster::start(options, &setup)?;
+    let plan = plan(options, "devices", [10_000, 1_000, 2_000]);
+    // Two processes stay below a limit of 20,000 open files.
+    let balancer = || HaProxy::start(&options.dir, &cluster, plan.connected / 2 + 1_500);
+    let balancers = [balancer()?, balancer()?];
+    let weigh = |node, weight| match steering {
+        Steering::Weights => balancers.iter().try_for_each(|it| it.set_weight(node, weight)),
+        Steering::HealthCheck => Ok(()),
+    };
+    let mut population = Population::halves(&plan, balancers.each_ref().map(|it| vec![it.address]))?;
+    population.each(Devices::enrol)?;
+    population.during(|| {
+        for index in 0..NODES {
+            thread::sleep(options.measure);
+            weigh(index, 0)?;
+            let (node, begun) = (&mut cluster.nodes[index], Instant::now());
+            node.stop()?;
+            let stopped = begun.elapsed();
+            node.replace_program(&options.ours)?;
+            node.start()?;
+            node.await_ready()?;
+            weigh(index, 256)?;
+            balancers.iter().try_for_each(|it| it.await_up(index))?;
+            println!("node {}: stopped after {stopped:.1?}, serves after {:.1?}", index + 1, begun.elapsed());
+        }
+        thread::sleep(WILL_WAIT);
+        Ok(())
+    })?;
+    let totals = population.finish()?;
+    println!("most reconnects of one client: {} (goal: 2)", totals.reconnects_max);
+    Ok(())
+}
+
+pub(super) fn hand_over(options: &Options) -> Fallible<()> {
+    let mut cluster = Cluster::start(options, &setup(options, Kind::Memory))?;
+    let plan = plan(options, "devices", [100, 100_000, 0]);
+    let mut population = Population::halves(&plan, [cluster.addresses(), cluster.addresses()])?;
+    population.each(|devices| {
+        devices.direct(0..1);
+        devices.enrol()?;
+        devices.direct(1..NODES);
+        devices.fill(QUEUED)
+    })?;
+    let begun = Instant::now();
+    population.during(|| cluster.nodes[0].stop())?;
+    println!(
+        "emqx stop with {QUEUED} messages for each absent session: {:.2?} (goal: 10 s)",
+        begun.elapsed()
+    );
+    population.finish().map(drop)
+}
