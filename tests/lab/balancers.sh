@@ -22,11 +22,11 @@ start s1
 start s2
 ctl s2 cluster join emqx@s1.emqx.io
 mkdir -p "$DIR/s3" "$DIR/s4" "$DIR/cli"
-example haproxy >"$DIR/s3/haproxy.cfg"
+example haproxy | sed 's|/run/|unix@|' >"$DIR/s3/haproxy.cfg"
 { echo "include /usr/share/nginx/modules-available/*.conf; events {}"; example nginx; } >"$DIR/s4/nginx.conf"
 : >"$DIR/s4/nodes.conf"
 example sh >"$DIR/s4/check.sh"
-$NET spawn s3 haproxy haproxy -db -f "$DIR/s3/haproxy.cfg"
+$NET spawn s3 haproxy env -C "$DIR/s3" haproxy -db -f haproxy.cfg
 # nginx and the script have /etc/nginx and /run for themselves.
 cat >"$DIR/s4/run.sh" <<T
 mount --bind "$DIR/s4" /etc/nginx
