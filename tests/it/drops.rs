@@ -169,3 +169,26 @@ fn messages_that_nobody_wants_are_not_reported() {
     names(node, "messages_refused/max_packet_size", "client");
     assert_eq!(alarms(node).len(), 1);
 }
+
+#[test]
+fn the_api_counts_each_reason_also_those_without_an_alarm() {
+    let node = node_with(&[("zone.external.max_mqueue_len", "5")]);
+    node.ctl(&["acl", "add", "_all", "locked", "pub", "deny"]).ok();
+    let (_slow, mut publisher) = (slow(&node, "slow", 0), node.client("publisher"));
+    for (topic, count) in [("t", 10), ("nobody", 3), ("locked", 2)] {
+        for _ in 0..count {
+            publisher.publish_with(topic, "x", 1, false, vec![]);
+        }
+    }
+    let occurred = || -> Value {
+        let answer = crate::views::get(&node, "drops");
+        let all = answer["data"][0]["drops"].as_array().unwrap().iter().filter(|it| it["count"] != 0);
+        all.map(|it| json!([it["reason"], it["count"], it["clients"], it["last_at"].is_u64()])).collect()
+    };
+    let expected = json!([
+        ["queue_full", 4, [{"name": "slow", "count": 4}], true],
+        ["no_subscribers", 3, [], false],
+        ["not_authorized", 2, [], false],
+    ]);
+    until("all are counted", || occurred() == expected);
+}

@@ -72,6 +72,12 @@ GET emqx_prometheus
 GET emqx_prometheus?type=prometheus
 GET monitor
 GET monitor/history
+GET monitor/latest
+GET metrics/descriptions
+GET drops
+GET nodes/OTHER/drops
+GET back_ends
+GET nodes/OTHER/back_ends
 GET nodes/OTHER/monitor
 GET clients?_limit=1
 GET clients/c1

@@ -8,7 +8,7 @@ use crate::http_api::{API, send};
 use crate::node::{Node, until};
 
 /// The answer of the HTTP API.
-fn get(node: &Node, path: &str) -> Value {
+pub fn get(node: &Node, path: &str) -> Value {
     send(node, API, "admin:public", &format!("GET /api/v4/{path}"), "").json()
 }
 
@@ -28,11 +28,11 @@ fn the_monitor_shows_the_load_of_the_last_hour() {
     node.start();
     let mut client = node.client("c1");
     client.subscribe("t", 1);
-    (0..20).for_each(|_| client.publish("t", "x", 1));
     let end = Instant::now() + Duration::from_secs(30);
     let monitor = loop {
+        client.publish("t", "x", 0);
         let monitor = get(&node, "monitor")["data"][0].take();
-        if monitor["series"]["received"].as_array().is_some_and(|steps| !steps.is_empty()) {
+        if monitor["series"]["sent"].as_array().and_then(|steps| steps.last()?.as_f64()) > Some(0.0) {
             break monitor;
         }
         assert!(Instant::now() < end, "{monitor}");

@@ -90,8 +90,7 @@ impl Service {
         tasks.spawn_local(admin.rules.clone().keep_applied());
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
-        tasks.spawn_local(monitor::record_steps(admin.clone()));
-        tasks.spawn_local(monitor::copy_peer_steps(admin.clone()));
+        tasks.spawn_local(monitor::keep_history(admin.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
         if let Some(schedule) = settings.backups {
             tasks.spawn_local(backups::make(schedule, admin.transfer.clone(), node.control.clone()));

@@ -144,7 +144,7 @@ impl Sources {
         let earlier = earlier.filter(|earlier| earlier.generation == self.generation);
         let is_compared =
             matches!(earlier, Some(SlowAnswer { is_asked: false, answer: Answer::Deny(_), .. }));
-        match self.ask_methods(request, zone, earlier) {
+        match self.ask_methods(request, zone, earlier, trail) {
             Err(check) => {
                 let text = || match check.asked {
                     Some(name) => format!("{name} is asked, and lets it in if its password is right."),
@@ -227,6 +227,7 @@ impl Sources {
         request: &LoginRequest<'_>,
         zone: &Zone,
         earlier: Option<SlowAnswer>,
+        trail: &Trail<'_>,
     ) -> Result<Answer, SlowCheck> {
         let (next, mut fallback) = match earlier {
             None => (0, Answer::Unknown),
@@ -238,7 +239,11 @@ impl Sources {
             }
         };
         for (index, method) in self.methods_for(zone).enumerate().skip(next) {
-            let (work, asked) = match method.check(request, zone) {
+            let mut check = method.check(request, zone);
+            if let Some(usage) = self.login_usage.get(method.name()).filter(|_| trail.is_real()) {
+                check = usage.watch(check);
+            }
+            let (work, asked) = match check {
                 Check::Done(answer @ (Answer::Allow(_) | Answer::Deny(_))) => return Ok(answer),
                 Check::Done(answer) => {
                     fallback = self.next_fallback(fallback, answer);

@@ -1,6 +1,7 @@
 //! ACL decisions that need a back end, and their explanation. `sources.rs` has the decisions that a shard takes itself.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use broker::access::{Answer as AclAnswer, Grant, Operation, Subject, Verdict};
 use config::{HOOK_SOURCE, Zone};
@@ -12,6 +13,7 @@ use crate::explain::{self, Source, Step, Trail};
 use crate::hook::{AccessHook, HookRequest, Permission, Ruling};
 use crate::method::Method;
 use crate::sources::{AclSource, granted};
+use crate::usage::Outcome;
 
 /// Operations of a client that back ends are to be asked about.
 pub struct AclRequest {
@@ -72,7 +74,14 @@ impl AccessControl {
         }
         let sources = self.sources();
         let mut fallback = who.no_match;
+        let is_real = trail.is_real();
         for source in sources.sources_for(who) {
+            let began = Instant::now();
+            let count = |name: &str, outcome: Outcome<'_>| {
+                if let Some(usage) = sources.acl_usage.get(name).filter(|_| is_real) {
+                    usage.count_since(began, outcome);
+                }
+            };
             if let (AclSource::Hook, Some(hook)) = (source, &sources.hook) {
                 let permission = Permission::Topic(operation, topic.to_owned());
                 let request = HookRequest {
@@ -80,7 +89,9 @@ impl AccessControl {
                     permission,
                     is_allowed: fallback == Verdict::Allow,
                 };
-                match ask_hook(hook.clone(), request, trail).await {
+                let ruling = ask_hook(hook.clone(), request, trail).await;
+                count(HOOK_SOURCE, outcome_of(&ruling));
+                match ruling {
                     Ruling::Provisional(is_allowed) => fallback = verdict_of(is_allowed),
                     Ruling::Final(is_allowed) => return (verdict_of(is_allowed), false),
                     Ruling::Failed(_) => return (Verdict::Deny, true),
@@ -94,7 +105,9 @@ impl AccessControl {
             };
             let back_end = &sources.back_ends[number];
             let name = back_end.name();
-            match back_end.authorize(client, operation, topic).await {
+            let answer = back_end.authorize(client, operation, topic).await;
+            count(name, answer.as_ref().copied().map_err(|fault| fault.why()));
+            match answer {
                 Ok(verdict) => {
                     trail.note(Source::BackEnd(name), verdict, || match verdict {
                         Some(verdict) => decided_by(name, verdict),
@@ -183,6 +196,14 @@ async fn ask_hook(hook: Arc<dyn AccessHook>, request: HookRequest, trail: &mut T
         }
     }
     ruling
+}
+
+fn outcome_of(ruling: &Ruling) -> Outcome<'_> {
+    match ruling {
+        Ruling::Provisional(_) => Ok(None),
+        Ruling::Final(is_allowed) => Ok(Some(verdict_of(*is_allowed))),
+        Ruling::Failed(why) => Err(why),
+    }
 }
 
 fn verdict_of(is_allowed: bool) -> Verdict {

@@ -56,6 +56,11 @@ impl Source {
 pub(crate) struct Trail<'a>(pub Option<&'a mut Vec<Step>>);
 
 impl Trail<'_> {
+    /// True if the decision is about a real client. An explanation counts in no statistics.
+    pub fn is_real(&self) -> bool {
+        self.0.is_none()
+    }
+
     /// Adds a step. Its text is only made on request, as this also runs for each client.
     #[inline]
     pub fn note(&mut self, source: Source, verdict: Option<Verdict>, text: impl FnOnce() -> String) {

@@ -21,6 +21,7 @@ mod scram;
 mod sources;
 mod store;
 mod traces;
+mod usage;
 mod worker_pool;
 
 pub use access_control::{AccessControl, FILE_MODULE, LUA_PLUGIN, LUA_REPLACEMENT, acl_file, check_plugins};
@@ -43,3 +44,4 @@ pub use scram::{Exchange, Mechanism, ScramKeys};
 pub use sources::{Authorizer, Sources};
 pub use store::{AccessStore, Snapshot};
 pub use traces::ClusterTrace;
+pub use usage::{SourceAnswers, SourceState, SourceStatus};

@@ -59,6 +59,9 @@ pub enum Denial {
     ServerBusy,
 }
 
+/// The error of a back end that answers a login with "unavailable" or "busy".
+pub(crate) const UNDECIDED: &str = "it says neither yes nor no to logins";
+
 /// Answer of a login method.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Answer {

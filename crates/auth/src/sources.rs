@@ -1,5 +1,6 @@
 //! The sources of authentication and ACL that are in force. A change of a plugin replaces them as a whole (ADR 0029).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -15,6 +16,10 @@ use crate::hook::{AccessHook, HookMethod};
 use crate::lists::Lists;
 use crate::method::Method;
 use crate::methods::built_in::BuiltInUsers;
+use crate::usage::{SourceState, SourceStatus, Usage};
+
+/// The use of sources, by their names.
+type Usages = BTreeMap<&'static str, Arc<Usage>>;
 
 /// An immutable snapshot of the login methods and the ACL sources.
 #[derive(Clone, Default)]
@@ -38,6 +43,9 @@ pub struct Sources {
     pub(crate) has_built_in: bool,
     /// A back end that fails refuses clients that no other one lets in.
     pub(crate) refuses_on_error: bool,
+    pub(crate) login_usage: Usages,
+    /// Only back ends and the hook have an entry.
+    pub(crate) acl_usage: Usages,
 }
 
 /// An ACL source to publish and subscribe.
@@ -106,7 +114,48 @@ impl Sources {
         self.methods.sort_by_key(|method| index(&self.auth_order, method.name()));
         self.acl_sources.sort_by_key(|(name, _)| index(&self.acl_order, name));
         let has_remote_acl = self.acl_sources.iter().any(|(_, source)| source.is_remote());
+        let kept =
+            |usages: &Usages, name: &'static str| (name, usages.get(name).cloned().unwrap_or_default());
+        self.login_usage =
+            self.methods.iter().map(|method| kept(&current.login_usage, method.name())).collect();
+        let remote = self.acl_sources.iter().filter(|(_, source)| source.is_remote());
+        self.acl_usage = remote.map(|(name, _)| kept(&current.acl_usage, name)).collect();
         Sources { generation: current.generation.wrapping_add(1), hook, has_remote_acl, ..self }
+    }
+
+    /// Returns the login methods in their order.
+    pub fn login_status(&self) -> Vec<SourceStatus> {
+        self.methods.iter().map(|method| self.status(method.name(), &self.login_usage)).collect()
+    }
+
+    /// Returns the ACL sources in their order.
+    pub fn acl_status(&self) -> Vec<SourceStatus> {
+        let status = |name| {
+            let status = self.status(name, &self.acl_usage);
+            match self.back_end(name).and_then(OpenBackEnd::unanswered) {
+                Some(shipped) => {
+                    SourceStatus { state: SourceState::Down, error: Some(shipped.error), ..status }
+                }
+                None => status,
+            }
+        };
+        self.acl_sources.iter().map(|(name, _)| status(*name)).collect()
+    }
+
+    fn status(&self, name: &str, usages: &Usages) -> SourceStatus {
+        let mut status = usages.get(name).map(|usage| usage.status()).unwrap_or_default();
+        match self.back_end(name).map(OpenBackEnd::metrics) {
+            Some(metrics) if metrics.down.is_some() => {
+                (status.state, status.error) = (SourceState::Down, metrics.down)
+            }
+            Some(metrics) if metrics.requests == 0 => status.state = SourceState::Unused,
+            _ => {}
+        }
+        SourceStatus { name: name.to_owned(), ..status }
+    }
+
+    fn back_end(&self, name: &str) -> Option<&OpenBackEnd> {
+        self.back_ends.iter().map(Arc::as_ref).find(|open| open.name() == name)
     }
 
     /// Returns whether back ends are asked about the ACL.

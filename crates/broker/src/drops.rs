@@ -11,8 +11,9 @@ const CLIENTS_MAX: usize = 8;
 const ID_BYTES_MAX: usize = 128;
 
 /// Declares the reasons. Each row has the counters of [`Stats`], the name of the alarm, and the words that follow "12 messages".
+/// A reason without an alarm has a word instead, and its last counter counts no other reason.
 macro_rules! reasons {
-    ($($reason:ident [$($counter:ident),*] = $alarm:literal, $text:literal;)*) => {
+    ($($reason:ident [$($counter:ident),*] = $alarm:literal $(as $word:literal)?, $text:literal;)*) => {
         /// The reason why a message was dropped or refused.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum DropReason {
@@ -20,9 +21,14 @@ macro_rules! reasons {
         }
 
         impl DropReason {
+            /// All reasons.
+            pub fn all() -> impl Iterator<Item = DropReason> {
+                [$(Self::$reason,)*].into_iter()
+            }
+
             /// The reasons that have an alarm.
             pub fn with_alarm() -> impl Iterator<Item = DropReason> {
-                [$(Self::$reason,)*].into_iter().filter(|reason| !reason.alarm().is_empty())
+                Self::all().filter(|reason| !reason.alarm().is_empty())
             }
 
             #[inline(always)]
@@ -30,9 +36,16 @@ macro_rules! reasons {
                 match self { $(Self::$reason => { $(stats.$counter += count;)* })* }
             }
 
-            /// The last part of the name of its alarm.
+            /// The messages of a reason without an alarm. [`Drops`] has those of the other reasons.
+            pub fn counted_in(self, stats: &Stats) -> Option<u64> {
+                let counts: &[u64] = match self { $(Self::$reason => &[$(stats.$counter),*],)* };
+                counts.last().copied().filter(|_| self.alarm().is_empty())
+            }
+
+            /// Its name for programs, which is the last part of the name of its alarm.
             pub fn word(self) -> &'static str {
-                self.alarm().rsplit('/').next().unwrap_or_default()
+                let name = match self { $(Self::$reason => concat!($alarm $(, $word)?),)* };
+                name.rsplit('/').next().unwrap_or_default()
             }
 
             /// The name of its alarm; empty if it has none.
@@ -63,9 +76,11 @@ reasons! {
     InDoubt [] = "messages_dropped/in_doubt", "of QoS 2 dropped with a member of a shared group that may have got them";
     Damaged [delivery_dropped] = "messages_dropped/damaged", "dropped, as no disk has an intact copy";
     NodeStopped [] = "messages_dropped/node_stopped", "dropped from memory, as this node has stopped or changed its cluster";
-    NoLocal [delivery_dropped, delivery_dropped_no_local] = "", "dropped, as a subscription leaves out own messages";
-    Offline [delivery_dropped, delivery_dropped_qos0] = "", "of QoS 0 dropped, as a subscriber is not connected (mqueue_store_qos0)";
-    Expired [delivery_dropped, delivery_dropped_expired] = "", "dropped, as they have expired";
+    NoLocal [delivery_dropped, delivery_dropped_no_local] = "" as "no_local",
+        "dropped, as a subscription leaves out own messages";
+    Offline [delivery_dropped, delivery_dropped_qos0, delivery_dropped_offline] = "" as "offline",
+        "of QoS 0 dropped, as a subscriber is not connected (mqueue_store_qos0)";
+    Expired [delivery_dropped, delivery_dropped_expired] = "" as "expired", "dropped, as they have expired";
     // A node stands for the client, see `DropReason::names_nodes`.
     NodeQueueFull [] = "messages_dropped/node_queue_full", "dropped, as the queue for a node that cannot be reached is full";
     NodeGone [] = "messages_dropped/node_gone", "dropped, as the silent node for which they waited has ended or was removed";
@@ -90,13 +105,17 @@ reasons! {
         "of a publisher refused, as a hook server has given them an invalid topic, QoS or size";
     Delayed [messages_dropped] = "messages_refused/delayed", "of a publisher refused, as there is no room for more delayed messages";
     Retained [] = "messages_refused/retained", "of a publisher not retained, as a limit of the retainer is reached";
-    NoSubscribers [messages_dropped, messages_dropped_no_subscribers] = "", "dropped, as their topic has no subscribers";
-    NotAuthorized [packets_publish_auth_error] = "", "refused, as the ACL denies them";
-    Intercepted [messages_dropped] = "", "refused by an interceptor";
-    WillNotAuthorized [messages_dropped] = "", "dropped, as the ACL denies a will";
-    Duplicate [] = "", "of QoS 2 dropped, as their packet identifier is in use";
-    ReceiveMaximum [] = "", "refused, as a publisher has too many without an answer or a PUBREL (max_awaiting_rel)";
-    NotReleased [messages_dropped_await_pubrel_timeout] = "", "of QoS 2 given up, as their PUBREL has not come in time";
+    NoSubscribers [messages_dropped, messages_dropped_no_subscribers] = "" as "no_subscribers",
+        "dropped, as their topic has no subscribers";
+    NotAuthorized [packets_publish_auth_error] = "" as "not_authorized", "refused, as the ACL denies them";
+    Intercepted [messages_dropped, messages_dropped_intercepted] = "" as "intercepted", "refused by an interceptor";
+    WillNotAuthorized [messages_dropped, messages_dropped_will_denied] = "" as "will_not_authorized",
+        "dropped, as the ACL denies a will";
+    Duplicate [packets_publish_inuse] = "" as "duplicate", "of QoS 2 dropped, as their packet identifier is in use";
+    ReceiveMaximum [packets_publish_dropped] = "" as "receive_maximum",
+        "refused, as a publisher has too many without an answer or a PUBREL (max_awaiting_rel)";
+    NotReleased [messages_dropped_await_pubrel_timeout] = "" as "not_released",
+        "of QoS 2 given up, as their PUBREL has not come in time";
 }
 
 impl DropReason {

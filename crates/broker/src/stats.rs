@@ -129,6 +129,12 @@ counters! {
         packets_publish_auth_error = "packets.publish.auth_error",
         /// PUBLISH packets dropped because they exceed a limit of the client.
         packets_publish_dropped = "packets.publish.dropped",
+        /// QoS 0 messages dropped because the client is not connected.
+        delivery_dropped_offline = "delivery.dropped.offline",
+        /// Messages that a hook server has refused.
+        messages_dropped_intercepted = "messages.dropped.intercepted",
+        /// Wills that the ACL has denied.
+        messages_dropped_will_denied = "messages.dropped.will_denied",
         /// PUBACK packets from clients.
         packets_puback_received = "packets.puback.received",
         /// PUBACK packets to clients.

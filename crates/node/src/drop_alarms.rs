@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use broker::{DropReason, Drops, Tally};
 use parking_lot::Mutex;
+use platform::Clock;
 use serde_json::json;
 
 use crate::control::message::ControlHandle;
@@ -25,7 +26,17 @@ const NAMED_MAX: usize = 3;
 pub struct NodeDrops {
     /// Messages that no shard has counted, until they are collected.
     pending: Mutex<Drops>,
-    totals: Mutex<BTreeMap<DropReason, u64>>,
+    records: Mutex<BTreeMap<DropReason, DropRecord>>,
+}
+
+/// The messages of one reason since the start of the node.
+#[derive(Clone, Default)]
+pub struct DropRecord {
+    pub total: u64,
+    /// Milliseconds since 1970.
+    pub last_at: Option<u64>,
+    /// The messages of the active or last alarm.
+    pub last_episode: Tally,
 }
 
 impl NodeDrops {
@@ -36,7 +47,11 @@ impl NodeDrops {
 
     /// The numbers since the start of the node.
     pub fn totals(&self) -> BTreeMap<DropReason, u64> {
-        self.totals.lock().clone()
+        self.records.lock().iter().map(|(reason, record)| (*reason, record.total)).collect()
+    }
+
+    pub fn record(&self, reason: DropReason) -> DropRecord {
+        self.records.lock().get(&reason).cloned().unwrap_or_default()
     }
 }
 
@@ -84,8 +99,9 @@ impl Episodes {
         }
         let now = Instant::now();
         for (reason, tally) in drops.iter() {
-            *node.totals.lock().entry(reason).or_default() += tally.total();
             let all = self.add(reason, tally, now);
+            let (total, last_at) = (node.record(reason).total + tally.total(), Some(Clock::epoch().0));
+            node.records.lock().insert(reason, DropRecord { total, last_at, last_episode: all.clone() });
             let (list, name) = if reason.names_nodes() { ("nodes", "node") } else { ("clients", "clientid") };
             let worst: Vec<_> =
                 all.worst().iter().map(|(id, count)| json!({ name: id, "count": count })).collect();

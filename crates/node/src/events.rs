@@ -16,6 +16,8 @@ pub enum NodeEvent<'a> {
     MembersChanged,
     /// This node is alone and empty: it has left its cluster, was removed, or could not join one.
     LeftCluster,
+    /// This node has deleted the data of its cluster, to leave it or to join another one.
+    Wiped,
     /// The records of rules or resources have changed.
     RulesChanged,
     /// A peer has failed. It had these client ids.

@@ -15,7 +15,13 @@ use crate::state::Admin;
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/metrics" text, "Returns all metrics of this node as text for Prometheus." -> Text;
     GET "/api/v4/emqx_prometheus" by_type, "Returns the metrics of this node: `type=prometheus` as that text, `type=json` (default) as JSON." -> OrText<BTreeMap<String, BTreeMap<String, f64>>> where ["type"];
+    GET "/api/v4/metrics/descriptions" descriptions, "Returns the meaning of each metric, by its name." -> BTreeMap<String, String>;
 };
+
+async fn descriptions(admin: &Admin, _: Request) -> Result<Answer> {
+    let all = admin.metrics.all().await;
+    Answer::data(&all.iter().map(|metric| (&metric.name, &metric.help)).collect::<BTreeMap<_, _>>())
+}
 
 async fn text(admin: &Admin, _: Request) -> Result<Answer> {
     Ok(Answer::Text(StatusCode::OK, exposition(&admin.metrics.all().await)))

@@ -3,11 +3,11 @@
 use serde_json::Value;
 
 use super::{
-    accounts, acl, alarms, audit, bans, bridges, buffers, certificates, clients, cluster, cluster_traces,
-    dashboard_sessions, data, dead_letters, delayed, durable, explain, health, history, hook_servers, limits,
-    links, listeners, log, measured, message_trace, metrics, modules, monitor, nodes, openapi, publish,
-    resources, retained, rule_types, rules, settings, shared, subscriptions, telemetry, traces, users,
-    web_hook,
+    accounts, acl, alarms, audit, back_ends, bans, bridges, buffers, certificates, clients, cluster,
+    cluster_traces, dashboard_sessions, data, dead_letters, delayed, drops, durable, explain, health,
+    history, hook_servers, limits, links, listeners, log, measured, message_trace, metrics, modules, monitor,
+    nodes, openapi, publish, resources, retained, rule_types, rules, settings, shared, subscriptions,
+    telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -22,6 +22,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("health", health::ENDPOINTS, &[]),
     Topic("metrics", metrics::ENDPOINTS, &[]),
     Topic("monitor", monitor::ENDPOINTS, monitor::QUERIES),
+    Topic("drops", drops::ENDPOINTS, drops::QUERIES),
     Topic("clients", clients::ENDPOINTS, clients::QUERIES),
     Topic("history", history::ENDPOINTS, history::QUERIES),
     Topic("durable", durable::ENDPOINTS, durable::QUERIES),
@@ -36,6 +37,7 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("bans", bans::ENDPOINTS, &[]),
     Topic("users", users::ENDPOINTS, &[]),
     Topic("acl", acl::ENDPOINTS, acl::QUERIES),
+    Topic("back_ends", back_ends::ENDPOINTS, back_ends::QUERIES),
     Topic("explain", explain::ENDPOINTS, explain::QUERIES),
     Topic("accounts", accounts::ENDPOINTS, &[]),
     Topic("measured", measured::ENDPOINTS, measured::QUERIES),
@@ -104,6 +106,10 @@ mod tests {
             r#"{"DeactivateAlarm":"a"}"#,
             r#""ClearPastAlarms""#,
             r#"{"Monitor":7}"#,
+            r#""LoadTicks1""#,
+            r#"{"LoadTimeline1":"e@h"}"#,
+            r#""Drops""#,
+            r#""BackEnds""#,
             r#""Links""#,
             r#"{"History":"c"}"#,
             r#""Settings""#,

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::error_streak::ErrorStreak;
 use super::{BackEnd, ClientProfile, LoginAnswer};
-use crate::method::{Answer, Denial};
+use crate::method::{Answer, Denial, UNDECIDED};
 
 /// Requests that a back end gets at a time. The others wait.
 const AT_A_TIME: usize = 512;
@@ -99,7 +99,7 @@ impl Limiter {
             self.ask_once(&self.logins, &request, || self.back_end.login(client, password.as_deref())).await;
         let is_undecided =
             matches!(answer, Ok(LoginAnswer::Deny(Denial::ServerUnavailable | Denial::ServerBusy)));
-        let undecided = is_undecided.then(|| Fault::BadAnswer("it says neither yes nor no to logins".into()));
+        let undecided = is_undecided.then(|| Fault::BadAnswer(UNDECIDED.into()));
         self.login_errors.lock().note(client, answer.as_ref().err().or(undecided.as_ref()));
         answer
     }

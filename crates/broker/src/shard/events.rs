@@ -102,7 +102,7 @@ impl Shard {
             Some(Close::ByServer(Reason::ReceiveMaximumExceeded)) => DropReason::ReceiveMaximum,
             Some(_) => return,
         };
-        self.stats.packets_publish_inuse += u64::from(reason == DropReason::Duplicate);
+        reason.count(&mut self.stats, 1);
         if self.wants(EventKind::Dropped)
             && let Some(topic) = &self.topic_of(conn, &publish, fx)
         {

@@ -98,6 +98,7 @@ impl Control {
         self.clear_exclusive();
         self.has_stored_sessions = false;
         self.fx.data.wipe(why);
+        self.fx.watchers.notify(NodeEvent::Wiped);
         for node in self.fx.peers.ids() {
             self.fx.forget_node(node);
         }

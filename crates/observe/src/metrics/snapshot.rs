@@ -27,13 +27,13 @@ pub struct Snapshot {
     pub(super) lanes: LaneMetrics,
     pub(super) replica: Option<ReplicaStatus>,
     pub(super) problems: Vec<&'static Row>,
-    pub(super) drops: BTreeMap<DropReason, u64>,
+    pub drops: BTreeMap<DropReason, u64>,
     pub latency: Histogram,
     pub(super) disk_syncs: Histogram,
     /// Bytes of records that wait for the disk.
     pub(super) disk_bytes_waiting: u64,
     pub(super) is_disk_failing: bool,
-    pub(super) retained: u64,
+    pub retained: u64,
     pub(super) delayed: u64,
     /// Bytes used by the node, and their limit; 0 without a limit.
     pub memory: (u64, u64),
@@ -48,6 +48,11 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Routes of all running nodes.
+    pub fn routes(&self) -> u64 {
+        self.cluster.routes + self.gauges.replicated_routes
+    }
+
     /// Messages that the replicated sessions have refused, or dropped while this node led.
     pub fn dropped_by_log(&self) -> u64 {
         self.stats.durable_refused + self.replica.as_ref().map_or(0, |replica| replica.dropped)
@@ -77,7 +82,7 @@ impl Snapshot {
     }
 
     fn add_stats(&self, peaks: &mut BTreeMap<&'static str, u64>, all: &mut Vec<Metric>) {
-        let (gauges, routes) = (&self.gauges, self.cluster.routes + self.gauges.replicated_routes);
+        let (gauges, routes) = (&self.gauges, self.routes());
         for (name, value, help) in [
             ("connections", gauges.sessions, "Clients with a session, connected or not."),
             ("live_connections", gauges.connections, "Connected clients."),

@@ -1,0 +1,80 @@
+//! The sources of authentication and ACL that are in force: their order, state and latency.
+
+use auth::{SourceState, SourceStatus};
+use config::{Anonymous, HOOK_SOURCE, Verdict, Zone};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::schema::OfCluster;
+use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
+use crate::state::Admin;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/back_ends" back_ends, "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency." -> OfCluster<NodeBackEnds>;
+    GET "/api/v4/nodes/{node}/back_ends" back_ends, "Returns the same for one node." -> OfCluster<NodeBackEnds>;
+};
+
+query_table! {
+    "BackEnds" ReadBackEnds -> NodeBackEnds = |admin| local_back_ends(admin);
+}
+
+/// The sources of one node, in the order in which it asks them.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct NodeBackEnds {
+    node: String,
+    authentication: Vec<SourceStatus>,
+    acl: Vec<SourceStatus>,
+    /// The zones that have a listener.
+    zones: Vec<ZoneSources>,
+}
+
+/// The sources that a zone asks, and its decisions if none of them knows a client.
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct ZoneSources {
+    /// Empty for the listeners without a zone.
+    zone: String,
+    authentication: Vec<String>,
+    allows_anonymous: bool,
+    acl: Vec<String>,
+    allows_unmatched: bool,
+}
+
+async fn back_ends(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = query::all(admin, request.scope(), ReadBackEnds).await?;
+    Answer::of_cluster(&all.into_iter().map(|(_, reply)| reply).collect::<Vec<_>>())
+}
+
+fn local_back_ends(admin: &Admin) -> NodeBackEnds {
+    let (sources, settings) = (admin.node.shared.access_control.sources(), admin.node.settings());
+    let (mut authentication, mut acl) = (sources.login_status(), sources.acl_status());
+    if let Some(error) =
+        admin.integration.exhook.status().into_iter().flatten().find_map(|server| server.error)
+    {
+        for hook in authentication.iter_mut().chain(&mut acl).filter(|source| source.name == HOOK_SOURCE) {
+            (hook.state, hook.error) = (SourceState::Down, Some(error.clone()));
+        }
+    }
+    let of_zone = |zone: &Zone| ZoneSources {
+        zone: zone.name.to_string(),
+        authentication: if zone.bypass_auth_plugins {
+            Vec::new()
+        } else {
+            asked(&zone.auth_sources, &authentication)
+        },
+        allows_anonymous: zone.allow_anonymous == Anonymous::Allow,
+        acl: if zone.enable_acl { asked(&zone.acl_sources, &acl) } else { Vec::new() },
+        allows_unmatched: !zone.enable_acl || zone.acl_nomatch == Verdict::Allow,
+    };
+    let used =
+        settings.zones.values().filter(|zone| settings.listeners.iter().any(|it| it.zone.name == zone.name));
+    let zones = used.map(|zone| of_zone(zone)).collect();
+    NodeBackEnds { node: admin.node.name.clone(), authentication, acl, zones }
+}
+
+/// A zone that names no sources asks all.
+fn asked(named: &[String], all: &[SourceStatus]) -> Vec<String> {
+    if named.is_empty() {
+        return all.iter().map(|source| source.name.clone()).collect();
+    }
+    named.iter().filter(|name| all.iter().any(|source| source.name == **name)).cloned().collect()
+}

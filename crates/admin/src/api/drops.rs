@@ -1,0 +1,73 @@
+//! Dropped and refused messages by reason.
+
+use broker::DropReason;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::rest::schema::OfCluster;
+use crate::rest::{Answer, Endpoint, Request, Result, endpoint_table, query, query_table};
+use crate::state::Admin;
+
+pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
+    GET "/api/v4/drops" drops, "Counts the dropped and refused messages of all running nodes by reason, with the clients that had most." -> OfCluster<DropsOfNode>;
+    GET "/api/v4/nodes/{node}/drops" drops, "Returns the same for one node." -> OfCluster<DropsOfNode>;
+};
+
+query_table! {
+    "Drops" ReadDrops -> Vec<DropCount> = |admin| local_drops(admin).await;
+}
+
+#[derive(Serialize, JsonSchema)]
+struct DropsOfNode {
+    node: String,
+    drops: Vec<DropCount>,
+}
+
+/// The messages of one reason since the start of the node.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub(super) struct DropCount {
+    /// A word, such as `queue_full`.
+    reason: String,
+    /// The words that follow "12 messages".
+    text: String,
+    count: u64,
+    /// `null` for a reason that belongs to normal operation. Such a reason has no time, clients or peers.
+    alarm: Option<String>,
+    /// The last time, in milliseconds since 1970.
+    last_at: Option<u64>,
+    /// Up to 8 clients or shared groups that had most messages during the last alarm.
+    clients: Vec<DropShare>,
+    /// The same for nodes that messages have waited for.
+    peers: Vec<DropShare>,
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+struct DropShare {
+    name: String,
+    count: u64,
+}
+
+async fn drops(admin: &Admin, request: Request) -> Result<Answer> {
+    let all = query::all(admin, request.scope(), ReadDrops).await?.into_iter();
+    Answer::of_cluster(&all.map(|(node, drops)| DropsOfNode { node, drops }).collect::<Vec<_>>())
+}
+
+async fn local_drops(admin: &Admin) -> Vec<DropCount> {
+    let stats = admin.metrics.sample().await.stats;
+    let count = |reason: DropReason| {
+        let record = admin.node.drops.record(reason);
+        let worst = record.last_episode.worst().into_iter();
+        let worst = worst.map(|(name, count)| DropShare { name: name.to_owned(), count }).collect();
+        let (clients, peers) = if reason.names_nodes() { (Vec::new(), worst) } else { (worst, Vec::new()) };
+        DropCount {
+            reason: reason.word().to_owned(),
+            text: reason.text().to_owned(),
+            count: reason.counted_in(&stats).unwrap_or(record.total),
+            alarm: Some(reason.alarm().to_owned()).filter(|alarm| !alarm.is_empty()),
+            last_at: record.last_at,
+            clients,
+            peers,
+        }
+    };
+    DropReason::all().map(count).collect()
+}

@@ -1,0 +1,149 @@
+//! Counts the answers of each source of authentication and ACL, and measures the time that clients wait for them.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
+
+use broker::access::Verdict;
+use parking_lot::Mutex;
+use platform::Clock;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::method::{Answer, Check, Denial, UNDECIDED, Work};
+
+/// Answers whose times are kept.
+const TIMES_MAX: usize = 200;
+
+/// The verdict of a source, `None` if it leaves the decision to the next one, or its error.
+pub(crate) type Outcome<'a> = Result<Option<Verdict>, &'a str>;
+
+/// The use of one source, either for logins or for the ACL. An answer that a shard gets at once takes no lock.
+#[derive(Default)]
+pub(crate) struct Usage {
+    allowed: AtomicU64,
+    denied: AtomicU64,
+    no_match: AtomicU64,
+    failed: AtomicU64,
+    is_failing: AtomicBool,
+    times_ms: Mutex<VecDeque<f64>>,
+    last_error: Mutex<Option<(u64, String)>>,
+}
+
+/// A source of authentication or ACL on one node.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct SourceStatus {
+    /// The name in `auth_order` or `acl_order`.
+    pub name: String,
+    pub state: SourceState,
+    /// Since the source was switched on. `null` for the built-in ACL rules and the file, which are on the path of messages.
+    pub answers: Option<SourceAnswers>,
+    /// The median wait for the last 200 answers, without errors and answers that needed no wait.
+    pub latency_ms_p50: Option<f64>,
+    pub latency_ms_p99: Option<f64>,
+    /// The last error. It stays when the source answers again.
+    pub error: Option<String>,
+    /// Milliseconds since 1970.
+    pub error_at: Option<u64>,
+}
+
+/// `unused`: no client has needed the back end since it was loaded. `failing`: its last request has failed. `down`: it has an alarm.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceState {
+    #[default]
+    Up,
+    Unused,
+    Failing,
+    Down,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SourceAnswers {
+    pub allowed: u64,
+    pub denied: u64,
+    /// The next source was asked.
+    pub no_match: u64,
+    pub failed: u64,
+}
+
+impl Usage {
+    /// Counts the answer of a login method, now or when it comes.
+    pub fn watch(self: &Arc<Self>, check: Check) -> Check {
+        let timed = |work: Work| -> Work {
+            let (usage, began) = (self.clone(), Instant::now());
+            Box::new(move |done| {
+                work(Box::new(move |answer| {
+                    usage.count_since(began, outcome_of(&answer));
+                    done(answer);
+                }));
+            })
+        };
+        match check {
+            Check::Done(answer) => {
+                self.count(outcome_of(&answer));
+                Check::Done(answer)
+            }
+            Check::Slow(work) => Check::Slow(timed(work)),
+            Check::Asked(work) => Check::Asked(timed(work)),
+        }
+    }
+
+    /// Counts an answer that a client has waited for.
+    pub fn count_since(&self, began: Instant, outcome: Outcome<'_>) {
+        // An open circuit breaker fails at once, which would look like a fast server.
+        if outcome.is_ok() {
+            let mut times = self.times_ms.lock();
+            times.truncate(TIMES_MAX - 1);
+            times.push_front(began.elapsed().as_micros() as f64 / 1_000.0);
+        }
+        self.count(outcome);
+    }
+
+    fn count(&self, outcome: Outcome<'_>) {
+        let counter = match outcome {
+            Ok(Some(Verdict::Allow)) => &self.allowed,
+            Ok(Some(Verdict::Deny)) => &self.denied,
+            Ok(None) => &self.no_match,
+            Err(error) => {
+                *self.last_error.lock() = Some((Clock::epoch().0, error.to_owned()));
+                &self.failed
+            }
+        };
+        counter.fetch_add(1, Ordering::Relaxed);
+        self.is_failing.store(outcome.is_err(), Ordering::Relaxed);
+    }
+
+    pub fn status(&self) -> SourceStatus {
+        let mut times = Vec::from(self.times_ms.lock().clone());
+        times.sort_by(f64::total_cmp);
+        let percentile = |percent: usize| times.get(times.len() * percent / 100).copied();
+        let [allowed, denied, no_match, failed] = [&self.allowed, &self.denied, &self.no_match, &self.failed]
+            .map(|count| count.load(Ordering::Relaxed));
+        let (error_at, error) = self.last_error.lock().clone().unzip();
+        SourceStatus {
+            state: if self.is_failing.load(Ordering::Relaxed) {
+                SourceState::Failing
+            } else {
+                SourceState::Up
+            },
+            answers: Some(SourceAnswers { allowed, denied, no_match, failed }),
+            latency_ms_p50: percentile(50),
+            latency_ms_p99: percentile(99),
+            error,
+            error_at,
+            ..SourceStatus::default()
+        }
+    }
+}
+
+fn outcome_of(answer: &Answer) -> Outcome<'_> {
+    match answer {
+        Answer::Allow(_) => Ok(Some(Verdict::Allow)),
+        Answer::Deny(Denial::ServerUnavailable | Denial::ServerBusy) => Err(UNDECIDED),
+        Answer::Deny(_) => Ok(Some(Verdict::Deny)),
+        Answer::Unknown | Answer::Provisional(_) => Ok(None),
+        Answer::Failed(error) => Err(error),
+    }
+}
