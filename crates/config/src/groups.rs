@@ -9,7 +9,7 @@ use crate::settings::{
     access, alarms, bridge, broker, cluster, exhook, gateways, listener, log, management, modules,
     monitoring, node, retainer, rule_engine, zone,
 };
-use crate::table::{Effect, Row, split_words};
+use crate::table::{Applies, Effect, Row, split_words};
 
 /// A group of rows in one file: `etc/emqx.conf`, or the file of a plugin under `etc/plugins/`.
 pub(crate) struct Group {
@@ -121,6 +121,12 @@ pub(crate) fn declared(key: &str) -> Option<(&'static str, &'static Row)> {
         return Some(*found);
     }
     INDEX.free.get(&split_words(key).count())?.iter().find(|(_, row)| row.matches(key)).copied()
+}
+
+/// Returns the time at which a running node uses a new value of a key. A key without an effect never needs a restart.
+pub fn applies(key: &str) -> Applies {
+    let row = declared(key).filter(|(_, row)| row.effect == Effect::Works);
+    row.map_or(Applies::AtOnce, |(_, row)| row.applies)
 }
 
 /// Rows with the names of their groups.

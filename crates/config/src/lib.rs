@@ -29,6 +29,7 @@ mod values;
 mod warnings;
 
 pub use environment::{EPMD_PORT, Environment};
+pub use groups::applies;
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{Section, load, locate_node, reload};
 pub use problem::{Origin, Problem, Problems};
@@ -71,7 +72,7 @@ pub use settings::zone::{
 };
 pub use suggest::nearest_word;
 pub use switches::{Switch, SwitchFile, Switches};
-pub use table::Effect;
+pub use table::{Applies, Effect};
 pub use value::{ListenAddress, Rate, Secret};
 pub use values::Values;
 

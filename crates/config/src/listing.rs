@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::groups::{all_rows, declared};
+use crate::groups::{all_rows, applies, declared};
 use crate::problem::Origin;
 use crate::settings::Settings;
-use crate::table::{Effect, Row};
+use crate::table::{Applies, Effect, Row};
 use crate::value::without_login;
 use crate::values::Values;
 
@@ -22,6 +22,7 @@ pub struct ListedSetting {
     /// The line or variable; `None`: the default counts.
     pub origin: Option<Origin>,
     pub has_effect: bool,
+    pub applies: Applies,
     pub description: String,
 }
 
@@ -128,6 +129,7 @@ fn listed(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> 
         default: row.default.map(|default| if is_secret { HIDDEN } else { default }),
         origin,
         has_effect: row.effect == Effect::Works,
+        applies: applies(key),
         description: row.doc.to_owned(),
     }
 }

@@ -18,6 +18,14 @@ A duration is a sum of numbers with the units `ms`, `s`, `m`, `h`, `d`, `w` or `
 or a number with `KB`, `MB` or `GB`. `include path` adds the lines of another file for keys that this file does not set. `$(key)` in a value
 is replaced by the value of that key. `bin/emqx check_conf` checks all files and lists the lines without an effect.
 
+*Applies* says when a running node uses a new value, after `emqx_ctl conf reload` or `emqx_ctl conf set`:
+
+- *at once*: also for connected clients and absent sessions.
+- *unless announced*: at once, but an MQTT 5.0 connection keeps the value that its CONNACK has announced.
+- *unless replicated*: at once, but a persistent session with `quorum` keeps its value until its client connects again.
+- *new connections*: for each connection from now on.
+- *restart*: after the next start of the node.
+
 Settings of EMQ X 4.4 that have no effect in FlockMQ are [at the end](#settings-without-an-effect).
 ";
 
@@ -40,7 +48,9 @@ pub fn page() -> String {
                 if group.name != "core" {
                     out.push_str(&format!("In `{}`.\n\n", file_of(group.name)));
                 }
-                out.push_str("| key | type | default | shipped | description |\n|---|---|---|---|---|\n");
+                out.push_str(
+                    "| key | type | default | shipped | applies | description |\n|---|---|---|---|---|---|\n",
+                );
             }
             out.push_str(&table_line(row));
         }
@@ -94,7 +104,9 @@ fn table_line(row: &Row) -> String {
         _ => lines.into_iter().map(line).collect(),
     };
     let default = row.default.map(code).unwrap_or_default();
-    let cells = [code(row.key), kind_name(row.kind), default, shipped.join("<br>"), row.doc.to_owned()];
+    let applies = row.applies.word().replace('_', " ");
+    let cells =
+        [code(row.key), kind_name(row.kind), default, shipped.join("<br>"), applies, row.doc.to_owned()];
     format!("| {} |\n", cells.map(|cell| cell.replace('|', "\\|")).join(" | "))
 }
 

@@ -17,10 +17,12 @@
 /// ```
 ///
 /// The brackets hold a second row if a setting has another kind, default or description for some listeners or back ends.
+///
+/// `@ AtOnce` behind the parentheses is the [`Applies`] of the rows that name none. Without any mark a row needs a restart.
 macro_rules! settings {
     ($(
         $(#[$attribute:meta])*
-        pub struct $name:ident($reader:ident $(, $input:ident: $input_type:ty)*) {
+        pub struct $name:ident($reader:ident $(, $input:ident: $input_type:ty)*) $(@ $applies:ident)? {
             $($(#[doc = $doc:literal])* $field:ident: $type:ty = $value:expr $(, $rows:tt)?;)*
         }
     )*) => {$(
@@ -36,6 +38,8 @@ macro_rules! settings {
             }
 
             pub(crate) fn rows() -> Vec<$crate::table::Row> {
+                use $crate::table::Applies;
+                const APPLIES: Applies = [$(Applies::$applies,)? Applies::Restart][0];
                 const OF_FIELDS: &[&[$crate::table::Row]] = &[$(settings!(@rows [$($doc)*] $($rows)?)),*];
                 OF_FIELDS.concat()
             }
@@ -46,19 +50,20 @@ macro_rules! settings {
     (@value $reader:ident, $combine:expr, {$($rows:tt)*}) => { $reader.several($crate::table::rows!($($rows)*), $combine) };
     (@value $reader:ident, $value:expr) => { $value };
 
-    (@rows [$($doc:literal)*] [$($row:tt)*]) => { $crate::table::rows!($(#[doc = $doc])* $($row)*;) };
-    (@rows $doc:tt {$($rows:tt)*}) => { $crate::table::rows!($($rows)*) };
+    (@rows [$($doc:literal)*] [$($row:tt)*]) => { $crate::table::rows!((APPLIES) $(#[doc = $doc])* $($row)*;) };
+    (@rows $doc:tt {$($rows:tt)*}) => { $crate::table::rows!((APPLIES) $($rows)*) };
     (@rows $doc:tt) => { &[] };
 }
 pub(crate) use settings;
 
-/// Makes an array of [`Row`]s from `"key": Kind = "default" else "general key" = "its default" where check => Effect("why");`.
+/// Makes an array of [`Row`]s from `"key": Kind = "default" else "general key" = "its default" @ Applies where check => Effect("why");`.
 /// Only the key and the kind are required.
 macro_rules! rows {
-    ($(
+    (($usual:expr) $(
         $(#[doc = $doc:literal])*
         $key:literal: $kind:ident $([$($word:literal),+])? $(= $default:literal)?
         $(else $general_key:literal $(= $general_default:literal)?)?
+        $(@ $applies:ident)?
         $(where $check:path)?
         $(=> $effect:ident($why:expr))?;
     )*) => {
@@ -66,11 +71,13 @@ macro_rules! rows {
             doc: concat!($($doc),*).trim_ascii(),
             $(default: Some($default),)?
             $(general_key: Some($general_key), $(general_default: Some($general_default),)?)?
+            applies: [$($crate::table::Applies::$applies,)? $usual][0],
             $(check: Some($check),)?
             $(effect: $crate::table::Effect::$effect($why),)?
             ..$crate::table::Row::new($key, $crate::table::Kind::$kind $((&[$($word),+]))?)
         }),*] }
     };
+    ($($rows:tt)*) => { $crate::table::rows!(($crate::table::Applies::Restart) $($rows)*) };
 }
 pub(crate) use rows;
 
@@ -88,6 +95,7 @@ pub(crate) struct Row {
     /// A rule that a line must meet even if nothing reads it. With a general key it is the rule of that key.
     pub check: Option<Check>,
     pub effect: Effect,
+    pub applies: Applies,
     /// The description. A setting without an effect has none.
     pub doc: &'static str,
 }
@@ -105,6 +113,7 @@ impl Row {
             general_default: None,
             check: None,
             effect: Effect::Works,
+            applies: Applies::Restart,
             doc: "",
         }
     }
@@ -197,6 +206,39 @@ pub enum Effect {
     NoEffect(&'static str),
     /// It is accepted and has no effect in this version; the text names the missing feature.
     Later(&'static str),
+}
+
+/// The time at which a running node uses a new value (ADR 0048).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Applies {
+    /// At once, also for connected clients and absent sessions.
+    AtOnce,
+    /// At once, but an MQTT 5.0 connection keeps the value that its CONNACK has announced.
+    UnlessAnnounced,
+    /// At once, but a replicated session keeps its value until its client connects again.
+    UnlessReplicated,
+    /// For each connection from now on.
+    NewConnections,
+    /// After a restart.
+    Restart,
+}
+
+impl Applies {
+    /// Returns true if a new value needs no restart.
+    pub fn is_live(self) -> bool {
+        self != Applies::Restart
+    }
+
+    /// Returns the word in listings.
+    pub fn word(self) -> &'static str {
+        match self {
+            Applies::AtOnce => "at_once",
+            Applies::UnlessAnnounced => "unless_announced",
+            Applies::UnlessReplicated => "unless_replicated",
+            Applies::NewConnections => "new_connections",
+            Applies::Restart => "restart",
+        }
+    }
 }
 
 /// The most frequent reason for [`Effect::NoEffect`].

@@ -11,7 +11,7 @@ use crate::values::Values;
 settings! {
     /// Settings of authentication and ACL that count for the whole node.
     #[derive(Debug, Clone)]
-    pub struct Access(reader) {
+    pub struct Access(reader) @ AtOnce {
         /// File of access rules.
         acl_file: Option<PathBuf> = optional(path), ["acl_file": Text];
         /// Cache of decisions; `None`: off.

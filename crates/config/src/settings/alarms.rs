@@ -10,7 +10,7 @@ use crate::values::Values;
 settings! {
     /// `os_mon.*`: limits at which the host causes an alarm. Watermarks are percentages.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct HostAlarms(reader) {
+    pub struct HostAlarms(reader) @ AtOnce {
         /// Interval at which the use of the processors is checked.
         cpu_check_interval: Duration = interval, ["os_mon.cpu_check_interval": Seconds = "60s"];
         /// Use of the processors at which the alarm `high_cpu_usage` begins.
@@ -25,7 +25,7 @@ settings! {
 
     /// `alarm.*`: reports of alarms, and the history.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Alarms(reader) {
+    pub struct Alarms(reader) @ AtOnce {
         /// Reports of the beginning and the end of an alarm: `log`, `publish` (under `$SYS/brokers/NODE/alarms/`) or both.
         actions: AlarmActions = actions, ["alarm.actions": Text = "log,publish"];
         /// Maximum number of past alarms that a node keeps.

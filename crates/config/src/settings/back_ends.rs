@@ -23,7 +23,7 @@ use crate::values::Values;
 settings! {
     /// The back ends that are switched on, and the order of all sources.
     #[derive(Debug, Clone, Default)]
-    pub struct BackEnds(reader, plugins: &Switches, for_auth: &[&str], for_acl: &[&str]) {
+    pub struct BackEnds(reader, plugins: &Switches, for_auth: &[&str], for_acl: &[&str]) @ AtOnce {
         /// Back ends that are asked first whether a client may connect, separated by commas: `http`, `jwt`, `ldap`, `mnesia` (the
         /// built-in users), `mongo`, `mysql`, `pgsql`, `redis`. The others follow in the order in which they were switched on.
         auth_order: Vec<String> = |it| order(&string(it), for_auth), ["auth_order": Text = "none"];

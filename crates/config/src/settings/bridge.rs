@@ -12,7 +12,7 @@ use crate::value::{self, Secret};
 settings! {
     /// `bridge.mqtt.NAME.*`.
     #[derive(Debug, Clone)]
-    pub struct Bridge(reader, name: &str) {
+    pub struct Bridge(reader, name: &str) @ AtOnce {
         name: String = name.to_owned();
         /// The other broker, as `HOST` or `HOST:PORT`. The port is 1883 without one. The name of a node is refused.
         address: String = string, ["bridge.mqtt.$name.address": Text];

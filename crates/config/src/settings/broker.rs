@@ -11,23 +11,23 @@ use crate::values::Values;
 settings! {
     /// `broker.*`, and the keys of `mqtt.*` that no zone can override.
     #[derive(Debug, Clone)]
-    pub struct Broker(reader) {
+    pub struct Broker(reader) @ AtOnce {
         /// Interval at which the topics under `$SYS` are published.
         sys_interval: Duration = duration, ["broker.sys_interval": Duration = "1m"];
         /// Interval at which uptime and time of day are published under `$SYS`.
         sys_heartbeat: Duration = duration, ["broker.sys_heartbeat": Duration = "30s"];
         /// Looks up each client id on all nodes, so that a client finds its session from every node. off: looks it up on this
         /// node only.
-        enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on"];
+        enable_session_registry: bool = flag, ["broker.enable_session_registry": Flag = "on" @ Restart];
         /// Nodes whose disks count for `mqtt.session_durability = quorum`, if the cluster has so many. More than half of them have to
         /// run: 3 survive the loss of one, 5 that of two. Other nodes keep a copy without a vote.
-        session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3"];
+        session_replicas: usize = number, ["mqtt.session_replicas": OneOf["1", "2", "3", "4", "5", "6", "7"] = "3" @ Restart];
         /// Time after which one of two nodes goes on with the replicated sessions alone. Messages may then come twice. With `off` it waits
         /// for the other node.
         session_alone_after: Option<Duration> = |it| (!it.is("off")).then(|| duration(it)),
-            ["mqtt.session_alone_after": DurationOr["off"] = "off"];
+            ["mqtt.session_alone_after": DurationOr["off"] = "off" @ Restart];
         /// Bytes a second that a node sends from its disk to nodes that catch up, beside new messages; 0 is no limit.
-        session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB"];
+        session_move_rate: Option<u64> = nonzero(bytes), ["mqtt.session_move_rate": ByteSize = "100MB" @ Restart];
         /// `mqtt.session_quorum_wait`, for messages of the HTTP API. Clients have the value of their zone.
         session_quorum_wait: Duration = Zone::named(reader, "").session_quorum_wait;
         /// Choice of the member of a shared group that gets a message.

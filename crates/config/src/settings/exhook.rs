@@ -10,7 +10,7 @@ use crate::value;
 settings! {
     /// `exhook.*`.
     #[derive(Debug, Clone)]
-    pub struct ExHook(reader) {
+    pub struct ExHook(reader) @ AtOnce {
         /// Effect of a server that fails, or has not been reached yet. `deny` refuses the login or the operation; `ignore` asks the next
         /// source. A message is published in both cases.
         denies_on_failure: bool = |it| !it.is("ignore"), ["exhook.request_failed_action": OneOf["ignore", "deny"] = "deny"];
@@ -32,7 +32,7 @@ settings! {
 settings! {
     /// `exhook.server.NAME.*`.
     #[derive(Debug, Clone)]
-    pub struct HookServer(reader, word: &str) {
+    pub struct HookServer(reader, word: &str) @ AtOnce {
         name: String = word.to_owned();
         /// Address of a server, such as `http://127.0.0.1:9000`; `https` for TLS. Servers are asked in the order of their names.
         url: String = http_url, ["exhook.server.$name.url": Text];
@@ -55,7 +55,7 @@ settings! {
 settings! {
     /// Options of an outgoing TCP connection.
     #[derive(Debug, Clone, Copy)]
-    pub struct SocketOptions(reader) {
+    pub struct SocketOptions(reader) @ AtOnce {
         /// TCP keep-alive on the connections to the server.
         keepalive: bool = flag, ["exhook.server.$name.socket_options.keepalive": Boolean = "true"];
         /// Sends small requests at once (`TCP_NODELAY`).

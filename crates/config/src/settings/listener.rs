@@ -16,8 +16,8 @@ use crate::values::Values;
 
 settings! {
     /// `listener.PROTOCOL.NAME.*`.
-    #[derive(Debug, Clone)]
-    pub struct Listener(reader, protocol: Protocol, name: &str, zones: &Zones) {
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Listener(reader, protocol: Protocol, name: &str, zones: &Zones) @ NewConnections {
         /// Protocol below MQTT.
         protocol: Protocol = protocol;
         /// Name, such as `external`.
@@ -41,12 +41,12 @@ settings! {
         /// Maximum number of clients that connect per second.
         max_conn_rate: Option<u32> = nonzero(number), ["listener.{tcp,ssl,ws,wss,quic}.$name.max_conn_rate": Integer];
         /// Zone of the clients of this listener.
-        zone: Arc<Zone> = |it| Arc::clone(&zones[&string(it)]), ["listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text];
+        zone: Arc<Zone> = |it| Arc::clone(&zones[&string(it)]), ["listener.{tcp,ssl,ws,wss,quic}.$name.zone": Text @ AtOnce];
         /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
         rate_limit: Option<Rate> = rate, [
-            "listener.{tcp,ssl,ws,quic}.$name.rate_limit": Text = "undefined";
+            "listener.{tcp,ssl,ws,quic}.$name.rate_limit": Text = "undefined" @ AtOnce;
             /// Maximum number of bytes that a connection may send in a time, such as `100KB,10s`.
-            "listener.wss.$name.rate_limit": Text
+            "listener.wss.$name.rate_limit": Text @ AtOnce
         ];
         /// Rule for the source addresses of connections: `allow all`, `deny 10.0.0.0/8`. The first matching rule counts, in the
         /// order of their numbers. An address without a matching rule is accepted.
@@ -61,9 +61,9 @@ settings! {
         /// Maximum number of connections that wait to be accepted.
         backlog: u32 = number, ["listener.{tcp,ssl,ws,wss}.$name.backlog": Integer = "1024"];
         /// Maximum time that a client may read nothing while data waits for it.
-        send_timeout: Duration = duration, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout": Duration = "15s"];
+        send_timeout: Duration = duration, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout": Duration = "15s" @ AtOnce];
         /// Closes a client that exceeds `send_timeout`.
-        send_timeout_close: bool = flag, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout_close": Flag = "on"];
+        send_timeout_close: bool = flag, ["listener.{tcp,ssl,ws,wss,quic}.$name.send_timeout_close": Flag = "on" @ AtOnce];
         /// Receive buffer of the kernel for each socket.
         recbuf: Option<usize> = optional(size), ["listener.{tcp,ssl,ws,wss,quic}.$name.recbuf": ByteSize];
         /// Send buffer of the kernel for each socket.
@@ -94,7 +94,7 @@ settings! {
 
     /// WebSocket settings of a listener.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct WebSocket(reader) {
+    pub struct WebSocket(reader) @ NewConnections {
         /// Path in the URL of the WebSocket.
         path: String = string, ["listener.{ws,wss}.$name.mqtt_path": Text = "/mqtt"];
         /// Refuses clients that name no subprotocol.

@@ -10,8 +10,8 @@ use crate::values::Values;
 
 settings! {
     /// `log.*`.
-    #[derive(Debug, Clone)]
-    pub struct Log(reader) {
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct Log(reader) @ AtOnce {
         /// Destination of log messages. A node in the background (`emqx start`) has no console and writes to files.
         to: LogTo = choice([LogTo::File, LogTo::Console, LogTo::Both]), ["log.to": OneOf["file", "console", "both"] = "file"];
         /// Least severe level that is logged. `emqx_ctl log set-level` changes it at run time.
@@ -36,11 +36,11 @@ settings! {
             "log.rotation.count": Integer = "5" where between::<1, 100_000>;
         };
         /// File with the changes by operators, below `log.dir`; `off` for none. `log.rotation.size` and `log.rotation.count` limit it too.
-        audit: Option<Audit> = |it| audit(it, &dir, rotation), ["log.audit.file": File = "audit.log"];
+        audit: Option<Audit> = |it| audit(it, &dir, rotation), ["log.audit.file": File = "audit.log" @ Restart];
         /// Additional file for events of this level and of more severe ones, such as `log.error.file = error.log`.
         level_files: Vec<(Level, String)> = level_files, ["log.$level.file": File];
         /// Maximum number of events that wait to be written. Further events are dropped and counted.
-        queue_max: usize = number, ["log.drop_mode_qlen": Integer = "3000" where between::<1, 1_000_000>];
+        queue_max: usize = number, ["log.drop_mode_qlen": Integer = "3000" @ Restart where between::<1, 1_000_000>];
     }
 }
 

@@ -14,7 +14,7 @@ use crate::value::{self, ListenAddress, Secret};
 settings! {
     /// `management.*` and `dashboard.*`.
     #[derive(Debug, Clone)]
-    pub struct Management(reader, plugins: &Switches) {
+    pub struct Management(reader, plugins: &Switches) @ AtOnce {
         listeners: Vec<HttpListener> = listeners(reader, plugins);
         /// Items of a list if the request has no `_limit`. A request gets up to 10,000 items, or this number if it is larger.
         row_limit: usize = positive, ["management.max_row_limit": Integer = "10000"];
@@ -38,7 +38,7 @@ settings! {
 
     /// A port for operators.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct HttpListener(reader, service: &str, scheme: &str) {
+    pub struct HttpListener(reader, service: &str, scheme: &str) @ AtOnce {
         /// `http:management`, `https:dashboard`.
         name: String = format!("{scheme}:{service}");
         /// True if dashboard users log in, false if applications do.
@@ -73,7 +73,7 @@ settings! {
 
     /// Files and options of a port with TLS. `keyfile` and `certfile` are empty if they are not set.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct HttpTls(reader) {
+    pub struct HttpTls(reader) @ AtOnce {
         /// File of the private key.
         keyfile: PathBuf = path, ["{management,dashboard}.listener.https.keyfile": File];
         /// File of the certificate and its chain.

@@ -14,18 +14,18 @@ use crate::value::{between, not_negative};
 settings! {
     /// Modules and plugins, and `module.*`. The lists of a running node replace those of the files.
     #[derive(Debug, Clone)]
-    pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) {
+    pub struct Modules(reader, environment: &Environment, running: Option<&Modules>) @ AtOnce {
         /// File that lists the modules and whether they are on.
         module_file: SwitchFile = |it| switch_file(it, "data/loaded_modules", MODULES, environment.names("EMQX_LOADED_MODULES")),
-            ["modules.loaded_file": Text];
+            ["modules.loaded_file": Text @ Restart];
         /// The list of modules.
         loaded: Switches = running.map_or_else(|| switches(reader, &module_file), |it| it.loaded.clone());
         /// The file of the list of plugins. The loader reads the directory, before there are any settings.
         plugin_file: SwitchFile = |[_directory, it]| switch_file(it, "data/loaded_plugins", PLUGINS, environment.names("EMQX_LOADED_PLUGINS")), {
             /// Directory of the configuration files of the plugins.
-            "plugins.etc_dir": Text;
+            "plugins.etc_dir": Text @ Restart;
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
-            "plugins.loaded_file": Text;
+            "plugins.loaded_file": Text @ Restart;
         };
         /// The list of plugins.
         plugins: Switches = running.map_or_else(|| switches(reader, &plugin_file), |it| it.plugins.clone());
@@ -50,7 +50,7 @@ settings! {
 
     /// `module.slow_subs.*`: the search for subscriptions that get their messages late.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct SlowSubscriptions(reader) {
+    pub struct SlowSubscriptions(reader) @ AtOnce {
         /// Time of a message above which its subscription is listed as slow. `emqx_mod_slow_subs` must be on.
         threshold: Duration = duration, ["module.slow_subs.threshold": Duration = "500ms"];
         /// Time after which a subscription that is no longer slow leaves the list.

@@ -8,8 +8,8 @@ use crate::value::Secret;
 
 settings! {
     /// A receiver of the OpenTelemetry protocol over HTTP. `/v1/metrics` and `/v1/traces` are added to its URL.
-    #[derive(Debug, Clone)]
-    pub struct OpenTelemetry(reader) {
+    #[derive(Debug, Clone, PartialEq)]
+    pub struct OpenTelemetry(reader) @ AtOnce {
         /// URL of a receiver that takes the OpenTelemetry protocol over HTTP, `http://127.0.0.1:4318`. Without it nothing is sent.
         endpoint: String = http_url, ["opentelemetry.endpoint": Text];
         /// Headers of each request, `Authorization=Bearer TOKEN,NAME=VALUE`. They are not shown anywhere.
@@ -25,7 +25,7 @@ settings! {
 
     /// A push gateway of Prometheus.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct PushGateway(reader) {
+    pub struct PushGateway(reader) @ AtOnce {
         /// URL of a push gateway to which the node sends its metrics while the plugin `emqx_prometheus` is on. Without this line it
         /// sends none.
         server: String = string, ["prometheus.push.gateway.server": Text];

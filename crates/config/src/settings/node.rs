@@ -27,10 +27,10 @@ settings! {
         data_dir: PathBuf = path, ["node.data_dir": Text = "data"];
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
         /// control group.
-        max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"]];
+        max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
         /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.2 ms between its turns. That saves processor
         /// time, and delays messages by as much. Choose `off` if such a delay matters.
-        coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on"];
+        coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
         /// system calls ends processes that try.
         io_uring: bool = flag, ["node.io_uring": Flag = "on"];
@@ -51,7 +51,7 @@ settings! {
 
     /// `backup.*`.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct Backups(reader) {
+    pub struct Backups(reader) @ AtOnce {
         /// Interval of the backups in `data/backup`, such as `1d`.
         interval: Duration = backup_interval, ["backup.interval": DurationOr["off"] = "off"];
         /// Number of these backups that are kept.

@@ -11,7 +11,7 @@ use crate::values::Values;
 settings! {
     /// `retainer.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct Retainer(reader, plugins: &Switches) {
+    pub struct Retainer(reader, plugins: &Switches) @ AtOnce {
         /// True if messages are retained.
         enabled: bool = plugins.is_on("emqx_retainer");
         /// Maximum number of retained messages; 0 is no limit. At the limit, messages for new topics are not retained.

@@ -6,7 +6,7 @@ use crate::table::settings;
 settings! {
     /// `module.rewrite.*` and `module.subscription.*`. A list of rules has keys and texts, in the order in which they are tried.
     #[derive(Debug, Clone, Default)]
-    pub struct Rewriting(reader) {
+    pub struct Rewriting(reader) @ AtOnce {
         /// `FILTER REGEX TARGET`: rewrites the topics of messages and the filters of subscriptions. `emqx_mod_rewrite` must be on.
         common_rules: Vec<(String, String)> = last_first, ["module.rewrite.rule.$id": Text];
         /// A rewrite rule only for messages.

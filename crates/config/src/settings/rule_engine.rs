@@ -18,7 +18,7 @@ const EVENTS: [&str; 7] = [
 settings! {
     /// `rule_engine.*`.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct RuleEngine(reader) {
+    pub struct RuleEngine(reader) @ AtOnce {
         /// Rules skip the messages of the broker under `$SYS`, even if they name these topics.
         ignore_sys_message: bool = flag, ["rule_engine.ignore_sys_message": Flag = "on"];
         /// With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names:

@@ -11,7 +11,7 @@ use crate::values::Values;
 settings! {
     /// TLS settings of a listener. `identity` is the part of a certificate that names its client.
     #[derive(Debug, Clone, PartialEq, Eq)]
-    pub struct ListenerTls(reader, identity: Option<CertPart>) {
+    pub struct ListenerTls(reader, identity: Option<CertPart>) @ NewConnections {
         /// `verify_peer` asks clients for a certificate and verifies it, `verify_none` does not.
         verify_peer: bool = verify_peer, ["listener.{ssl,wss,quic}.$name.verify": Atom];
         /// Refuses clients without a certificate, if `verify` is `verify_peer`.
@@ -103,7 +103,7 @@ settings! {
 
     /// Intervals for the download of revocation lists.
     #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-    pub struct RevocationPace(reader) {
+    pub struct RevocationPace(reader) @ AtOnce {
         /// Maximum time to fetch a revocation list.
         limit: Duration = duration, ["crl_cache_http_timeout": Duration = "15s"];
         /// Interval at which revocation lists are fetched.

@@ -10,7 +10,7 @@ use crate::value::{self, Secret};
 settings! {
     /// `web.hook.*`.
     #[derive(Debug, Clone)]
-    pub struct WebHook(reader, plugins: &Switches) {
+    pub struct WebHook(reader, plugins: &Switches) @ AtOnce {
         enabled: bool = plugins.is_on("emqx_web_hook");
         /// URL to which events are posted, with `http` or `https`.
         url: Secret = secret, ["web.hook.url": Text];

@@ -15,63 +15,63 @@ use crate::values::Values;
 settings! {
     /// `zone.NAME.*`. A limit of `None` is no limit.
     #[derive(Debug, Clone, PartialEq)]
-    pub struct Zone(reader, name: &str) {
+    pub struct Zone(reader, name: &str) @ AtOnce {
         /// Name of the zone; empty for listeners without a zone.
         name: String = name.to_owned();
         /// Checks the access rules for the clients of this zone.
         enable_acl: bool = flag, ["zone.$name.enable_acl": Flag = "off"];
         /// Refuses banned clients.
-        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag = "off"];
+        enable_ban: bool = flag, ["zone.$name.enable_ban": Flag = "off" @ UnlessReplicated];
         /// Bans clients that connect too often (`flapping_detect_policy`).
-        enable_flapping_detect: bool = flag, ["zone.$name.enable_flapping_detect": Flag = "off"];
+        enable_flapping_detect: bool = flag, ["zone.$name.enable_flapping_detect": Flag = "off" @ NewConnections];
         /// Ignores user names and passwords: `allow_anonymous` alone accepts or refuses all clients of this zone.
-        bypass_auth_plugins: bool = flag, ["zone.$name.bypass_auth_plugins": Boolean = "false"];
+        bypass_auth_plugins: bool = flag, ["zone.$name.bypass_auth_plugins": Boolean = "false" @ NewConnections];
         /// The only systems that are asked whether a client of this zone may connect, in this order, with the names of
         /// `auth_order`. Without a name all are asked.
-        auth_sources: Vec<String> = parsed(sources), ["zone.$name.auth_sources": Text = "none"];
+        auth_sources: Vec<String> = parsed(sources), ["zone.$name.auth_sources": Text = "none" @ NewConnections];
         /// The same for authorization (ACL), with the names of `acl_order`.
         acl_sources: Vec<String> = parsed(sources), ["zone.$name.acl_sources": Text = "none"];
         /// Uses the user name as client id.
-        use_username_as_clientid: bool = flag, ["zone.$name.use_username_as_clientid": Boolean = "false"];
+        use_username_as_clientid: bool = flag, ["zone.$name.use_username_as_clientid": Boolean = "false" @ NewConnections];
         /// Maximum time until a new connection has sent its CONNECT.
-        idle_timeout: Duration = duration, ["zone.$name.idle_timeout": Duration = "15s"];
+        idle_timeout: Duration = duration, ["zone.$name.idle_timeout": Duration = "15s" @ NewConnections];
         /// Keep-alive in seconds that replaces the one an MQTT 5.0 client asks for.
-        server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer];
+        server_keepalive: Option<u16> = optional(number), ["zone.$name.server_keepalive": Integer @ NewConnections];
         /// A connection is closed after 2 × this factor × its keep-alive without a packet.
         keepalive_backoff: f64 = parsed(keepalive_backoff), ["zone.$name.keepalive_backoff": Float = "0.75"];
         /// Maximum number of subscriptions of a client; 0 is no limit.
         max_subscriptions: Option<usize> = nonzero(number), ["zone.$name.max_subscriptions": Integer = "0"];
         /// Delivers a message with the higher QoS of message and subscription.
-        upgrade_qos: bool = flag, ["zone.$name.upgrade_qos": Flag = "off"];
+        upgrade_qos: bool = flag, ["zone.$name.upgrade_qos": Flag = "off" @ UnlessReplicated];
         /// Maximum number of unacknowledged QoS 1 and 2 messages to a client; 0 is no limit. A higher number is faster over
         /// networks with a long delay; with a lower one less is repeated after a reconnect.
-        max_inflight: Option<u16> = nonzero(packet_ids), ["zone.$name.max_inflight": Integer = "0"];
+        max_inflight: Option<u16> = nonzero(packet_ids), ["zone.$name.max_inflight": Integer = "0" @ UnlessReplicated];
         /// Maximum number of QoS 2 messages from a client that wait for its PUBREL; 0 is no limit.
-        max_awaiting_rel: Option<u16> = nonzero(packet_ids), ["zone.$name.max_awaiting_rel": Integer = "0"];
+        max_awaiting_rel: Option<u16> = nonzero(packet_ids), ["zone.$name.max_awaiting_rel": Integer = "0" @ NewConnections];
         /// Time after which a QoS 2 message no longer waits for its PUBREL.
         await_rel_timeout: Option<Duration> = nonzero(seconds), ["zone.$name.await_rel_timeout": Seconds = "300s"];
         /// Time that the session of an MQTT 3.1 or 3.1.1 client without clean session outlives its connection.
-        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h"];
+        session_expiry_interval: Duration = seconds, ["zone.$name.session_expiry_interval": Seconds = "2h" @ NewConnections];
         /// Maximum number of messages in the queue of an absent or slow client; 0 is no limit.
-        max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000"];
+        max_mqueue_len: Option<usize> = nonzero(number), ["zone.$name.max_mqueue_len": Integer = "1000" @ UnlessReplicated];
         /// Maximum size of the messages in that queue; 0 is no limit.
-        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "0"];
+        max_mqueue_bytes: Option<u64> = nonzero(bytes), ["zone.$name.max_mqueue_bytes": ByteSize = "0" @ UnlessReplicated];
         /// Reaction of a full queue: drop its oldest message, or refuse publishers. Only sessions with `quorum` can refuse.
         mqueue_overflow: Overflow = choice([Overflow::DropOldest, Overflow::Refuse]),
-            ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest"];
+            ["zone.$name.mqueue_overflow": OneOf["drop_oldest", "refuse"] = "drop_oldest" @ UnlessReplicated];
         /// Priorities of topics in that queue, such as `topic/1=10,topic/2=8`. A message with a higher priority is delivered
         /// first.
-        mqueue_priorities: Vec<(String, u8)> = parsed(priorities), ["zone.$name.mqueue_priorities": Text = "none"];
+        mqueue_priorities: Vec<(String, u8)> = parsed(priorities), ["zone.$name.mqueue_priorities": Text = "none" @ UnlessReplicated];
         /// Position of topics without a priority: before or after all others.
         mqueue_default_priority: DefaultPriority = choice([DefaultPriority::Highest, DefaultPriority::Lowest]),
-            ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest"];
+            ["zone.$name.mqueue_default_priority": OneOf["highest", "lowest"] = "lowest" @ UnlessReplicated];
         /// Queues QoS 0 messages too.
-        mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true"];
+        mqueue_store_qos0: bool = flag, ["zone.$name.mqueue_store_qos0": Boolean = "true" @ UnlessReplicated];
         /// `MESSAGES|SIZE`, such as `10000|64MB`: a client loses its connection and session if more messages or bytes wait for
         /// it; 0 is no limit. `default`: only `max_mqueue_len` and the memory of the node limit them.
         force_shutdown_policy: QueueLimit = parsed(queue_limit), ["zone.$name.force_shutdown_policy": Text = "default"];
         /// Prefix of every topic of a client; `%c` stands for its client id, `%u` for its user name.
-        mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text];
+        mountpoint: Option<String> = optional(string), ["zone.$name.mountpoint": Text @ NewConnections];
         /// Maximum number of messages that a client may publish in a time, such as `10,1m`.
         publish_limit: Option<Rate> = rate, ["zone.$name.publish_limit": Text];
         /// Maximum number of messages that a connection may send in a time, such as `100,10s`.
@@ -90,7 +90,7 @@ settings! {
         /// Accepts clients that no authentication method knows. `false_quick_deny` also refuses every client without a user name, even if
         /// its client id has a password.
         allow_anonymous: Anonymous = choice([Anonymous::Allow, Anonymous::Deny, Anonymous::QuickDeny]),
-            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false"];
+            ["zone.$name.allow_anonymous": OneOf["true", "false", "false_quick_deny"] else "allow_anonymous" = "false" @ NewConnections];
         /// Answer to a publish or subscribe that no access rule matches.
         acl_nomatch: Verdict = choice([Verdict::Allow, Verdict::Deny]),
             ["zone.$name.acl_nomatch": OneOf["allow", "deny"] else "acl_nomatch" = "deny"];
@@ -99,30 +99,30 @@ settings! {
             ["zone.$name.acl_deny_action": OneOf["ignore", "disconnect"] = "ignore" else "acl_deny_action" = "ignore"];
         /// Largest packet that a client may send, in bytes; 0 and `256MB` are no limit. A CONNECT of more than 64 KiB is always
         /// refused.
-        max_packet_size: Option<u32> = packet_size, ["zone.$name.max_packet_size": ByteSize else "mqtt.max_packet_size" = "1MB"];
+        max_packet_size: Option<u32> = packet_size, ["zone.$name.max_packet_size": ByteSize else "mqtt.max_packet_size" = "1MB" @ UnlessAnnounced];
         /// Maximum length of a client id, in characters.
         max_clientid_len: usize = number,
-            ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" where between::<1, 65_535>];
+            ["zone.$name.max_clientid_len": Integer else "mqtt.max_clientid_len" = "65535" @ NewConnections where between::<1, 65_535>];
         /// Maximum number of levels in a topic or filter; 0 is no limit.
         max_topic_levels: Option<u16> = topic_levels,
             ["zone.$name.max_topic_levels": Integer else "mqtt.max_topic_levels" = "128" where not_negative];
         /// Highest QoS with which a client may publish.
         max_qos_allowed: u8 = parsed(qos),
-            ["zone.$name.max_qos_allowed": Integer else "mqtt.max_qos_allowed" = "2" where between::<0, 2>];
+            ["zone.$name.max_qos_allowed": Integer else "mqtt.max_qos_allowed" = "2" @ UnlessAnnounced where between::<0, 2>];
         /// Largest topic alias that a client may use; 0 forbids topic aliases.
         max_topic_alias: u16 = number,
-            ["zone.$name.max_topic_alias": Integer else "mqtt.max_topic_alias" = "65535" where between::<0, 65_535>];
+            ["zone.$name.max_topic_alias": Integer else "mqtt.max_topic_alias" = "65535" @ NewConnections where between::<0, 65_535>];
         /// Allows clients to publish retained messages.
-        retain_available: bool = flag, ["zone.$name.retain_available": Boolean else "mqtt.retain_available" = "true"];
+        retain_available: bool = flag, ["zone.$name.retain_available": Boolean else "mqtt.retain_available" = "true" @ UnlessAnnounced];
         /// Allows subscriptions with wildcards.
-        wildcard_subscription: bool = flag, ["zone.$name.wildcard_subscription": Boolean else "mqtt.wildcard_subscription" = "true"];
+        wildcard_subscription: bool = flag, ["zone.$name.wildcard_subscription": Boolean else "mqtt.wildcard_subscription" = "true" @ UnlessAnnounced];
         /// Allows shared subscriptions (`$share/…`, `$queue/…`).
-        shared_subscription: bool = flag, ["zone.$name.shared_subscription": Boolean else "mqtt.shared_subscription" = "true"];
+        shared_subscription: bool = flag, ["zone.$name.shared_subscription": Boolean else "mqtt.shared_subscription" = "true" @ UnlessAnnounced];
         /// Where sessions are that outlive their connection: in `memory`; on the disk of their node too (`local`), which has them
         /// again after a crash; or on the disks of the cluster (`quorum`), so that they survive their node. A message for them is
         /// acknowledged when it is there.
         session_durability: SessionDurability = choice([SessionDurability::Memory, SessionDurability::Local, SessionDurability::Quorum]),
-            ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory"];
+            ["zone.$name.session_durability": OneOf["memory", "local", "quorum"] else "mqtt.session_durability" = "memory" @ Restart];
         /// Time that a client waits for an answer because a session is not on disk yet. After that it is refused with 0x97, or its
         /// connection ends without the answer, so that it tries again.
         session_quorum_wait: Duration = duration, ["zone.$name.session_quorum_wait": Duration else "mqtt.session_quorum_wait" = "5s"];
@@ -130,12 +130,12 @@ settings! {
         exclusive_subscription: bool = flag,
             ["zone.$name.exclusive_subscription": Boolean else "mqtt.exclusive_subscription" = "false"];
         /// Does not deliver a client's own messages to it, as No Local of MQTT 5.0 does.
-        ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "true"];
+        ignore_loop_deliver: bool = flag, ["zone.$name.ignore_loop_deliver": Boolean else "mqtt.ignore_loop_deliver" = "true" @ NewConnections];
         /// Refuses names, topics and filters with characters that MQTT advises against, such as control characters.
         strict_mode: bool = flag, ["zone.$name.strict_mode": Boolean = "false" else "mqtt.strict_mode" = "false"];
         /// Response information for MQTT 5.0 clients that request it.
         response_information: Option<String> = optional(string),
-            ["zone.$name.response_information": Text else "mqtt.response_information"];
+            ["zone.$name.response_information": Text else "mqtt.response_information" @ NewConnections];
     }
 }
 

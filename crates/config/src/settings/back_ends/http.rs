@@ -10,7 +10,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.http.*`.
     #[derive(Debug, Clone)]
-    pub struct HttpBackEnd(reader) {
+    pub struct HttpBackEnd(reader) @ AtOnce {
         login: Option<HttpRequest> = request, {
             /// URL that is asked whether a client may connect, with `http` or `https`. Without it, no client is asked about.
             "auth.http.auth_req.url": Text;

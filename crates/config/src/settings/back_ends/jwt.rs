@@ -11,7 +11,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.jwt.*`.
     #[derive(Debug, Clone)]
-    pub struct JwtBackEnd(reader) {
+    pub struct JwtBackEnd(reader) @ AtOnce {
         /// Secret of tokens that are signed with HS256, HS384 or HS512. Everybody knows the shipped one: it does not count beside a public
         /// key or a key set.
         secret: Option<Secret> = nonempty_secret, ["auth.jwt.secret": Text];

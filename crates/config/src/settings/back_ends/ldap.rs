@@ -10,7 +10,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.ldap.*`.
     #[derive(Debug, Clone)]
-    pub struct LdapBackEnd(reader) {
+    pub struct LdapBackEnd(reader) @ AtOnce {
         /// At least one.
         addresses: Vec<ServerAddress> = servers, {
             /// Addresses of the directory servers, separated by commas. The first that answers is used.

@@ -10,7 +10,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.mongo.*`.
     #[derive(Debug, Clone)]
-    pub struct MongoBackEnd(reader) {
+    pub struct MongoBackEnd(reader) @ AtOnce {
         /// Arrangement of the servers: `single`, `rs` for a replica set, `sharded` for routers of a sharded cluster. `unknown` finds out.
         topology: String = string, ["auth.mongo.type": OneOf["single", "unknown", "sharded", "rs"] = "single"];
         servers: MongoServers = |it| servers(it, &topology), {

@@ -10,7 +10,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.redis.*`.
     #[derive(Debug, Clone)]
-    pub struct RedisBackEnd(reader) {
+    pub struct RedisBackEnd(reader) @ AtOnce {
         servers: RedisServers = servers, {
             /// Arrangement of the servers: `single`, `sentinel` for a master that sentinels name, or `cluster`.
             "auth.redis.type": OneOf["single", "sentinel", "cluster"] = "single";
@@ -59,7 +59,7 @@ settings! {
 
     /// Commands as words that may have placeholders. `None`: no such command is sent.
     #[derive(Debug, Clone)]
-    pub struct RedisCommands(reader) {
+    pub struct RedisCommands(reader) @ AtOnce {
         /// Command that returns the password hash of a client, or a list with the hash and its salt. These placeholders may be anywhere
         /// in a word: `%u` user name, `%c` client id, `%C` common name and `%d` subject of the client's certificate. Without a line, no
         /// client is asked about.

@@ -10,7 +10,7 @@ use crate::value::Secret;
 settings! {
     /// `auth.mysql.*` or `auth.pgsql.*`. A query that is `None` is not made.
     #[derive(Debug, Clone)]
-    pub struct SqlBackEnd(reader, default_port: u16) {
+    pub struct SqlBackEnd(reader, default_port: u16) @ AtOnce {
         /// Address of the server. Of several, separated by commas, the first that answers is used.
         addresses: Vec<ServerAddress> = |it| addresses(it, default_port), [
             "auth.mysql.server": Server = "127.0.0.1:3306";
