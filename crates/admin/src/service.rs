@@ -92,9 +92,7 @@ impl Service {
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::keep_history(admin.clone()));
         tasks.spawn_local(certificates::watch_expiry(admin.clone()));
-        if let Some(schedule) = settings.backups {
-            tasks.spawn_local(backups::make(schedule, admin.transfer.clone(), node.control.clone()));
-        }
+        tasks.spawn_local(follow_settings(admin.clone()));
         Ok(Service { admin, stop_socket, socket, tasks })
     }
 
@@ -141,6 +139,16 @@ impl Service {
         let _ = tokio::time::timeout(STOP_LIMIT, self.socket).await;
         self.admin.http_ports.stop();
     }
+}
+
+/// Runs the backups and the audit file by the settings in force.
+async fn follow_settings(admin: Arc<Admin>) {
+    let Admin { node, transfer, audit, .. } = &*admin;
+    let back_up = |schedule| backups::make(schedule, transfer.clone(), node.control.clone());
+    tokio::join!(
+        node.clone().follow(|settings| settings.backups, back_up),
+        node.clone().follow(|settings| settings.log.audit.clone(), |file| audit.configure(file)),
+    );
 }
 
 /// Registers this node's replies to the queries of other nodes.

@@ -264,6 +264,8 @@ pub enum Cause {
     NoQuorum,
     /// Its session moves from memory to a quorum of disks.
     Adopted,
+    /// The settings no longer have its listener.
+    ListenerRemoved,
 }
 
 impl Cause {
@@ -281,6 +283,7 @@ impl Cause {
             Cause::Overload => "overload",
             Cause::Stopping => "server_shutting_down",
             Cause::NoQuorum => "no_quorum",
+            Cause::ListenerRemoved => "listener_removed",
             Cause::Adopted => "session_replicated",
         }
     }

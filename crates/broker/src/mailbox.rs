@@ -105,10 +105,7 @@ impl Mailbox {
         contents.count_in(&queued);
         let queue = if zone.mqueue_priorities.is_empty() {
             // The client's last zone had priorities: messages that have waited since go first.
-            let mut ranked = contents.ranked.take();
-            while let Some(older) = ranked.as_mut().and_then(|ranked| ranked.pop()) {
-                contents.plain.push_back(older);
-            }
+            contents.end_ranking();
             &mut contents.plain
         } else {
             let priority = priority(queued.message.view().topic, zone);
@@ -123,6 +120,13 @@ impl Mailbox {
         contents.count_out(&oldest);
         contents.dropped += 1;
         Pushed::Displaced(oldest.message)
+    }
+
+    /// Lets the queued messages go before all later ones. With other priorities, newer messages of a topic could overtake them.
+    pub(crate) fn fix_order(&mut self) {
+        if let Some(contents) = &mut self.0 {
+            contents.end_ranking();
+        }
     }
 
     /// Raises the limit for a message that another member of a shared group has left. Whole queues come at once then, so the
@@ -322,6 +326,14 @@ impl Mailbox {
 }
 
 impl Contents {
+    #[inline(always)]
+    fn end_ranking(&mut self) {
+        let mut ranked = self.ranked.take();
+        while let Some(older) = ranked.as_mut().and_then(|ranked| ranked.pop()) {
+            self.plain.push_back(older);
+        }
+    }
+
     fn queues(&self) -> impl Iterator<Item = &Queue<QueuedMessage>> {
         let ranked = self.ranked.iter().flat_map(|ranked| ranked.queues.iter().map(|(_, queue)| queue));
         std::iter::once(&self.plain).chain(ranked)

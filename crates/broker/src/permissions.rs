@@ -1,6 +1,8 @@
 //! The permissions of clients to publish and subscribe. The rules are asked as seldom as they allow: a client's home shard
 //! remembers their answers until the rules change.
 
+use std::ops::Range;
+
 use config::AclCacheRules;
 use mqtt::Now;
 
@@ -8,17 +10,22 @@ use crate::access::{Access, AclCache, CachedAnswer, Operation, Verdict, Verdicts
 use crate::client::Client;
 use crate::stats::Stats;
 
+/// Clients whose subscriptions are checked again in one turn.
+const RECHECKED_AT_ONCE: u32 = 1024;
+
 /// The access rules of a shard.
 pub(crate) struct Permissions {
     rules: Box<dyn Access>,
     cache: Option<AclCacheRules>,
     /// The version of the rules by which all subscriptions were checked last.
     rechecked: Option<u32>,
+    /// The slots that this check has not reached yet.
+    unchecked: Range<u32>,
 }
 
 impl Permissions {
     pub(crate) fn new(rules: Box<dyn Access>, cache: Option<AclCacheRules>) -> Permissions {
-        Permissions { rules, cache, rechecked: None }
+        Permissions { rules, cache, rechecked: None, unchecked: 0..0 }
     }
 
     /// Whether a client may do `operation` on a topic or filter, which is named without the mountpoint.
@@ -152,10 +159,22 @@ impl Permissions {
         }
     }
 
-    /// True if the rules have changed since the last call.
-    pub(crate) fn have_changed(&mut self) -> bool {
-        let version = Some(self.rules.version());
-        std::mem::replace(&mut self.rechecked, version) != version
+    /// Returns the next slots whose subscriptions have to be checked; `None` if all were checked by the present rules. Changes
+    /// during a pass cause one more pass.
+    pub(crate) fn next_unchecked(&mut self, slot_end: u32) -> Option<Range<u32>> {
+        if self.unchecked.is_empty() {
+            let version = self.rules.version();
+            if self.rechecked.replace(version) == Some(version) {
+                return None;
+            }
+            self.unchecked = 0..slot_end;
+        }
+        let end = self.unchecked.end.min(self.unchecked.start + RECHECKED_AT_ONCE);
+        Some(std::mem::replace(&mut self.unchecked.start, end)..end)
+    }
+
+    pub(crate) fn set_cache(&mut self, cache: Option<AclCacheRules>) {
+        self.cache = cache;
     }
 
     pub(crate) fn set_rules(&mut self, rules: Box<dyn Access>) {

@@ -51,6 +51,7 @@ mod subscribe;
 #[cfg(test)]
 mod tests;
 mod work_queues;
+mod zones;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -195,6 +196,7 @@ impl Shard {
     /// Applies new settings from now on.
     pub fn set_settings(&mut self, settings: Settings) {
         self.subscriptions.set_rules((&settings).into());
+        self.permissions.set_cache(settings.acl_cache);
         self.settings = settings;
     }
 

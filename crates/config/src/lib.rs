@@ -68,7 +68,8 @@ pub use settings::tls::{
 };
 pub use settings::web_hook::{PayloadEncoding, WebHook};
 pub use settings::zone::{
-    Anonymous, DefaultPriority, DenyAction, Overflow, QueueLimit, SessionDurability, Verdict, Zone,
+    Anonymous, DefaultPriority, DenyAction, FixedValues, Overflow, QueueLimit, SessionDurability, Verdict,
+    Zone, Zones,
 };
 pub use suggest::nearest_word;
 pub use switches::{Switch, SwitchFile, Switches};

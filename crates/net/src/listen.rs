@@ -190,6 +190,18 @@ pub fn bind_additional(address: SocketAddr, backlog: u32, shards: usize) -> io::
         .collect()
 }
 
+/// Checks that [`bind_additional`] will succeed. The socket does not listen, so it takes no client from the others.
+pub fn check_additional(address: SocketAddr) -> io::Result<()> {
+    socket(address, true).map(drop)
+}
+
+/// Returns true if the system does not let two independent sockets have these addresses.
+pub fn overlap(a: SocketAddr, b: SocketAddr) -> bool {
+    // The wildcard of IPv6 also takes clients of IPv4.
+    let covers = |a: SocketAddr, b: SocketAddr| a.ip().is_unspecified() && (a.is_ipv6() || b.is_ipv4());
+    a.port() == b.port() && a.port() != 0 && (a.ip() == b.ip() || covers(a, b) || covers(b, a))
+}
+
 /// Lets the kernel hold a connection back until its first bytes have arrived, as the client always speaks first. So a shard wakes
 /// once for a new client and not twice. After [`DEFER_SECONDS`] the connection is accepted without any, and its time limits
 /// begin. An error is ignored, as it only costs speed.

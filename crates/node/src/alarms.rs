@@ -93,7 +93,13 @@ impl Alarms {
 
     /// Sets the function that is called when an alarm is activated or deactivated.
     pub fn on_change(&mut self, publish: Box<dyn Fn(Alarm)>) {
-        self.publish = Some(publish).filter(|_| self.settings.actions.publish);
+        self.publish = Some(publish);
+    }
+
+    /// Applies new settings, also to the past alarms.
+    pub fn configure(&mut self, settings: config::Alarms) {
+        self.settings = settings;
+        self.forget_old();
     }
 
     /// Activates an alarm, unless one of that name is active.
@@ -230,7 +236,7 @@ impl Alarms {
         if row_of(&alarm.name).is_some() {
             self.problems.set(self.active.keys().map(String::as_str));
         }
-        if let Some(publish) = &self.publish {
+        if let Some(publish) = self.publish.as_ref().filter(|_| self.settings.actions.publish) {
             publish(alarm);
         }
     }

@@ -85,7 +85,7 @@ impl Node {
         }
     }
 
-    /// The settings of the start, with the changes of plugins since.
+    /// The settings in force.
     pub fn settings(&self) -> Arc<Settings> {
         self.settings.borrow().clone()
     }
@@ -168,7 +168,7 @@ impl Node {
 
     /// Closes the listeners, tells all clients that the node stops, and waits until they have taken their last bytes.
     pub async fn drain(&self) {
-        self.listeners.close_quic();
+        self.listeners.begin_stop();
         for shard in &self.shards {
             let _ = shard.ask(ShardCommand::Drain).await;
         }

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use config::{AccessRule, ListenAddress, Protocol, Zone};
+use config::{AccessRule, FixedValues, ListenAddress, Protocol, Zone};
 use net::socket::Socket;
 use net::stream::{Layers, Stream};
 use net::tls::identity::Identity;
@@ -21,8 +21,11 @@ use parking_lot::Mutex;
 use crate::shard::flapping::FlappingPolicy;
 use crate::shard::rate_limit::RateLimits;
 
-/// A listener of this node.
+/// A listener of this node. New settings make a new one, which shares the counters.
+#[derive(Clone)]
 pub struct Listener {
+    /// Number of changes of the settings before this one was made.
+    pub generation: u64,
     /// Such as `mqtt:tcp:external`.
     pub id: Arc<String>,
     pub protocol: Protocol,
@@ -56,12 +59,12 @@ pub struct Listener {
     /// Limits on the sending rate of clients.
     pub rate_limits: RateLimits,
     /// Set on TLS listeners, and replaced when certificates are reloaded. Empty while the files are unusable.
-    pub tls: Option<ArcSwapOption<ServerTls>>,
+    pub tls: Option<Arc<ArcSwapOption<ServerTls>>>,
     /// Warnings about clients with outdated TLS.
-    pub weak_tls: WeakTlsWarnings,
+    pub weak_tls: Arc<WeakTlsWarnings>,
     /// Set on WebSocket listeners.
     pub web: Option<Arc<WebRules>>,
-    pub counts: Counts,
+    pub counts: Arc<Counts>,
 }
 
 /// Counters of a listener.
@@ -74,6 +77,23 @@ pub struct Counts {
 }
 
 impl Listener {
+    /// Returns true if both are generations of one listener.
+    pub fn is_same_as(&self, other: &Listener) -> bool {
+        Arc::ptr_eq(&self.counts, &other.counts)
+    }
+
+    /// Returns these rules for a connection that has begun under `before`.
+    pub(crate) fn for_connection(&self, before: &Listener, fixed: FixedValues) -> Listener {
+        Listener {
+            generation: self.generation,
+            zone: Arc::new(self.zone.for_connection(&before.zone, fixed)),
+            send_timeout: self.send_timeout,
+            flapping: self.flapping,
+            rate_limits: self.rate_limits.clone(),
+            ..before.clone()
+        }
+    }
+
     /// Maximum length of a CONNECT. A longer one is refused before it is buffered. Together with its other state a connection
     /// needs little more than 64 KiB before the login; QUIC has the largest state.
     pub fn connect_bytes_max(&self) -> usize {

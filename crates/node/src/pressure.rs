@@ -5,10 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
 
+use arc_swap::ArcSwap;
 use broker::Pressure;
 use config::MemoryLimit;
 use platform::allocator::release_free_memory;
 use platform::cgroup::{Group, Groups};
+use platform::format::size;
 use platform::host;
 
 use crate::control::message::{AlarmCommand, ControlHandle};
@@ -77,7 +79,9 @@ impl Meter {
 /// Limits and use of memory, for all threads to read.
 pub struct Gauge {
     /// The limit of the setting comes first. Empty if there is no limit.
-    meters: Vec<Meter>,
+    meters: ArcSwap<Vec<Meter>>,
+    /// 0 while memory is not short for these queues.
+    replicated_queues_max: AtomicU64,
     step: AtomicU8,
     arrival_at: parking_lot::Mutex<Option<std::time::Instant>>,
 }
@@ -102,7 +106,12 @@ impl Gauge {
                 of_group(SHARE).or_else(of_host).into_iter().collect()
             }
         };
-        let gauge = Gauge { meters, step: AtomicU8::new(0), arrival_at: None.into() };
+        let gauge = Gauge {
+            meters: ArcSwap::from_pointee(meters),
+            replicated_queues_max: AtomicU64::new(0),
+            step: AtomicU8::new(0),
+            arrival_at: None.into(),
+        };
         gauge.check(host::memory().0);
         gauge
     }
@@ -112,25 +121,45 @@ impl Gauge {
         *self.arrival_at.lock() = Some(std::time::Instant::now());
     }
 
-    /// Returns the meter to report: that of the setting, unless only the other one is near its limit.
-    fn meter(&self) -> Option<&Meter> {
-        self.meters.iter().find(|meter| meter.used() >= meter.first_step()).or(self.meters.first())
+    /// Refuses a lower limit at which the node would turn clients away at once. A mistyped unit must not evict all sessions.
+    pub fn check_limit(&self, limit: MemoryLimit) -> Result<(), String> {
+        let new = Gauge::new(limit);
+        match new.reading() {
+            Some((used, limit)) if new.pressure() > self.pressure() => Err(format!(
+                "node.max_memory: the node uses {} already, and refuses clients from {} % of {} on",
+                size(used),
+                STEPS[0].1,
+                size(limit)
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Replaces the limit. The next check takes the step for it.
+    pub fn set_limit(&self, limit: MemoryLimit) {
+        self.meters.store(Gauge::new(limit).meters.into_inner());
+    }
+
+    /// Returns use and limit of the meter to report: that of the setting, unless only the other one is near its limit.
+    fn reading(&self) -> Option<(u64, u64)> {
+        let meters = self.meters.load();
+        let meter = meters.iter().find(|meter| meter.used() >= meter.first_step()).or(meters.first())?;
+        Some((meter.used(), meter.limit))
     }
 
     /// Returns the limit in bytes, if there is one.
     pub fn limit(&self) -> Option<u64> {
-        self.meter().map(|meter| meter.limit)
+        self.reading().map(|(_, limit)| limit)
     }
 
     /// Returns the bytes used at the last check.
     pub fn used(&self) -> u64 {
-        self.meter().map_or_else(|| host::memory().0, Meter::used)
+        self.reading().map_or_else(|| host::memory().0, |(used, _)| used)
     }
 
     /// Returns the bytes that the queues of replicated sessions may have; `None` while memory is not short for them.
     pub fn replicated_queues_max(&self) -> Option<usize> {
-        let short = self.meters.iter().find(|meter| meter.used() >= meter.limit / 100 * REPLICATED)?;
-        Some((short.limit / 100 * REPLICATED_QUEUES) as usize)
+        Some(self.replicated_queues_max.load(Ordering::Relaxed) as usize).filter(|bytes| *bytes > 0)
     }
 
     /// Returns the present step.
@@ -146,18 +175,22 @@ impl Gauge {
 
     /// Measures the memory; `resident` is that of the process. Returns the steps before and after.
     fn check(&self, resident: u64) -> (Pressure, Pressure) {
-        let before = self.pressure();
-        let steps = self.meters.iter().map(|meter| step(meter.measure(resident), meter.limit, before));
+        let (before, meters) = (self.pressure(), self.meters.load());
+        let steps = meters.iter().map(|meter| step(meter.measure(resident), meter.limit, before));
         let now = steps.max().unwrap_or(Pressure::None);
         self.step.store(now as u8, Ordering::Relaxed);
+        let short = meters.iter().find(|meter| meter.used() >= meter.limit / 100 * REPLICATED);
+        let queues_max = short.map_or(0, |meter| meter.limit / 100 * REPLICATED_QUEUES);
+        self.replicated_queues_max.store(queues_max, Ordering::Relaxed);
         (before, now)
     }
 
     /// Returns the time until the next check. Clients can fill a byte per nanosecond, and must not pass over a step in between.
     fn pause(&self) -> Duration {
-        let is_near = self.meters.iter().any(|meter| meter.used() >= meter.limit / 2);
+        let meters = self.meters.load();
+        let is_near = meters.iter().any(|meter| meter.used() >= meter.limit / 2);
         let capacity = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
-        let capacity = self.meters.iter().map(capacity).min().unwrap_or(u64::MAX);
+        let capacity = meters.iter().map(capacity).min().unwrap_or(u64::MAX);
         Duration::from_nanos(capacity).clamp(CHECK_MIN, if is_near { CHECK_OFTEN } else { CHECK_SELDOM })
     }
 }
@@ -173,9 +206,7 @@ fn step(used: u64, limit: u64, before: Pressure) -> Pressure {
 
 /// Checks the memory for as long as it is polled: evicts clients, and returns freed memory to the system.
 pub async fn watch(gauge: Arc<Gauge>, shards: Vec<ShardHandle>, control: ControlHandle) {
-    let Some(meter) = gauge.meter() else { return };
-    if meter.used() >= meter.first_step() {
-        let (used, limit) = (meter.used(), meter.limit);
+    if let Some((used, limit)) = gauge.reading().filter(|_| gauge.pressure() > Pressure::None) {
         tracing::error!(
             limit,
             used,

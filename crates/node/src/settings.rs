@@ -5,7 +5,7 @@ use std::sync::Arc;
 use config::Settings;
 use tokio::sync::watch;
 
-/// The settings of the start, with the changes of plugins since.
+/// The settings in force.
 pub type LiveSettings = watch::Receiver<Arc<Settings>>;
 
 pub fn broker_settings(settings: &Settings) -> broker::Settings {

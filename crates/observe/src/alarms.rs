@@ -19,6 +19,9 @@ pub async fn watch(node: Arc<Node>, store: Store) {
         back_ends::watch(shared.access_control.clone(), control.clone()),
         connections::watch(&node),
         disk::watch(store, shared.disk.clone(), data_dir.clone(), control.clone()),
-        host::watch(settings.host_alarms, data_dir.clone(), control.clone()),
+        node.clone().follow(
+            |settings| settings.host_alarms,
+            |limits| host::watch(limits, data_dir.clone(), control.clone())
+        ),
     );
 }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use config::ClientTls;
+use config::{ClientTls, OpenTelemetry};
 use net::http;
 use node::Node;
 use platform::product::VERSION;
@@ -34,8 +34,19 @@ const CUMULATIVE: u8 = 2;
 
 /// Sends for as long as it is polled. The first failure after a success is logged.
 pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn() -> Vec<TracedMessage>) {
-    let Some(settings) = node.settings().opentelemetry.clone() else { return };
     let started = nanos(now_us());
+    let sending = |settings| send(settings, &node, &source, &traced, &started);
+    node.clone().follow(|settings| settings.opentelemetry.clone(), sending).await;
+}
+
+async fn send(
+    settings: Option<OpenTelemetry>,
+    node: &Node,
+    source: &Metrics,
+    traced: &impl AsyncFn() -> Vec<TracedMessage>,
+    started: &str,
+) {
+    let Some(settings) = settings else { return };
     let client = match http::Client::new(&settings.endpoint, &ClientTls::default()) {
         Ok(client) => client,
         Err(why) => return tracing::error!(why, "nothing can be sent to the receiver of OpenTelemetry"),
@@ -54,7 +65,7 @@ pub async fn export(node: Arc<Node>, source: Arc<Metrics>, traced: impl AsyncFn(
         ]});
         let scope = json!({"name": "flockmq", "version": VERSION});
         if settings.metrics && !for_metrics.is_paused() {
-            let metrics = metrics(&source.all().await, &started, &nanos(now_us()));
+            let metrics = metrics(&source.all().await, started, &nanos(now_us()));
             let scoped = json!([{"scope": scope, "metrics": metrics}]);
             let body = json!({"resourceMetrics": [{"resource": resource, "scopeMetrics": scoped}]});
             for_metrics.send(&body).await;

@@ -16,20 +16,12 @@ const ANSWER_BYTES_MAX: usize = 4 << 10;
 
 /// Pushes to the gateway of the settings in force, for as long as it is polled.
 pub async fn run(node: Arc<Node>, metrics: Arc<Metrics>) {
-    let mut settings = node.live_settings();
-    loop {
-        let gateway = settings.borrow().modules.push_gateway.clone();
-        let pushing = async {
-            if let Some(gateway) = &gateway {
-                push(&node.name, &metrics, gateway).await;
-            }
-            std::future::pending::<()>().await;
-        };
-        tokio::select! {
-            () = pushing => {}
-            _ = settings.wait_for(|settings| settings.modules.push_gateway != gateway) => {}
+    let pushing = async |gateway: Option<PushGateway>| {
+        if let Some(gateway) = gateway {
+            push(&node.name, &metrics, &gateway).await;
         }
-    }
+    };
+    node.clone().follow(|settings| settings.modules.push_gateway.clone(), pushing).await;
 }
 
 /// Pushes for as long as it is polled. The first failure after a success is logged.

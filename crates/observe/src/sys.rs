@@ -30,15 +30,23 @@ pub fn start(node: &Arc<Node>, metrics: Arc<Metrics>) -> impl Future<Output = ()
     });
     publish_presence(node);
     publish_lost_clients(node);
-    publish(node.clone(), metrics, node.signal(|event| matches!(event, NodeEvent::MembersChanged)))
+    let (node, members_changed) =
+        (node.clone(), node.signal(|event| matches!(event, NodeEvent::MembersChanged)));
+    node.clone().follow(
+        |settings| [settings.broker.sys_interval, settings.broker.sys_heartbeat],
+        move |periods| publish(periods, node.clone(), metrics.clone(), members_changed.clone()),
+    )
 }
 
 /// Publishes for as long as it is polled. A change of the members publishes the retained messages again: the list of running
 /// nodes is one of them, and a join deletes those of this node.
-async fn publish(node: Arc<Node>, metrics: Arc<Metrics>, members_changed: Arc<Notify>) {
-    let settings = &node.settings().broker;
-    let each = |period: Duration| tokio::time::interval(period.max(PERIOD_MIN));
-    let (mut interval, mut heartbeat) = (each(settings.sys_interval), each(settings.sys_heartbeat));
+async fn publish(
+    periods: [Duration; 2],
+    node: Arc<Node>,
+    metrics: Arc<Metrics>,
+    members_changed: Arc<Notify>,
+) {
+    let [mut interval, mut heartbeat] = periods.map(|period| tokio::time::interval(period.max(PERIOD_MIN)));
     let topics = NodeTopics::new(&node);
     loop {
         tokio::select! {

@@ -16,7 +16,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use tracing::level_filters::LevelFilter;
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -147,20 +147,48 @@ enum Job {
     End,
 }
 
+#[derive(Debug, Clone, Copy)]
+struct Format {
+    json: bool,
+    chars_limit: Option<usize>,
+}
+
+static FORMAT: RwLock<Format> = RwLock::new(Format { json: false, chars_limit: None });
+
+/// The writer takes these before its next line. They bypass the queue, which may be full.
+static NEXT_SINKS: Mutex<Option<Sinks>> = Mutex::new(None);
+
+/// The open destinations and the format of some settings, not in use yet.
+#[derive(Debug)]
+pub struct PreparedLog {
+    sinks: Sinks,
+    format: Format,
+}
+
+impl PreparedLog {
+    /// # Errors
+    /// A file or directory cannot be created or opened; the error has its path.
+    pub fn open(settings: &Log) -> io::Result<PreparedLog> {
+        let format = Format { json: settings.json, chars_limit: settings.chars_limit };
+        Ok(PreparedLog { sinks: Sinks::open(settings)?, format })
+    }
+
+    /// Gives them to the running log. No line is lost.
+    pub fn commit(self) {
+        *NEXT_SINKS.lock() = Some(self.sinks);
+        *FORMAT.write() = self.format;
+    }
+}
+
 /// Opens the files and starts the log of this process.
 ///
 /// # Errors
 /// A file or directory cannot be created or opened; the error has its path. Or the process has a log already.
 pub fn start(settings: &Log) -> io::Result<Guard> {
-    let sinks = Sinks::open(settings)?;
+    let PreparedLog { sinks, format } = PreparedLog::open(settings)?;
+    *FORMAT.write() = format;
     let (sender, receiver) = sync_channel(settings.queue_max);
-    let layer = Lines {
-        queue: sender.clone(),
-        json: settings.json,
-        chars_limit: settings.chars_limit,
-        bursts: Bursts::default(),
-        began: Instant::now(),
-    };
+    let layer = Lines { queue: sender.clone(), bursts: Bursts::default(), began: Instant::now() };
     tracing::subscriber::set_global_default(tracing_subscriber::registry().with(layer))
         .map_err(io::Error::other)?;
     set_level(settings.level);
@@ -255,6 +283,10 @@ fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
         };
         match job {
             Ok(Job::Line(level, line)) => {
+                let next = NEXT_SINKS.lock().take();
+                if let Some(next) = next {
+                    std::mem::replace(&mut sinks, next).flush();
+                }
                 sinks.write(level, &line);
                 if dirty_since.get_or_insert_with(Instant::now).elapsed() < BUSY {
                     continue;
@@ -279,8 +311,6 @@ fn write_lines(lines: &Receiver<Job>, mut sinks: Sinks) {
 /// Makes a line of an event and puts it into the queue.
 struct Lines {
     queue: SyncSender<Job>,
-    json: bool,
-    chars_limit: Option<usize>,
     bursts: Bursts,
     began: Instant,
 }
@@ -329,10 +359,11 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Lines {
         }
         let level = level_of(place);
         let target = place.module_path().unwrap_or(place.target());
-        let line = if self.json {
-            line::json(level, target, &fields, self.chars_limit)
+        let Format { json, chars_limit } = *FORMAT.read();
+        let line = if json {
+            line::json(level, target, &fields, chars_limit)
         } else {
-            line::text(level, target, &fields, self.chars_limit)
+            line::text(level, target, &fields, chars_limit)
         };
         match self.queue.try_send(Job::Line(level, line)) {
             Ok(()) | Err(TrySendError::Disconnected(_)) => {}

@@ -26,7 +26,6 @@ use config::Settings;
 use discovery::{DiscoveryHandle, DiscoveryTask};
 use integration::Integration;
 use net::tls;
-use net::tls::ocsp;
 use node::control;
 use node::delayed;
 use node::listeners::crl;
@@ -191,7 +190,7 @@ impl RunningNode {
         }
         self.admin.apply_rules().await;
         self.integration.bridges.start().await;
-        self.restore_sessions(settings, stored_sessions).await;
+        self.restore_sessions(&self.node.settings(), stored_sessions).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.catch_up_with_rules().await;
         self.admin.create_configured_users().await;
@@ -227,20 +226,15 @@ impl RunningNode {
     async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
         let status = self.node.status().await;
         let listeners = &self.node.listeners;
-        self.background.push(spawn_local(crl::refresh(listeners.clone(), settings.revocation, has_all_crls)));
-        for how in listeners.ocsp_staplings() {
-            self.background.push(spawn_local(ocsp::refresh(how.clone())));
-        }
+        let all = listeners.clone();
+        let refresh = move |pace| crl::refresh(all.clone(), pace, has_all_crls);
+        self.background.push(spawn_local(self.node.clone().follow(|settings| settings.revocation, refresh)));
         if self.node.shared.stores_sessions {
             self.background.push(spawn_local(node::downtime::note(settings.node.data_dir.clone())));
         }
-        listeners.open(&self.node.shards, ready);
-        let opening =
-            listeners.clone().open_when_free(self.node.shards.clone(), self.node.shared.control.clone());
-        self.background.push(spawn_local(opening));
-        let watching =
-            listeners.clone().watch_files(self.node.shards.clone(), self.node.shared.control.clone());
-        self.background.push(spawn_local(watching));
+        listeners.open(&self.node.shards, ready).await;
+        let upkeep = listeners.clone().keep_up(self.node.shards.clone(), self.node.control.clone());
+        self.background.push(spawn_local(upkeep));
         let Shared { delayed, clock, .. } = &*self.node.shared;
         self.background.push(spawn_local(delayed::scheduler::run(self.node.clone())));
         let keeper = delayed::copies::Keeper {

@@ -156,9 +156,9 @@ async fn explain_here(node: &Node, attempt: &Attempt) -> Explanation {
 
 /// Returns the zone of that name, or the one of the first listener.
 fn zone(node: &Node, name: Option<&str>) -> Arc<Zone> {
-    let zones = || node.listeners.each().map(|(listener, _)| &listener.zone);
+    let zones = || node.listeners.each().map(|(listener, _)| listener.zone.clone());
     let named = zones().find(|zone| Some(zone.name.as_str()) == name);
-    named.or_else(|| zones().next()).cloned().unwrap_or_default()
+    named.or_else(|| zones().next()).unwrap_or_default()
 }
 
 fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step> {

@@ -74,6 +74,7 @@ fn end(cause: Cause) -> String {
         Cause::Overload => "The node was short of memory, and most of it was used for this client.",
         Cause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
         Cause::Adopted => "Its session moved from memory to the disks of the cluster.",
+        Cause::ListenerRemoved => "Its listener was removed.",
         Cause::Stopping => "The node stopped, or joined or left a cluster.",
         Cause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
         Cause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",

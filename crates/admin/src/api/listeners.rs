@@ -197,7 +197,7 @@ fn refusal(identifier: &str, change: ListenerChange, error: NotChanged) -> Refus
 }
 
 fn local_listeners(admin: &Admin) -> Vec<ListenerJson> {
-    let of_clients = admin.node.listeners.each().map(|(listener, runs)| listener_json(listener, runs));
+    let of_clients = admin.node.listeners.each().map(|(listener, runs)| listener_json(&listener, runs));
     of_clients.chain(admin.http_ports.list().iter().map(|port| http_port_json(port))).collect()
 }
 

@@ -35,14 +35,21 @@ impl Audit {
     /// Reads the latest changes back from the files.
     pub fn open(settings: Option<&Settings>) -> Audit {
         let mut latest = VecDeque::new();
-        let file = settings.map(|Settings { file, size_max, count_max }| {
-            for path in [numbered(file, 1), file.clone()] {
+        let file = settings.map(|settings| {
+            for path in [numbered(&settings.file, 1), settings.file.clone()] {
                 latest.extend(tail(&path).unwrap_or_default());
             }
-            AuditFile { path: file.clone(), size_max: *size_max, count_max: *count_max, out: None }
+            AuditFile::new(settings.clone())
         });
         latest.drain(..latest.len().saturating_sub(CHANGES_MAX));
         Audit { latest: Mutex::new(latest), file: file.map(|file| Arc::new(tokio::sync::Mutex::new(file))) }
+    }
+
+    /// Applies a new directory and new limits. Only a restart switches the file on or off.
+    pub async fn configure(&self, settings: Option<Settings>) {
+        if let Some((file, settings)) = self.file.as_ref().zip(settings) {
+            *file.lock().await = AuditFile::new(settings);
+        }
     }
 
     /// Returns the latest changes, the newest first.
@@ -86,6 +93,10 @@ struct AuditFile {
 }
 
 impl AuditFile {
+    fn new(Settings { file, size_max, count_max }: Settings) -> AuditFile {
+        AuditFile { path: file, size_max, count_max, out: None }
+    }
+
     fn write(&mut self, line: &str) -> io::Result<()> {
         let mut out = match self.out.take().filter(|out| is_at(out, &self.path)) {
             Some(out) => out,

@@ -15,8 +15,8 @@ const RETRY_AFTER: Duration = Duration::from_secs(300);
 const ALARM: &str = "backup_failed";
 
 /// Makes the backups for as long as it is polled. The time since the last one counts, whatever restarts were in between.
-pub async fn make(schedule: Backups, transfer: Transfer, control: ControlHandle) {
-    let Backups { interval, keep } = schedule;
+pub async fn make(schedule: Option<Backups>, transfer: Transfer, control: ControlHandle) {
+    let Some(Backups { interval, keep }) = schedule else { return control.deactivate(ALARM) };
     let mut pause = remaining(interval, &transfer);
     loop {
         tokio::time::sleep(pause).await;

@@ -172,18 +172,17 @@ impl Shard {
     }
 
     /// Ends subscriptions that changed rules do not allow any more, and retained messages that are still owed to them.
-    pub fn recheck(&mut self, now: Now, fx: &mut impl Effects) {
-        // Many permissions that are given one after the other cause one check.
-        if !self.permissions.have_changed() {
-            return;
-        }
-        // A session whose client has not connected here yet is checked when it does: only then its names are known.
-        let known = self.clients.iter().filter(|(_, client)| client.zone.enable_acl && client.serial > 0);
-        let slots: Vec<u32> = known.map(|(slot, _)| slot).collect();
+    /// One call checks a part of the clients. Returns true if another call has to follow.
+    pub fn recheck(&mut self, now: Now, fx: &mut impl Effects) -> bool {
+        let Some(slots) = self.permissions.next_unchecked(self.clients.slot_end()) else { return false };
         for slot in slots {
-            self.recheck_will(slot, now);
-            self.recheck_client(slot, now, fx);
+            // A session whose client has not connected here yet is checked when it does: only then its names are known.
+            if self.clients.get(slot).is_some_and(|client| client.zone.enable_acl && client.serial > 0) {
+                self.recheck_will(slot, now);
+                self.recheck_client(slot, now, fx);
+            }
         }
+        true
     }
 
     /// Ends the subscriptions of one client that the rules do not allow.

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use config::Zone;
 use mqtt::{Now, Reason};
 
 use super::Shard;
@@ -118,18 +117,6 @@ impl Shard {
         true
     }
 
-    /// Replaces the settings of a connected client until it connects again. Its session keeps what it has read from them. Returns
-    /// false if there is no such client.
-    pub fn set_zone(&mut self, client_id: &str, zone: Arc<Zone>) -> bool {
-        let Some(slot) = self.clients.find(client_id) else { return false };
-        let client = &mut self.clients[slot];
-        let is_connected = client.is_connected();
-        if is_connected {
-            client.zone = zone;
-        }
-        is_connected
-    }
-
     /// Everything that this shard has told other destinations by [`Effects::interest_changed`]: plain filters, and groups with their
     /// members. For a driver that has to restore its tables.
     pub fn announced(&self) -> (Vec<&str>, Vec<(String, GroupCount)>) {
@@ -232,7 +219,7 @@ impl Shard {
         self.is_stopping = true;
         let slots = self.clients.slots();
         for slot in &slots {
-            self.stop_client(*slot, now, fx);
+            self.stop_client(*slot, Cause::Stopping, now, fx);
         }
         // The Raft log must not keep wills that have been published or dropped.
         self.outbox.hurry();
@@ -259,7 +246,7 @@ impl Shard {
     /// Ends all connections and sessions, as the node joins or leaves a cluster.
     pub fn wipe(&mut self, now: Now, fx: &mut impl Effects) {
         for slot in self.clients.slots() {
-            self.stop_client(slot, now, fx);
+            self.stop_client(slot, Cause::Stopping, now, fx);
             if self.clients.contains(slot) {
                 self.report_abandoned(slot, fx);
                 self.end_session(slot, SessionChange::Terminated(Cause::Stopping.word()), now, fx);
@@ -277,7 +264,14 @@ impl Shard {
         }
     }
 
-    fn stop_client(&mut self, slot: u32, now: Now, fx: &mut impl Effects) {
+    /// Ends a connection whose listener was removed. A persistent session stays.
+    pub fn listener_removed(&mut self, conn: ConnId, now: Now, fx: &mut impl Effects) {
+        if let Some(slot) = self.clients.at(conn) {
+            self.stop_client(slot, Cause::ListenerRemoved, now, fx);
+        }
+    }
+
+    fn stop_client(&mut self, slot: u32, cause: Cause, now: Now, fx: &mut impl Effects) {
         if let State::Attaching(_) = self.clients[slot].state {
             return self.give_up_attaching(slot, Reason::ServerUnavailable, fx);
         }
@@ -285,7 +279,7 @@ impl Shard {
         if let Some(waiting) = waiting {
             self.refuse_waiting(waiting, Reason::ServerUnavailable, fx);
         }
-        self.dismiss(slot, Reason::ServerShuttingDown, Cause::Stopping, now, fx);
+        self.dismiss(slot, Reason::ServerShuttingDown, cause, now, fx);
     }
 
     /// A client whose session is on this node.

@@ -237,12 +237,17 @@ impl Shard {
         let client = &mut self.clients[slot];
         // The old node has accepted the QoS 0 messages of an arriving session: they are kept.
         let keeps_qos0 = client.is_connected() || client.arriving.is_some();
+        let before = client.mailbox.bytes() as u64;
         let pushed = client.mailbox.push(queued, &client.zone, keeps_qos0);
-        if let Some(max) = client.zone.max_mqueue_bytes.filter(|_| !client.is_replicated) {
+        if let Some(max) = client.zone.max_mqueue_bytes
+            && client.mailbox.bytes() as u64 > max.min(CLEAN_BYTES_MAX)
+            && !client.is_replicated
+        {
             let is_for_disk =
                 client.zone.session_durability == SessionDurability::Quorum && client.expiry == 0;
             let max = if is_for_disk { max.min(CLEAN_BYTES_MAX) } else { max };
-            while let Some(oldest) = self.clients[slot].mailbox.drop_above(max) {
+            // A queue above a lowered limit keeps its size: a new message displaces only the bytes that it needs.
+            while let Some(oldest) = self.clients[slot].mailbox.drop_above(max.max(before)) {
                 self.dropped(Some(slot), &oldest.view(), DropReason::QueueFull, fx);
             }
         }

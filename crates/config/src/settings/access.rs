@@ -26,8 +26,7 @@ settings! {
         /// `COUNT, TIME, BAN TIME`: a client that connects COUNT times within TIME is banned for BAN TIME, if
         /// `enable_flapping_detect` is on in its zone.
         flapping: (u32, Duration, Duration) = flapping, ["flapping_detect_policy": Text = "30,1m,5m"];
-        /// Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there and restart the node
-        /// before the import.
+        /// Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there before the import.
         password_hash: String = string, ["auth.mnesia.password_hash": OneOf["plain", "md5", "sha", "sha256", "sha512"] = "sha256"];
         /// Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id`
         /// in a second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen

@@ -143,7 +143,8 @@ pub(crate) fn rows() -> Vec<Row> {
     [Zone::rows(), IGNORED.to_vec()].concat()
 }
 
-pub(super) type Zones = BTreeMap<String, Arc<Zone>>;
+/// Zones by name.
+pub type Zones = BTreeMap<String, Arc<Zone>>;
 
 /// Reads the zones that a `zone.` key or a listener names, and the zone `""` of listeners without a zone.
 pub(super) fn zones<'a>(reader: &Reader, of_listeners: impl Iterator<Item = &'a str>) -> Zones {
@@ -157,6 +158,39 @@ impl Zone {
         // The zone without a name has no lines of its own, and no key has a bare dot as a word.
         let word = if name.is_empty() { ".".to_owned() } else { name.replace('.', "\\.") };
         Zone::read(&reader.under(&["zone", &word]), name)
+    }
+
+    /// Returns this zone for a connection that has begun under `before`. The fields that stay follow the marks of the rows.
+    pub fn for_connection(&self, before: &Zone, fixed: FixedValues) -> Zone {
+        let announced = if fixed.are_announced { before } else { self };
+        let replicated = if fixed.are_replicated { before } else { self };
+        Zone {
+            // A login in progress has a position in this list.
+            auth_sources: before.auth_sources.clone(),
+            server_keepalive: before.server_keepalive,
+            max_awaiting_rel: before.max_awaiting_rel,
+            max_topic_alias: before.max_topic_alias,
+            mountpoint: before.mountpoint.clone(),
+            ignore_loop_deliver: before.ignore_loop_deliver,
+            session_durability: before.session_durability,
+
+            max_packet_size: announced.max_packet_size,
+            max_qos_allowed: announced.max_qos_allowed,
+            retain_available: announced.retain_available,
+            wildcard_subscription: announced.wildcard_subscription,
+            shared_subscription: announced.shared_subscription,
+
+            enable_ban: replicated.enable_ban,
+            upgrade_qos: replicated.upgrade_qos,
+            max_inflight: replicated.max_inflight,
+            max_mqueue_len: replicated.max_mqueue_len,
+            max_mqueue_bytes: replicated.max_mqueue_bytes,
+            mqueue_overflow: replicated.mqueue_overflow,
+            mqueue_priorities: replicated.mqueue_priorities.clone(),
+            mqueue_default_priority: replicated.mqueue_default_priority,
+            mqueue_store_qos0: replicated.mqueue_store_qos0,
+            ..self.clone()
+        }
     }
 
     /// Returns true if the number of routed messages is limited.
@@ -179,6 +213,15 @@ impl Default for Zone {
         });
         EXTERNAL.clone()
     }
+}
+
+/// The reasons for which some values of a connection cannot change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct FixedValues {
+    /// An MQTT 5.0 CONNACK has told them to the client.
+    pub are_announced: bool,
+    /// They are in the Raft log, with the session.
+    pub are_replicated: bool,
 }
 
 /// Treatment of clients that no authentication method knows.
@@ -335,6 +378,35 @@ const IGNORED: &[Row] = rows! {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::{Applies, Origin};
+
+    #[test]
+    fn a_connection_takes_a_new_value_as_its_row_says() {
+        let texts = "on false 1 7s 1KB 0.9 1,1s 1|1 t=1 file allow disconnect refuse highest local";
+        let before = Zone::named(&Reader::of(&Values::default()), "z");
+        for row in Zone::rows() {
+            let with = |text: &str| {
+                let mut values = Values::default();
+                values
+                    .entries
+                    .insert(row.key.replace("$name", "z"), (text.into(), Origin::Variable(String::new())));
+                Zone::named(&Reader::of(&values), "z")
+            };
+            for (are_announced, are_replicated) in [(true, false), (false, true)] {
+                let is_taken = match row.applies {
+                    Applies::AtOnce => true,
+                    Applies::UnlessAnnounced => !are_announced,
+                    Applies::UnlessReplicated => !are_replicated,
+                    Applies::Restart => false,
+                    // Most of these are not read after the login.
+                    Applies::NewConnections => continue,
+                };
+                let after = texts.split(' ').map(with).find(|zone| *zone != before).expect(row.key);
+                let zone = after.for_connection(&before, FixedValues { are_announced, are_replicated });
+                assert_eq!(&zone, if is_taken { &after } else { &before }, "{}", row.key);
+            }
+        }
+    }
 
     #[test]
     fn the_default_is_the_zone_external_of_4_4() {

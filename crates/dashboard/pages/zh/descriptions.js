@@ -408,8 +408,8 @@ export const descriptions = {
     "`true`：以客户端身份绑定，由目录验证密码。`false`：节点与条目中的哈希比较。",
   "Attribute with the user name.": "存放用户名的属性。",
   "Attribute with the password hash.": "存放密码哈希的属性。",
-  "Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there and restart the node before the import.":
-    "`emqx_ctl users import` 从 EMQ X 4.4 导入的密码所用的哈希。请设为原值，并在导入前重启节点。",
+  "Hash of the passwords that `emqx_ctl users import` takes from EMQ X 4.4. Set it as it was there before the import.":
+    "`emqx_ctl users import` 从 EMQ X 4.4 导入的密码所用的哈希。请在导入前设为原值。",
   "Hash of the passwords of users and client ids that are set on this node. After a start a core verifies some 30 of `argon2id` in a second, and thousands of `sha256`. Choose that only for long, random passwords: others can be guessed from a stolen hash.":
     "在本节点设置的用户和客户端 ID 密码所用的哈希。启动后每核每秒约验证 30 个 `argon2id`，或数千个 `sha256`。后者只适合长的随机密码：其他密码可从泄露的哈希猜出。",
   "Client id of a built-in user. The node creates the user when it starts or has left a cluster, unless the client id has a password already.":

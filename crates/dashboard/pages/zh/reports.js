@@ -94,6 +94,7 @@ export const reports = {
   "The node was short of memory, and most of it was used for this client.": "节点内存不足，且此客户端占用最多。",
   "The node could not reach a quorum of disks for a persistent session.": "节点无法为持久会话取得多数派。",
   "Its session moved from memory to the disks of the cluster.": "其会话已从内存迁移到集群磁盘。",
+  "Its listener was removed.": "其监听器已被删除。",
   "The node stopped, or joined or left a cluster.": "节点停止，或加入、离开了集群。",
   "The client sent a packet above max_packet_size.": "客户端的报文超过了 max_packet_size。",
   "The client did something that the rules do not allow.": "客户端的操作被访问规则拒绝。",

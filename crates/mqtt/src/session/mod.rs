@@ -147,6 +147,8 @@ struct Rules {
     topic_levels_max: Option<u16>,
     /// Maximum size in bytes of a packet to the client.
     client_packet_max: u32,
+    /// Receive Maximum of the client, which no new zone may exceed.
+    client_receive_max: u16,
     await_rel_timeout_ms: Option<NonZeroU64>,
 }
 
@@ -160,6 +162,7 @@ impl Rules {
             is_resumed: false,
             topic_levels_max: zone.max_topic_levels,
             client_packet_max,
+            client_receive_max: u16::MAX,
             await_rel_timeout_ms: zone
                 .await_rel_timeout
                 .and_then(|time| NonZeroU64::new(time.as_millis() as u64)),
@@ -222,13 +225,12 @@ pub struct Session {
 
 /// Returns the most QoS 1 and 2 messages that a connection has in flight.
 pub fn inflight_max(connect: &Connect<'_>, zone: &Zone) -> u16 {
-    let receive_max = |property| if let Property::ReceiveMax(max) = property { Some(max) } else { None };
-    connect
-        .properties
-        .iter()
-        .find_map(receive_max)
-        .unwrap_or(u16::MAX)
-        .min(zone.max_inflight.unwrap_or(u16::MAX))
+    receive_max(connect).min(zone.max_inflight.unwrap_or(u16::MAX))
+}
+
+fn receive_max(connect: &Connect<'_>) -> u16 {
+    let own = |property| if let Property::ReceiveMax(max) = property { Some(max) } else { None };
+    connect.properties.iter().find_map(own).unwrap_or(u16::MAX)
 }
 
 impl Session {
@@ -246,7 +248,10 @@ impl Session {
             }
         }
         let (outgoing, awaiting_rel) = Outgoing::resume(inflight, inflight_max(connect, zone), alias_max);
-        let rules = Rules::new(version, zone, client_packet_max);
+        let rules = Rules {
+            client_receive_max: receive_max(connect),
+            ..Rules::new(version, zone, client_packet_max)
+        };
         Session {
             rules,
             keep_alive_timeout_ms: keep_alive_timeout_ms(connect, zone),
@@ -274,6 +279,18 @@ impl Session {
     pub fn set_keep_alive(&mut self, seconds: u16, zone: &Zone, now: Now) {
         self.keep_alive_timeout_ms = timeout_ms(seconds, zone);
         self.last_packet_at = now;
+    }
+
+    /// Changes from the limits of one zone to those of another, which must keep the values of the CONNACK: see
+    /// [`Zone::for_connection`]. A window above its new limit shrinks with the acknowledgements.
+    pub fn change_zone(&mut self, before: &Zone, zone: &Zone, epoch: Epoch, out: &mut OutputBuffer) {
+        let Rules { version, is_resumed, client_packet_max, client_receive_max, .. } = self.rules;
+        self.rules = Rules { is_resumed, client_receive_max, ..Rules::new(version, zone, client_packet_max) };
+        let factor = zone.keepalive_backoff / before.keepalive_backoff;
+        self.keep_alive_timeout_ms = (f64::from(self.keep_alive_timeout_ms) * factor).round() as u32;
+        self.outgoing.set_inflight_max(client_receive_max.min(zone.max_inflight.unwrap_or(u16::MAX)));
+        // Messages of an earlier connection go first into a larger window.
+        self.outgoing.resend_messages(self.capabilities(), epoch, out);
     }
 
     /// Returns the protocol version of the client.

@@ -344,6 +344,10 @@ impl Outgoing {
         self.window.iter().flat_map(|window| &window.entries)
     }
 
+    pub(super) fn set_inflight_max(&mut self, max: u16) {
+        self.inflight_max = max.max(1);
+    }
+
     pub(super) fn inflight_max(&self) -> u16 {
         self.inflight_max
     }

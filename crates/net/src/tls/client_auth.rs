@@ -59,6 +59,10 @@ pub struct RevocationLists {
 pub struct FetchedLists(Mutex<BTreeMap<String, Arc<[u8]>>>);
 
 impl FetchedLists {
+    pub fn list(&self, url: &str) -> Option<Arc<[u8]>> {
+        self.0.lock().get(url).cloned()
+    }
+
     /// Replaces or removes a list. Returns the previous one.
     pub fn put(&self, url: &str, list: Option<Arc<[u8]>>) -> Option<Arc<[u8]>> {
         let mut all = self.0.lock();

@@ -74,7 +74,7 @@ pub struct Staple {
     response: Mutex<Option<OcspResponse>>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct OcspResponse {
     /// The listener may have another one by now.
     certificate: X509,
@@ -85,6 +85,11 @@ struct OcspResponse {
 impl Staple {
     pub fn keep(&self, certificate: X509, der: Vec<u8>, expires_at: SystemTime) {
         *self.response.lock() = Some(OcspResponse { certificate, der, expires_at });
+    }
+
+    /// Takes the response of earlier settings, so that clients get one until the next is fetched.
+    pub fn inherit(&self, earlier: &Staple) {
+        self.response.lock().clone_from(&earlier.response.lock());
     }
 
     /// Returns the response if it is about this certificate and has not expired.

@@ -112,6 +112,7 @@ fn execute_on_alarms(alarms: &mut Alarms, command: AlarmCommand) {
         AlarmCommand::Activate { name, details, message } => alarms.activate(&name, details, message),
         AlarmCommand::Update { name, details, message } => alarms.update(&name, details, message),
         AlarmCommand::Deactivate { name, reply } => answer(reply, alarms.deactivate(&name)),
+        AlarmCommand::Configure(settings) => alarms.configure(settings),
         AlarmCommand::ListenerFaults(faults) => alarms.set_listener_faults(&faults),
         AlarmCommand::MemoryShortage(metrics) => alarms.set_memory_shortage(metrics),
     }

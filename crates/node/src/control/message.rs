@@ -163,6 +163,8 @@ pub enum AlarmCommand {
     Update { name: String, details: Value, message: String },
     /// Clears an alarm; `false` if it is not active.
     Deactivate { name: String, reply: Reply<bool> },
+    /// Replaces `alarm.*`.
+    Configure(config::Alarms),
     /// Sets the alarm about closed listeners: each with its fault.
     ListenerFaults(Vec<(String, String)>),
     /// Sets the alarm about memory: bytes used and limit; `None` clears it.

@@ -10,7 +10,8 @@ use net::http;
 use net::tls::client_auth::parse_lists;
 use tokio::task::JoinSet;
 
-use crate::listeners::Listeners;
+use super::Listeners;
+use super::tls::Tls;
 
 /// Maximum length of a list. Large authorities have tens of megabytes.
 const LIST_BYTES_MAX: usize = 256 << 20;
@@ -20,11 +21,15 @@ const RETRY_MAX: Duration = Duration::from_secs(60);
 /// Fetches all lists once and at the same time, as one silent server must not delay the others. Returns whether all succeeded.
 pub async fn fetch(listeners: &Arc<Listeners>, pace: RevocationPace) -> bool {
     let mut fetching = JoinSet::new();
-    for (at, url) in listeners.revocation_urls() {
-        let (listeners, url) = (listeners.clone(), url.to_owned());
+    let urls_of = |tls: Arc<Tls>| {
+        let urls = tls.revocation_lists().map(|lists| lists.urls.clone()).unwrap_or_default();
+        urls.into_iter().map(move |url| (tls.id.clone(), url))
+    };
+    for (id, url) in listeners.each_tls().flat_map(urls_of) {
+        let listeners = listeners.clone();
         fetching.spawn_local(async move {
             match download(&url, pace.limit).await {
-                Ok(bytes) => listeners.update_revocation_list(at, &url, bytes).await,
+                Ok(bytes) => install(&listeners, &id, &url, bytes.into()).await,
                 Err(why) => {
                     tracing::warn!(url = without_login(&url).0, why, "a revocation list cannot be fetched");
                     false
@@ -37,11 +42,42 @@ pub async fn fetch(listeners: &Arc<Listeners>, pace: RevocationPace) -> bool {
 
 /// Fetches the lists regularly.
 pub async fn refresh(listeners: Arc<Listeners>, pace: RevocationPace, mut is_complete: bool) {
-    while listeners.revocation_urls().next().is_some() {
+    loop {
         let every = pace.every.max(Duration::from_secs(1));
         tokio::time::sleep(if is_complete { every } else { every.min(RETRY_MAX) }).await;
         is_complete = fetch(&listeners, pace).await;
     }
+}
+
+/// Gives new TLS settings their lists, without which valid clients would be refused. Lists that `before` has are not fetched again.
+pub(super) async fn provide(tls: &Tls, before: Option<&Tls>, limit: Duration) -> Result<(), String> {
+    let Some(lists) = tls.revocation_lists() else { return Ok(()) };
+    for url in &lists.urls {
+        let failed = |why| format!("the revocation list {} cannot be fetched: {why}", without_login(url).0);
+        let list = match before.and_then(|before| before.revocation_lists()?.fetched.list(url)) {
+            Some(list) => list,
+            None => download(url, limit).await.map_err(failed)?.into(),
+        };
+        lists.fetched.put(url, Some(list));
+    }
+    Ok(())
+}
+
+/// Installs a list that was fetched. Returns false if a file of the listener is unusable.
+async fn install(listeners: &Listeners, id: &str, url: &String, list: Arc<[u8]>) -> bool {
+    let _changing = listeners.changing.lock().await;
+    // The settings may have changed during the download.
+    let Some(tls) = listeners.each_tls().find(|tls| tls.id == id) else { return true };
+    let Some(lists) = tls.revocation_lists().filter(|lists| lists.urls.contains(url)) else { return true };
+    if lists.fetched.put(url, Some(list.clone())) == Some(list) {
+        return true;
+    }
+    let outcome = tls.reload().await;
+    if let Err(why) = &outcome {
+        let (url, _) = without_login(url);
+        tracing::warn!(listener = %id, url, %why, "a revocation list may not count, as a file cannot be used");
+    }
+    outcome.is_ok()
 }
 
 async fn download(url: &str, limit: Duration) -> Result<Vec<u8>, String> {

@@ -5,11 +5,10 @@
 
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use config::ListenAddress;
 use net::pipe::ClientEnd;
 use net::tls::identity::Names;
 use net::tls::listener::ServerTls;
@@ -49,14 +48,19 @@ const LINGER: Duration = Duration::from_secs(2);
 /// Time for closing an endpoint when the node stops.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The threads of all QUIC listeners.
-pub struct Threads(Option<Runtime>);
+/// The threads of all QUIC listeners. They start with the first one.
+#[derive(Default)]
+pub struct Threads(OnceLock<Runtime>);
 
 impl Threads {
-    /// Starts `count` threads.
-    pub fn start(count: usize) -> io::Result<Threads> {
+    fn runtime(&self, count: usize) -> Result<&Runtime, String> {
+        if let Some(runtime) = self.0.get() {
+            return Ok(runtime);
+        }
         let mut builder = tokio::runtime::Builder::new_multi_thread();
-        builder.worker_threads(count).thread_name("quic").enable_all().build().map(|it| Threads(Some(it)))
+        let built = builder.worker_threads(count).thread_name("quic").enable_all().build();
+        let runtime = built.map_err(|why| format!("the threads of QUIC cannot start: {why}"))?;
+        Ok(self.0.get_or_init(|| runtime))
     }
 }
 
@@ -69,59 +73,68 @@ impl Drop for Threads {
     }
 }
 
-/// The port of a QUIC listener. It is bound as long as the node runs: if the listener is stopped, its clients still use the port.
+/// A UDP port. It outlives a stop or a move of its listener, as the clients still use it.
 pub struct Port {
-    socket: Mutex<Option<UdpSocket>>,
+    pub address: SocketAddr,
+    /// The socket, with the sizes that the system has chosen for its receive and send buffers.
+    socket: OnceLock<(UdpSocket, [usize; 2])>,
     endpoint: Mutex<Option<Endpoint>>,
-    is_open: Arc<AtomicBool>,
+    /// The rules for new clients. Without any they are refused.
+    listener: Arc<Mutex<Option<Arc<Listener>>>>,
 }
 
 impl Port {
-    /// Binds the port. Fails with `AddrInUse` if another process has it.
-    pub fn bind(address: SocketAddr, listener: &Listener) -> io::Result<Port> {
-        let socket = bind(address, listener)?;
-        Ok(Port { socket: Mutex::new(Some(socket)), ..Port::unbound() })
+    /// Returns a port that is not bound yet.
+    pub fn new(address: SocketAddr) -> Port {
+        Port { address, socket: OnceLock::new(), endpoint: Mutex::default(), listener: Arc::default() }
     }
 
-    /// Returns a port that [`Port::open`] will bind.
-    pub fn unbound() -> Port {
-        Port { socket: Mutex::default(), endpoint: Mutex::default(), is_open: Arc::default() }
+    pub fn is_bound(&self) -> bool {
+        self.socket.get().is_some()
     }
 
-    /// Begins to accept clients.
+    /// Binds the port unless it is bound. Fails with `AddrInUse` if another process has it.
+    pub fn bind(&self) -> io::Result<()> {
+        if !self.is_bound() {
+            let socket = net::listen::bind_udp(self.address)?;
+            let options = SockRef::from(&socket);
+            // Linux doubles the sizes that it is given.
+            let sizes = [options.recv_buffer_size()? / 2, options.send_buffer_size()? / 2];
+            self.socket.get_or_init(|| (socket, sizes));
+        }
+        Ok(())
+    }
+
+    /// Accepts clients by the rules of this listener from now on.
     pub fn open(
         &self,
         threads: &Threads,
         listener: &Arc<Listener>,
         shards: &[ShardHandle],
     ) -> Result<(), String> {
+        let (socket, [recv_bytes, send_bytes]) = self.socket.get().ok_or("the port is not bound")?;
+        let config = config(listener, None)?;
+        // Clients can be served without these options.
+        let _ = SockRef::from(socket).set_recv_buffer_size(listener.recv_buffer_bytes.unwrap_or(*recv_bytes));
+        let _ = SockRef::from(socket).set_send_buffer_size(listener.send_buffer_bytes.unwrap_or(*send_bytes));
+        *self.listener.lock() = Some(listener.clone());
         let mut endpoint = self.endpoint.lock();
         if endpoint.is_some() {
-            self.is_open.store(true, Ordering::Relaxed);
             return Ok(());
         }
-        let runtime = threads.0.as_ref().ok_or("the node ends")?;
-        let config = config(listener, None)?;
-        let socket = match (self.socket.lock().take(), &listener.address) {
-            (Some(socket), _) => socket,
-            (None, ListenAddress::Socket(address)) => {
-                bind(*address, listener).map_err(|why| match why.kind() {
-                    io::ErrorKind::AddrInUse => format!("port {} is in use", address.port()),
-                    _ => why.to_string(),
-                })?
-            }
-            (None, ListenAddress::Path(_)) => return Err("QUIC needs a port".to_owned()),
-        };
+        let runtime = threads.runtime(shards.len())?;
         let _context = runtime.enter();
         let transport = Arc::new(quinn::TokioRuntime);
-        let made = Endpoint::new(EndpointConfig::default(), Some(config.clone()), socket, transport)
+        let made = socket
+            .try_clone()
+            .and_then(|socket| {
+                Endpoint::new(EndpointConfig::default(), Some(config.clone()), socket, transport)
+            })
             .map_err(|why| why.to_string())?;
         *endpoint = Some(made.clone());
-        self.is_open.store(true, Ordering::Relaxed);
         let acceptor = Acceptor {
-            is_open: self.is_open.clone(),
             base: config,
-            listener: listener.clone(),
+            listener: self.listener.clone(),
             shards: shards.to_vec(),
             handshakes: Arc::default(),
         };
@@ -129,9 +142,13 @@ impl Port {
         Ok(())
     }
 
-    /// Stops accepting clients.
-    pub fn close(&self) {
-        self.is_open.store(false, Ordering::Relaxed);
+    /// Stops accepting clients, unless other rules have replaced these.
+    pub fn close(&self, listener: &Arc<Listener>) {
+        self.listener.lock().take_if(|current| Arc::ptr_eq(current, listener));
+    }
+
+    pub fn has_clients(&self) -> bool {
+        self.endpoint.lock().as_ref().is_some_and(|endpoint| endpoint.open_connections() > 0)
     }
 
     /// Gives the connections time to end by themselves, then closes them.
@@ -148,16 +165,13 @@ impl Port {
     }
 }
 
-fn bind(address: SocketAddr, listener: &Listener) -> io::Result<UdpSocket> {
-    let socket = net::listen::bind_udp(address)?;
-    let options = SockRef::from(&socket);
-    if let Some(bytes) = listener.recv_buffer_bytes {
-        options.set_recv_buffer_size(bytes)?;
+impl Drop for Port {
+    fn drop(&mut self) {
+        // That ends the acceptor, which holds the socket too.
+        if let Some(endpoint) = self.endpoint.get_mut() {
+            endpoint.close(VarInt::from_u32(0), b"");
+        }
     }
-    if let Some(bytes) = listener.send_buffer_bytes {
-        options.set_send_buffer_size(bytes)?;
-    }
-    Ok(socket)
 }
 
 /// Returns the configuration for new connections. `base` holds the key for tokens that clients may still present.
@@ -197,9 +211,8 @@ fn config(listener: &Listener, base: Option<&quinn::ServerConfig>) -> Result<qui
 
 /// Accepts the clients of a listener.
 struct Acceptor {
-    is_open: Arc<AtomicBool>,
     base: quinn::ServerConfig,
-    listener: Arc<Listener>,
+    listener: Arc<Mutex<Option<Arc<Listener>>>>,
     shards: Vec<ShardHandle>,
     handshakes: Arc<AtomicUsize>,
 }
@@ -226,38 +239,38 @@ impl Acceptor {
         while let Some(incoming) = endpoint.accept().await {
             let (peer, second) = (incoming.remote_address(), Clock::epoch().0 / 1000);
             let handshakes = self.handshakes.load(Ordering::Relaxed);
-            if !self.is_open.load(Ordering::Relaxed) {
+            let Some(listener) = self.listener.lock().clone() else {
                 incoming.refuse();
                 continue;
-            }
+            };
             if handshakes >= RETRY_FROM && incoming.may_retry() {
                 // It fails only if the client has validated its address already.
                 let _ = incoming.retry();
                 continue;
             }
             // An unanswered client tries again, so this works like a backlog.
-            if handshakes >= HANDSHAKES_MAX || !self.listener.may_accept(second) {
+            if handshakes >= HANDSHAKES_MAX || !listener.may_accept(second) {
                 incoming.ignore();
                 continue;
             }
-            if let Err(cause) = self.listener.admit(peer.ip(), second) {
-                tracing::debug!(listener = %self.listener.id, %peer, cause, "a client was turned away");
+            if let Err(cause) = listener.admit(peer.ip(), second) {
+                tracing::debug!(listener = %listener.id, %peer, cause, "a client was turned away");
                 incoming.refuse();
                 continue;
             }
-            let begun = config(&self.listener, Some(&self.base))
+            let begun = config(&listener, Some(&self.base))
                 .and_then(|config| incoming.accept_with(Arc::new(config)).map_err(|why| why.to_string()));
             match (begun, shards.next()) {
                 (Ok(connecting), Some(shard)) => {
                     let handshake = Handshake::begin(&self.handshakes);
-                    let client = Client { listener: self.listener.clone(), shard: shard.clone(), peer };
+                    let client = Client { listener, shard: shard.clone(), peer };
                     tokio::spawn(client.serve(connecting, handshake));
                 }
                 (Err(error), _) => {
-                    tracing::debug!(listener = %self.listener.id, %peer, error, "a client was refused");
-                    self.listener.release("ssl_error");
+                    tracing::debug!(listener = %listener.id, %peer, error, "a client was refused");
+                    listener.release("ssl_error");
                 }
-                (Ok(_), None) => self.listener.release("closed"),
+                (Ok(_), None) => listener.release("closed"),
             }
         }
     }

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
-use config::{Protocol, Settings, Zone};
+use config::{Protocol, Rate, Settings, Zone};
 use net::tls::TlsError;
 use net::tls::client_auth::{ClientAuth, RevocationLists};
 use net::tls::identity::Identity;
@@ -20,10 +20,10 @@ use crate::shard::rate_limit::{RateLimits, TokenBucket};
 pub(super) fn listener(
     settings: &Settings,
     from: &config::Listener,
-    tls: Option<ArcSwapOption<ServerTls>>,
+    tls: Option<Arc<ArcSwapOption<ServerTls>>>,
     quotas: &RoutingQuotas,
     shards: usize,
-) -> Result<Listener, String> {
+) -> Listener {
     let web = from.websocket.as_ref().map(|web| {
         Arc::new(WebRules {
             path: web.path.clone(),
@@ -40,7 +40,8 @@ pub(super) fn listener(
             compression: web.compression,
         })
     });
-    Ok(Listener {
+    Listener {
+        generation: 0,
         id: from.full_name().into(),
         protocol: from.protocol,
         address: from.address.clone(),
@@ -70,7 +71,7 @@ pub(super) fn listener(
             messages: from.zone.conn_messages_in.or(from.zone.publish_limit),
             bytes: [from.zone.conn_bytes_in, from.rate_limit],
             routing: from.zone.conn_messages_routing,
-            routing_all: quotas.get(&from.zone.name).cloned(),
+            routing_all: quotas.get(&from.zone.name).map(|(_, bucket)| bucket.clone()),
         },
         flapping: from.zone.enable_flapping_detect.then(|| {
             let (connects_max, within, banned_for) = settings.access.flapping;
@@ -86,14 +87,19 @@ pub(super) fn listener(
         weak_tls: Default::default(),
         web,
         counts: Default::default(),
-    })
+    }
 }
 
 /// Message quotas that all connections of a zone share, over all its listeners, by the name of the zone.
-pub(super) type RoutingQuotas = BTreeMap<String, Arc<Mutex<TokenBucket>>>;
+pub(super) type RoutingQuotas = BTreeMap<String, (Rate, Arc<Mutex<TokenBucket>>)>;
 
-pub(super) fn routing_quotas(settings: &Settings) -> RoutingQuotas {
-    let quota = |zone: &Zone| Some(Arc::new(Mutex::new(TokenBucket::new(zone.overall_messages_routing?))));
+/// A quota with the same rate as before keeps its tokens.
+pub(super) fn routing_quotas(settings: &Settings, before: &RoutingQuotas) -> RoutingQuotas {
+    let quota = |zone: &Zone| {
+        let rate = zone.overall_messages_routing?;
+        let kept = before.get(&zone.name).filter(|(known, _)| *known == rate).cloned();
+        kept.or_else(|| Some((rate, Arc::new(Mutex::new(TokenBucket::new(rate))))))
+    };
     settings.zones.iter().filter_map(|(name, zone)| Some((name.clone(), quota(zone)?))).collect()
 }
 

@@ -68,7 +68,9 @@ pub(super) fn client_ended(client: &ClientIdentity<'_>, cause: Cause, packet: Op
             clientid, %peer, reason,
             "a client was disconnected, and its session deleted: the node is short of memory, see node.max_memory"
         ),
-        Cause::Refused(_) => tracing::info!(clientid, %peer, reason, "a client was disconnected"),
+        Cause::Refused(_) | Cause::ListenerRemoved => {
+            tracing::info!(clientid, %peer, reason, "a client was disconnected")
+        }
         Cause::Normal | Cause::Lost | Cause::Stopping => {
             tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
         }

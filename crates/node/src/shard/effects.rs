@@ -637,7 +637,7 @@ mod tests {
         let shared = Shared {
             watchers: Default::default(),
             shards: 2,
-            coalesces_wakeups: false,
+            coalesces_wakeups: false.into(),
             tries_io_uring: false,
             interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
                 .reader(),

@@ -11,7 +11,7 @@ use broker::routes::Destination;
 use broker::stats::{Gauges, Stats};
 use broker::{ClientInfo, Extent, Revision, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
-use config::Rate;
+use config::{Rate, Zones};
 use foldhash::fast::FixedState;
 use mqtt::{Message, QoS, Reason};
 use net::listen::ListenSocket;
@@ -52,8 +52,6 @@ pub fn answer<T>(reply: Reply<T>, value: T) {
 
 /// A message to a shard thread.
 pub enum ShardMessage {
-    /// Accepts clients on this socket.
-    Listen(Arc<Listener>, ListenSocket),
     /// A connection that another thread has accepted.
     Adopt(Box<Adopted>),
     /// A connection that moves to the home shard of its client id.
@@ -222,6 +220,10 @@ pub enum ShardCommand {
     WillAnswered { connection: u32, round: u32, client: Arc<ClientProfile>, answers: Vec<AclAnswer> },
     /// Replaces the settings of the machine.
     Configure { settings: Box<broker::Settings>, reply: Reply<()> },
+    /// Replaces the rules of all listeners, for new connections at once. [`ShardCommand::RenewSome`] does the rest.
+    Renew(Arc<Generation>),
+    /// Brings some clients to the last generation. The answer is true while others are left.
+    RenewSome(Reply<bool>),
     /// Milliseconds for which messages have waited for each peer.
     LaneLags(Reply<Vec<(Destination, u64)>>),
     /// Messages that each peer has not acknowledged.
@@ -249,8 +251,8 @@ pub enum ShardCommand {
     Metrics(Reply<Box<ShardMetrics>>),
     /// Closes the sockets of a listener. Its clients stay.
     Unlisten { listener: Arc<String>, reply: Reply<()> },
-    /// Replaces the sockets of a listener.
-    ListenAnew { listener: Arc<Listener>, socket: ListenSocket, reply: Reply<()> },
+    /// Accepts clients on this socket, in place of an earlier one of the listener.
+    Listen(Arc<Listener>, ListenSocket),
     /// Closes all listeners and tells all clients that the node stops.
     Drain(Reply<()>),
     /// Number of connections with output that the kernel has not taken yet.
@@ -267,6 +269,15 @@ pub enum ShardCommand {
     ReleaseMemory,
     /// Records that were made outside the shards.
     LogRecords(broker::replicated::Records),
+}
+
+/// The listeners and zones after a change of the settings.
+#[derive(Default)]
+pub struct Generation {
+    /// See [`Listener::generation`].
+    pub number: u64,
+    pub listeners: Vec<Arc<Listener>>,
+    pub zones: Zones,
 }
 
 /// The counters of a shard since its start, and its present numbers.

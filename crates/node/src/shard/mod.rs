@@ -49,7 +49,7 @@ pub struct Shared {
     /// Number of shards.
     pub shards: usize,
     /// `node.coalesce_wakeups`.
-    pub coalesces_wakeups: bool,
+    pub coalesces_wakeups: AtomicBool,
     /// `node.io_uring`.
     pub tries_io_uring: bool,
     /// Filters that are subscribed on other shards and nodes.

@@ -25,6 +25,10 @@ impl TokenBucket {
         TokenBucket { per_ms: max / ms, max, left: max, at: Now(0) }
     }
 
+    fn rate(&self) -> (f64, f64) {
+        (self.max, self.per_ms)
+    }
+
     fn fill(&mut self, now: Now) {
         self.left = (self.left + now.since(self.at) as f64 * self.per_ms).min(self.max);
         self.at = now;
@@ -49,7 +53,7 @@ impl TokenBucket {
 }
 
 /// Rate limits of a listener.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct RateLimits {
     /// PUBLISH packets of one connection.
     pub messages: Option<Rate>,
@@ -59,6 +63,16 @@ pub struct RateLimits {
     pub routing: Option<Rate>,
     /// Messages that all connections of the zone together may publish.
     pub routing_all: Option<Arc<Mutex<TokenBucket>>>,
+}
+
+impl RateLimits {
+    /// Returns true if the limiter of a connection has the rates of these limits.
+    pub fn are_those_of(&self, limiter: Option<&RateLimiter>) -> bool {
+        let rate = |rate: Rate| TokenBucket::new(rate).rate();
+        let bytes = limiter.iter().flat_map(|limiter| &limiter.bytes).map(TokenBucket::rate);
+        self.messages.map(rate) == limiter.and_then(|it| it.messages.as_ref()).map(TokenBucket::rate)
+            && self.bytes.into_iter().flatten().map(rate).eq(bytes)
+    }
 }
 
 /// Measures the input of one connection.

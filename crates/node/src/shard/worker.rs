@@ -27,6 +27,7 @@ mod output;
 mod pending_conns;
 mod receipts;
 mod recording;
+mod renewing;
 mod replicating;
 mod reviewing;
 mod storing;
@@ -35,6 +36,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap, HashMap, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use auth::{Ban, Kind};
@@ -130,6 +132,7 @@ pub struct Worker {
     authenticated: HashMap<u32, Authenticated>,
     blocked: std::collections::BTreeMap<u32, recording::Blocked>,
     storing: Storing,
+    renewal: renewing::Renewal,
     /// On shard 0: the replica of the sessions.
     host: Option<Box<Host>>,
     receipts: Vec<receipts::OpenReceipt>,
@@ -196,6 +199,7 @@ impl Worker {
             authenticated: HashMap::new(),
             blocked: Default::default(),
             storing,
+            renewal: Default::default(),
             host,
             receipts: Vec::new(),
             stopping: false,
@@ -217,7 +221,7 @@ impl Worker {
             let now = self.shared.clock.now();
             has_more = self.turn(&events, now);
             if let Some(interval) = self.coalescing.end_turn(self.shard.window_stalls(), now)
-                && self.shared.coalesces_wakeups
+                && self.shared.coalesces_wakeups.load(Ordering::Relaxed)
                 && !has_more
                 && let Some(rest) = interval.checked_sub(self.effects.latency.turn_began().elapsed())
             {
@@ -313,7 +317,6 @@ impl Worker {
 
     fn receive(&mut self, message: ShardMessage, now: Now) {
         match message {
-            ShardMessage::Listen(listener, socket) => self.listen(listener, socket),
             ShardMessage::Adopt(adopted) => self.adopt(*adopted, now),
             ShardMessage::Move(conn, login) => {
                 let at = self.insert(*conn, now);

@@ -20,8 +20,6 @@ type Congested = BTreeMap<String, (Instant, Duration)>;
 
 /// Activates and deactivates the alarms for as long as it is polled.
 pub async fn watch(node: &Node) {
-    let watches_clients =
-        node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
     let (mut congested, mut full) = (Congested::new(), BTreeSet::new());
     loop {
         tokio::time::sleep(CHECK_EVERY).await;
@@ -29,7 +27,9 @@ pub async fn watch(node: &Node) {
         if node.shared.has_peers.load(Ordering::Relaxed) {
             node.control.tell(ControlCommand::LaneLags(node.ask_all(ShardCommand::LaneLags).await.concat()));
         }
-        if watches_clients {
+        let watches_clients =
+            node.settings().listeners.iter().any(|listener| listener.zone.conn_congestion_alarm);
+        if watches_clients || !congested.is_empty() {
             check_clients(&mut congested, &node.shards, &node.control).await;
         }
     }
@@ -37,6 +37,9 @@ pub async fn watch(node: &Node) {
 
 /// `full` has the listeners with an alarm. It ends when a hundredth of the connections is free, so that it does not flap with each client.
 fn check_listeners(full: &mut BTreeSet<Arc<String>>, listeners: &Listeners, control: &ControlHandle) {
+    for removed in full.extract_if(.., |id| listeners.each().all(|(listener, _)| listener.id != *id)) {
+        control.deactivate(&format!("listener_full/{removed}"));
+    }
     for (listener, is_open) in listeners.each() {
         let (id, current, max) = (&listener.id, listener.current(), listener.connections_max);
         if is_open && current >= max {

@@ -38,12 +38,12 @@ impl Observer for Presence {
             _ => true,
         };
         if is_wanted && let Some(qos) = settings.modules.presence_qos.and_then(QoS::from_bits) {
-            publish(&self.0, &client.info(), cause, qos);
+            publish(&self.0, &client.info(), client.local().port(), cause, qos);
         }
     }
 }
 
-fn publish(node: &Node, about: &ClientInfo, cause: Option<Cause>, qos: QoS) {
+fn publish(node: &Node, about: &ClientInfo, port: u16, cause: Option<Cause>, qos: QoS) {
     // The client id is a level of the topic, which must not contain a wildcard [MQTT-3.3.2-2].
     if mqtt::topic::has_wildcard(&about.client_id) {
         return;
@@ -52,7 +52,7 @@ fn publish(node: &Node, about: &ClientInfo, cause: Option<Cause>, qos: QoS) {
         "clientid": about.client_id,
         "username": about.username.as_deref().unwrap_or("undefined"),
         "ipaddress": about.peer.ip().to_string(),
-        "sockport": node.listeners.port(&about.listener),
+        "sockport": port,
         "proto_name": about.proto_name,
         "proto_ver": about.proto_ver,
         "connected_at": about.connected_at,

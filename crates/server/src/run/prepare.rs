@@ -78,7 +78,7 @@ impl PreparedNode {
         let interest = DoubleBuffer::new(Interest::new(seed), Interest::new(seed), Interest::apply);
         let shared = Arc::new(Shared {
             shards: count,
-            coalesces_wakeups: settings.node.coalesce_wakeups,
+            coalesces_wakeups: settings.node.coalesce_wakeups.into(),
             tries_io_uring: settings.node.io_uring,
             interest: interest.reader(),
             retained,

@@ -40,7 +40,7 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
 
 fn open(node: &Node) -> Result<ClientEnd, &'static str> {
     let (listener, _) = node.listeners.each().next().expect("a listener");
-    node.open_session(listener, ([127, 0, 0, 1], 7).into())
+    node.open_session(&listener, ([127, 0, 0, 1], 7).into())
 }
 
 /// Connects with MQTT 3.1.1 and a persistent session. The client id has one letter.

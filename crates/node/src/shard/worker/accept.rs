@@ -5,6 +5,7 @@ use super::*;
 impl Worker {
     pub(super) fn listen(&mut self, listener: Arc<Listener>, mut socket: ListenSocket) {
         listener.set_options(&socket);
+        self.unlisten(&listener.id);
         let entry = self.listeners.vacant_entry();
         let token = Token(LISTENERS + entry.key());
         match self.poll.registry().register(&mut socket, token, Interest::READABLE) {

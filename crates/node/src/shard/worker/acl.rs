@@ -110,6 +110,13 @@ impl Worker {
         (0..WILLS_AT_A_TIME).for_each(|_| self.ask_about_next_will());
     }
 
+    /// Checks the subscriptions of some clients, and those of the next ones in the next turn.
+    pub(super) fn recheck_acl(&mut self, now: Now) {
+        if self.shard.recheck(now, &mut self.effects) {
+            self.effects.siblings[self.number].tell(ShardCommand::RecheckAcl);
+        }
+    }
+
     fn ask_about_next_will(&mut self) {
         while let Some(at) = self.stale_wills.waiting.pop() {
             let wanted = Some(self.shard.operations_of_will(ConnId(at))).filter(|wanted| !wanted.is_empty());

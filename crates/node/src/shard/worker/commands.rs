@@ -1,21 +1,14 @@
 //! The commands of other threads of this node.
 
-use std::cmp::Reverse;
-use std::sync::Arc;
-
 use auth::Kind;
 use broker::ConnId;
 use broker::replicated::Replica;
-use config::Zone;
 use mqtt::{Message, Now};
 use platform::allocator::release_free_memory;
 use tokio::sync::oneshot;
 
 use super::Worker;
-use crate::shard::message::{
-    Admission, ClientCommand, CongestedClient, NewLimits, ShardCommand, ShardMetrics, answer,
-};
-use crate::shard::rate_limit::{PublishQuota, RateLimiter, RateLimits};
+use crate::shard::message::{Admission, ClientCommand, CongestedClient, ShardCommand, ShardMetrics, answer};
 use crate::shard::reviews::Reviews;
 use crate::shard::traffic::Traffic;
 use crate::shard::view::ShardView;
@@ -42,7 +35,9 @@ impl Worker {
                 let ticket = shard.subscribe_feature(id, &filters, fx);
                 fx.observers.unrouted.extend(ticket.zip(Some(routed)));
             }
-            ShardCommand::RecheckAcl => shard.recheck(now, fx),
+            ShardCommand::RecheckAcl => self.recheck_acl(now),
+            ShardCommand::Renew(generation) => self.begin_renewal(generation),
+            ShardCommand::RenewSome(reply) => answer(reply, self.renew_some(now)),
             ShardCommand::RenewSources(reply) => {
                 self.renew_sources();
                 answer(reply, ());
@@ -89,11 +84,7 @@ impl Worker {
                 self.unlisten(&listener);
                 answer(reply, ());
             }
-            ShardCommand::ListenAnew { listener, socket, reply } => {
-                self.unlisten(&listener.id);
-                self.listen(listener, socket);
-                answer(reply, ());
-            }
+            ShardCommand::Listen(listener, socket) => self.listen(listener, socket),
             ShardCommand::Drain(reply) => {
                 self.listeners.clear();
                 shard.drain(now, fx);
@@ -205,35 +196,6 @@ impl Worker {
             })
         });
         congested.take(CONGESTED_MAX).collect()
-    }
-
-    /// Changes the limits of a connected client. Returns false if it is not here.
-    fn limit(&mut self, client: &str, limits: NewLimits, now: Now) -> bool {
-        let Some(conn) = self.shard.connection(client) else { return false };
-        let Some(connection) = self.conns.get_mut(conn.0 as usize) else { return false };
-        let listener = connection.listener.clone();
-        match limits {
-            NewLimits::KeepAlive(seconds) => self.shard.set_keep_alive(client, seconds, now),
-            NewLimits::Rate(limits) => {
-                connection.rate_limiter = RateLimiter::new(limits.as_ref().unwrap_or(&listener.rate_limits));
-                // The former limit may have paused the client for long.
-                self.effects.output(conn).paused_until = now;
-                self.read_pauses.push(Reverse((now, conn.0)));
-                true
-            }
-            NewLimits::Quota(None) => {
-                self.effects.output(conn).quota = PublishQuota::new(&listener.rate_limits);
-                self.shard.set_zone(client, listener.zone.clone())
-            }
-            NewLimits::Quota(routing) => {
-                let routing_all = listener.rate_limits.routing_all.clone();
-                let limits = RateLimits { routing, routing_all, ..RateLimits::default() };
-                self.effects.output(conn).quota = PublishQuota::new(&limits);
-                // The machine asks for the quota only where the zone has one.
-                let zone = Zone { conn_messages_routing: routing, ..(*listener.zone).clone() };
-                self.shard.set_zone(client, Arc::new(zone))
-            }
-        }
     }
 
     /// Publishes all messages, see [`ShardCommand::PublishAll`].

@@ -73,6 +73,8 @@ impl Worker {
 
     /// Takes a queued login to its next wait, or to its end.
     pub(super) fn advance_login(&mut self, at: u32, now: Now) {
+        // The connection may have been on another thread while the settings changed.
+        self.renew_connection(at, now);
         if !self.effects.reviews.conns.is_empty() && self.awaits_predecessor(at, now) {
             return;
         }
