@@ -39,6 +39,7 @@ mod http_proxy;
 mod import;
 mod limits;
 mod listeners;
+mod live;
 mod load_history;
 mod logins_of_4_4;
 mod measured;

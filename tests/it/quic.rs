@@ -13,6 +13,7 @@ use tokio::runtime::Runtime;
 use crate::authority::{Authority, Pair};
 use crate::carriers::client_config;
 use crate::client::LIMIT;
+use crate::live::{reload, remove_lines, set};
 use crate::node::{Node, until};
 use crate::wire::{Carrier, Wire};
 
@@ -160,6 +161,39 @@ fn clients_over_quic_and_tcp_exchange_messages() {
     second.bye();
     drop(first);
     until("nobody is left", || node.ctl(&["listeners"]).ok().contains("{normal,1},{tcp_closed,1}"));
+}
+
+#[test]
+fn a_quic_listener_is_added_changed_moved_and_removed_while_the_node_runs() {
+    let mut node = Node::new();
+    node.start();
+    let authority = Authority::new(&node.root.join("etc"), "root");
+    let (own, client) = (authority.issue("server", &["localhost"]), QuicClient::new(&authority.file, None));
+    let [old, new] = [6, 7].map(|port| SocketAddr::from(([127, 0, 0, 1], node.port(port))));
+    let key = "listener.quic.external";
+    reload(&node, &format!("{key} = {old}\n{key}.certfile = {}\n{key}.keyfile = {}", own.cert(), own.key()));
+    let mut first = client.login(old, "first");
+    reload(&node, &format!("{key}.max_connections = 1"));
+    assert!(client.open(old).is_err());
+    node.ctl(&["conf", "set", key, &old.port().to_string()]).has("QUIC still uses").fails();
+
+    reload(&node, &format!("{key} = {new}\n{key}.max_connections = 9"));
+    let mut second = client.login(new, "second");
+    assert!(client.open(old).is_err());
+    first.alive();
+    // The first port is still bound, for its client.
+    reload(&node, &format!("{key} = {old}"));
+    set(&node, "zone.external.max_inflight", "5");
+    client.login(old, "third").bye();
+    second.alive().bye();
+    drop(second);
+    until("the port without clients is free", || UdpSocket::bind(new).is_ok());
+
+    remove_lines(&node, key);
+    reload(&node, "");
+    first.ends();
+    drop(first);
+    until("the port of the removed listener is free", || UdpSocket::bind(old).is_ok());
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn devices_below_a_revoked_authority_are_refused() {
 }
 
 /// Answers each request with the file as it is then.
-fn serve(socket: &TcpListener, file: &Path) {
+pub fn serve(socket: &TcpListener, file: &Path) {
     for mut stream in socket.incoming().flatten() {
         let _ = stream.read(&mut [0; 4096]);
         let body = fs::read(file).unwrap_or_default();
@@ -137,4 +137,10 @@ fn only_a_valid_ocsp_response_is_stapled() {
     until("a new certificate does not get the old response", || all_see("no response sent"));
     respond("server", "V", 3, "issuer");
     until("it gets its own", || all_see("Cert Status: good"));
+    // New TLS settings keep the response while the responder fails, and go on asking.
+    fs::write(folder.join("response"), "").unwrap();
+    crate::live::reload(&node, "listener.ssl.external.depth = 5");
+    assert!(all_see("Cert Status: good"));
+    respond("server", "R", 3, "issuer");
+    until("the new settings get a response", || all_see("Cert Status: revoked"));
 }
