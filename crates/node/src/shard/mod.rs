@@ -18,6 +18,7 @@ pub(crate) mod observers;
 mod output;
 mod pending;
 pub mod rate_limit;
+mod renewal;
 pub(crate) mod reviews;
 mod ring;
 mod start;

@@ -64,6 +64,7 @@ use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
 use super::output::{InputPause, StoredAfter};
 use super::pending::{Login, PendingConnection, Step};
 use super::rate_limit::{PublishQuota, RateLimiter};
+use super::renewal::Renewal;
 use super::ring::Ring;
 use crate::listener::Listener;
 use crate::replica::Host;
@@ -132,7 +133,7 @@ pub struct Worker {
     authenticated: HashMap<u32, Authenticated>,
     blocked: std::collections::BTreeMap<u32, recording::Blocked>,
     storing: Storing,
-    renewal: renewing::Renewal,
+    renewal: Renewal,
     /// On shard 0: the replica of the sessions.
     host: Option<Box<Host>>,
     receipts: Vec<receipts::OpenReceipt>,

@@ -13,36 +13,10 @@ const VISITS_A_TURN: u32 = 512;
 /// The number of visits that a disconnect counts for, as it needs system calls.
 const DISCONNECT_VISITS: u32 = 16;
 
-/// The last generation of the settings, and the clients that do not have it yet.
-#[derive(Default)]
-pub(super) struct Renewal {
-    generation: Arc<Generation>,
-    conns: std::ops::Range<u32>,
-    /// The next slot of an absent session. These come last, so that a client that leaves meanwhile is not missed.
-    slot: u32,
-    /// Old and new rules, by the address of the old ones. Holding these keeps the address from being used again.
-    successors: HashMap<(usize, FixedValues), [Arc<Listener>; 2]>,
-}
-
-impl Renewal {
-    /// `None` if the listener was removed.
-    fn current(&self, before: &Listener) -> Option<Arc<Listener>> {
-        self.generation.listeners.iter().find(|listener| listener.is_same_as(before)).cloned()
-    }
-
-    /// Returns the new rules of a connection. Connections with the same past share them.
-    fn successor(&mut self, before: &Arc<Listener>, fixed: FixedValues) -> Option<Arc<Listener>> {
-        let current = self.current(before)?;
-        let pair = || [before.clone(), Arc::new(current.for_connection(before, fixed))];
-        let [_, after] = self.successors.entry((Arc::as_ptr(before).addr(), fixed)).or_insert_with(pair);
-        Some(after.clone())
-    }
-}
-
 impl Worker {
     pub(super) fn begin_renewal(&mut self, generation: Arc<Generation>) {
         let end = self.conns.iter().next_back().map_or(0, |(at, _)| at as u32 + 1);
-        self.renewal = Renewal { generation, conns: 0..end, ..Renewal::default() };
+        self.renewal = Renewal::new(generation, 0..end);
         for (_, open) in &mut self.listeners {
             if let Some(current) = self.renewal.current(&open.listener) {
                 open.listener = current;
