@@ -202,6 +202,62 @@ fn lists_have_pages_and_clients_have_the_fields_of_4_4() {
 }
 
 #[test]
+fn clients_are_sorted_across_nodes_and_pages() {
+    let mut nodes = cluster(2);
+    let mut clients = Vec::new();
+    for (at, (id, user)) in
+        [("a", "y"), ("b", "z"), ("c", "x"), ("d", "x"), ("e", "w"), ("f", "y")].iter().enumerate()
+    {
+        clients.push(nodes[at % 2].connect(id).username(user).open());
+    }
+    clients[3].subscribe("1", 0).subscribe("2", 0);
+    clients[0].subscribe("1", 0);
+    let ids = |node: &Node, path: &str| -> String {
+        data(node, path)
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|one| &one["clientid"].as_str().unwrap()[..1])
+            .collect()
+    };
+    for (query, expected) in [
+        ("clientid", "abcdef"),
+        ("clientid&_order=DESC&_limit=2", "fe"),
+        ("username", "ecdafb"),
+        ("username&_limit=1", "e"),
+        ("username&_limit=2&_page=2", "da"),
+        ("username&_limit=0", ""),
+        ("ip_address&username=y&_order=desc", "fa"),
+        ("subscriptions_cnt&_order=desc&_limit=2", "da"),
+    ] {
+        for node in &nodes {
+            assert_eq!(ids(node, &format!("clients?_sort={query}")), expected, "{query}");
+        }
+    }
+    assert_eq!(ids(&nodes[0], "nodes/self/clients?_sort=username"), "eca");
+    check(
+        &nodes[0],
+        r#"
+        GET clients?_sort=node&_limit=1 => {"meta":{"count":6,"hasnext":true}}
+        GET clients?_sort=node&_limit=100&_page=100 => {"data":[],"meta":{"hasnext":false}}
+        GET clients?_sort=node&_limit=100&_page=101 => {"code":108}
+        GET clients?_sort=colour => {"code":108}
+        GET clients?_sort=node&_order=up => {"message":"_order must be asc or desc, not up"}
+        GET clients?_order=asc => {"message":"_order needs _sort"}
+        "#,
+    );
+    // These ranks exceed the limit of one reply.
+    clients.extend(('A'..='Z').map(|letter| nodes[1].client(&letter.to_string().repeat(50_000))));
+    assert_eq!(ids(&nodes[0], "clients?_sort=clientid"), String::from_iter(('A'..='Z').chain('a'..='f')));
+    nodes[1].kill();
+    assert_eq!(ids(&nodes[0], "clients?_sort=username"), "eca");
+    assert_eq!(
+        send(&nodes[0], "GET clients?_sort=username").json()["meta"]["silent"],
+        json!([nodes[1].name])
+    );
+}
+
+#[test]
 fn subscriptions_are_found_by_the_filters_of_4_4_and_clients_are_changed() {
     let node = started();
     let (mut first, mut second) = (node.connect("c1").keep_alive(600).open(), node.client("c2"));

@@ -67,7 +67,7 @@ pub struct ClientIdentity<'a> {
     pub peer: SocketAddr,
 }
 
-/// The facts by which lists are filtered, without a copy. Instants are milliseconds since 1970.
+/// The facts by which lists are filtered and sorted, without a copy. Instants are milliseconds since 1970.
 #[derive(Clone, Copy, Debug)]
 pub struct ClientFacts<'a> {
     pub identity: ClientIdentity<'a>,
@@ -78,6 +78,7 @@ pub struct ClientFacts<'a> {
     pub clean_start: bool,
     pub created_at: u64,
     pub connected_at: u64,
+    pub subscriptions: usize,
     pub mqueue_len: usize,
     pub mqueue_dropped: u64,
 }
@@ -94,6 +95,7 @@ impl Client {
             clean_start: info.clean_start,
             created_at: info.created_at,
             connected_at: info.connected_at,
+            subscriptions: self.subscriptions().len(),
             mqueue_len: self.mailbox.waiting(),
             mqueue_dropped: self.mailbox.dropped(),
         }

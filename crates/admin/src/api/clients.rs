@@ -1,7 +1,9 @@
 //! Clients: the list, and ending a client's session.
 
 mod filter;
+mod order;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 
 use net::socket::SocketTraffic;
@@ -15,16 +17,20 @@ use serde::{Deserialize, Serialize};
 use crate::rest::client_index::{Chosen, Items, STEP, select_clients};
 use crate::rest::paging::{self, Part, Slice};
 use crate::rest::{
-    Answer, Done, Endpoint, Listing, Refusal, Request, Result, endpoint_table, query, query_table,
+    Answer, Done, Endpoint, Listing, Page, Refusal, Request, Result, Scope, endpoint_table, query,
+    query_table, silent,
 };
 use crate::state::Admin;
 use filter::{ClientFilter, FILTERS};
+use order::{DEPTH_MAX, Order, Rank, local_ranks};
 
 /// The word of 4.4 for a text that a client does not have.
 const NONE: &str = "undefined";
+/// Limit for the client ids in one query. A single id may be longer.
+const ID_BYTES_MAX: usize = 16 << 10;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped)." -> Listing<Client> where FILTERS;
+    GET "/api/v4/clients" clients, "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc." -> Listing<Client> where FILTERS;
     GET "/api/v4/clients/{clientid}" clients, "Finds a client on any node." -> Listing<Client>;
     GET "/api/v4/clients/username/{username}" clients, "Lists the clients of one user name." -> Listing<Client>;
     GET "/api/v4/nodes/{node}/clients" clients, "Lists the clients of one node, with the same filters." -> Listing<Client> where FILTERS;
@@ -38,6 +44,8 @@ query_table! {
     /// The clients of one client id, of one user name, or all.
     "Clients" ListClients(id: Option<String>, username: Option<String>, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_name(id, username), part).await;
     "Matching" FilterClients(filter: ClientFilter, part: Part) -> Slice<Client> = |admin| local_clients(&admin.node, by_filter(filter), part).await;
+    "RankClients" RankClients(filter: ClientFilter, order: Order, part: Part) -> Slice<Rank> = |admin| local_ranks(&admin.node, filter, order, part).await;
+    "ClientsById" ClientsById(ids: Vec<String>, part: Part) -> Slice<Client> = |admin| local_clients_by_id(&admin.node, ids, part).await;
     "Kick" Kick(id: String) -> bool = |admin| admin.node.change_session(&id, |reply| ClientCommand::Kick { client: id.clone(), reply }).await;
 }
 
@@ -131,11 +139,12 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     let (scope, page) = (request.scope(), request.page()?);
     let (id, username) = (request.optional_path_part("clientid"), request.optional_path_part("username"));
     let filter = if id.is_none() && username.is_none() { ClientFilter::of(&request)? } else { None };
-    let mut listing = match &filter {
-        Some(filter) => {
+    let mut listing = match (&filter, Order::of(&request)?) {
+        (_, Some(order)) => sorted(admin, scope, page, filter.clone().unwrap_or_default(), order).await?,
+        (Some(filter), None) => {
             paging::collect(admin, scope, page, |part| FilterClients(filter.clone(), part)).await?
         }
-        None => {
+        (None, None) => {
             paging::collect(admin, scope, page, |part| ListClients(id.clone(), username.clone(), part))
                 .await?
         }
@@ -157,6 +166,64 @@ async fn clients(admin: &Admin, request: Request) -> Result<Answer> {
     } else {
         Answer::list(&listing, page)
     }
+}
+
+/// Collects a page of a sorted list. Each node first ranks its clients, and then sends only those of the page.
+async fn sorted(
+    admin: &Admin,
+    scope: Scope,
+    page: Page,
+    filter: ClientFilter,
+    order: Order,
+) -> Result<Listing<Client>> {
+    let depth = page.skip().saturating_add(page.limit);
+    if depth > DEPTH_MAX {
+        let text = format!(
+            "with _sort, _page times _limit must be at most {DEPTH_MAX}; use a filter or the other _order"
+        );
+        return Err(Refusal::bad_parameter(text));
+    }
+    let is_cluster = scope == Scope::Cluster;
+    let nodes = query::nodes_in(&admin.node, scope).await;
+    let (mut ranks, mut count) = (Vec::new(), 0);
+    for node in &nodes {
+        let query = |part| RankClients(filter.clone(), order, part);
+        match paging::collect(admin, Scope::Node(node.clone()), Page { page: 1, limit: depth }, query).await {
+            Ok(first) => {
+                count += first.count;
+                ranks.extend(first.items.into_iter().map(|rank| (rank, node)));
+                // This merges two sorted runs, in linear time.
+                ranks.sort_by(|a, b| if order.is_descending { b.cmp(a) } else { a.cmp(b) });
+                ranks.truncate(depth);
+            }
+            Err(_) if is_cluster => silent::note([node.clone()]),
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    let wanted: Vec<_> = ranks.into_iter().skip(page.skip()).map(|(rank, node)| (node, rank.id)).collect();
+    let mut found = HashMap::new();
+    for node in &nodes {
+        let ids: Vec<_> =
+            wanted.iter().filter(|(owner, _)| *owner == node).map(|(_, id)| id.clone()).collect();
+        match clients_by_id(admin, node, &ids).await {
+            Ok(clients) => found.extend(clients.into_iter().map(|one| ((node, one.clientid.clone()), one))),
+            Err(_) if is_cluster => silent::note([node.clone()]),
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    let items: Vec<_> = wanted.iter().filter_map(|key| found.remove(key)).collect();
+    // A client may have left since it was ranked.
+    Ok(Listing { count: count.saturating_sub(wanted.len() - items.len()), items })
+}
+
+async fn clients_by_id(admin: &Admin, node: &str, ids: &[String]) -> Result<Vec<Client>> {
+    let longest = ids.iter().map(String::len).fold(1, usize::max);
+    let mut clients = Vec::new();
+    for ids in ids.chunks((ID_BYTES_MAX / longest).clamp(1, STEP)) {
+        let (all, query) = (Page { page: 1, limit: ids.len() }, |part| ClientsById(ids.to_vec(), part));
+        clients.extend(paging::collect(admin, Scope::Node(node.to_owned()), all, query).await?.items);
+    }
+    Ok(clients)
 }
 
 async fn kick(admin: &Admin, request: Request) -> Result<Answer> {
@@ -188,6 +255,13 @@ async fn local_clients(node: &Node, chosen: Chosen, part: Part) -> Slice<Client>
         clients.extend(clients_of(node, ids.into()).await);
     }
     Slice::new(clients, selected.count, part)
+}
+
+async fn local_clients_by_id(node: &Node, ids: Vec<String>, part: Part) -> Slice<Client> {
+    let ids = ids.into_iter().take(STEP).map(Arc::from).collect();
+    let clients = clients_of(node, ids).await;
+    let count = clients.len();
+    Slice::new(clients.into_iter().skip(part.skip).take(part.limit).collect(), count, part)
 }
 
 /// Returns the clients with these ids, sorted by id.

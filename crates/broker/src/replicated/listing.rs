@@ -39,6 +39,7 @@ impl<'a> Listed<'a> {
             clean_start: facts.clean_start,
             created_at: session.created_at,
             connected_at: facts.connected_at,
+            subscriptions: session.subscriptions.len(),
             mqueue_len: queue.backlog.len as usize,
             mqueue_dropped: session.dropped.into(),
         }
@@ -108,7 +109,7 @@ impl Replica {
         &self,
         from: u32,
         limit: u32,
-        matches: impl Fn(&ClientFacts<'_>) -> bool,
+        mut matches: impl FnMut(&ClientFacts<'_>) -> bool,
     ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
         let (next, end) = (from.saturating_add(limit), self.sessions().table.pages.end());
         let listed = (from..next.min(end)).filter_map(|slot| self.listed_at(slot));

@@ -62,7 +62,7 @@ impl Shard {
         &self,
         from: u32,
         limit: u32,
-        matches: impl Fn(&ClientFacts<'_>) -> bool,
+        mut matches: impl FnMut(&ClientFacts<'_>) -> bool,
     ) -> (Vec<(Arc<str>, usize)>, Option<u32>) {
         let next = from.saturating_add(limit);
         let clients = (from..next).filter_map(|slot| self.clients.get(slot));

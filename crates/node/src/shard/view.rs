@@ -56,13 +56,22 @@ impl ShardView<'_> {
     pub fn index(
         self,
         from: u32,
-        matches: impl Fn(&ClientFacts<'_>) -> bool,
+        mut matches: impl FnMut(&ClientFacts<'_>) -> bool,
     ) -> (Vec<IndexEntry>, Option<u32>) {
-        let (mut found, next) = self.shard.index(from, INDEX_STEP, &matches);
+        let (mut found, next) = self.shard.index(from, INDEX_STEP, &mut matches);
         let (absent, further) =
-            self.replica.map(|replica| replica.index(from, INDEX_STEP, &matches)).unwrap_or_default();
+            self.replica.map(|replica| replica.index(from, INDEX_STEP, &mut matches)).unwrap_or_default();
         found.extend(absent);
         (found, next.or(further))
+    }
+
+    /// Shows some of the clients to a function, in the steps of [`ShardView::index`].
+    pub fn visit(self, from: u32, mut visit: impl FnMut(&ClientFacts<'_>)) -> Option<u32> {
+        let select_none = |client: &ClientFacts<'_>| {
+            visit(client);
+            false
+        };
+        self.index(from, select_none).1
     }
 
     /// The subscriptions of those clients that are here.

@@ -27,8 +27,8 @@ pub struct ClientFilter {
     mqueue_dropped: Range,
 }
 
-/// The fields of the query that are conditions.
-pub(super) const FILTERS: [&str; 18] = [
+/// The fields of the query that are conditions, and those of the order.
+pub(super) const FILTERS: [&str; 20] = [
     "clientid",
     "username",
     "conn_state",
@@ -47,6 +47,8 @@ pub(super) const FILTERS: [&str; 18] = [
     "_lte_mqueue_len",
     "_gte_mqueue_dropped",
     "_lte_mqueue_dropped",
+    "_sort",
+    "_order",
 ];
 
 /// The smallest and the largest value.
