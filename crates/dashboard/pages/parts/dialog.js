@@ -1,5 +1,6 @@
 /** Confirmations before a change, forms for a change, and notes about its result. */
 
+import { number } from "../format.js";
 import { html } from "../html.js";
 import { store, useStore } from "../store.js";
 import { useEffect, useRef, useState } from "../vendor/preact.js";
@@ -14,7 +15,9 @@ import { t } from "../words.js";
 /**
  * A prompt. Its `action` runs while the dialog is open; its error is shown there, so that nothing that was typed is lost.
  * @typedef {{ title: string, text?: unknown, fields?: Field[], yes: string, isDanger?: boolean,
- *   action?: (values: Record<string, string>) => Promise<unknown> }} Prompt Without an action it only tells something.
+ *   action?: (values: Record<string, string>, work: Work) => Promise<unknown> }} Prompt Without an action it only tells something.
+ * @typedef {{ signal: AbortSignal, onProgress: (done: number, all: number) => void }} Work For a long action. Closing the dialog
+ *   aborts `signal`. `all` is -1 if it is unknown.
  */
 
 const current = store(/** @type {Prompt | null} */ (null));
@@ -74,6 +77,14 @@ export function valuesOf(form) {
   );
 }
 
+/** The finished part of long work. `all` is -1 if it is unknown. @param {{ label: string, done: number, all: number }} props */
+export const Progress = ({ label, done, all }) => html`
+  <div class="progress">
+    <progress aria-label=${label} ...${all < 0 ? {} : { value: all ? done / all : 1 }}></progress>
+    <span>${all < 0 ? number(done) : t("{n} of {limit}", { n: number(done), limit: number(all) })}</span>
+  </div>
+`;
+
 /** The place of the open dialog and of the notes. */
 export function Dialogs() {
   const asked = useStore(current);
@@ -89,8 +100,11 @@ export function Dialogs() {
 function Dialog({ asked }) {
   const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
   const [state, setState] = useState({ isBusy: false, error: "" });
+  const [progress, setProgress] = useState(/** @type {{ done: number, all: number } | null} */ (null));
+  const [aborter] = useState(() => new AbortController());
   useEffect(() => {
     if (!dialog.current?.open) dialog.current?.showModal();
+    return () => aborter.abort();
   }, []);
   const close = () => current.set(null);
   const submit = async (/** @type {SubmitEvent} */ event) => {
@@ -98,7 +112,7 @@ function Dialog({ asked }) {
     const values = valuesOf(/** @type {HTMLFormElement} */ (event.target));
     setState({ isBusy: true, error: "" });
     try {
-      await asked.action?.(values);
+      await asked.action?.(values, { signal: aborter.signal, onProgress: (done, all) => setProgress({ done, all }) });
       if (current.value === asked) close();
     } catch (error) {
       setState({ isBusy: false, error: /** @type {Error} */ (error).message });
@@ -110,6 +124,7 @@ function Dialog({ asked }) {
         <h2 id="dialog-title">${asked.title}</h2>
         ${typeof asked.text === "string" ? html`<p>${asked.text}</p>` : asked.text}
         ${(asked.fields ?? []).map((field) => html`<${Input} field=${field} />`)}
+        ${state.isBusy && progress && html`<${Progress} label=${asked.title} ...${progress} />`}
         ${state.error && html`<p class="message bad" role="alert">${state.error}</p>`}
         <footer>
           ${asked.action && html`<button type="button" onClick=${close}>${t("Cancel")}</button>`}

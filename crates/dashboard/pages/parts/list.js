@@ -1,58 +1,80 @@
-/** Long lists: the server filters them and cuts them into pages. Filters and page are in the address. */
+/** Long lists: the server filters them and cuts them into pages. Filters, order and page are in the address. */
 
 import { useAnswer } from "../answer.js";
+import { number } from "../format.js";
 import { html } from "../html.js";
 import { setQuery, useRoute } from "../route.js";
-import { useState } from "../vendor/preact.js";
+import { useEffect } from "../vendor/preact.js";
+import { t } from "../words.js";
 import { Filters } from "./filters.js";
 import { Silent, State } from "./page.js";
-import { Pager, Table } from "./table.js";
+import { Pager, ROWS, Table } from "./table.js";
 
-/** Rows of a page. */
-export const ROWS = 50;
-
-/**
- * One page of an answer of `useAnswer`. It is pale while an older answer is shown.
- * @template Row
- * @param {{ of: import("../answer.js").Live<Row[]>, caption: string, columns: import("./table.js").Column<Row>[], empty?: string,
- *   id?: (row: Row) => string, onPage?: (page: number) => void }} props
- */
-export const Rows = ({ of, onPage = (page) => setQuery({ page }), ...table }) => html`
-  <${State} of=${of} />
-  <${Silent} silent=${of.meta?.silent} />
-  <div aria-busy=${of.isOld}><${Table} rows=${of.data} silent=${of.meta?.silent} ...${table} /></div>
-  <${Pager} meta=${of.meta} onPage=${onPage} />
-`;
+/** Rows that a sorted list reaches: the largest page of the API. */
+const SORTED_MAX = 10_000;
 
 /**
- * A list with its filters. `columns` gets a function that fetches the list again.
  * @template Row
- * @param {{ path: string, caption: string, columns: (reload: () => void) => import("./table.js").Column<Row>[], empty?: string,
- *   id?: (row: Row) => string, fields?: import("./dialog.js").Field[], more?: import("./dialog.js").Field[],
- *   queryOf?: (query: Record<string, string>) => Record<string, string> }} props `queryOf` changes the filters for the API.
+ * @typedef {import("../answer.js").Live<Row[]> & { source: import("./download.js").Source, order: string, isSortedByApi: boolean }} Listed
  */
-export function List({ path, columns, fields = [], more, queryOf = (query) => query, ...table }) {
-  const { page, ...query } = useRoute().query;
-  /** @type {import("../answer.js").Live<Row[]>} */
-  const found = useAnswer(path, { ...queryOf(query), _page: page, _limit: ROWS }, { isKept: true });
+
+/**
+ * Fetches one page of a list. To sort a list that the API cannot sort, it fetches all rows, and less often.
+ * @template Row
+ * @param {string | null} path
+ * @param {Record<string, string>} [filters] `page` and `sort` replace those of the address.
+ * @returns {Listed<Row>}
+ */
+export function useList(path, filters = {}, { limit = ROWS, isSortedByApi = false } = {}) {
+  const address = useRoute().query;
+  const { page = address.page ?? "1", sort: order = address.sort ?? "", ...query } = filters;
+  const isWhole = Boolean(order) && !isSortedByApi;
+  const part = isWhole
+    ? { _page: 1, _limit: SORTED_MAX }
+    : { _page: page, _limit: limit, _sort: order.replace(/^-/, ""), _order: order.startsWith("-") ? "desc" : "" };
+  const found = useAnswer(path, { ...query, ...part }, { isKept: true, every: isWhole ? 30_000 : undefined });
+  return { ...found, source: { path: path ?? "", query }, order, isSortedByApi };
+}
+
+/**
+ * An answer of `useList`. It is pale while an older answer is shown.
+ * @template Row
+ * @param {{ of: Listed<Row>, onPage?: (page: number) => void } & import("./table.js").TableProps<Row>} props
+ */
+export function Rows({ of, onPage = (page) => setQuery({ page }), ...table }) {
+  const { data, meta, source, order, isSortedByApi } = of;
+  // The rows of the last page may have been removed.
+  useEffect(() => {
+    if (meta && meta.page > 1 && data?.length === 0)
+      onPage(Math.max(1, Math.min(meta.page - 1, Math.ceil(meta.count / meta.limit))));
+  }, [meta]);
+  const isCut = Boolean(order) && meta?.hasnext && meta.page * meta.limit >= SORTED_MAX;
+  const about = { n: number(SORTED_MAX) };
+  const warning = isSortedByApi
+    ? t("A sorted list ends after {n} rows. Use a filter or the opposite order.", about)
+    : t("The list has more than {n} rows, and only that many are sorted and shown. Use a filter.", about);
+  const sorting = { order, isSortedByApi, setOrder: (/** @type {string} */ sort) => setQuery({ sort, page: undefined }) };
   return html`
-    ${fields.length > 0 && html`<${Filters} fields=${fields} more=${more} />`}
-    <${Rows} of=${found} columns=${columns(found.reload)} ...${table} />
+    <${State} of=${of} />
+    <${Silent} silent=${meta?.silent} />
+    <div class="state">${isCut && html`<p class="message warn" role="status">${warning}</p>`}</div>
+    <div class="rows" aria-busy=${of.isOld}><${Table} rows=${data} silent=${meta?.silent} source=${source} sorting=${sorting} ...${table} /></div>
+    <${Pager} meta=${isCut ? { ...meta, hasnext: false } : meta} onPage=${onPage} />
   `;
 }
 
 /**
- * Cuts a complete list into pages.
+ * A list with its filters. `columns` and `bulk` get a function that fetches the list again.
  * @template Row
- * @param {{ rows: Row[], caption: string, columns: import("./table.js").Column<Row>[], empty?: string, id?: (row: Row) => string,
- *   silent?: string[] }} props
+ * @param {{ path: string, columns: (reload: () => void) => import("./table.js").Column<Row>[],
+ *   bulk?: (reload: () => void) => import("./selection.js").Bulk<Row> | false,
+ *   fields?: import("./dialog.js").Field[], more?: import("./dialog.js").Field[],
+ *   queryOf?: (query: Record<string, string>) => Record<string, string> }} props `queryOf` changes the filters for the API.
  */
-export function Pages({ rows, ...table }) {
-  const [wanted, setPage] = useState(1);
-  const page = Math.min(wanted, Math.max(1, Math.ceil(rows.length / ROWS)));
-  const meta = { page, limit: ROWS, count: rows.length, hasnext: page * ROWS < rows.length };
+export function List({ path, columns, bulk, fields = [], more, queryOf = (query) => query, ...table }) {
+  const found = useList(path, queryOf(useRoute().query));
   return html`
-    <${Table} rows=${rows.slice((page - 1) * ROWS, page * ROWS)} ...${table} />
-    <${Pager} meta=${meta} onPage=${setPage} />
+    ${fields.length > 0 && html`<${Filters} fields=${fields} more=${more} />`}
+    <${Rows} of=${found} columns=${columns(found.reload)} bulk=${bulk?.(found.reload)} ...${table} />
   `;
 }

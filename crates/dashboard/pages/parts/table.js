@@ -4,51 +4,80 @@ import { number } from "../format.js";
 import { html } from "../html.js";
 import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { sorted, sortName, useColumns } from "./columns.js";
+import { askAllRows, saveRows } from "./download.js";
+import { useSelection } from "./selection.js";
 
 /**
  * @template Row
- * @typedef {{ title: string, cell: (row: Row) => unknown, by?: (row: Row) => string | number, isNumber?: boolean }} Column
- *   `by` makes the column sortable.
+ * @typedef {import("./columns.js").Column<Row>} Column
  */
-
-/** Rows that are shown at once. Long lists that are here in full get pages. */
-const ROWS = 50;
 
 /**
  * @template Row
- * @param {{ caption: string, columns: Column<Row>[], rows: Row[] | undefined, empty?: string, id?: (row: Row) => string,
- *   silent?: string[] }} props `silent` are the nodes whose rows are missing. With any, `empty` may not be true.
+ * @typedef {object} TableProps
+ * @property {string} caption
+ * @property {Column<Row>[]} columns
+ * @property {Row[]} [rows]
+ * @property {string} [name] Makes the table a list: all columns sort, and the operator can choose and download them.
+ * @property {string} [empty]
+ * @property {(row: Row) => string} [id]
+ * @property {string[]} [silent] The nodes whose rows are missing. With any, `empty` may not be true.
+ * @property {import("./selection.js").Bulk<Row> | false} [bulk] Changes of several rows. They need `id`.
+ * @property {import("./download.js").Source} [source] The whole list, if `rows` are a part of it.
+ * @property {{ order: string, setOrder: (order: string) => void, isSortedByApi?: boolean }} [sorting] Replaces the table's own order.
  */
-export function Table({ caption, columns, rows, empty, id, silent }) {
-  const [order, setOrder] = useState({ column: -1, isUp: true });
+
+/** Rows of a page. */
+export const ROWS = 50;
+
+/** @template Row @param {TableProps<Row>} props */
+export function Table(props) {
+  const { caption, columns, rows, name, empty, id, silent, source, sorting } = props;
+  const [ownOrder, setOwnOrder] = useState("");
   const [wanted, setPage] = useState(1);
+  const { visible, choose } = useColumns(name, columns);
+  const selection = useSelection(props);
   if (!rows) return null;
   if (rows.length === 0 && silent?.length) return html`<p class="message">${t("Nothing on the nodes that have answered.")}</p>`;
   if (rows.length === 0) return html`<p class="message">${empty ?? t("Nothing here.")}</p>`;
-  const by = columns[order.column]?.by;
-  const sorted = by ? [...rows].sort((a, b) => compare(by(a), by(b)) * (order.isUp ? 1 : -1)) : rows;
+  const { order = ownOrder, setOrder = setOwnOrder, isSortedByApi = false } = sorting ?? {};
   const pages = Math.ceil(rows.length / ROWS);
   const page = Math.min(wanted, pages);
-  const shown = sorted.slice((page - 1) * ROWS, page * ROWS);
-  const head = (/** @type {Column<Row>} */ column, /** @type {number} */ index) => {
-    if (!column.title) return html`<th scope="col"><span class="unseen">${t("Actions")}</span></th>`;
-    if (!column.by) return html`<th scope="col" class=${column.isNumber ? "number" : ""}>${column.title}</th>`;
-    const isSorted = order.column === index;
-    const direction = order.isUp ? "ascending" : "descending";
-    const sort = () => setOrder({ column: index, isUp: isSorted ? !order.isUp : !column.isNumber });
-    return html`<th scope="col" class=${column.isNumber ? "number" : ""} aria-sort=${isSorted ? direction : "none"}>
-      <button class="sort" onClick=${sort}>${column.title}</button>
-    </th>`;
+  const shown = (isSortedByApi ? rows : sorted(rows, columns, order)).slice((page - 1) * ROWS, page * ROWS);
+  const heads = visible.map((column) => {
+    const canSort = column.title && (isSortedByApi ? column.field : name || column.by);
+    return { ...column, sort: canSort ? sortName(column, columns.indexOf(column)) : undefined };
+  });
+  const onOrder = (/** @type {string} */ next) => {
+    setOrder(next);
+    setPage(1);
   };
+  const save = (/** @type {{ rows: Row[], silent?: string[] }} */ list) =>
+    saveRows(name ?? "", visible, { ...list, rows: sorted(list.rows, columns, order) });
+  const tools = html`<div class="tools">
+    ${selection && html`<label class="narrow">${selection.pageBox(shown)} ${t("Select this page")}</label>`}
+    ${selection?.buttons}
+    <div class="actions">
+      <${OrderChoice} heads=${heads} order=${order} onOrder=${onOrder} />
+      <button onClick=${choose}>${t("Columns")}</button>
+      <button onClick=${() => (source ? askAllRows(source, id, save) : save({ rows, silent }))}>${t("Download CSV")}</button>
+    </div>
+  </div>`;
   return html`
+    ${name && tools}
     <div class="table" role="group" aria-label=${caption} tabindex="0">
       <table>
         <caption class="unseen">${caption}</caption>
-        <thead><tr>${columns.map(head)}</tr></thead>
+        <thead><tr>
+          ${selection && html`<td class="select">${selection.pageBox(shown)}</td>`}
+          ${heads.map((head) => html`<${Heading} head=${head} order=${order} onOrder=${onOrder} />`)}
+        </tr></thead>
         <tbody>
           ${shown.map(
             (row, index) => html`<tr key=${id ? id(row) : index}>
-              ${columns.map(
+              ${selection && html`<td class="select">${selection.rowBox(row)}</td>`}
+              ${visible.map(
                 (column) =>
                   html`<td data-title=${column.title} class=${column.isNumber ? "number" : ""}><div>${column.cell(row)}</div></td>`,
               )}
@@ -61,9 +90,27 @@ export function Table({ caption, columns, rows, empty, id, silent }) {
   `;
 }
 
-/** @param {string | number} a @param {string | number} b */
-const compare = (a, b) =>
-  typeof a === "number" && typeof b === "number" ? a - b : String(a).localeCompare(String(b), undefined, { numeric: true });
+/** @typedef {{ title: string, sort?: string, isNumber?: boolean, isTime?: boolean }} Head */
+
+/** A third click restores the order of the API. @param {{ head: Head, order: string, onOrder: (order: string) => void }} props */
+function Heading({ head: { title, sort, isNumber, isTime }, order, onOrder }) {
+  if (!title) return html`<th scope="col"><span class="unseen">${t("Actions")}</span></th>`;
+  if (!sort) return html`<th scope="col" class=${isNumber ? "number" : ""}>${title}</th>`;
+  const orders = isNumber || isTime ? [`-${sort}`, sort] : [sort, `-${sort}`];
+  const direction = order === sort ? "ascending" : order === `-${sort}` ? "descending" : "none";
+  return html`<th scope="col" class=${isNumber ? "number" : ""} aria-sort=${direction}>
+    <button class="sort" onClick=${() => onOrder(orders[orders.indexOf(order) + 1] ?? "")}>${title}</button>
+  </th>`;
+}
+
+/** Narrow screens have no headings to click. @param {{ heads: Head[], order: string, onOrder: (order: string) => void }} props */
+const OrderChoice = ({ heads, order, onOrder }) => html`
+  <select class="narrow" aria-label=${t("Sort by")} value=${order}
+    onChange=${(/** @type {{ target: HTMLSelectElement }} */ event) => onOrder(event.target.value)}>
+    <option value="">${t("Sort by")}</option>
+    ${heads.map(({ title, sort }) => sort && html`<option value=${sort}>${title} ▲</option><option value="-${sort}">${title} ▼</option>`)}
+  </select>
+`;
 
 /**
  * Buttons for the pages of a long list.

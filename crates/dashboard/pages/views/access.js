@@ -1,13 +1,13 @@
 /** Authentication of devices, their ACL rules, and bans. */
 
-import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { time } from "../format.js";
 import { html } from "../html.js";
 import { askBan } from "../parts/ban.js";
+import { timeColumn } from "../parts/columns.js";
 import { ask, note } from "../parts/dialog.js";
 import { anyOf, choices, Filters } from "../parts/filters.js";
-import { ROWS, Rows } from "../parts/list.js";
+import { Rows, useList } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Badge, Card, Page, Tabs } from "../parts/page.js";
 import { href, useRoute } from "../route.js";
@@ -38,9 +38,6 @@ export function Access({ parts: [tab = "users"] }) {
   `;
 }
 
-/** One page of a list, with a function that fetches it again. @template Row @param {string} path @returns {import("../answer.js").Live<Row[]>} */
-const usePage = (path) => useAnswer(path, { _page: useRoute().query.page, _limit: ROWS }, { isKept: true });
-
 /** The last column, for accounts that may change something. @template Row @param {boolean} isAllowed @param {(row: Row) => unknown} cell */
 const buttons = (isAllowed, cell) =>
   isAllowed ? [{ title: "", cell: (/** @type {Row} */ row) => html`<div class="actions">${cell(row)}</div>` }] : [];
@@ -48,8 +45,7 @@ const buttons = (isAllowed, cell) =>
 /** Names with a password. @param {{ kind: Kind }} props */
 function Passwords({ kind }) {
   const path = `auth_${kind}`;
-  /** @type {import("../answer.js").Live<Login[]>} */
-  const found = usePage(path);
+  const found = useList(path);
   const isUser = kind === "username";
   const password = { name: "password", label: t("Password"), type: /** @type {const} */ ("password"), required: true };
   const add = () =>
@@ -74,14 +70,18 @@ function Passwords({ kind }) {
         note(t("{name} has a new password.", { name }));
       },
     });
+  const drop = (/** @type {string} */ name) => request("DELETE", `${path}/${segment(name)}`);
+  const loss = t("The password is lost. Connected clients stay connected. Later ones count as clients without a password.");
+  /** @type {import("../parts/selection.js").Bulk<Login>} */
+  const bulk = { actions: [{ label: t("Remove"), text: loss, run: (one) => drop(one[kind] ?? "") }], onDone: found.reload };
   const remove = (/** @type {string} */ name) =>
     ask({
       title: t("Remove {name}?", { name }),
-      text: t("The password is lost. Connected clients stay connected. Later ones count as clients without a password."),
+      text: loss,
       yes: t("Remove"),
       isDanger: true,
       action: async () => {
-        await request("DELETE", `${path}/${segment(name)}`);
+        await drop(name);
         note(t("{name} is removed.", { name }));
         found.reload();
       },
@@ -92,7 +92,7 @@ function Passwords({ kind }) {
       title: isUser ? t("User name") : t("Client id"),
       cell: (one) => (isUser ? html`<b>${one.username}</b>` : clientLink(one.clientid ?? "")),
     },
-    { title: t("Added"), cell: (one) => time(one.created_at_ms) },
+    timeColumn(t("Added"), (one) => one.created_at_ms),
     ...buttons(may("administrator"), (/** @type {Login} */ one) => {
       const name = one[kind] ?? "";
       return html`<button onClick=${() => renew(name)}>${t("New password")}</button>
@@ -106,16 +106,24 @@ function Passwords({ kind }) {
     <${Card} title=${isUser ? t("Users") : t("Client ids")} actions=${may("administrator") && html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <p class="note">${about} ${t("The setting allow_anonymous decides whether others may connect.")}</p>
       <${Rows} of=${found} caption=${isUser ? t("Users") : t("Client ids")} columns=${columns} id=${(/** @type {Login} */ one) => one[kind]}
-        empty=${t("No name has a password yet.")} />
+        name=${path} bulk=${may("administrator") && bulk} empty=${t("No name has a password yet.")} />
     <//>
   `;
+}
+
+/** @param {AclRule} rule */
+const holderOf = (rule) => rule.clientid ?? rule.username ?? t("everybody");
+
+/** @param {AclRule} rule */
+function pathOf({ clientid, username, topic }) {
+  const holder = clientid ? `clientid/${segment(clientid)}` : username ? `username/${segment(username)}` : "$all";
+  return `acl/${holder}/topic/${segment(topic)}`;
 }
 
 function AclRules() {
   const { of = "", name = "" } = useRoute().query;
   const hasName = of === "clientid" || of === "username";
-  /** @type {import("../answer.js").Live<AclRule[]>} */
-  const found = usePage(["acl", of, hasName && segment(name)].filter(Boolean).join("/"));
+  const found = useList(["acl", of, hasName && segment(name)].filter(Boolean).join("/"));
   const holders = { clientid: t("one client id"), username: t("one user"), $all: t("everybody") };
   const actions = { pubsub: t("publish and subscribe"), pub: t("publish"), sub: t("subscribe") };
   const access = { allow: t("allowed"), deny: t("denied") };
@@ -149,21 +157,26 @@ function AclRules() {
         found.reload();
       },
     });
-  const remove = (/** @type {AclRule} */ { clientid, username, topic }) => {
-    const holder = clientid ?? username ?? t("everybody");
-    const path = clientid ? `clientid/${segment(clientid)}` : username ? `username/${segment(username)}` : "$all";
+  const loss = t("Both are removed, to publish and to subscribe. The next rule that matches decides then.");
+  const drop = (/** @type {AclRule} */ rule) => request("DELETE", pathOf(rule));
+  /** @type {import("../parts/selection.js").Bulk<AclRule>} */
+  const bulk = {
+    actions: [{ label: t("Remove"), text: loss, run: drop }],
+    nameOf: (one) => `${holderOf(one)}: ${one.topic}`,
+    onDone: found.reload,
+  };
+  const remove = (/** @type {AclRule} */ rule) =>
     ask({
-      title: t("Remove the ACL rules of {holder} for {topic}?", { holder, topic }),
-      text: t("Both are removed, to publish and to subscribe. The next rule that matches decides then."),
+      title: t("Remove the ACL rules of {holder} for {topic}?", { holder: holderOf(rule), topic: rule.topic }),
+      text: loss,
       yes: t("Remove"),
       isDanger: true,
       action: async () => {
-        await request("DELETE", `acl/${path}/topic/${segment(topic)}`);
+        await drop(rule);
         note(t("The ACL rules are removed."));
         found.reload();
       },
     });
-  };
   /** @type {import("../parts/table.js").Column<AclRule>[]} */
   const columns = [
     {
@@ -193,14 +206,14 @@ function AclRules() {
     <${Card} title=${t("ACL")} actions=${may("administrator") && html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <p class="note">${t("The first match decides: ACL rules of the client id, of the user, of everybody, then the file acl.conf of the node.")}</p>
       <${Filters} fields=${fields} />
-      <${Rows} of=${found} caption=${t("ACL")} columns=${columns} empty=${t("No such ACL rule. The file acl.conf decides.")} />
+      <${Rows} of=${found} caption=${t("ACL")} columns=${columns} name="acl" id=${(/** @type {AclRule} */ one) => JSON.stringify(one)}
+        bulk=${may("administrator") && bulk} empty=${t("No such ACL rule. The file acl.conf decides.")} />
     <//>
   `;
 }
 
 function Bans() {
-  /** @type {import("../answer.js").Live<Ban[]>} */
-  const found = usePage("banned");
+  const found = useList("banned");
   const kinds = { clientid: t("client id"), username: t("user"), peerhost: t("address") };
   const add = () =>
     askBan({
@@ -212,13 +225,16 @@ function Bans() {
       whoOf: ({ who }) => who,
       reload: found.reload,
     });
+  const drop = (/** @type {Pick<Ban, "as" | "who">} */ { as, who }) => request("DELETE", `banned/${as}/${segment(who)}`);
+  /** @type {import("../parts/selection.js").Bulk<Ban>} */
+  const bulk = { actions: [{ label: t("Remove"), run: drop }], nameOf: (one) => one.who, onDone: found.reload };
   const remove = (/** @type {Ban} */ { as, who }) =>
     ask({
       title: t("Remove the ban of {who}?", { who }),
       text: t("Clients that it keeps out may connect again."),
       yes: t("Remove"),
       action: async () => {
-        await request("DELETE", `banned/${as}/${segment(who)}`);
+        await drop({ as, who });
         note(t("{who} is no longer banned.", { who }));
         found.reload();
       },
@@ -229,16 +245,19 @@ function Bans() {
       title: t("Banned"),
       cell: (one) => html`${kinds[one.as]} ${one.as === "clientid" ? clientLink(one.who) : html`<b>${one.who}</b>`}`,
     },
-    { title: t("Until"), cell: (one) => (one.until ? time(one.until * 1000) : t("somebody removes it")) },
+    {
+      ...timeColumn(t("Until"), (one) => (one.until || Infinity) * 1000),
+      cell: (one) => (one.until ? time(one.until * 1000) : t("somebody removes it")),
+    },
     { title: t("Reason"), cell: (one) => one.reason || "–" },
     { title: t("By"), cell: (one) => one.by },
-    { title: t("Since"), cell: (one) => time(one.at * 1000) },
+    timeColumn(t("Since"), (one) => one.at * 1000),
     ...buttons(may("operator"), (/** @type {Ban} */ one) => html`<button onClick=${() => remove(one)}>${t("Remove")}</button>`),
   ];
   return html`
     <${Card} title=${t("Bans")} actions=${may("operator") && html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <${Rows} of=${found} caption=${t("Bans")} columns=${columns} id=${(/** @type {Ban} */ one) => `${one.as} ${one.who}`}
-        empty=${t("Nobody is banned.")} />
+        name="bans" bulk=${may("operator") && bulk} empty=${t("Nobody is banned.")} />
     <//>
   `;
 }

@@ -5,9 +5,11 @@ import { account, may, request, roleName, segment } from "../api.js";
 import { time } from "../format.js";
 import { html } from "../html.js";
 import { askPassword } from "../login.js";
+import { timeColumn } from "../parts/columns.js";
 import { ask, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
 import { List } from "../parts/list.js";
+import { nodeLink } from "../parts/names.js";
 import { Badge, Card, Page, State, Tabs } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { href } from "../route.js";
@@ -122,7 +124,7 @@ function Users() {
   return html`
     <${Card} title=${t("Users of the dashboard")} actions=${html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <${State} of=${found} />
-      <${Table} caption=${t("Users of the dashboard")} columns=${columns} rows=${found.data} id=${(/** @type {User} */ one) => one.username} />
+      <${Table} name="accounts" caption=${t("Users of the dashboard")} columns=${columns} rows=${found.data} id=${(/** @type {User} */ one) => one.username} />
     <//>
   `;
 }
@@ -183,7 +185,10 @@ function Applications() {
     { title: t("Id"), cell: (one) => html`<b>${one.app_id}</b><br /><small>${given(one.name)}</small>`, by: (one) => one.app_id },
     { title: t("Description"), cell: (one) => given(one.desc) || "–" },
     { title: t("Role"), cell: (one) => roleName(one.role), by: (one) => one.role },
-    { title: t("Expires"), cell: (one) => (typeof one.expired === "number" ? time(one.expired * 1000) : t("no end")) },
+    {
+      ...timeColumn(t("Expires"), (one) => (typeof one.expired === "number" ? one.expired * 1000 : Infinity)),
+      cell: (one) => (typeof one.expired === "number" ? time(one.expired * 1000) : t("no end")),
+    },
     { title: t("State"), cell: stateOf },
     {
       title: "",
@@ -196,7 +201,7 @@ function Applications() {
   return html`
     <${Card} title=${t("Applications")} actions=${html`<button class="main" onClick=${add}>${t("Add")}</button>`}>
       <${State} of=${found} />
-      <${Table} caption=${t("Applications")} columns=${columns} rows=${found.data} id=${(/** @type {Application} */ one) => one.app_id} />
+      <${Table} name="applications" caption=${t("Applications")} columns=${columns} rows=${found.data} id=${(/** @type {Application} */ one) => one.app_id} />
     <//>
   `;
 }
@@ -272,7 +277,7 @@ function detailsOf({ details, path }) {
 function Audit() {
   /** @type {import("../parts/table.js").Column<Change>[]} */
   const columns = [
-    { title: t("Time"), cell: (one) => time(one.at) },
+    timeColumn(t("Time"), (one) => one.at),
     { title: t("Account"), cell: (one) => html`<b>${one.account}</b><br /><small>${one.from}</small>` },
     { title: t("Request"), cell: (one) => html`<span class="code">${one.method} ${pathOf(one)}</span>` },
     { title: t("Details"), cell: detailsOf },
@@ -283,11 +288,11 @@ function Audit() {
           ? html`<${Badge} kind="good">${t("done")}<//>`
           : html`<${Badge} kind="warn">${t("refused")}<//> <small>${status < 300 ? (code ?? "") : status}</small>`,
     },
-    { title: t("Node"), cell: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
   ];
   return html`
     <${Card} title=${t("Changes by operators and programs")} note=${t("the latest 1,000 of each node")}>
-      <${List} path="audit" caption=${t("Changes")} columns=${() => columns} empty=${t("Nobody has changed anything yet.")} />
+      <${List} name="audit" path="audit" caption=${t("Changes")} columns=${() => columns} empty=${t("Nobody has changed anything yet.")} />
     <//>
   `;
 }

@@ -2,10 +2,12 @@
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
-import { duration, number, time } from "../format.js";
+import { duration, number } from "../format.js";
 import { html } from "../html.js";
+import { timeColumn } from "../parts/columns.js";
 import { ask } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
+import { nodeLink } from "../parts/names.js";
 import { Card, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { translated } from "../reported.js";
@@ -53,10 +55,10 @@ function Active({ groups, silent, reload }) {
 function OneKind({ group: { kind, alarms }, reload }) {
   /** @type {Column[]} */
   const columns = [
-    { title: t("Node"), cell: (one) => html`<b>${one.node}</b>`, by: (one) => one.node },
+    { title: t("Node"), cell: (one) => html`<b>${nodeLink(one.node)}</b>`, by: (one) => one.node },
     { title: t("Description"), cell: (one) => html`${messageOf(one)}<br /><small>${detailsOf(one)}</small>` },
-    { title: t("Since"), cell: (one) => time(one.activate_at / 1000), by: (one) => one.activate_at },
-    { title: t("Duration"), cell: (one) => duration(one.duration / 1000), by: (one) => one.duration, isNumber: true },
+    timeColumn(t("Since"), (one) => one.activate_at / 1000),
+    { title: t("Duration"), cell: (one) => duration(one.duration / 1000), by: (one) => one.duration / 1000, isNumber: true },
   ];
   if (may("operator")) {
     columns.push({ title: "", cell: (one) => html`<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>` });
@@ -113,9 +115,9 @@ function Past({ of, node, reload }) {
       by: (one) => one.name,
     },
     { title: t("Description"), cell: messageOf },
-    { title: t("Node"), cell: (one) => one.node, by: (one) => one.node },
-    { title: t("Began"), cell: (one) => time(one.activate_at / 1000), by: (one) => one.activate_at },
-    { title: t("Duration"), cell: (one) => duration(one.duration / 1000), by: (one) => one.duration, isNumber: true },
+    { title: t("Node"), cell: (one) => nodeLink(one.node), by: (one) => one.node },
+    timeColumn(t("Began"), (one) => one.activate_at / 1000),
+    { title: t("Duration"), cell: (one) => duration(one.duration / 1000), by: (one) => one.duration / 1000, isNumber: true },
   ];
   const clear = () =>
     ask({
@@ -134,7 +136,7 @@ function Past({ of, node, reload }) {
   return html`
     <${Card} title=${t("Past alarms")} actions=${button} wide>
       <${State} of=${of} />
-      ${of.data && html`<${Table} caption=${t("Past alarms")} rows=${alarms} columns=${columns} id=${idOf} silent=${of.meta?.silent} empty=${t("There are no past alarms.")} />`}
+      ${of.data && html`<${Table} name="alarms" caption=${t("Past alarms")} rows=${alarms} columns=${columns} id=${idOf} silent=${of.meta?.silent} empty=${t("There are no past alarms.")} />`}
     <//>
   `;
 }

@@ -5,6 +5,8 @@ import { may, request, segment } from "../api.js";
 import { bytes, number } from "../format.js";
 import { html } from "../html.js";
 import { ask, change, note } from "../parts/dialog.js";
+import { saveFile } from "../parts/download.js";
+import { nodeLink } from "../parts/names.js";
 import { Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { useRef } from "../vendor/preact.js";
@@ -76,7 +78,7 @@ function Files() {
     // A time of 4.4 has no leading zeros: 2026-3-4 5:06:07.
     { title: t("Time on the node"), cell: (one) => one.created_at.replace(/\b\d\b/g, "0$&") },
     { title: t("Size"), isNumber: true, cell: (one) => bytes(one.size), by: (one) => one.size },
-    { title: t("Node"), cell: (one) => one.node, by: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node), by: (one) => one.node },
     {
       title: "",
       cell: (one) => html`
@@ -108,7 +110,7 @@ function Files() {
       <${Card} title=${t("Files")}>
         <${State} of=${found} />
         <${Silent} silent=${found.meta?.silent} />
-        <${Table} caption=${t("Files")} columns=${columns} rows=${files} id=${(/** @type {File} */ one) => `${one.node} ${one.filename}`}
+        <${Table} name="backups" caption=${t("Files")} columns=${columns} rows=${files} id=${(/** @type {File} */ one) => `${one.node} ${one.filename}`}
           silent=${found.meta?.silent} empty=${t("There is no backup yet.")} />
       <//>
     <//>
@@ -195,10 +197,5 @@ function Progress() {
 /** Saves a file of this node. @param {string} filename */
 async function download(filename) {
   const answer = /** @type {{ file?: string }} */ (await request("GET", `data/file/${segment(filename)}`, { hasCode: false }));
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(new Blob([answer.file ?? ""], { type: "application/json" }));
-  link.download = filename;
-  link.click();
-  // The browser reads it a moment later.
-  setTimeout(() => URL.revokeObjectURL(link.href), 10_000);
+  saveFile(filename, "application/json", answer.file ?? "");
 }

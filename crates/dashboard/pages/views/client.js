@@ -6,10 +6,11 @@ import { duration, number, time } from "../format.js";
 import { html } from "../html.js";
 import { askBan } from "../parts/ban.js";
 import { Chart } from "../parts/chart.js";
+import { timeColumn } from "../parts/columns.js";
 import { ask, note } from "../parts/dialog.js";
 import { choices, QOS } from "../parts/filters.js";
-import { ROWS, Rows } from "../parts/list.js";
-import { topicText } from "../parts/names.js";
+import { Rows, useList } from "../parts/list.js";
+import { nodeLink, topicText } from "../parts/names.js";
 import { Badge, Card, Facts, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { translated } from "../reported.js";
@@ -220,9 +221,10 @@ function Traffic({ client }) {
 
 /** @param {{ id: string }} props */
 function Subscriptions({ id }) {
-  const [page, setPage] = useState(1);
-  /** @type {import("../answer.js").Live<Subscription[]>} */
-  const found = useAnswer(`subscriptions/${segment(id)}`, { _page: page, _limit: ROWS }, { isKept: true });
+  const found = useList(`subscriptions/${segment(id)}`);
+  const drop = (/** @type {string} */ topic) => request("POST", "mqtt/unsubscribe", { body: { clientid: id, topic } });
+  /** @type {import("../parts/selection.js").Bulk<Subscription>} */
+  const bulk = { actions: [{ label: t("Unsubscribe"), run: (one) => drop(one.topic) }], onDone: found.reload };
   const subscribe = () =>
     ask({
       title: t("Subscribe {id}", { id }),
@@ -244,7 +246,7 @@ function Subscriptions({ id }) {
       yes: t("Unsubscribe"),
       isDanger: true,
       action: async () => {
-        await request("POST", "mqtt/unsubscribe", { body: { clientid: id, topic } });
+        await drop(topic);
         found.reload();
       },
     });
@@ -261,8 +263,8 @@ function Subscriptions({ id }) {
   }
   return html`
     <${Card} title=${t("Subscriptions")} actions=${may("operator") && html`<button onClick=${subscribe}>${t("Subscribe")}</button>`} wide>
-      <${Rows} of=${found} caption=${t("Subscriptions")} columns=${columns} onPage=${setPage} empty=${t("It has not subscribed to anything.")}
-        id=${(/** @type {Subscription} */ one) => one.topic} />
+      <${Rows} of=${found} caption=${t("Subscriptions")} columns=${columns} empty=${t("It has not subscribed to anything.")}
+        name="client-subscriptions" bulk=${may("operator") && bulk} id=${(/** @type {Subscription} */ one) => one.topic} />
     <//>
   `;
 }
@@ -273,12 +275,12 @@ function History({ events, silent }) {
   const kinds = /** @type {const} */ ({ connected: "good", disconnected: "warn", refused: "bad" });
   /** @type {import("../parts/table.js").Column<Event>[]} */
   const columns = [
-    { title: t("Time"), cell: (one) => time(one.at) },
+    timeColumn(t("Time"), (one) => one.at),
     { title: t("Event"), cell: (one) => html`<${Badge} kind=${kinds[one.event]}>${words[one.event]}<//>` },
     { title: t("Reason"), cell: (one) => translated(one.reason || "–") },
-    { title: t("Node"), cell: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
     { title: t("Address"), cell: (one) => one.ip_address },
   ];
   const empty = t("The nodes have no record of a connection of this client.");
-  return html`<${Table} caption=${t("Connections")} columns=${columns} rows=${events} silent=${silent} empty=${empty} />`;
+  return html`<${Table} name="connections" caption=${t("Connections")} columns=${columns} rows=${events} silent=${silent} empty=${empty} />`;
 }

@@ -1,13 +1,17 @@
 /** The list of all clients, with a search. */
 
 import { useAnswer } from "../answer.js";
-import { may } from "../api.js";
-import { number, time } from "../format.js";
+import { may, request, segment } from "../api.js";
+import { duration, number } from "../format.js";
 import { html } from "../html.js";
+import { banTerms, sendBan } from "../parts/ban.js";
+import { numberColumn, timeColumn } from "../parts/columns.js";
 import { ask } from "../parts/dialog.js";
 import { anyOf, Filters } from "../parts/filters.js";
-import { ROWS, Rows } from "../parts/list.js";
+import { Rows, useList } from "../parts/list.js";
+import { nodeLink } from "../parts/names.js";
 import { Badge, Page, Tabs } from "../parts/page.js";
+import { ROWS } from "../parts/table.js";
 import { href, setQuery, useRoute } from "../route.js";
 import { useRef } from "../vendor/preact.js";
 import { t } from "../words.js";
@@ -21,7 +25,7 @@ import { ClientPage, given, kick, kickWord } from "./client.js";
  *   max_awaiting_rel: number, recv_pkt: number, recv_msg: number, send_msg: number, acl_denied?: Denials }} Client
  * @typedef {{ publish: number, subscribe: number, last_action: "publish" | "subscribe", last_topic: string, last_qos: number,
  *   last_retain: boolean, last_at: number }} Denials
- * @typedef {import("../answer.js").Live<Client[]>} Answer
+ * @typedef {import("../parts/list.js").Listed<Client>} Answer
  */
 
 /** @param {{ parts: string[] }} props */
@@ -65,7 +69,7 @@ function List() {
  * Looks for one text in client ids, user names and addresses. Without a choice the first search that finds something is shown.
  * @param {Record<string, string>} query
  */
-function useSearch({ text: typed = "", by, page, node, since, ...filters }) {
+function useSearch({ text: typed = "", by, page = "1", node, since, ...filters }) {
   const text = typed.trim();
   const path = node ? `nodes/${node}/clients` : "clients";
   const span = Number(since);
@@ -74,9 +78,9 @@ function useSearch({ text: typed = "", by, page, node, since, ...filters }) {
   if (span < 0) filters._lte_connected_at = String(minute + span);
   const isAddress = /^\d+\.\d+\.\d+\.\d+$|:.*:/.test(text);
   const search = (/** @type {string} */ name, /** @type {string} */ title, /** @type {string} */ filter, isUseful = true) => {
-    const asked = { ...filters, [filter]: text, _page: by === name ? page : undefined, _limit: ROWS };
+    const asked = { ...filters, [filter]: text, page: by === name ? page : "1" };
     /** @type {Answer} */
-    const found = useAnswer(isUseful ? path : null, asked, { isKept: true });
+    const found = useList(isUseful ? path : null, asked, { isSortedByApi: true });
     return { name, title, found, isUseful };
   };
   const searches = [
@@ -99,6 +103,9 @@ function titleOf({ title, found: { data, meta } }) {
   return data ? `${title} (${isLong ? `${ROWS}+` : data.length})` : title;
 }
 
+/** @type {Record<string, string>} */
+const VERSIONS = { 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0" };
+
 function ClientFilters() {
   const nodes = useAnswer("nodes", {}, { every: 0 });
   const names = /** @type {{ node: string }[]} */ (nodes.data ?? []).map((one) => [one.node, one.node]);
@@ -109,7 +116,6 @@ function ClientFilters() {
     "-86400": t("over a day ago"),
   };
   const states = { connected: t("connected"), disconnected: t("disconnected") };
-  const versions = { 3: "MQTT 3.1", 4: "MQTT 3.1.1", 5: "MQTT 5.0" };
   /** @type {import("../parts/dialog.js").Field[]} */
   const more = [
     { name: "node", label: t("Node"), type: "select", choices: anyOf(Object.fromEntries(names)) },
@@ -117,7 +123,7 @@ function ClientFilters() {
     { name: "since", label: t("Connected since"), type: "select", choices: anyOf(spans) },
     { name: "_gte_mqueue_len", label: t("Messages waiting, at least"), type: "number" },
     { name: "_gte_mqueue_dropped", label: t("Messages dropped, at least"), type: "number" },
-    { name: "proto_ver", label: t("Protocol"), type: "select", choices: anyOf(versions) },
+    { name: "proto_ver", label: t("Protocol"), type: "select", choices: anyOf(VERSIONS) },
     { name: "clean_start", label: t("Clean start"), type: "select", choices: anyOf({ true: t("yes"), false: t("no") }) },
     { name: "zone", label: t("Zone") },
   ];
@@ -129,34 +135,65 @@ function Found({ found, text, onPage }) {
   const empty = text
     ? html`${t("No client matches. Upper and lower case differ.")} <a href=${href(["clients", text])}>${t("Why can't “{id}” connect?", { id: text })}</a>`
     : t("No client matches.");
-  /** @type {import("../parts/table.js").Column<Client>[]} */
-  const columns = [
-    { title: t("Client id"), cell: (one) => html`<a href=${href(["clients", one.clientid])}><b>${one.clientid}</b></a>` },
-    { title: t("User name"), cell: (one) => given(one.username) || "–" },
-    { title: t("Address"), cell: (one) => one.ip_address },
-    { title: t("Node"), cell: (one) => one.node },
-    {
-      title: t("State"),
-      cell: (one) =>
-        one.connected
-          ? html`<${Badge} kind="good">${t("connected")}<//> ${time(one.connected_at_ms)}`
-          : html`<${Badge} kind="warn">${t("disconnected")}<//> ${time(one.disconnected_at_ms)}`,
-    },
-    { title: t("Waiting"), isNumber: true, cell: (one) => number(one.mqueue_len) },
-    { title: t("Dropped"), isNumber: true, cell: (one) => number(one.mqueue_dropped) },
-    {
-      title: t("Denied"),
-      isNumber: true,
-      cell: ({ acl_denied: denied }) =>
-        denied ? html`<${Badge} kind="bad">${number(denied.publish + denied.subscribe)}<//>` : "0",
-    },
-  ];
+  const columns = clientColumns();
   if (may("operator")) {
     columns.push({
       title: "",
       cell: (one) => html`<button onClick=${() => kick(one, found.reload)}>${kickWord(one)}</button>`,
     });
   }
-  return html`<${Rows} of=${found} caption=${t("Clients")} columns=${columns} empty=${empty} onPage=${onPage}
+  /** @type {import("../parts/selection.js").Bulk<Client>} */
+  const bulk = {
+    nameOf: (one) => one.clientid,
+    onDone: found.reload,
+    actions: [
+      {
+        label: t("Disconnect"),
+        text: t("Their sessions are lost, with their subscriptions and waiting messages. They may connect again."),
+        run: (one) => request("DELETE", `clients/${segment(one.clientid)}`),
+      },
+      { label: t("Ban"), ...banTerms(), run: (one, values) => sendBan(one.clientid, { ...values, as: "clientid" }) },
+    ],
+  };
+  return html`<${Rows} name="clients" bulk=${may("operator") && bulk} of=${found} caption=${t("Clients")} columns=${columns} empty=${empty} onPage=${onPage}
     id=${(/** @type {Client} */ one) => `${one.node} ${one.clientid}`} />`;
 }
+
+/** @returns {import("../parts/table.js").Column<Client>[]} */
+const clientColumns = () => [
+  {
+    title: t("Client id"),
+    field: "clientid",
+    by: (one) => one.clientid,
+    cell: (one) => html`<a href=${href(["clients", one.clientid])}><b>${one.clientid}</b></a>`,
+  },
+  { title: t("User name"), field: "username", cell: (one) => given(one.username) || "–" },
+  { title: t("Address"), field: "ip_address", cell: (one) => one.ip_address },
+  { title: t("Node"), field: "node", by: (one) => one.node, cell: (one) => nodeLink(one.node) },
+  {
+    title: t("State"),
+    field: "connected",
+    by: (one) => Number(one.connected),
+    cell: (one) =>
+      html`<${Badge} kind=${one.connected ? "good" : "warn"}>${one.connected ? t("connected") : t("disconnected")}<//>`,
+  },
+  { ...timeColumn(t("Connected at"), (one) => one.connected_at_ms), field: "connected_at" },
+  { ...timeColumn(t("Disconnected at"), (one) => one.disconnected_at_ms ?? 0), isOptional: true },
+  { ...timeColumn(t("Session since"), (one) => one.created_at_ms), field: "created_at", isOptional: true },
+  { title: t("Protocol"), field: "proto_ver", isOptional: true, cell: (one) => VERSIONS[one.proto_ver] },
+  { title: t("Zone"), field: "zone", isOptional: true, cell: (one) => one.zone },
+  { ...numberColumn(t("Keep-alive"), (one) => one.keepalive * 1000, duration), isOptional: true },
+  { ...numberColumn(t("Subscriptions"), (one) => one.subscriptions_cnt), field: "subscriptions_cnt", isOptional: true },
+  { ...numberColumn(t("From the client"), (one) => one.recv_msg), isOptional: true },
+  { ...numberColumn(t("To the client"), (one) => one.send_msg), isOptional: true },
+  { ...numberColumn(t("In flight"), (one) => one.inflight), isOptional: true },
+  { ...numberColumn(t("Waiting"), (one) => one.mqueue_len), field: "mqueue_len" },
+  { ...numberColumn(t("Dropped"), (one) => one.mqueue_dropped), field: "mqueue_dropped" },
+  {
+    ...numberColumn(t("Denied"), denials),
+    cell: (one) => (denials(one) ? html`<${Badge} kind="bad">${number(denials(one))}<//>` : "0"),
+  },
+];
+
+/** @param {Client} client */
+const denials = ({ acl_denied: denied }) => (denied ? denied.publish + denied.subscribe : 0);

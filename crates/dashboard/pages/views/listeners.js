@@ -6,6 +6,7 @@ import { number } from "../format.js";
 import { html } from "../html.js";
 import { ask, change } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
+import { nodeLink } from "../parts/names.js";
 import { Badge, Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { useRoute } from "../route.js";
@@ -58,7 +59,7 @@ function List({ listeners, reload }) {
       cell: (one) => html`<b>${one.identifier}</b><br /><small>${one.listen_on}</small>`,
       by: (one) => one.identifier,
     },
-    { title: t("Node"), cell: (one) => one.node, by: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node), by: (one) => one.node },
     {
       title: t("State"),
       cell: (one) => (one.running ? html`<${Badge} kind="good">${t("open")}<//>` : html`<${Badge} kind="bad">${t("closed")}<//>`),
@@ -76,7 +77,7 @@ function List({ listeners, reload }) {
   ];
   if (may("administrator")) columns.push({ title: "", cell: (one) => html`<${Changes} listener=${one} reload=${reload} />` });
   return html`
-    <${Table} caption=${t("Listeners")} rows=${listeners} columns=${columns} id=${(/** @type {Listener} */ one) => `${one.node} ${one.identifier}`} />
+    <${Table} name="listeners" caption=${t("Listeners")} rows=${listeners} columns=${columns} id=${(/** @type {Listener} */ one) => `${one.node} ${one.identifier}`} />
   `;
 }
 

@@ -2,8 +2,9 @@
 
 import { useAnswer } from "../answer.js";
 import { may, request } from "../api.js";
-import { bytes, time } from "../format.js";
+import { bytes } from "../format.js";
 import { html } from "../html.js";
+import { numberColumn, timeColumn } from "../parts/columns.js";
 import { ask, change, note } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
 import { Badge, Page, Silent, State } from "../parts/page.js";
@@ -56,6 +57,9 @@ export function LogTraces() {
   const found = useAnswer("trace");
   const stop = (/** @type {string} */ name) =>
     change(request("PUT", `trace/${name}/stop`).then(found.reload), t("{name} has stopped.", { name }));
+  const drop = (/** @type {string} */ name) => request("DELETE", `trace/${name}`);
+  /** @type {import("../parts/selection.js").Bulk<Trace>} */
+  const bulk = { actions: [{ label: t("Delete"), run: (one) => drop(one.name) }], onDone: found.reload };
   const remove = (/** @type {string} */ name) =>
     ask({
       title: t("Delete the trace {name}?", { name }),
@@ -63,7 +67,7 @@ export function LogTraces() {
       yes: t("Delete"),
       isDanger: true,
       action: async () => {
-        await request("DELETE", `trace/${name}`);
+        await drop(name);
         note(t("{name} is deleted.", { name }));
         found.reload();
       },
@@ -77,9 +81,9 @@ export function LogTraces() {
       title: t("State"),
       cell: (one) => html`<${Badge} kind=${one.status === "running" ? "good" : "plain"}>${states[one.status]}<//>`,
     },
-    { title: t("Begins"), cell: (one) => time(Date.parse(one.start_at)) },
-    { title: t("Ends"), cell: (one) => time(Date.parse(one.end_at)) },
-    { title: t("Size"), isNumber: true, cell: (one) => bytes(Object.values(one.log_size).reduce((sum, size) => sum + size, 0)) },
+    timeColumn(t("Begins"), (one) => Date.parse(one.start_at)),
+    timeColumn(t("Ends"), (one) => Date.parse(one.end_at)),
+    numberColumn(t("Size"), (one) => Object.values(one.log_size).reduce((sum, size) => sum + size, 0), bytes),
     {
       title: "",
       cell: (one) => html`
@@ -94,7 +98,7 @@ export function LogTraces() {
     <${State} of=${found} />
     <${Silent} silent=${found.meta?.silent} />
     <${Table} caption=${t("Log traces")} rows=${found.data} columns=${columns} id=${(/** @type {Trace} */ one) => one.name}
-      empty=${t("There is no log trace.")} />
+      name="log-traces" bulk=${may("operator") && bulk} empty=${t("There is no log trace.")} />
   `;
 }
 

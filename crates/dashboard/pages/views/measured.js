@@ -2,11 +2,11 @@
 
 import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
-import { duration, number, short, time } from "../format.js";
+import { duration, number, short } from "../format.js";
 import { html } from "../html.js";
+import { numberColumn, timeColumn } from "../parts/columns.js";
 import { ask, change } from "../parts/dialog.js";
-import { Pages } from "../parts/list.js";
-import { clientLink, topicText } from "../parts/names.js";
+import { clientLink, nodeLink, topicText } from "../parts/names.js";
 import { Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { t } from "../words.js";
@@ -44,11 +44,11 @@ export function TopicMetrics() {
         found.reload();
       },
     });
+  const drop = (/** @type {string} */ topic) => request("DELETE", `topic-metrics/${segment(topic)}`);
+  /** @type {import("../parts/selection.js").Bulk<Metrics>} */
+  const bulk = { actions: [{ label: t("Remove"), run: (one) => drop(one.topic) }], onDone: found.reload };
   const remove = (/** @type {string} */ topic) =>
-    change(
-      request("DELETE", `topic-metrics/${segment(topic)}`).then(found.reload),
-      t("{topic} is no longer measured.", { topic }),
-    );
+    change(drop(topic).then(found.reload), t("{topic} is no longer measured.", { topic }));
   const metric = (/** @type {string} */ title, /** @type {string} */ name) => ({
     title,
     isNumber: true,
@@ -70,7 +70,7 @@ export function TopicMetrics() {
     <${ModuleState} module="emqx_mod_topic_metrics" of=${found} />
     <${Silent} silent=${found.meta?.silent} />
     <${Table} caption=${t("Topic metrics")} rows=${found.data} columns=${columns} id=${(/** @type {Metrics} */ one) => one.topic}
-      empty=${t("There are no topic metrics.")} />
+      name="topic-metrics" bulk=${may("operator") && bulk} empty=${t("There are no topic metrics.")} />
   `;
 }
 
@@ -103,14 +103,14 @@ export function SlowSubscriptions() {
   const columns = [
     { title: t("Client id"), cell: (one) => clientLink(one.clientid) },
     { title: t("Topic"), cell: topicsOf },
-    { title: t("Time to delivery"), isNumber: true, cell: (one) => duration(one.timespan) },
-    { title: t("Node"), cell: (one) => one.node },
-    { title: t("Last seen"), cell: (one) => time(one.last_update_time) },
+    numberColumn(t("Time to delivery"), (one) => one.timespan, duration),
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
+    timeColumn(t("Last seen"), (one) => one.last_update_time),
   ];
   return html`
     <div class="actions">${may("operator") && Boolean(found.data?.length) && html`<button onClick=${clear}>${t("Clear the list")}</button>`}</div>
     <${ModuleState} module="emqx_mod_slow_subs" of=${found} />
     <${Silent} silent=${found.meta?.silent} />
-    ${found.data && html`<${Pages} caption=${t("Slow subscriptions")} rows=${byClient(found.data)} columns=${columns} silent=${found.meta?.silent} empty=${t("No subscription is slow.")} />`}
+    ${found.data && html`<${Table} name="slow-subscriptions" caption=${t("Slow subscriptions")} rows=${byClient(found.data)} columns=${columns} silent=${found.meta?.silent} empty=${t("No subscription is slow.")} />`}
   `;
 }

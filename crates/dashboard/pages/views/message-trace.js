@@ -4,11 +4,12 @@ import { useAnswer } from "../answer.js";
 import { may, request } from "../api.js";
 import { bytes, number, time } from "../format.js";
 import { html } from "../html.js";
+import { numberColumn, timeColumn } from "../parts/columns.js";
 import { ask, change } from "../parts/dialog.js";
 import { choices } from "../parts/filters.js";
-import { Pages } from "../parts/list.js";
 import { clientLink, topicText } from "../parts/names.js";
 import { Badge, Card, Facts, Page, Silent, State } from "../parts/page.js";
+import { Table } from "../parts/table.js";
 import { translated } from "../reported.js";
 import { href } from "../route.js";
 import { useState } from "../vendor/preact.js";
@@ -97,14 +98,17 @@ export function TracedMessages() {
 function Messages({ messages }) {
   /** @type {import("../parts/table.js").Column<Message>[]} */
   const columns = [
-    { title: t("Time"), cell: (one) => html`<a href=${href(["traces", "messages", one.id])}>${time(one.at)}</a>` },
+    {
+      ...timeColumn(t("Time"), (one) => one.at),
+      cell: (one) => html`<a href=${href(["traces", "messages", one.id])}>${time(one.at)}</a>`,
+    },
     { title: t("Topic"), cell: (one) => topicText(one.topic) },
     { title: t("Publisher"), cell: (one) => clientLink(one.publisher) },
     { title: t("QoS"), cell: (one) => one.qos },
-    { title: t("Size"), isNumber: true, cell: (one) => bytes(one.size) },
+    numberColumn(t("Size"), (one) => one.size, bytes),
     { title: t("Result"), cell: (one) => html`<${Result} steps=${one.steps} />` },
   ];
-  return html`<${Pages} caption=${t("Messages")} rows=${messages} columns=${columns} id=${(/** @type {Message} */ one) => one.id}
+  return html`<${Table} name="traced-messages" caption=${t("Messages")} rows=${messages} columns=${columns} id=${(/** @type {Message} */ one) => one.id}
     empty=${t("No message is recorded.")} />`;
 }
 
@@ -183,7 +187,7 @@ export function TracedMessage({ id }) {
             [t("Result"), html`<${Result} steps=${steps} />`],
           ]} />
         <//>
-        <${Pages} caption=${t("Way of a message")} rows=${steps} columns=${columns} />
+        <${Table} caption=${t("Way of a message")} rows=${steps} columns=${columns} />
         ${skew >= 1 && html`<p class="note">${t("The clocks of the nodes differ by {n} ms. These times allow for it.", { n: number(skew) })}</p>`}`
       }
     <//>

@@ -74,7 +74,7 @@ function PluginsCard({ title, list, of }) {
   return html`
     <${Card} title=${title} wide>
       <${State} of=${of} />
-      <${Table} caption=${title} columns=${columns} rows=${of.data && rows} id=${(/** @type {Plugin} */ one) => one.name} />
+      <${Table} name=${list} caption=${title} columns=${columns} rows=${of.data && rows} id=${(/** @type {Plugin} */ one) => one.name} />
     <//>
   `;
 }

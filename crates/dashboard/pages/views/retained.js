@@ -18,6 +18,9 @@ import { t } from "../words.js";
  *   properties: Record<string, unknown> }} Message
  */
 
+/** @param {string} filter */
+const drop = (filter) => request("DELETE", `retainer/topics/${segment(filter)}`);
+
 /** Asks, and deletes the retained messages that match a filter. @param {string} filter @param {() => void} done */
 function remove(filter, done) {
   ask({
@@ -26,7 +29,7 @@ function remove(filter, done) {
     yes: t("Delete"),
     isDanger: true,
     action: async () => {
-      const { data } = await request("DELETE", `retainer/topics/${segment(filter)}`);
+      const { data } = await drop(filter);
       note(t("Deleted: {n}", { n: number(data.cleaned) }));
       done();
     },
@@ -47,7 +50,9 @@ export function RetainedTopics() {
         ]
       : []),
   ];
-  return html`<${List} path="retainer/topics" caption=${t("Retained messages")} columns=${columns} id=${String}
+  /** @type {(onDone: () => void) => import("../parts/selection.js").Bulk<string> | false} */
+  const bulk = (onDone) => may("operator") && { onDone, actions: [{ label: t("Delete"), run: drop }] };
+  return html`<${List} name="retained" bulk=${bulk} path="retainer/topics" caption=${t("Retained messages")} columns=${columns} id=${String}
     fields=${[{ name: "_match_topic", label: t("Topic"), note }]} empty=${t("No retained message matches.")} />`;
 }
 

@@ -1,11 +1,10 @@
 /** Rules: what they select, and where their results go. */
 
-import { useAnswer } from "../answer.js";
-import { may } from "../api.js";
-import { number } from "../format.js";
+import { may, request, segment } from "../api.js";
 import { html } from "../html.js";
+import { numberColumn } from "../parts/columns.js";
 import { anyOf, Filters } from "../parts/filters.js";
-import { ROWS, Rows } from "../parts/list.js";
+import { Rows, useList } from "../parts/list.js";
 import { topicText } from "../parts/names.js";
 import { Card, Page, Silent, State, Tabs } from "../parts/page.js";
 import { Pager } from "../parts/table.js";
@@ -16,7 +15,7 @@ import { actionTotal, titleOf, total, useCatalog } from "./rules/data.js";
 import { RuleEditor } from "./rules/editor.js";
 import { Flow, RuleState, ruleLink } from "./rules/flow.js";
 import { editResource, Resources } from "./rules/resources.js";
-import { RulePage, Switch } from "./rules/rule.js";
+import { RulePage, Switch, setEnabled } from "./rules/rule.js";
 
 /** @import { Catalog, Rule } from "./rules/data.js" */
 
@@ -49,15 +48,14 @@ export function Rules({ parts: [tab = "list", id] }) {
 
 /** @param {{ isFlow: boolean, catalog: Catalog }} props */
 function RuleList({ isFlow, catalog }) {
-  const { page, ...query } = useRoute().query;
-  /** @type {import("../answer.js").Live<Rule[]>} */
-  const found = useAnswer("rules", { ...query, _page: page ?? 1, _limit: ROWS }, { isKept: true });
+  /** @type {import("../parts/list.js").Listed<Rule>} */
+  const found = useList("rules", useRoute().query);
   const filters = html`<${Filters} fields=${[
     { name: "_like_id", label: t("Name") },
     { name: "_like_for", label: t("Topic or event") },
     { name: "enabled", label: t("State"), type: "select", choices: anyOf({ true: t("on"), false: t("off") }) },
   ]} />`;
-  const empty = Object.keys(query).length
+  const empty = Object.keys(found.source.query).length
     ? t("Nothing here.")
     : t(
         "There are no rules yet. A rule selects messages or events by SQL, and sends them to a database, a web server, a broker or a topic.",
@@ -74,17 +72,35 @@ function RuleList({ isFlow, catalog }) {
   }
   /** @type {import("../parts/table.js").Column<Rule>[]} */
   const columns = [
-    { title: t("Rule"), cell: (rule) => html`${ruleLink(rule.id)}<p class="note">${rule.description}</p>` },
+    {
+      title: t("Rule"),
+      by: (rule) => rule.id,
+      cell: (rule) => html`${ruleLink(rule.id)}<p class="note">${rule.description}</p>`,
+    },
     { title: t("State"), cell: (rule) => html`<${RuleState} rule=${rule} />` },
     { title: t("Topic or event"), cell: (rule) => rule.for.map((topic) => html`<p>${topicText(topic)}</p>`) },
     { title: t("Rule actions"), cell: (rule) => rule.actions.map((one) => html`<p>${titleOf(catalog.actions, one.name)}</p>`) },
-    { title: t("Per second"), isNumber: true, cell: (rule) => number(total(rule, "speed")) },
-    { title: t("Passed"), isNumber: true, cell: (rule) => number(total(rule, "passed")) },
-    { title: t("Backlog"), isNumber: true, cell: (rule) => number(actionTotal(rule, "queued")) },
+    numberColumn(t("Per second"), (rule) => total(rule, "speed")),
+    numberColumn(t("Passed"), (rule) => total(rule, "passed")),
+    numberColumn(t("Backlog"), (rule) => actionTotal(rule, "queued")),
     { title: "", cell: (rule) => may("administrator") && html`<${Switch} rule=${rule} onDone=${found.reload} />` },
   ];
+  /** @type {import("../parts/selection.js").Bulk<Rule>} */
+  const bulk = {
+    onDone: found.reload,
+    actions: [
+      { label: t("Switch on"), run: (rule) => setEnabled(rule.id, true) },
+      { label: t("Switch off"), run: (rule) => setEnabled(rule.id, false) },
+      {
+        label: t("Delete"),
+        text: t("Their backlogs and dead letters are deleted too."),
+        run: (rule) => request("DELETE", `rules/${segment(rule.id)}`),
+      },
+    ],
+  };
   return html`
     ${filters}
-    <${Rows} of=${found} caption=${t("Rules")} columns=${columns} empty=${empty} id=${(/** @type {Rule} */ rule) => rule.id} />
+    <${Rows} name="rules" bulk=${may("administrator") && bulk}
+      of=${found} caption=${t("Rules")} columns=${columns} empty=${empty} id=${(/** @type {Rule} */ rule) => rule.id} />
   `;
 }

@@ -4,10 +4,11 @@ import { useAnswer } from "../answer.js";
 import { may, request, segment } from "../api.js";
 import { bytes, number, time } from "../format.js";
 import { html } from "../html.js";
+import { numberColumn, timeColumn } from "../parts/columns.js";
 import { ask, note } from "../parts/dialog.js";
 import { anyOf, QOS } from "../parts/filters.js";
 import { List } from "../parts/list.js";
-import { clientLink, nodeNames, topicText } from "../parts/names.js";
+import { clientLink, nodeLink, nodeNames, topicText } from "../parts/names.js";
 import { Badge, Page, Tabs } from "../parts/page.js";
 import { href, useRoute } from "../route.js";
 import { t } from "../words.js";
@@ -57,14 +58,27 @@ function Subscriptions() {
     { title: t("Topic filter"), cell: (one) => topicText(one.topic) },
     { title: t("Client id"), cell: (one) => clientLink(one.clientid) },
     { title: t("QoS"), cell: (one) => one.qos },
-    { title: t("Node"), cell: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
   ];
   // The API decodes this filter twice, as EMQ X 4.4 does.
   const queryOf = (/** @type {Record<string, string>} */ { topic = "", ...rest }) => ({
     ...rest,
     topic: encodeURIComponent(topic),
   });
-  return html`<${List} path="subscriptions" caption=${t("Subscriptions")} columns=${() => columns} fields=${fields} more=${more}
+  /** @type {(onDone: () => void) => import("../parts/selection.js").Bulk<Subscription> | false} */
+  const bulk = (onDone) =>
+    may("operator") && {
+      onDone,
+      nameOf: (one) => `${one.clientid}: ${one.topic}`,
+      actions: [
+        {
+          label: t("Unsubscribe"),
+          run: ({ clientid, topic }) => request("POST", "mqtt/unsubscribe", { body: { clientid, topic } }),
+        },
+      ],
+    };
+  return html`<${List} name="subscriptions" path="subscriptions" caption=${t("Subscriptions")} columns=${() => columns} fields=${fields} more=${more}
+    bulk=${bulk} id=${(/** @type {Subscription} */ one) => JSON.stringify([one.node, one.clientid, one.topic])}
     queryOf=${queryOf} empty=${t("No subscription matches.")} />`;
 }
 
@@ -73,14 +87,22 @@ function Routes() {
   /** @type {import("../parts/table.js").Column<Route>[]} */
   const columns = [
     { title: t("Topic filter"), cell: (one) => topicText(one.topic) },
-    { title: t("Node with subscribers"), cell: (one) => one.node },
+    { title: t("Node with subscribers"), cell: (one) => nodeLink(one.node) },
   ];
   return html`<${List} path=${query.filter ? `routes/${segment(query.filter)}` : "routes"} caption=${t("Routes")} columns=${() => columns}
-    queryOf=${() => ({})} fields=${[{ name: "filter", label: t("Topic filter") }]} empty=${t("No node has subscribers for it.")} />`;
+    name="routes" queryOf=${() => ({})} fields=${[{ name: "filter", label: t("Topic filter") }]} empty=${t("No node has subscribers for it.")} />`;
 }
 
 function DelayedMessages() {
   const off = pluginsOf(useAnswer("modules", {}, { every: 0 }), "modules").get("emqx_mod_delayed")?.off ?? [];
+  const drop = (/** @type {Delayed} */ one) => request("DELETE", `delayed/${segment(one.id)}`);
+  /** @type {(onDone: () => void) => import("../parts/selection.js").Bulk<Delayed> | false} */
+  const bulk = (onDone) =>
+    may("operator") && {
+      onDone,
+      nameOf: (one) => `${one.topic} (${time(one.at)})`,
+      actions: [{ label: t("Delete"), run: drop }],
+    };
   const remove = (/** @type {Delayed} */ one, /** @type {() => void} */ reload) =>
     ask({
       title: t("Delete the message?"),
@@ -88,18 +110,18 @@ function DelayedMessages() {
       yes: t("Delete"),
       isDanger: true,
       action: async () => {
-        await request("DELETE", `delayed/${segment(one.id)}`);
+        await drop(one);
         note(t("The message is deleted."));
         reload();
       },
     });
   /** @type {(reload: () => void) => import("../parts/table.js").Column<Delayed>[]} */
   const columns = (reload) => [
-    { title: t("Published at"), cell: (one) => time(one.at) },
+    timeColumn(t("Published at"), (one) => one.at),
     { title: t("Topic"), cell: (one) => topicText(one.topic) },
     { title: t("Publisher"), cell: (one) => clientLink(one.publisher) },
     { title: t("QoS"), cell: (one) => one.qos },
-    { title: t("Size"), isNumber: true, cell: (one) => bytes(one.size) },
+    numberColumn(t("Size"), (one) => one.size, bytes),
     ...(may("operator")
       ? [
           {
@@ -117,7 +139,7 @@ function DelayedMessages() {
       </p>`
     }
     <${List} path="delayed" caption=${t("Delayed messages")} columns=${columns} id=${(/** @type {Delayed} */ one) => one.id}
-      empty=${t("There is no delayed message.")} />
+      name="delayed" bulk=${bulk} empty=${t("There is no delayed message.")} />
   `;
 }
 
@@ -146,9 +168,10 @@ function Groups() {
     },
     {
       title: t("Members"),
+      by: ({ members }) => members.map((one) => one.clientid).join(", "),
       cell: ({ members }) => html`<ul class="plain">${members.slice(0, MEMBERS).map(member)}</ul>
         ${members.length > MEMBERS && t("and {n} more", { n: number(members.length - MEMBERS) })}`,
     },
   ];
-  return html`<${List} path="shared" caption=${t("Shared subscriptions")} columns=${() => columns} empty=${t("There is no shared subscription.")} />`;
+  return html`<${List} name="shared" path="shared" caption=${t("Shared subscriptions")} columns=${() => columns} empty=${t("There is no shared subscription.")} />`;
 }

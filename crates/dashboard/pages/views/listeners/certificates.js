@@ -4,6 +4,7 @@ import { may, request } from "../../api.js";
 import { duration, time } from "../../format.js";
 import { html } from "../../html.js";
 import { useNodes } from "../../nodes.js";
+import { timeColumn } from "../../parts/columns.js";
 import { change } from "../../parts/dialog.js";
 import { nodeNames } from "../../parts/names.js";
 import { Badge, Card, Silent, State } from "../../parts/page.js";
@@ -52,7 +53,7 @@ export function Certificates() {
     );
   /** @type {import("../../parts/table.js").Column<Shown>[]} */
   const columns = [
-    { title: t("Expires"), cell: (one) => html`<${End} certificate=${one} />` },
+    { ...timeColumn(t("Expires"), (one) => one.not_after), cell: (one) => html`<${End} certificate=${one} />` },
     { title: t("Names"), cell: (one) => html`<b>${one.names.join(", ") || one.subject}</b>` },
     { title: t("Used by"), cell: (one) => [...one.listeners].join(", ") },
     { title: t("Nodes"), cell: (one) => (one.nodes.size === all?.length ? t("all") : nodeNames(one.nodes)) },
@@ -64,7 +65,7 @@ export function Certificates() {
     <${Card} title=${t("Certificates")} actions=${button} wide>
       <${State} of=${certificates} />
       <${Silent} silent=${certificates.silent} />
-      <${Table} caption=${t("Certificates")} rows=${all && joined(all)} columns=${columns} empty=${t("No listener has one.")} />
+      <${Table} name="certificates" caption=${t("Certificates")} rows=${all && joined(all)} columns=${columns} empty=${t("No listener has one.")} />
     <//>
   `;
 }

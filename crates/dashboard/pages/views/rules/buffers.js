@@ -34,7 +34,7 @@ export function Buffers() {
     <${State} of=${found} />
     <${Silent} silent=${found.meta?.silent} />
     ${found.meta?.hasnext && html`<p class="message warn">${t("There are too many buffers for this list. Some are missing.")}</p>`}
-    <${Table} caption=${t("Buffers")} rows=${found.data && rows} columns=${columns(t("Buffer"), link)} silent=${found.meta?.silent}
+    <${Table} name="buffers" caption=${t("Buffers")} rows=${found.data && rows} columns=${columns(t("Buffer"), link)} silent=${found.meta?.silent}
       empty=${t("There are no buffers. Each action with a resource, the web hook and each bridge has one.")} />
   `;
 }

@@ -1,15 +1,14 @@
 /** The records that a receiver has refused. */
 
-import { useAnswer } from "../../answer.js";
 import { may, request } from "../../api.js";
 import { number, time } from "../../format.js";
 import { html } from "../../html.js";
+import { timeColumn } from "../../parts/columns.js";
 import { ask } from "../../parts/dialog.js";
-import { Rows } from "../../parts/list.js";
+import { Rows, useList } from "../../parts/list.js";
 import { Card, Facts } from "../../parts/page.js";
 import { indented } from "../../parts/payload.js";
 import { translated } from "../../reported.js";
-import { useState } from "../../vendor/preact.js";
 import { t } from "../../words.js";
 
 /** @typedef {{ node: string, action?: string, time: number, error: string, target: string, payload: string }} DeadLetter */
@@ -21,10 +20,7 @@ const beginning = (text) => html`<span class="code">${text.replace(/^(.{44}).+/s
 
 /** @param {{ path: string, count: number, onDone: () => void }} props */
 export function DeadLetters({ path, count, onDone }) {
-  const [wanted, setPage] = useState(1);
-  const page = Math.max(1, Math.min(wanted, Math.ceil(count / LETTERS_PER_PAGE)));
-  /** @type {import("../../answer.js").Live<DeadLetter[]>} */
-  const found = useAnswer(path, { _page: page, _limit: LETTERS_PER_PAGE }, { isKept: true });
+  const found = useList(path, {}, { limit: LETTERS_PER_PAGE });
   const action = (/** @type {string} */ method, /** @type {string} */ to) => () =>
     request(method, to).then(found.reload).then(onDone);
   const resend = () =>
@@ -38,10 +34,10 @@ export function DeadLetters({ path, count, onDone }) {
     ask({ title: t("Delete all dead letters?"), yes: t("Delete all"), isDanger: true, action: action("DELETE", path) });
   /** @type {import("../../parts/table.js").Column<DeadLetter>[]} */
   const columns = [
-    { title: t("Time"), cell: (one) => time(one.time) },
-    { title: t("Target"), cell: (one) => beginning(one.target) },
+    timeColumn(t("Time"), (one) => one.time),
+    { title: t("Target"), by: (one) => one.target, cell: (one) => beginning(one.target) },
     { title: t("Cause"), cell: (one) => translated(one.error) },
-    { title: t("Payload"), cell: (one) => beginning(one.payload) },
+    { title: t("Payload"), by: (one) => one.payload, cell: (one) => beginning(one.payload) },
     { title: "", cell: (one) => html`<button onClick=${() => show(one)}>${t("Show")}</button>` },
   ];
   const listed = found.meta?.count ?? 0;
@@ -52,7 +48,7 @@ export function DeadLetters({ path, count, onDone }) {
   const buttons = html`<button onClick=${resend}>${t("Resend all")}</button><button class="danger" onClick=${remove}>${t("Delete all")}</button>`;
   return html`
     <${Card} title=${t("Dead letters")} note=${note} actions=${may("operator") && Boolean(found.data?.length) && buttons}>
-      <${Rows} of=${found} caption=${t("Dead letters")} columns=${columns} onPage=${setPage} />
+      <${Rows} of=${found} caption=${t("Dead letters")} columns=${columns} name="dead-letters" />
     <//>
   `;
 }

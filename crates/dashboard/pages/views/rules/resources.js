@@ -4,8 +4,9 @@ import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
-import { Rows } from "../../parts/list.js";
 import { nodeNames } from "../../parts/names.js";
+import { Silent, State } from "../../parts/page.js";
+import { Table } from "../../parts/table.js";
 import { reported } from "../../reported.js";
 import { store, useStore } from "../../store.js";
 import { useState } from "../../vendor/preact.js";
@@ -58,7 +59,9 @@ export function Resources({ catalog }) {
         </div>`,
     },
   ];
-  return html`<${Rows} of=${resources} caption=${t("Resources")} columns=${columns} id=${(/** @type {Resource} */ one) => one.id}
+  return html`<${State} of=${resources} />
+    <${Silent} silent=${resources.meta?.silent} />
+    <${Table} name="resources" rows=${resources.data} caption=${t("Resources")} columns=${columns} id=${(/** @type {Resource} */ one) => one.id}
     empty=${t("There are no resources yet. A resource is a server to which the actions of rules send, or a source of messages.")} />`;
 }
 

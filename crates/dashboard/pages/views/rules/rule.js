@@ -16,9 +16,12 @@ import { Sql, Warnings } from "./sql.js";
 
 /** @import { Catalog, OfNode, Rule } from "./data.js" */
 
+/** @param {string} id @param {boolean} enabled */
+export const setEnabled = (id, enabled) => request("PUT", `rules/${segment(id)}`, { body: { enabled } });
+
 /** @param {{ rule: Rule, onDone: () => void }} props */
 export function Switch({ rule: { id, enabled }, onDone }) {
-  const action = () => request("PUT", `rules/${segment(id)}`, { body: { enabled: !enabled } }).then(onDone);
+  const action = () => setEnabled(id, !enabled).then(onDone);
   const text = t("Messages and events pass it by until it is switched on again.");
   const switchOff = () => ask({ title: t("Switch the rule {id} off?", { id }), text, yes: t("Switch off"), action });
   return html`<button onClick=${enabled ? switchOff : () => change(action(), t("The rule is saved."))}>${enabled ? t("Switch off") : t("Switch on")}</button>`;
