@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Checks the pages of the dashboard: format, lints, types, Chinese texts, and whether the files of others are unchanged.
-# The same tools check tools/cycles.mjs.
+# The same tools check tools/cycles.mjs and tools/reports.mjs.
 #
 # Usage: tools/pages.sh check|fix|vendor     fix formats the files; vendor copies the libraries that package.json names
 set -euo pipefail
@@ -45,9 +45,10 @@ case ${1:-} in
 check)
 	(cd "$pages" && "$npm/.bin/biome" ci --error-on-warnings --colors=off .)
 	types
-	"$npm/.bin/biome" ci --error-on-warnings --colors=off --indent-style=space --line-width=130 tools/cycles.mjs
-	"$npm/.bin/tsc" --noEmit --allowJs --strict --module nodenext --target es2022 --typeRoots "$npm/@types" --types node --skipLibCheck tools/cycles.mjs
+	"$npm/.bin/biome" ci --error-on-warnings --colors=off --indent-style=space --line-width=130 tools/{cycles,reports}.mjs
+	"$npm/.bin/tsc" --noEmit --allowJs --strict --module nodenext --target es2022 --typeRoots "$npm/@types" --types node --skipLibCheck tools/{cycles,reports}.mjs
 	node tools/words.mjs
+	node tools/reports.mjs
 	while read -r file source; do
 		[[ -z $file ]] || cmp "$pages/pages/vendor/$file" "$npm/$source" || die "pages/vendor differs from package.json: tools/pages.sh vendor"
 	done <<<"$vendor"

@@ -3,6 +3,7 @@
 // Usage: node tools/words.mjs
 import { readdirSync, readFileSync } from "node:fs";
 import { chinese } from "../crates/dashboard/pages/words.zh.js";
+import { causes } from "../crates/dashboard/pages/zh/causes.js";
 import { descriptions } from "../crates/dashboard/pages/zh/descriptions.js";
 import { reports } from "../crates/dashboard/pages/zh/reports.js";
 
@@ -27,7 +28,7 @@ for (const [english, translated] of Object.entries(chinese)) {
   if (placeholders(english) !== placeholders(translated)) faults.push(`placeholders differ: ${JSON.stringify(english)}`);
 }
 
-for (const [english, translated] of Object.entries(reports)) {
+for (const [english, translated] of Object.entries({ ...reports, ...causes })) {
   if (placeholders(english) !== placeholders(translated)) faults.push(`placeholders differ: ${JSON.stringify(english)}`);
 }
 

@@ -17,10 +17,11 @@ const EVERY = 5000;
  * @template T
  * @param {string | null} path `null` fetches nothing.
  * @param {Record<string, string | number | boolean | undefined>} [query]
- * @param {{ every?: number, isKept?: boolean }} [options] `isKept` shows the last answer until that of a new filter or page is there.
+ * @param {{ every?: number, isKept?: boolean, hasCode?: boolean }} [options] `isKept` shows the last answer until that of a new
+ *   filter or page is there. Without `hasCode` the whole answer is the data.
  * @returns {Live<T>}
  */
-export function useAnswer(path, query = {}, { every = EVERY, isKept = false } = {}) {
+export function useAnswer(path, query = {}, { every = EVERY, isKept = false, hasCode = true } = {}) {
   const key = path === null ? null : JSON.stringify([path, query]);
   const [state, setState] = useState(
     /** @type {{ key: string | null, answer?: import("./api.js").Answer<T>, error?: string }} */ ({ key }),
@@ -34,13 +35,15 @@ export function useAnswer(path, query = {}, { every = EVERY, isKept = false } = 
       clearTimeout(timer);
       if (!document.hidden) {
         try {
-          const answer = await request("GET", path, { query, signal: aborter.signal });
-          setState({ key, answer });
+          const answer = await request("GET", path, { query, hasCode, signal: aborter.signal });
+          setState({ key, answer: hasCode ? answer : { data: /** @type {T} */ (answer) } });
         } catch (error) {
           if (aborter.signal.aborted) return;
           setState((last) => ({ ...(last.key === key ? last : {}), key, error: /** @type {Error} */ (error).message }));
         }
       }
+      // A reload during a request must not start a second series.
+      clearTimeout(timer);
       if (every && !aborter.signal.aborted) timer = setTimeout(run, every);
     };
     const onShow = () => document.hidden || run();

@@ -110,6 +110,7 @@ function sentence(word) {
     already: t("It is in that state already."),
     already_started: t("It is in that state already."),
     not_started: t("It is in that state already."),
+    nothing_to_balance: t("The nodes are balanced within the tolerances."),
     node_down: t("No node answers there. Examine the connection to it."),
     bad_cookie: t("The cookies differ. Set the same node.cookie on both nodes."),
     already_in_cluster: t("It is a member of this cluster already."),

@@ -6,6 +6,8 @@ import { language } from "./words.js";
 
 /** Characters of the longest text that is compared with the patterns. Devices choose parts of these texts. */
 const LENGTH_MAX = 1500;
+/** Levels of causes within causes that are translated. */
+const DEPTH_MAX = 8;
 
 /** `{n}` stands for a number, `{name}` for any other value, `{+name}` for a part that is translated too. */
 const PLACEHOLDER = /\{(\+?)(\w+)\}/g;
@@ -18,9 +20,13 @@ export const translations = store({
 
 async function load() {
   if (language.value !== "zh" || translations.value.whole.size > 0) return;
-  const [{ reports }, { descriptions }] = await Promise.all([import("./zh/reports.js"), import("./zh/descriptions.js")]);
+  const [{ reports }, { causes }, { descriptions }] = await Promise.all([
+    import("./zh/reports.js"),
+    import("./zh/causes.js"),
+    import("./zh/descriptions.js"),
+  ]);
   const fixed = (/** @type {string} */ english) => english.replace(PLACEHOLDER, "").length;
-  const patterns = Object.entries(reports)
+  const patterns = Object.entries({ ...reports, ...causes })
     .filter(([english]) => fixed(english) < english.length)
     // The most specific pattern wins.
     .sort(([a], [b]) => fixed(b) - fixed(a))
@@ -30,21 +36,26 @@ async function load() {
         .replace(PLACEHOLDER, (_, __, name) => (name === "n" ? "(?<n>[\\d.]+)" : `(?<${name}>.+?)`));
       return { pattern: new RegExp(`^${source}$`, "s"), chinese };
     });
-  translations.set({ whole: new Map(Object.entries({ ...reports, ...descriptions })), patterns });
+  translations.set({ whole: new Map(Object.entries({ ...reports, ...causes, ...descriptions })), patterns });
 }
 language.watch(load);
 load();
 
-/** @param {string} text @returns {string} */
-export function translated(text) {
-  if (language.value !== "zh") return text;
+/** @param {string} text */
+export const translated = (text) => (language.value === "zh" ? inChinese(text, DEPTH_MAX) : text);
+
+/** @param {string} text @param {number} depth @returns {string} */
+function inChinese(text, depth) {
   const { whole, patterns } = translations.value;
-  if (whole.has(text) || text.length > LENGTH_MAX) return whole.get(text) ?? text;
+  if (whole.has(text) || text.length > LENGTH_MAX || depth === 0) return whole.get(text) ?? text;
   for (const { pattern, chinese } of patterns) {
     const parts = pattern.exec(text)?.groups;
-    if (parts) return chinese.replace(PLACEHOLDER, (_, isText, name) => (isText ? translated(parts[name]) : parts[name]));
+    if (parts)
+      return chinese.replace(PLACEHOLDER, (_, isText, name) => (isText ? inChinese(parts[name], depth - 1) : parts[name]));
   }
-  return text;
+  // Nodes put a name or an address before a cause.
+  const [, subject, cause] = text.match(/^(.+?): (.+)$/s) ?? [];
+  return cause ? `${inChinese(subject, depth - 1)}: ${inChinese(cause, depth - 1)}` : text;
 }
 
 /** The translated text, with the parts between backticks as code. @param {string} text */

@@ -7,6 +7,7 @@ import { Api } from "./views/api.js";
 import { Backups } from "./views/backups.js";
 import { Clients } from "./views/clients.js";
 import { Cluster } from "./views/cluster.js";
+import { Draining } from "./views/draining.js";
 import { Listeners } from "./views/listeners.js";
 import { Overview } from "./views/overview.js";
 import { Plugins } from "./views/plugins.js";
@@ -29,6 +30,7 @@ export const views = [
   { path: "traces", title: () => t("Traces"), page: Traces },
   { path: "try", title: () => t("Try MQTT"), page: Try },
   { path: "cluster", title: () => t("Cluster"), page: Cluster },
+  { path: "draining", title: () => t("Drain and rebalance"), page: Draining },
   { path: "alarms", title: () => t("Alarms"), page: Alarms },
   { path: "listeners", title: () => t("Listeners"), page: Listeners },
   { path: "plugins", title: () => t("Plugins"), page: Plugins },

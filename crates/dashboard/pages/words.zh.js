@@ -1,5 +1,6 @@
 /** Chinese texts, by the English ones. */
 
+import { changes } from "./zh/changes.js";
 import { clients } from "./zh/clients.js";
 import { cluster } from "./zh/cluster.js";
 import { lists } from "./zh/lists.js";
@@ -8,4 +9,4 @@ import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
 
 /** @type {Record<string, string>} */
-export const chinese = { ...shared, ...lists, ...clients, ...messages, ...cluster, ...rules };
+export const chinese = { ...shared, ...lists, ...changes, ...clients, ...messages, ...cluster, ...rules };

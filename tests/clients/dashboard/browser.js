@@ -178,3 +178,18 @@ export async function showsChinese(at, text) {
 
 /** A client id that would be a script if a page took it for HTML. */
 export const ODD = `<img src=x onerror="document.title='run'">/ä%2F`;
+
+/** Runs steps with the login of a new viewer. @param {string} username @param {() => Promise<unknown>} run */
+export async function asViewer(username, run) {
+  await send("POST", "users", { username, password: "only-looks-1", role: "viewer", tags: "" });
+  await click("Log out");
+  await logIn(username, "only-looks-1");
+  await run().finally(() => click("Log out").then(() => logIn()));
+}
+
+/** Waits for the review of a change of settings, with these texts, and applies it. @param {...(string | RegExp)} texts */
+export async function apply(...texts) {
+  const review = dialog.filter({ hasText: "The check has passed." });
+  await click("Apply", texts.reduce((found, hasText) => found.filter({ hasText }), review));
+  await review.waitFor({ state: "detached" });
+}

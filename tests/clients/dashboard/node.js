@@ -29,7 +29,7 @@ await step("a listener is closed, opened and restarted, and its alarm is ended a
 
 await step("settings show the changed lines, pending edits and broken files", async () => {
   await open("settings");
-  await shows("The nodes use the values in their files.", "zone.external.max_mqueue_len");
+  await shows("The files have no edits that wait.", "zone.external.max_mqueue_len");
   // These are the lines of lib.sh and dashboard.sh.
   const changed = `dashboard.listener.http listener.ssl.external listener.tcp.external listener.tcp.internal listener.ws.external
     listener.ws.external.mqtt_path listener.wss.external management.listener.http module.slow_subs.threshold
@@ -41,7 +41,8 @@ await step("settings show the changed lines, pending edits and broken files", as
     const lines = "mqtt.max_packet_size = 2MB\nnode.cookie = hidden-1\nzone.new.max_inflight = 7\n";
     b.write("etc/emqx.conf", `# Lines that move are no edits.\n${before.replace(/^cluster.autoclean.*/m, "")}${lines}`);
     await click("Refresh");
-    await row("mqtt.max_packet_size", "1MB", "2MB", b.name, "when the node restarts").waitFor();
+    await row("mqtt.max_packet_size", "1MB", "2MB", b.name, "when the files are reloaded").waitFor();
+    await row("node.cookie", b.name, "when the node restarts").waitFor();
     const pending = ["cluster.autoclean", "mqtt.max_packet_size", "node.cookie", "zone.new.max_inflight"];
     assert.deepEqual(await card("Pending edits").locator("td b").allTextContents(), pending);
     assert.doesNotMatch(await page.content(), /hidden-|cookie-of-the-tests/);

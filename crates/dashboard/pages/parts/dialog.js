@@ -14,7 +14,7 @@ import { t } from "../words.js";
 
 /**
  * A prompt. Its `action` runs while the dialog is open; its error is shown there, so that nothing that was typed is lost.
- * @typedef {{ title: string, text?: unknown, fields?: Field[], yes: string, isDanger?: boolean,
+ * @typedef {{ title: string, text?: unknown, fields?: Field[], yes: string, isDanger?: boolean, onBack?: () => void,
  *   action?: (values: Record<string, string>, work: Work) => Promise<unknown> }} Prompt Without an action it only tells something.
  * @typedef {{ signal: AbortSignal, onProgress: (done: number, all: number) => void }} Work For a long action. Closing the dialog
  *   aborts `signal`. `all` is -1 if it is unknown.
@@ -127,6 +127,7 @@ function Dialog({ asked }) {
         ${state.isBusy && progress && html`<${Progress} label=${asked.title} ...${progress} />`}
         ${state.error && html`<p class="message bad" role="alert">${state.error}</p>`}
         <footer>
+          ${asked.onBack && html`<button type="button" onClick=${asked.onBack}>${t("Back")}</button>`}
           ${asked.action && html`<button type="button" onClick=${close}>${t("Cancel")}</button>`}
           <button class=${asked.isDanger ? "danger" : "main"} disabled=${state.isBusy}>${asked.yes}</button>
         </footer>

@@ -84,7 +84,7 @@ function detailsOf({ name, details }) {
     return value && typeof value === "object" ? Object.values(value).map(textOf).join(": ") : String(value);
   };
   const metrics = Object.entries(details ?? {}).map(
-    ([key, value]) => `${key} ${key === "reason" ? translated(textOf(value)) : textOf(value)}`,
+    ([key, value]) => `${key} ${["reason", "error", "cause"].includes(key) ? translated(textOf(value)) : textOf(value)}`,
   );
   return [name.split("/").slice(1).join("/"), ...metrics].filter(Boolean).join(" · ");
 }

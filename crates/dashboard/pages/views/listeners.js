@@ -9,9 +9,11 @@ import { NodeFilter } from "../parts/filters.js";
 import { nodeLink } from "../parts/names.js";
 import { Badge, Card, Meter, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
+import { translated } from "../reported.js";
 import { useRoute } from "../route.js";
 import { t } from "../words.js";
 import { Certificates } from "./listeners/certificates.js";
+import { addListener, changeListener, listenerLink, removeListener } from "./listeners/edit.js";
 
 /**
  * @typedef {{ identifier: string, protocol: string, listen_on: string, running: boolean, max_conns: number, current_conns: number,
@@ -27,14 +29,21 @@ export function Listeners() {
   const all = nodes.flatMap((one) => one.listeners.filter(ofClients).map((listener) => ({ ...listener, node: one.node })));
   const closed = all.filter((one) => !one.running);
   const silent = listeners.meta?.silent;
+  const add = () =>
+    addListener(
+      all.map((one) => one.identifier),
+      listeners.reload,
+    );
+  const button =
+    listeners.data && may("administrator") && html`<button class="main" onClick=${add}>${t("Add a listener")}</button>`;
   return html`
-    <${Page} title=${t("Listeners")}>
+    <${Page} title=${t("Listeners")} actions=${button}>
       <${State} of=${listeners} />
       <${Silent} silent=${silent} />
       ${listeners.data && (closed.length > 0 || !silent?.length) && html`<${Health} count=${all.length} closed=${closed} />`}
       <${Card} title=${t("Ports for clients")} wide>
         <${NodeFilter} names=${nodes.map((one) => one.node)} />
-        ${listeners.data && html`<${List} listeners=${all.filter((one) => !node || one.node === node)} reload=${listeners.reload} />`}
+        ${listeners.data && html`<${List} all=${all} node=${node} reload=${listeners.reload} />`}
       <//>
       <${Certificates} />
     <//>
@@ -50,15 +59,16 @@ function Health({ count, closed }) {
   return html`<p class="health warn" role="status">${text}</p>`;
 }
 
-/** @param {{ listeners: Listener[], reload: () => void }} props */
-function List({ listeners, reload }) {
+/** @param {{ all: Listener[], node?: string, reload: () => void }} props */
+function List({ all, node, reload }) {
+  const listeners = all.filter((one) => !node || one.node === node);
   /** @type {import("../parts/table.js").Column<Listener>[]} */
   const columns = [
     {
       title: t("Listener"),
-      cell: (one) => html`<b>${one.identifier}</b><br /><small>${one.listen_on}</small>`,
-      by: (one) => one.identifier,
+      cell: (one) => listenerLink(one.identifier),
     },
+    { title: t("Address"), cell: (one) => one.listen_on },
     { title: t("Node"), cell: (one) => nodeLink(one.node), by: (one) => one.node },
     {
       title: t("State"),
@@ -69,13 +79,24 @@ function List({ listeners, reload }) {
       title: t("Connections"),
       cell: (one) => html`
         ${number(one.current_conns)} <${Meter} value=${one.current_conns} limit=${one.max_conns} label=${t("Connections")} />
-        <small> ${number(one.max_conns)}</small>`,
+        <p class="note">${number(one.max_conns)}</p>`,
       by: (one) => one.current_conns,
       isNumber: true,
     },
     { title: t("Connections ended by"), cell: reasons },
   ];
-  if (may("administrator")) columns.push({ title: "", cell: (one) => html`<${Changes} listener=${one} reload=${reload} />` });
+  const buttons = (/** @type {Listener} */ one) => {
+    const id = one.identifier;
+    const clients = all.reduce((sum, other) => sum + (other.identifier === id ? other.current_conns : 0), 0);
+    return html`<div class="actions">
+      <${Changes} listener=${one} reload=${reload} />
+      <span class="together">
+        <button onClick=${() => changeListener(id, reload)}>${t("Change")}</button>${" "}
+        <button class="danger" onClick=${() => removeListener(id, clients, reload)}>${t("Remove")}</button>
+      </span>
+    </div>`;
+  };
+  if (may("administrator")) columns.push({ title: "", cell: buttons });
   return html`
     <${Table} name="listeners" caption=${t("Listeners")} rows=${listeners} columns=${columns} id=${(/** @type {Listener} */ one) => `${one.node} ${one.identifier}`} />
   `;
@@ -84,7 +105,7 @@ function List({ listeners, reload }) {
 /** @param {Listener} listener */
 function reasons({ shutdown_count: counts }) {
   const sorted = Object.entries(counts).sort(([, a], [, b]) => b - a);
-  return sorted.map(([reason, count]) => `${reason} ${number(count)}`).join(", ") || "–";
+  return sorted.map(([reason, count]) => `${translated(reason)} ${number(count)}`).join(", ") || "–";
 }
 
 /** @param {{ listener: Listener, reload: () => void }} props */

@@ -441,6 +441,8 @@ export const cluster = {
   "when {plugin} is loaded or reloaded": "加载或重新加载 {plugin} 时",
   "when the node restarts": "节点重启时",
   "Pending edits": "待生效的修改",
-  "The nodes use the values in their files.": "各节点的当前配置与文件一致。",
   "silent nodes until their last answer": "无响应的节点统计到其最后一次响应",
+  "A scheduled backup has failed": "定时备份失败",
+  "The node tries again within 5 minutes.": "节点会在 5 分钟内重试。",
+  "Check the free space and the permissions of data/backup.": "请检查 data/backup 的剩余空间和权限。",
 };

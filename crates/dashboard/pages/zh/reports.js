@@ -3,6 +3,7 @@
 export const reports = {
   // Settings and plugins.
   default: "默认值",
+  cluster: "集群",
   "`{key}` for this zone.": "此 Zone 的 `{key}`。",
   "Older name of `{key}`.": "`{key}` 的旧名称。",
   "EMQ X Internal ACL Module": "acl.conf 访问规则",
@@ -22,7 +23,7 @@ export const reports = {
   "Authentication and ACL by a web service": "HTTP 认证与授权",
   "Authentication and ACL by JSON Web Tokens": "JWT 认证与授权",
   "Authentication and ACL from {name}": "{name} 认证与授权",
-  "{why}. Nothing has changed": "{why}。未做任何更改",
+  "{+why}. Nothing has changed": "{+why}。未做任何更改",
   "Hook servers by gRPC": "gRPC 钩子服务器",
   "Rules and their actions": "规则及其动作",
   "Pre-shared keys": "预共享密钥",
@@ -52,7 +53,7 @@ export const reports = {
   "{name} allows it.": "{name} 允许。",
   "{name} denies it.": "{name} 拒绝。",
   "{name} has no rule for it.": "{name} 没有匹配的规则。",
-  "{name} has failed: {why}.": "{name} 出错：{why}。",
+  "{name} has failed: {+why}.": "{name} 出错：{+why}。",
   "No ACL rule that was added by command applies.": "通过命令添加的访问规则都不匹配。",
   "No rule of acl.conf applies.": "acl.conf 中没有规则匹配。",
   "line {n}: {rule}": "第 {n} 行：{rule}",
@@ -68,7 +69,8 @@ export const reports = {
   "It has a password here, and gets in if it sends the right one.": "它设有内置密码，密码正确即可连接。",
   "A login method lets it in.": "某个认证方式接受了它。",
   "A login method refuses it.": "某个认证方式拒绝了它。",
-  "auth.on_error = deny refuses it, as a login method has failed: {why}.": "认证方式出错，按 auth.on_error = deny 拒绝：{why}。",
+  "auth.on_error = deny refuses it, as a login method has failed: {+why}.":
+    "认证方式出错，按 auth.on_error = deny 拒绝：{+why}。",
   "allow_anonymous lets in clients that have no password here.": "allow_anonymous 允许未设密码的客户端连接。",
   "allow_anonymous is off: clients that have no password here stay out.": "allow_anonymous 已关闭：未设密码的客户端不能连接。",
   "The node has not finished joining its cluster.": "节点尚未完成加入集群。",
@@ -82,7 +84,7 @@ export const reports = {
   "The topic is invalid, or above max_topic_levels of the zone {zone}, {n}.":
     "主题无效，或超过 Zone {zone} 的 max_topic_levels（{n}）。",
   "The topic is invalid.": "主题无效。",
-  "The zone {zone} refuses it: {why}.": "Zone {zone} 拒绝：{why}。",
+  "The zone {zone} refuses it: {+why}.": "Zone {zone} 拒绝：{+why}。",
 
   // Ends of connections.
   "The client disconnected.": "客户端主动断开。",
@@ -98,14 +100,14 @@ export const reports = {
   "The node stopped, or joined or left a cluster.": "节点停止，或加入、离开了集群。",
   "The client sent a packet above max_packet_size.": "客户端的报文超过了 max_packet_size。",
   "The client did something that the rules do not allow.": "客户端的操作被访问规则拒绝。",
-  "The broker ended the connection: {why}.": "Broker 断开了连接：{why}。",
+  "The broker ended the connection: {+why}.": "Broker 断开了连接：{+why}。",
   "The user name or the password is wrong.": "用户名或密码错误。",
   "Clients without a valid login may not connect.": "未通过认证的客户端不能连接。",
   "The client is banned.": "客户端已被封禁。",
   "The node was short of memory, or had too many passwords to compare.": "节点内存不足，或待验证的密码过多。",
   "The node had not finished joining its cluster, or stopped.": "节点尚未完成加入集群，或已停止。",
   "The client id is empty, too long or not allowed.": "客户端 ID 为空、过长或不被允许。",
-  "The CONNECT was refused: {why}.": "CONNECT 被拒绝：{why}。",
+  "The CONNECT was refused: {+why}.": "CONNECT 被拒绝：{+why}。",
 
   // Steps of a message.
   "it came from {+from}": "来自 {+from}",
@@ -123,11 +125,12 @@ export const reports = {
   "it waits for {node}, which is out of reach": "等待不可达的 {node}",
   "it waits until {client} can take it": "等待 {client} 接收",
   "it was sent to {client} with QoS {qos}": "已发给 {client} （QoS {qos}）",
+  "it was sent again to {client} with QoS {qos}": "已重发给 {client} （QoS {qos}）",
   "it expired before {client} could take it": "在 {client} 接收前已过期",
   "{client} does not get it: {+why}": "{client} 收不到：{+why}",
   "nobody gets it: {+why}": "无人收到：{+why}",
   "{client} has received it ({packet})": "{client} 已收到（{packet}）",
-  "{client} has refused it: {why}": "{client} 拒收：{why}",
+  "{client} has refused it: {+why}": "{client} 拒收：{+why}",
   "another thread of this node": "本节点的另一线程",
   "too many messages wait for it": "积压的消息过多",
   "further steps in this part of the node are left out": "节点此部分的后续步骤已省略",
@@ -182,33 +185,33 @@ export const reports = {
   "port {n} is in use": "端口 {n} 被占用",
   "The buffer of {name} is {percent} % full": "{name} 的缓冲区已用 {percent} %",
   "{name} has dropped {count} records: {+cause}": "{name} 已丢弃 {count} 条记录：{+cause}",
-  "The receiver of {name} takes no records: {error}": "{name} 的接收方不接收记录：{error}",
+  "The receiver of {name} takes no records: {+error}": "{name} 的接收方不接收记录：{+error}",
   "{name} has {count} waiting records, the oldest for {n} s": "{name} 有 {count} 条记录在等待，最早的已等待 {n} 秒",
   "{name} has {n} dead letters": "{name} 有 {n} 条死信",
   "there is no buffer {name}": "没有缓冲区 {name}",
-  "The buffer of {name} cannot use its disk: {error}": "{name} 的缓冲区无法使用磁盘：{error}",
+  "The buffer of {name} cannot use its disk: {+error}": "{name} 的缓冲区无法使用磁盘：{+error}",
   "Resource {type}({id}) is down": "资源 {type}({id}) 无法连接",
   "the buffer is full": "缓冲区已满",
   "the time to live is over": "已超过存活时间",
   "the record is larger than the buffer": "记录大于缓冲区",
   "a file of the buffer is damaged": "缓冲区的文件已损坏",
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
-  "{name} does not answer ({error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
-    "{name} 无响应（{error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
+  "{name} does not answer ({+error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
+    "{name} 无响应（{+error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",
   "The certificate for connections between nodes {+verb}: {end}. Replace the files that node.ssl_dist_optfile names":
     "节点间连接的证书{+verb}：{end}。请更换 node.ssl_dist_optfile 指定的文件",
   "The certificate of {user} {+verb}: {end}. Replace its files": "{user} 的证书{+verb}：{end}。请更换文件",
-  "{key} has its shipped value and was never answered ({error}), so the other sources decide about rights. If {name} is for logins only, remove that setting ({origin}) and run `{command}`":
-    "{key} 仍是出厂值且从未得到响应（{error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
+  "{key} has its shipped value and was never answered ({+error}), so the other sources decide about rights. If {name} is for logins only, remove that setting ({origin}) and run `{command}`":
+    "{key} 仍是出厂值且从未得到响应（{+error}），授权由其他来源决定。若 {name} 只用于认证，请删除该配置（{origin}）并执行 `{command}`",
   "has expired": "已过期",
   expires: "即将过期",
   "{id} has reached max_connections ({n}) and refuses new clients": "{id} 已达 max_connections（{n}），拒绝新客户端",
   "An operator has stopped {id}: `{command}` opens it": "运维人员停止了 {id}：可用 `{command}` 开启",
   "connection congested": "连接拥塞",
-  "The disk has failed to store records ({error}). They are written again until it takes them; a power cut before that loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is cleared: {command}":
-    "磁盘未能保存记录（{error}）。节点会重写直到成功；此前断电会丢失记录。请检查磁盘错误（dmesg、smartctl），如有则更换。此告警须手动解除：{command}",
-  "Records cannot be written ({error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)":
-    "无法写入记录（{error}）。写入成功前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间或检查磁盘错误（dmesg）",
+  "The disk has failed to store records ({+error}). They are written again until it takes them; a power cut before that loses them. Look for errors of the disk (dmesg, smartctl) and replace it if there are any. This alarm stays until it is cleared: {command}":
+    "磁盘未能保存记录（{+error}）。节点会重写直到成功；此前断电会丢失记录。请检查磁盘错误（dmesg、smartctl），如有则更换。此告警须手动解除：{command}",
+  "Records cannot be written ({+error}). Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until the disk takes them. Make room there, or look for its errors (dmesg)":
+    "无法写入记录（{+error}）。写入成功前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请释放空间或检查磁盘错误（dmesg）",
   "The disk does not answer. Publishers of retained and delayed messages, and of those for sessions on disk, get no acknowledgement until it does. Look for its errors (dmesg)":
     "磁盘无响应。恢复前，保留消息、延迟消息和磁盘会话消息的发布者得不到确认。请检查磁盘错误（dmesg）",
   "Other members of the cluster supply theirs, except delayed messages and sessions, which only this node has":
@@ -349,7 +352,7 @@ export const reports = {
   "another cluster misses a member with the name of this node": "另一集群缺少与本节点同名的成员",
   "being joined: its cluster is the oldest": "正在加入：它的集群最早建立",
   "another node was asked, whose cluster is as old or older": "已请求另一节点，其集群建立得同样早或更早",
-  "no answer ({why})": "无响应（{why}）",
+  "no answer ({+why})": "无响应（{+why}）",
   "this is no name of a node": "这不是节点名",
   "the answer names no node": "响应中没有节点",
 
@@ -493,11 +496,11 @@ export const reports = {
     '"{topic}" 不会发生；请用 "#" 之类的主题过滤器选择消息',
   '"{topic}" starts no event by itself; name each event': '"{topic}" 本身不会启用事件；请逐个写出事件',
   '"{topic}" is not the name of an event': '"{topic}" 不是事件名称',
-  "{host} cannot be reached: {why}": "无法连接 {host}：{why}",
-  "TLS with {host} failed: {why}": "与 {host} 的 TLS 握手失败：{why}",
+  "{host} cannot be reached: {+why}": "无法连接 {host}：{+why}",
+  "TLS with {host} failed: {+why}": "与 {host} 的 TLS 握手失败：{+why}",
   "{host} took no connection within {limit}": "{host} 在 {limit} 内未接受连接",
   "{host} gave no answer within {limit}": "{host} 在 {limit} 内未应答",
-  "{host} gave no answer: {why}": "{host} 未应答：{why}",
-  "{host} gave no valid answer: {why}": "{host} 的应答无效：{why}",
+  "{host} gave no answer: {+why}": "{host} 未应答：{+why}",
+  "{host} gave no valid answer: {+why}": "{host} 的应答无效：{+why}",
   "the answer is {n} {reason}": "应答为 {n} {reason}",
 };

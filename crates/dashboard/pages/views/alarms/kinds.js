@@ -168,6 +168,11 @@ function kinds() {
       todo: t("Replace its files. The node reads them by itself."),
       more: listeners,
     },
+    backup_failed: {
+      title: t("A scheduled backup has failed"),
+      text: t("The node tries again within 5 minutes."),
+      todo: t("Check the free space and the permissions of data/backup."),
+    },
     low_disk_space: {
       title: t("The disk is nearly full"),
       text: t("Less than a tenth of the disk with the node's data is free, and less than 5 GB."),

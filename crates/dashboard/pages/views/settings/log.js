@@ -1,6 +1,5 @@
 /** The log of this node. */
 
-import { useAnswer } from "../../answer.js";
 import { may, request, segment } from "../../api.js";
 import { html } from "../../html.js";
 import { ask, note } from "../../parts/dialog.js";
@@ -22,9 +21,9 @@ const levels = () => ({
   emergency: t("emergency"),
 });
 
-export function Log() {
-  const log = useAnswer("log", {}, { every: 0 });
-  const state = /** @type {LogState | undefined} */ (log.data);
+/** @param {{ log: import("../../answer.js").Live<LogState> }} props */
+export function Log({ log }) {
+  const state = log.data;
   const button =
     state && may("administrator") && html`<button onClick=${() => askLevel(state, log.reload)}>${t("Change the level")}</button>`;
   return html`

@@ -1,6 +1,7 @@
 /** Edits of the configuration files that are not in effect yet. */
 
 import { html } from "../../html.js";
+import { nodeLink } from "../../parts/names.js";
 import { Card, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { translated } from "../../reported.js";
@@ -12,8 +13,8 @@ import { t } from "../../words.js";
  * @typedef {{ node: string, data: { edits: Edit[], errors: string[] } }} NodePending
  */
 
-/** @param {{ of: { data?: NodePending[], silent: string[], error?: string } }} props */
-export function Pending({ of }) {
+/** @param {{ of: { data?: NodePending[], silent: string[], error?: string }, settings: import("./table.js").Setting[] }} props */
+export function Pending({ of, settings }) {
   const edits = of.data?.flatMap(({ node, data }) => data.edits.map((edit) => ({ ...edit, node })));
   const broken = of.data?.filter(({ data }) => data.errors.length > 0) ?? [];
   const errors = broken.map(({ node, data }) =>
@@ -27,13 +28,15 @@ export function Pending({ of }) {
     { title: t("Setting"), cell: (one) => html`<b>${one.name}</b><br /><small>${translated(one.source)}</small>` },
     { title: t("In use"), cell: (one) => html`<span class="code">${one.in_use ?? "–"}</span>` },
     { title: t("In the files"), cell: (one) => html`<span class="code">${one.in_files ?? "–"}</span>` },
-    { title: t("Node"), cell: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
     {
       title: t("Takes effect"),
-      cell: ({ plugin, node }) =>
+      cell: ({ name, plugin, node }) =>
         plugin
           ? html`<a href=${href(["plugins"], { node })}>${t("when {plugin} is loaded or reloaded", { plugin })}</a>`
-          : t("when the node restarts"),
+          : settings.find((one) => one.name === name)?.is_live === false
+            ? t("when the node restarts")
+            : t("when the files are reloaded"),
     },
   ];
   return html`
@@ -42,7 +45,7 @@ export function Pending({ of }) {
       <${Silent} silent=${of.silent} />
       ${errors.map((text) => html`<p class="message bad" role="alert">${text}</p>`)}
       <${Table} caption=${t("Pending edits")} rows=${broken.length > 0 && !edits?.length ? undefined : edits} columns=${columns}
-        silent=${of.silent} empty=${t("The nodes use the values in their files.")} />
+        silent=${of.silent} empty=${t("The files have no edits that wait.")} />
     <//>
   `;
 }
