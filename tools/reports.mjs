@@ -16,7 +16,9 @@ const SOURCES = `
   integration/src/exhook net/src/grpc net/src/http/ net/src/tls/certificates net/src/tls/error net/src/tls/pem net/src/dial net/src/listen
   node/src/alarms.rs node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms
   node/src/listeners.rs node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine
-`.trim().split(/\s+/);
+`
+  .trim()
+  .split(/\s+/);
 const RAISES_ALARM = /\.(activate|\w+_alarm|add_to_history)\(|alarms\s*\.update\(/;
 
 /** Texts of these files that need no entry of their own. */
@@ -25,12 +27,15 @@ const EXEMPT = [
   /^emqx(_ctl)? |^(DEALLOCATE|SELECT|SET) |successfully\.$|^Listener restarted/,
   // Texts that a connector looks for in the errors of its server.
   /^ERR |^index row$|^in ts|^, with args|^: probably due/,
+  // An attribute of a protobuf field.
+  /^string, string$/,
   // The pages cut off the details of the first, and both forms of the second have an entry.
   /^connection congested|^it was sent\{\}/,
 ];
 
 /** Comments, characters, strings, calls whose texts only the log has, and brackets. */
-const TOKEN = /\/\/.*|'(?:[^'\\]|\\.)'|r#".*?"#|"(?:[^"\\]|\\[\s\S])*"|\b(?:(?:trace|debug|info|warn|error|unreachable|panic|\w*assert\w*)!|expect|allow|contains|starts_with)\(|[()]/g;
+const TOKEN =
+  /\/\/.*|'(?:[^'\\]|\\.)'|r#".*?"#|"(?:[^"\\]|\\[\s\S])*"|\b(?:(?:trace|debug|info|warn|error|unreachable|panic|\w*assert\w*)!|expect|allow|contains|starts_with)\(|[()]/g;
 
 /** The strings of a Rust file that can reach the API. @param {string} source */
 function* stringsOf(source) {
@@ -38,7 +43,11 @@ function* stringsOf(source) {
   for (const [token] of source.matchAll(TOKEN)) {
     if (token === ")") skippedDepth = Math.max(0, skippedDepth - 1);
     else if (/^\w+!?\($/.test(token) || (token === "(" && skippedDepth > 0)) skippedDepth++;
-    else if (token[0] === '"' && skippedDepth === 0) yield token.slice(1, -1).replace(/\\\n\s*/g, "").replace(/\\(["'\\])/g, "$1");
+    else if (token[0] === '"' && skippedDepth === 0)
+      yield token
+        .slice(1, -1)
+        .replace(/\\\n\s*/g, "")
+        .replace(/\\(["'\\])/g, "$1");
   }
 }
 
@@ -47,7 +56,8 @@ const shape = (text) => text.replace(/\{[^{}]*\}/g, "{}");
 
 const entries = Object.keys({ ...reports, ...causes }).map(shape);
 const patterns = entries.map((entry) => new RegExp(`^${entry.replace(/[.*+?^$()|[\]\\]/g, "\\$&").replaceAll("{}", "(.+?)")}$`));
-const isSentence = (/** @type {string} */ text) => /\b[a-z]+,? (\{\} )?[a-z]{2}/i.test(text) && !EXEMPT.some((one) => one.test(text));
+const isSentence = (/** @type {string} */ text) =>
+  /\b[a-z]+,? (\{\} )?[a-z]{2}/i.test(text) && !EXEMPT.some((one) => one.test(text));
 
 /** True if a text is an entry, a piece from which the node builds one, or an entry with such values. @param {string} text @returns {boolean} */
 const isCovered = (text) =>
@@ -56,11 +66,16 @@ const isCovered = (text) =>
   patterns.some((pattern) => pattern.exec(text)?.slice(1).every(isCovered));
 
 const faults = [];
-const files = readdirSync(crates, { recursive: true, encoding: "utf8" }).filter((file) => /\.rs$/.test(file) && !/tests/.test(file));
-for (const path of SOURCES) if (!files.some((file) => file.startsWith(path))) faults.push(`tools/reports.mjs: no file begins with ${path}`);
+const files = readdirSync(crates, { recursive: true, encoding: "utf8" }).filter(
+  (file) => /\.rs$/.test(file) && !/tests/.test(file),
+);
+for (const path of SOURCES)
+  if (!files.some((file) => file.startsWith(path))) faults.push(`tools/reports.mjs: no file begins with ${path}`);
 for (const file of files) {
   // tools/words.mjs checks the descriptions of endpoints.
-  const source = read(file).split(/#\[cfg\(test\)\]\n.*mod \w+ \{/)[0].replace(/^ +[A-Z]+ "\/.*/gm, "");
+  const source = read(file)
+    .split(/#\[cfg\(test\)\]\n.*mod \w+ \{/)[0]
+    .replace(/^ +[A-Z]+ "\/.*/gm, "");
   if (!SOURCES.some((path) => file.startsWith(path)) && !RAISES_ALARM.test(source)) continue;
   for (const text of new Set(stringsOf(source))) {
     if (!isCovered(shape(text))) faults.push(`crates/${file}: no Chinese for ${JSON.stringify(text)}`);
@@ -74,7 +89,10 @@ function wordsOf(file, pattern) {
   return words;
 }
 
-const reasons = [...wordsOf("broker/src/event.rs", /Cause::.* => "(\w+)"/g), ...wordsOf("mqtt/src/reason.rs", /= 0x[89A]\w, "(\w+)"/g)];
+const reasons = [
+  ...wordsOf("broker/src/event.rs", /Cause::.* => "(\w+)"/g),
+  ...wordsOf("mqtt/src/reason.rs", /= 0x[89A]\w, "(\w+)"/g),
+];
 for (const word of reasons) if (!entries.includes(word)) faults.push(`a reason to end a connection: no Chinese for "${word}"`);
 
 // The second file also has the alarms that are only warnings. Its last tables list the causes of drops.
