@@ -28,6 +28,9 @@ export function number(value) {
   return digits[Math.abs(value) < 10 && !Number.isInteger(value) ? 1 : 0]().format(value);
 }
 
+/** @param {number | null | undefined} value */
+export const percent = (value) => (typeof value === "number" ? `${number(value)} %` : "–");
+
 /** A number with at most four characters: 1.2k, 35M. @param {number | null | undefined} value */
 export function short(value) {
   if (value === null || value === undefined) return "–";

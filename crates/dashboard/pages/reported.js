@@ -20,10 +20,11 @@ export const translations = store({
 
 async function load() {
   if (language.value !== "zh" || translations.value.whole.size > 0) return;
-  const [{ reports }, { causes }, { descriptions }] = await Promise.all([
+  const [{ reports }, { causes }, { descriptions }, { metrics }] = await Promise.all([
     import("./zh/reports.js"),
     import("./zh/causes.js"),
     import("./zh/descriptions.js"),
+    import("./zh/metrics.js"),
   ]);
   const fixed = (/** @type {string} */ english) => english.replace(PLACEHOLDER, "").length;
   const patterns = Object.entries({ ...reports, ...causes })
@@ -36,7 +37,7 @@ async function load() {
         .replace(PLACEHOLDER, (_, __, name) => (name === "n" ? "(?<n>[\\d.]+)" : `(?<${name}>.+?)`));
       return { pattern: new RegExp(`^${source}$`, "s"), chinese };
     });
-  translations.set({ whole: new Map(Object.entries({ ...reports, ...causes, ...descriptions })), patterns });
+  translations.set({ whole: new Map(Object.entries({ ...reports, ...causes, ...descriptions, ...metrics })), patterns });
 }
 language.watch(load);
 load();

@@ -7,8 +7,10 @@ import { Api } from "./views/api.js";
 import { Backups } from "./views/backups.js";
 import { Clients } from "./views/clients.js";
 import { Cluster } from "./views/cluster.js";
+import { Counters } from "./views/counters.js";
 import { Draining } from "./views/draining.js";
 import { Listeners } from "./views/listeners.js";
+import { Nodes } from "./views/nodes.js";
 import { Overview } from "./views/overview.js";
 import { Plugins } from "./views/plugins.js";
 import { Rules } from "./views/rules.js";
@@ -24,6 +26,8 @@ import { t } from "./words.js";
  */
 export const views = [
   { path: "", title: () => t("Overview"), page: Overview },
+  { path: "nodes", title: () => t("Nodes"), page: Nodes },
+  { path: "counters", title: () => t("Counters"), page: Counters },
   { path: "clients", title: () => t("Clients"), page: Clients },
   { path: "topics", title: () => t("Topics"), page: Topics },
   { path: "rules", title: () => t("Rules"), page: Rules },

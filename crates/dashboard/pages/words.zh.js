@@ -5,8 +5,9 @@ import { clients } from "./zh/clients.js";
 import { cluster } from "./zh/cluster.js";
 import { lists } from "./zh/lists.js";
 import { messages } from "./zh/messages.js";
+import { monitoring } from "./zh/monitoring.js";
 import { rules } from "./zh/rules.js";
 import { shared } from "./zh/shared.js";
 
 /** @type {Record<string, string>} */
-export const chinese = { ...shared, ...lists, ...changes, ...clients, ...messages, ...cluster, ...rules };
+export const chinese = { ...shared, ...lists, ...changes, ...clients, ...messages, ...cluster, ...monitoring, ...rules };

@@ -93,6 +93,9 @@ export const heading = (name) => page.getByRole("heading", { name, level: 1, exa
 export const card = (title) => page.locator(`section:has(h2:text-is("${title}"))`);
 export const group = (name, within = page) => within.getByRole("group", { name, exact: true });
 export const row = (...texts) => texts.reduce((rows, hasText) => rows.filter({ hasText }), page.locator("tbody tr")).first();
+/** The texts of a row by the titles of their columns. Takes the row, or texts in it. @returns {Promise<Record<string, string>>} */
+export const cells = (...found) =>
+  (typeof found[0] === "string" ? row(...found) : found[0]).evaluate((one) => Object.fromEntries([...one.cells].map((cell) => [cell.dataset.title, cell.innerText])));
 export const click = (name, within = page) => within.locator(`button:text-is("${name}")`).first().click();
 export const loaded = () => page.waitForFunction(() => !/Loading…|加载中|正在加载/.test(document.querySelector("main").textContent));
 export async function shows(...texts) {

@@ -64,7 +64,7 @@ await step("a dead node has an alarm, is removed, and stays in the charts and th
   await until(async () => JSON.stringify(await get("alarms/deactivated")).includes("node_down"));
   await open("alarms");
   await card("Past alarms").getByText(`${b.name} is down`).first().waitFor();
-  const [answer] = await Promise.all([page.waitForResponse(/monitor/), open("")]);
+  const [answer] = await Promise.all([page.waitForResponse(/monitor\/history/), open("")]);
   assert.ok((await answer.json()).data.find((one) => one.node === b.name).series.connections.some(Boolean));
   await page.locator(".uplot").first().waitFor();
 });

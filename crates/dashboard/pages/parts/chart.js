@@ -1,51 +1,38 @@
-/** Lines over time. */
+/** Lines over time. The pointer or the arrow keys choose a time, whose values the legend shows. Dragging zooms in. */
 
 import { short, time } from "../format.js";
 import { html } from "../html.js";
 import { useStore } from "../store.js";
 import { theme } from "../theme.js";
-import { useEffect, useRef } from "../vendor/preact.js";
+import { useEffect, useRef, useState } from "../vendor/preact.js";
 import UPlot from "../vendor/uplot.js";
+import { locale, t } from "../words.js";
 
-/** @typedef {{ label: string, values: (number | null)[], color: string }} Line `color` is the name of a CSS variable. */
+/**
+ * @typedef {{ label: string, values: (number | null)[], color: string, isDashed?: boolean, link?: string }} Line
+ *   `color` is the name of a CSS variable.
+ * @typedef {(value: number | null) => string} Format
+ */
 
 const HEIGHT = 150;
 
-/**
- * @param {{ title: string, times: number[], lines: Line[], format?: (value: number | null) => string }} props
- *   `times` are milliseconds since 1970.
- */
+/** @param {{ title: string, times: number[], lines: Line[], format?: Format }} props `times` are milliseconds since 1970. */
 export function Chart({ title, times, lines, format = short }) {
   const place = useRef(/** @type {HTMLDivElement | null} */ (null));
   const plot = useRef(/** @type {UPlot | null} */ (null));
-  const colors = useStore(theme);
-  const key = `${colors} ${lines.map((line) => line.label).join()}`;
+  const [chosen, choose] = useState(/** @type {number | null} */ (null));
+  const [isZoomed, setIsZoomed] = useState(false);
+  const key = `${useStore(theme)} ${locale()} ${lines.map((line) => line.label).join()}`;
   const data = /** @type {UPlot.AlignedData} */ ([times.map((at) => at / 1000), ...lines.map((line) => line.values)]);
 
   useEffect(() => {
     const element = /** @type {HTMLDivElement} */ (place.current);
-    const color = (/** @type {string} */ name) => getComputedStyle(element).getPropertyValue(name).trim();
-    const grid = { stroke: color("--line"), width: 1 };
-    const axis = { stroke: color("--soft"), grid, ticks: { show: false }, font: "12px system-ui" };
-    const chart = new UPlot(
-      {
-        width: element.clientWidth || 300,
-        height: HEIGHT,
-        cursor: { y: false, points: { size: 6 } },
-        legend: { show: false },
-        scales: { y: { range: (_, low, high) => [Math.min(0, low ?? 0), Math.max(high ?? 1, 1) * 1.05] } },
-        axes: [
-          { ...axis, size: 24, space: 80, values: (_, at) => at.map((one) => clock(one * 1000, at)) },
-          { ...axis, size: 48, values: (_, at) => at.map((one) => format(one)) },
-        ],
-        series: [
-          {},
-          ...lines.map((line) => ({ label: line.label, stroke: color(line.color), width: 2, points: { show: false } })),
-        ],
-      },
-      data,
-      element,
-    );
+    /** @type {UPlot.Hooks.Arrays} */
+    const hooks = {
+      setCursor: [({ cursor }) => choose(cursor.idx ?? null)],
+      setScale: [({ scales: { x }, data: [all] }) => setIsZoomed(Number(x.min) > all[0] || Number(x.max) < all[all.length - 1])],
+    };
+    const chart = new UPlot({ ...optionsOf(element, lines, format), hooks }, data, element);
     plot.current = chart;
     const watcher = new ResizeObserver(() => chart.setSize({ width: element.clientWidth, height: HEIGHT }));
     watcher.observe(element);
@@ -54,20 +41,82 @@ export function Chart({ title, times, lines, format = short }) {
       chart.destroy();
     };
   }, [key]);
-  useEffect(() => plot.current?.setData(data), [times, lines]);
+  useEffect(() => {
+    plot.current?.setData(data, !isZoomed);
+    if (isZoomed) plot.current?.redraw();
+  }, [times, lines]);
 
-  const last = (/** @type {Line} */ line) => format(line.values.at(-1) ?? null);
-  const text = `${title}: ${lines.map((line) => `${line.label} ${last(line)}`).join(", ")}`;
+  const last = times.length - 1;
+  const index = Math.min(chosen ?? last, last);
+  const move = (/** @type {KeyboardEvent} */ event) => {
+    const by = { ArrowLeft: -1, ArrowRight: 1, PageDown: -12, PageUp: 12, Home: -last, End: last }[event.key];
+    if (by === undefined || event.altKey) return;
+    event.preventDefault();
+    const next = Math.max(0, Math.min(last, index + by));
+    plot.current?.setCursor({ left: plot.current.valToPos(times[next] / 1000, "x"), top: 0 }, false);
+    choose(next);
+  };
+  const shown = (/** @type {Line} */ line) => format(line.values[index] ?? null);
+  const legend = (/** @type {Line} */ line) => html`<span>
+    <i class=${line.isDashed ? "dashed" : ""} style=${{ color: `var(${line.color})` }}></i>
+    ${line.link ? html`<a href=${line.link}>${line.label}</a>` : line.label} <b>${shown(line)}</b>
+  </span>`;
   return html`
     <figure class="chart">
       <figcaption>
         <h3>${title}</h3>
-        ${lines.map((line) => html`<span><i style=${{ background: `var(${line.color})` }}></i>${line.label} <b>${last(line)}</b></span>`)}
+        ${isZoomed && html`<button onClick=${() => plot.current?.setData(data)}>${t("Zoom out")}</button>`}
+        <small>${chosen !== null && time(times[index])}</small>
+        <p>${lines.map(legend)}</p>
       </figcaption>
-      <div ref=${place} role="img" aria-label=${text} title=${time(times.at(-1))}></div>
+      <div ref=${place} role="slider" tabindex="0" aria-label=${title} aria-valuemin="0" aria-valuemax=${last} aria-valuenow=${index}
+        aria-valuetext=${`${time(times[index])}: ${lines.map((line) => `${line.label} ${shown(line)}`).join(", ")}`}
+        onKeyDown=${move} onBlur=${() => plot.current?.setCursor({ left: -10, top: -10 })}></div>
     </figure>
   `;
 }
 
-/** The time of day, with seconds on a short axis. @param {number} at @param {number[]} ticks */
-const clock = (at, ticks) => new Date(at).toTimeString().slice(0, ticks[1] - ticks[0] < 60 ? 8 : 5);
+/** @param {HTMLElement} element @param {Line[]} lines @param {Format} format @returns {UPlot.Options} */
+function optionsOf(element, lines, format) {
+  const color = (/** @type {string} */ name) => getComputedStyle(element).getPropertyValue(name).trim();
+  const axis = {
+    stroke: color("--soft"),
+    grid: { stroke: color("--line"), width: 1 },
+    ticks: { show: false },
+    font: "12px system-ui",
+  };
+  const series = lines.map((line) => ({
+    stroke: color(line.color),
+    width: 2,
+    dash: line.isDashed ? [6, 4] : undefined,
+    points: { show: false, size: 5, fill: color(line.color), filter: isolated },
+  }));
+  return {
+    width: element.clientWidth || 300,
+    height: HEIGHT,
+    cursor: { y: false, points: { size: 6 }, sync: { key: "page" } },
+    legend: { show: false },
+    scales: {
+      // The library would stretch a single time over years.
+      x: { range: ({ data: [all] }, from, to) => (all.length === 1 ? [all[0] - 60, all[0]] : [from, to]) },
+      y: { range: (_, __, high) => [0, Math.max(high ?? 1, 1) * 1.05] },
+    },
+    axes: [
+      { ...axis, size: 24, space: 70, values: (_, at) => at.map((one) => clock(one * 1000, at)) },
+      { ...axis, size: 58, values: (_, at) => at.map((one) => format(one)) },
+    ],
+    series: [{}, ...series],
+  };
+}
+
+/** The values between two gaps, which no line shows. @param {UPlot} plot @param {number} series */
+const isolated = (plot, series) =>
+  [...plot.data[series]].flatMap((value, at, all) =>
+    value !== null && (all[at - 1] ?? all[at + 1] ?? null) === null ? [at] : [],
+  );
+
+/** The time of day, with seconds on a short axis. Midnight is shown as its date. @param {number} at @param {number[]} ticks */
+function clock(at, ticks) {
+  const text = new Date(at).toTimeString().slice(0, ticks[1] - ticks[0] < 60 ? 8 : 5);
+  return text === "00:00" ? new Date(at).toLocaleDateString(locale(), { month: "short", day: "numeric" }) : text;
+}

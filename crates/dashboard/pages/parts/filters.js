@@ -42,7 +42,7 @@ export function Filters({ fields, more = [], defaults = {} }) {
       if (input !== document.activeElement) input.value = query[input.name] ?? defaults[input.name] ?? "";
       if (input instanceof HTMLSelectElement && input.selectedIndex < 0) input.selectedIndex = 0;
     }
-  }, [query, JSON.stringify(defaults)]);
+  }, [query, JSON.stringify([defaults, [...fields, ...more].map((field) => field.choices)])]);
   const inputs = (/** @type {import("./dialog.js").Field[]} */ some) =>
     some.map((field) => html`<${Input} key=${field.name} field=${field} />`);
   const submit = (/** @type {Event} */ event) => {
@@ -63,7 +63,25 @@ export function Filters({ fields, more = [], defaults = {} }) {
   `;
 }
 
+/** @param {string[]} names @returns {import("./dialog.js").Field} */
+export const nodeField = (names) => ({
+  name: "node",
+  label: t("Node"),
+  type: "select",
+  choices: anyOf(Object.fromEntries(names.map((name) => [name, name]))),
+});
+
 /** The choice of one node, if there are several. @param {{ names: string[] }} props */
-export const NodeFilter = ({ names }) =>
-  names.length > 1 &&
-  html`<${Filters} fields=${[{ name: "node", label: t("Node"), type: "select", choices: anyOf(Object.fromEntries(names.map((name) => [name, name]))) }]} />`;
+export const NodeFilter = ({ names }) => names.length > 1 && html`<${Filters} fields=${[nodeField(names)]} />`;
+
+/**
+ * Narrows an answer of all nodes to the node in the address. `names` are the nodes to choose from.
+ * @template {{ node: string }} T
+ * @param {import("../answer.js").Live<T[]>} answer
+ */
+export function useChosenNodes({ data, meta }) {
+  const { node } = useRoute().query;
+  const nodes = data?.filter((one) => !node || one.node === node) ?? [];
+  const names = [...new Set([...(node ? [node] : []), ...(data ?? []).map((one) => one.node)])].sort();
+  return { nodes, names, silent: !node ? meta?.silent : data && nodes.length === 0 ? [node] : [] };
+}

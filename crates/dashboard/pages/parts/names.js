@@ -25,3 +25,10 @@ export function nodeLinks(names) {
   if (all.length > 3) return html`<a href=${href(["nodes"])} title=${all.join(", ")}>${nodeNames(all)}</a>`;
   return all.map((name, at) => [at > 0 && ", ", nodeLink(name)]);
 }
+
+/** Turns the names of these nodes in a text, or in the parts of one, into links. @param {unknown} text @param {string[]} names */
+export const withNodeLinks = (text, names) =>
+  [text]
+    .flat()
+    .flatMap((part) => (typeof part === "string" ? part.split(/([\w-]+@[\w.:-]*\w)/) : [part]))
+    .map((part) => (typeof part === "string" && names.includes(part) ? nodeLink(part) : part));

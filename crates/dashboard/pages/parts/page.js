@@ -3,6 +3,7 @@
 import { html, visible } from "../html.js";
 import { useEffect } from "../vendor/preact.js";
 import { t } from "../words.js";
+import { withNodeLinks } from "./names.js";
 
 /**
  * A page with its title. `actions` are buttons beside it.
@@ -37,7 +38,7 @@ export function Card({ title, note, actions, wide, children }) {
 /** A short word about a state. The word says it too, not only the colour. @param {{ kind?: "good" | "bad" | "warn" | "plain", children?: unknown }} props */
 export const Badge = ({ kind = "plain", children }) => html`<span class="badge ${kind}">${children}</span>`;
 
-/** A metric with its name. @param {{ label: string, value: unknown, note?: unknown, kind?: string }} props */
+/** A metric with its name. @param {{ label: unknown, value: unknown, note?: unknown, kind?: string }} props */
 export const Metric = ({ label, value, note, kind = "" }) => html`
   <div class="metric ${kind}"><span class="label">${label}</span><strong>${value}</strong><span class="note">${note}</span></div>
 `;
@@ -74,7 +75,7 @@ export const State = ({ of }) => html`
 /** Nodes whose part of the answer is missing. @param {{ silent?: string[] }} props */
 export const Silent = ({ silent = [] }) => html`
   <div class="state">
-    ${silent.length > 0 && html`<p class="message warn" role="status">${t("No answer from {nodes}", { nodes: silent.join(", ") })}</p>`}
+    ${silent.length > 0 && html`<p class="message warn" role="status">${withNodeLinks(t("No answer from {nodes}", { nodes: silent.join(", ") }), silent)}</p>`}
   </div>
 `;
 

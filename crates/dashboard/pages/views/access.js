@@ -12,6 +12,7 @@ import { clientLink, topicText } from "../parts/names.js";
 import { Badge, Card, Page, Tabs } from "../parts/page.js";
 import { href, useRoute } from "../route.js";
 import { t } from "../words.js";
+import { BackEnds } from "./back-ends.js";
 
 /**
  * @typedef {"username" | "clientid"} Kind
@@ -27,6 +28,7 @@ export function Access({ parts: [tab = "users"] }) {
     clientids: { title: t("Client ids"), page: html`<${Passwords} key="clientids" kind="clientid" />` },
     rights: { title: t("ACL"), page: html`<${AclRules} />` },
     bans: { title: t("Bans"), page: html`<${Bans} />` },
+    "back-ends": { title: t("Back ends"), page: html`<${BackEnds} />` },
   };
   const current = /** @type {keyof typeof tabs} */ (tab in tabs ? tab : "users");
   const titles = Object.entries(tabs).map(([name, { title }]) => ({ name, title }));

@@ -163,7 +163,7 @@ function Session({ client }) {
     <div class="cards">
       <${Card} title=${t("Session")}>
         <${Facts} rows=${[
-          [t("Node"), client.node],
+          [t("Node"), nodeLink(client.node)],
           [t("User name"), given(client.username) || "–"],
           [t("Address"), `${client.ip_address}:${client.port}`],
           [t("Protocol"), `${client.proto_name} ${{ 3: "3.1", 4: "3.1.1", 5: "5.0" }[client.proto_ver] ?? client.proto_ver}`],

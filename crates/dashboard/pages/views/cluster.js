@@ -4,14 +4,14 @@ import { useAnswer } from "../answer.js";
 import { may } from "../api.js";
 import { bytes, duration, number, time } from "../format.js";
 import { html } from "../html.js";
-import { nodeNames } from "../parts/names.js";
+import { nodeLink, nodeLinks, withNodeLinks } from "../parts/names.js";
 import { Badge, Card, Facts, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { reported } from "../reported.js";
-import { useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 import { Doctor } from "./cluster/doctor.js";
 import { DurableSessions } from "./cluster/durable.js";
+import { Events } from "./cluster/events.js";
 import { Matrix, problemsOf, stateName } from "./cluster/links.js";
 import { askHeal, askJoin, askLeave, askRemove, askSwitch } from "./cluster/membership.js";
 import { colourOf, ProblemsCard, reportedOf, sentencesOf, silentOf, useMembers } from "./cluster/problems.js";
@@ -20,7 +20,6 @@ import { colourOf, ProblemsCard, reportedOf, sentencesOf, silentOf, useMembers }
  * @typedef {import("./cluster/links.js").NodeLinks} NodeLinks
  * @typedef {import("./cluster/links.js").Problem} Problem
  * @typedef {import("./cluster/problems.js").Members} Members
- * @typedef {{ at: number, node: string, event: string, text: string }} ClusterEvent
  * @typedef {{ node: string, outcome: string }} Candidate
  * @typedef {{ strategy: string, enabled: boolean,
  *   answer?: { asked: string, age_ms: number, candidates: Candidate[], remarks: string[] } }} Discovery
@@ -72,19 +71,19 @@ function Health({ members, problems }) {
         ? t("This node is alone.")
         : t("All {n} nodes are connected.", { n: number(running.length) });
   const kind = colourOf(members) ?? (problems.length ? "warn" : "good");
-  return html`<p class="health ${kind}" role="status">${text} ${sentencesOf(members)}</p>`;
+  return html`<p class="health ${kind}" role="status">${withNodeLinks(text, [...running, ...stopped])} ${sentencesOf(members)}</p>`;
 }
 
 /** @param {{ problems: Problem[] }} props */
 function Problems({ problems }) {
   /** @type {import("../parts/table.js").Column<Problem>[]} */
   const columns = [
-    { title: t("Node"), cell: (one) => html`<b>${one.node}</b>` },
+    { title: t("Node"), cell: (one) => html`<b>${nodeLink(one.node)}</b>` },
     {
       title: t("State"),
       cell: (one) => html`<${Badge} kind=${one.state === "connected" ? "warn" : "bad"}>${stateName(one.state)}<//>`,
     },
-    { title: t("Seen by"), cell: (one) => nodeNames(one.by) },
+    { title: t("Seen by"), cell: (one) => nodeLinks(one.by) },
     { title: t("Since"), cell: (one) => one.since && `${time(one.since)} (${duration(Date.now() - one.since)})` },
     { title: t("Waiting"), isNumber: true, cell: (one) => bytes(one.waiting) },
     { title: t("Reason"), cell: (one) => reported(one.error ?? "–") },
@@ -104,66 +103,6 @@ function Changes({ members, own, reload }) {
         <button class="danger" onClick=${() => askLeave(own, reload)}>${t("Leave the cluster")}</button>
       `
     }
-  `;
-}
-
-/** @type {Record<string, string>} */
-const KINDS = {
-  joined: "good",
-  healed: "good",
-  serves: "good",
-  split: "bad",
-  silent: "bad",
-  stopped: "warn",
-  left: "warn",
-  autocleaned: "warn",
-};
-
-/** The name of an event. @param {string} event */
-const eventName = (event) =>
-  ({
-    joined: t("joined"),
-    renamed: t("renamed"),
-    left: t("left"),
-    autocleaned: t("removed"),
-    serves: t("running"),
-    silent: t("silent"),
-    stopped: t("stopped"),
-    split: t("split"),
-    healed: t("merged"),
-  })[event] ?? event;
-
-/** Number of events that are shown at first. */
-const FEW = 8;
-
-function Events() {
-  const events = useAnswer("cluster/events");
-  const [isLong, setIsLong] = useState(false);
-  const all = /** @type {ClusterEvent[] | undefined} */ (events.data);
-  const more =
-    all &&
-    all.length > FEW &&
-    html`
-    <button aria-expanded=${isLong} onClick=${() => setIsLong(!isLong)}>${isLong ? t("Show fewer") : t("Show all {n}", { n: all.length })}</button>`;
-  /** @type {import("../parts/table.js").Column<ClusterEvent>[]} */
-  const columns = [
-    { title: t("Time"), cell: (one) => time(one.at) },
-    {
-      title: t("Event"),
-      cell: (one) => html`<${Badge} kind=${KINDS[one.event] ?? "plain"}>${eventName(one.event)}<//>`,
-    },
-    { title: t("Description"), cell: (one) => reported(one.text) },
-  ];
-  return html`
-    <${Card} title=${t("Last events")} note=${t("as this node saw them")} actions=${more} wide>
-      <${State} of=${events} />
-      <${Table}
-        caption=${t("Last events")}
-        rows=${isLong ? all : all?.slice(0, FEW)}
-        columns=${columns}
-        empty=${t("Nothing has happened since this node started.")}
-      />
-    <//>
   `;
 }
 

@@ -5,7 +5,7 @@ import { may, request, segment } from "../api.js";
 import { html } from "../html.js";
 import { ask, note } from "../parts/dialog.js";
 import { NodeFilter } from "../parts/filters.js";
-import { nodeNames } from "../parts/names.js";
+import { nodeNames, withNodeLinks } from "../parts/names.js";
 import { Badge, Card, Page, Silent, State } from "../parts/page.js";
 import { Table } from "../parts/table.js";
 import { reported } from "../reported.js";
@@ -83,7 +83,7 @@ function PluginsCard({ title, list, of }) {
 function stateOf({ on, off }) {
   if (on.length === 0) return html`<${Badge}>${t("not loaded")}<//>`;
   if (off.length === 0) return html`<${Badge} kind="good">${t("loaded")}<//>`;
-  return html`<${Badge} kind="warn">${t("differs")}<//> <small>${t("not loaded on {nodes}", { nodes: nodeNames(off) })}</small>`;
+  return html`<${Badge} kind="warn">${t("differs")}<//> <small>${withNodeLinks(t("not loaded on {nodes}", { nodes: nodeNames(off) }), off)}</small>`;
 }
 
 /** @param {Plugin} plugin @param {Change} change */

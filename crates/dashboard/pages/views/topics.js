@@ -148,7 +148,7 @@ const MEMBERS = 20;
 
 function Groups() {
   const member = (/** @type {Group["members"][0]} */ one) => html`<li>
-    ${clientLink(one.clientid)} <small>${one.node}</small> ${!one.connected && html`<${Badge} kind="warn">${t("disconnected")}<//>`}
+    ${clientLink(one.clientid)} <small>${nodeLink(one.node)}</small> ${!one.connected && html`<${Badge} kind="warn">${t("disconnected")}<//>`}
   </li>`;
   const strategies = {
     random: t("any member"),

@@ -160,7 +160,6 @@ export const cluster = {
   "Messages in": "流入消息",
   "per second": "每秒",
   "Messages out": "流出消息",
-  "Last hour": "最近 1 小时",
   "all nodes": "所有节点",
   in: "流入",
   out: "流出",

@@ -694,8 +694,14 @@ export const descriptions = {
   "Returns the load of all running nodes in the last hour, in steps of 10 s. `since` (milliseconds since 1970) leaves out older steps.":
     "返回所有运行中节点最近一小时的负载，每 10 秒一个点。`since`（毫秒时间戳）排除更早的点。",
   "Returns the same for one node.": "同上，针对指定节点。",
-  "Returns the same with the steps that this node has kept of members that are down, removed or restarted.":
-    "同上，并包含本节点为已宕机、移除或重启的成员保存的数据点。",
+  "Returns the load of all nodes or of one `node`, also if it is down or removed. `span` is the time in seconds: an hour by default, at most 7 days.":
+    "返回所有节点或某个 `node` 的负载，包括已宕机或已移除的节点。`span` 为时长（秒）：默认 1 小时，最多 7 天。",
+  "Returns the last known step of each node that was a member in the last 7 days.": "返回最近 7 天内每个成员最后已知的负载。",
+  "Counts the dropped and refused messages of all running nodes by reason, with the clients that had most.":
+    "按原因统计所有运行中节点丢弃和拒绝的消息，并列出最多的客户端。",
+  "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency.":
+    "按顺序列出所有运行中节点的认证和 ACL 数据源，及其状态、结果和延迟。",
+  "Returns the meaning of each metric, by its name.": "按名称返回每个指标的含义。",
   "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped).":
     "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。",
   "Finds a client on any node.": "在所有节点上查找客户端。",

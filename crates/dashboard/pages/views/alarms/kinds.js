@@ -1,5 +1,6 @@
 /** The kinds of alarms: their meaning, and what to do. */
 
+import { withNodeLinks } from "../../parts/names.js";
 import { reported } from "../../reported.js";
 import { t } from "../../words.js";
 
@@ -310,4 +311,5 @@ export function groupsOf(nodes, node) {
 }
 
 /** Some messages repeat all details as JSON. @param {Alarm} alarm */
-export const messageOf = ({ message }) => reported(message.replace(/: \{.*\}$/s, ""));
+export const messageOf = ({ name, message }) =>
+  withNodeLinks(reported(message.replace(/: \{.*\}$/s, "")), /^(node|data_lane)_/.test(name) ? name.split("/") : []);

@@ -3,6 +3,7 @@
 import { request } from "../../api.js";
 import { html } from "../../html.js";
 import { valuesOf } from "../../parts/dialog.js";
+import { nodeLink } from "../../parts/names.js";
 import { Card } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { reported, translated } from "../../reported.js";
@@ -49,7 +50,7 @@ function Findings({ findings }) {
   const fine = findings.filter((one) => one.result === "ok");
   /** @type {import("../../parts/table.js").Column<Finding>[]} */
   const columns = [
-    { title: t("Node"), cell: (one) => one.node },
+    { title: t("Node"), cell: (one) => nodeLink(one.node) },
     { title: t("Check"), cell: (one) => translated(one.check) },
     { title: t("Result"), cell: (one) => reported(one.found) },
   ];

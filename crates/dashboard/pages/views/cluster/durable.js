@@ -3,6 +3,7 @@
 import { useAnswer } from "../../answer.js";
 import { bytes, duration, number } from "../../format.js";
 import { html } from "../../html.js";
+import { nodeLink } from "../../parts/names.js";
 import { Badge, Card, Silent } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { t } from "../../words.js";
@@ -94,7 +95,7 @@ export function DurableSessions() {
   if (!nodes?.some((one) => one.enabled || one.sessions > 0)) return null;
   /** @type {import("../../parts/table.js").Column<NodeDurable>[]} */
   const columns = [
-    { title: t("Node"), cell: (one) => html`<b>${one.node}</b>` },
+    { title: t("Node"), cell: (one) => html`<b>${nodeLink(one.node)}</b>` },
     ...(nodes.some((one) => one.replica) ? replicaColumns() : []),
     { title: t("Sessions"), isNumber: true, cell: (one) => number(one.sessions + (one.replica?.sessions ?? 0)) },
     { title: t("Size"), isNumber: true, cell: (one) => bytes(one.log_bytes + (one.replica?.journal_bytes ?? 0)) },

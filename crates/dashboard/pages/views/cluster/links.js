@@ -2,6 +2,7 @@
 
 import { bytes, duration, number } from "../../format.js";
 import { html } from "../../html.js";
+import { nodeLink } from "../../parts/names.js";
 import { translated } from "../../reported.js";
 import { t } from "../../words.js";
 
@@ -58,7 +59,7 @@ export function Matrix({ nodes, own }) {
           ${names.map((from, at) => {
             const links = linksOf(from);
             return html`<tr key=${from}>
-              <th scope="row">${at + 1} <b>${from}</b> ${from === own && html`<small>${t("this node")}</small>`}</th>
+              <th scope="row">${at + 1} <b>${nodeLink(from)}</b> ${from === own && html`<small>${t("this node")}</small>`}</th>
               ${names.map((to) => html`<${Cell} from=${from} to=${to} isAsked=${Boolean(links)} link=${links?.find((one) => one.node === to)} />`)}
             </tr>`;
           })}

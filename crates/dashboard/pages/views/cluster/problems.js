@@ -2,7 +2,7 @@
 
 import { useAnswer } from "../../answer.js";
 import { html } from "../../html.js";
-import { nodeNames } from "../../parts/names.js";
+import { nodeLinks } from "../../parts/names.js";
 import { Badge, Card } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { reported } from "../../reported.js";
@@ -61,7 +61,7 @@ export function ProblemsCard({ members }) {
       cell: (one) => html`<${Badge} kind=${one.impact === "at_risk" ? "warn" : "bad"}>${impactName(one.impact)}<//>`,
     },
     { title: t("Description"), cell: (one) => reported(one.message) },
-    { title: t("Node"), cell: (one) => nodeNames(one.nodes) },
+    { title: t("Node"), cell: (one) => nodeLinks(one.nodes) },
   ];
   return html`
     <${Card} title=${t("Problems")} wide><${Table} caption=${t("Problems")} rows=${[...rows.values()]} columns=${columns} /><//>

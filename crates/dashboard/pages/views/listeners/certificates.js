@@ -6,7 +6,7 @@ import { html } from "../../html.js";
 import { useNodes } from "../../nodes.js";
 import { timeColumn } from "../../parts/columns.js";
 import { change } from "../../parts/dialog.js";
-import { nodeNames } from "../../parts/names.js";
+import { nodeLinks } from "../../parts/names.js";
 import { Badge, Card, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { t } from "../../words.js";
@@ -56,7 +56,7 @@ export function Certificates() {
     { ...timeColumn(t("Expires"), (one) => one.not_after), cell: (one) => html`<${End} certificate=${one} />` },
     { title: t("Names"), cell: (one) => html`<b>${one.names.join(", ") || one.subject}</b>` },
     { title: t("Used by"), cell: (one) => [...one.listeners].join(", ") },
-    { title: t("Nodes"), cell: (one) => (one.nodes.size === all?.length ? t("all") : nodeNames(one.nodes)) },
+    { title: t("Nodes"), cell: (one) => (one.nodes.size === all?.length ? t("all") : nodeLinks(one.nodes)) },
     { title: t("Issued by"), cell: (one) => one.issuer },
     { title: t("File"), cell: (one) => html`<code>${one.file}</code>` },
   ];

@@ -4,6 +4,7 @@ import { useAnswer } from "../../answer.js";
 import { segment } from "../../api.js";
 import { bytes, duration, number } from "../../format.js";
 import { html } from "../../html.js";
+import { nodeLink } from "../../parts/names.js";
 import { Badge, Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { href } from "../../route.js";
@@ -53,7 +54,7 @@ export function BufferPage({ name }) {
       ${
         rows &&
         html`
-          <${Card} title=${t("Nodes")}><${Table} caption=${t("Nodes")} rows=${rows} columns=${columns(t("Node"), (row) => row.name)} /><//>
+          <${Card} title=${t("Nodes")}><${Table} caption=${t("Nodes")} rows=${rows} columns=${columns(t("Node"), (row) => nodeLink(row.name))} /><//>
           <${DeadLetters} path=${`${path}/dead_letters`} count=${total({ metrics: found.data }, "dead_letters")} onDone=${found.reload} />
         `
       }

@@ -2,7 +2,7 @@
 
 import { bytes, duration, number } from "../../format.js";
 import { html } from "../../html.js";
-import { nodeNames, topicText } from "../../parts/names.js";
+import { nodeNames, topicText, withNodeLinks } from "../../parts/names.js";
 import { Badge } from "../../parts/page.js";
 import { translated } from "../../reported.js";
 import { href } from "../../route.js";
@@ -47,7 +47,10 @@ export function ResourceState({ resource: { status = [] } }) {
 export function LastErrors({ nodes = [] }) {
   const line = (/** @type {string} */ error) => {
     const names = nodes.filter((one) => one.last_error === error).map((one) => one.node);
-    const label = names.length < nodes.length ? t("Last error on {nodes}", { nodes: nodeNames(names) }) : t("Last error");
+    const label =
+      names.length < nodes.length
+        ? withNodeLinks(t("Last error on {nodes}", { nodes: nodeNames(names) }), names)
+        : t("Last error");
     return html`<p class="last-error"><small>${label}</small>${translated(error)}</p>`;
   };
   return html`<div class="state">${[...new Set(nodes.flatMap((one) => one.last_error ?? []))].map(line)}</div>`;

@@ -4,7 +4,7 @@ import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
-import { nodeNames } from "../../parts/names.js";
+import { nodeNames, withNodeLinks } from "../../parts/names.js";
 import { Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { reported } from "../../reported.js";
@@ -72,7 +72,14 @@ function sourceState({ status = [] }) {
   const nodes = nodeNames(metrics.filter((one) => one.is_active).map((one) => one.node));
   const counts = ["published", "waiting", "skipped", "failed"].map((name) => [name, number(total({ metrics }, name))]);
   return html`
-    <p class="note">${nodes ? t("Runs on {nodes}", { nodes }) : t("Runs on no node")}</p>
+    <p class="note">${
+      nodes
+        ? withNodeLinks(
+            t("Runs on {nodes}", { nodes }),
+            status.map((one) => one.node),
+          )
+        : t("Runs on no node")
+    }</p>
     <p class="note">${t("{published} published, {waiting} waiting, {skipped} skipped, {failed} failed", Object.fromEntries(counts))}</p>
     <${LastErrors} nodes=${metrics} />
   `;

@@ -5,6 +5,7 @@ import { may, request, segment } from "../../api.js";
 import { number } from "../../format.js";
 import { html } from "../../html.js";
 import { ask, change } from "../../parts/dialog.js";
+import { nodeLink } from "../../parts/names.js";
 import { Card, Page, Silent, State } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { href } from "../../route.js";
@@ -55,7 +56,7 @@ export function RulePage({ id, catalog }) {
     exception: t("SQL errors"),
   };
   const columns = [
-    { title: t("Node"), cell: (/** @type {OfNode} */ one) => one.node },
+    { title: t("Node"), cell: (/** @type {OfNode} */ one) => nodeLink(one.node) },
     ...Object.entries(counters).map(([name, title]) => ({
       title,
       isNumber: true,

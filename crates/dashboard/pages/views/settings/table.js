@@ -2,7 +2,7 @@
 
 import { may } from "../../api.js";
 import { html } from "../../html.js";
-import { nodeNames } from "../../parts/names.js";
+import { nodeLinks } from "../../parts/names.js";
 import { Badge, Facts } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { reported, translated } from "../../reported.js";
@@ -85,7 +85,7 @@ function valuesOf(setting) {
   const states = statesOf(setting);
   const all = [...new Set(states.map((one) => one.value))].map((value) => {
     const nodes = states.filter((one) => one.value === value).map((one) => one.node ?? "");
-    return html`<div>${valueText(value)} ${!setting.agree && html`<small>${nodeNames(nodes)}</small>`}</div>`;
+    return html`<div>${valueText(value)} ${!setting.agree && html`<small>${nodeLinks(nodes)}</small>`}</div>`;
   });
   const later = new Set(states.flatMap((one) => (one.after_restart ? [one.after_restart.value] : [])));
   return html`

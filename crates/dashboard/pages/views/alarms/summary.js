@@ -1,0 +1,28 @@
+/** The active alarms in short, one row for each kind. */
+
+import { time } from "../../format.js";
+import { html } from "../../html.js";
+import { nodeLinks } from "../../parts/names.js";
+import { Card } from "../../parts/page.js";
+import { Table } from "../../parts/table.js";
+import { href } from "../../route.js";
+import { t } from "../../words.js";
+import { messageOf } from "./kinds.js";
+
+/** @typedef {import("./kinds.js").Group} Group */
+
+/** @param {{ groups: Group[] }} props */
+export function AlarmSummary({ groups }) {
+  /** @type {import("../../parts/table.js").Column<Group>[]} */
+  const columns = [
+    { title: t("Alarm"), cell: ({ kind }) => html`<b>${kind.title}</b><br /><small>${kind.todo}</small>` },
+    { title: t("Description"), cell: ({ alarms }) => messageOf(alarms[0]) },
+    { title: t("Node"), cell: ({ nodes }) => nodeLinks(nodes) },
+    { title: t("Since"), cell: ({ alarms }) => time(Math.min(...alarms.map((one) => one.activate_at)) / 1000) },
+  ];
+  return html`
+    <${Card} title=${t("Alarms")} actions=${html`<a href=${href(["alarms"])}>${t("All alarms")}</a>`} wide>
+      <${Table} caption=${t("Active alarms")} rows=${groups} columns=${columns} id=${(/** @type {Group} */ one) => one.kind.name} />
+    <//>
+  `;
+}
