@@ -13,6 +13,7 @@ mod plugins;
 mod rest;
 mod rule_engine;
 mod service;
+mod settings;
 mod state;
 #[cfg(test)]
 mod tests;

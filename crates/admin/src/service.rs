@@ -13,6 +13,7 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 
 use crate::access::accounts::Accounts;
 use crate::access::users;
+use crate::api::settings::{changes, rollout};
 use crate::api::{certificates, cluster_traces, message_trace, monitor, topics};
 use crate::audit::Audit;
 use crate::http::ports::HttpPorts;
@@ -67,6 +68,7 @@ impl Service {
             audit: Audit::open(settings.log.audit.as_ref()),
             http_ports,
             plugins,
+            settings_turn: Default::default(),
             transfer: Transfer::new(node.clone()),
             load: LoadHistory::new(node.name.clone()).into(),
             traces: Default::default(),
@@ -82,7 +84,7 @@ impl Service {
         }
 
         let mut tasks = JoinSet::new();
-        tasks.spawn_local(Plugins { admin: admin.clone(), router: router::for_port }.run(plugin_requests));
+        tasks.spawn_local(Plugins::new(admin.clone(), router::for_port).run(plugin_requests));
         tasks.spawn_local(recreate_configured(
             admin.clone(),
             node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
@@ -120,6 +122,16 @@ impl Service {
         {
             tracing::warn!("clients are let in although other nodes may have newer rules");
         }
+    }
+
+    /// Applies the settings that were changed while this node was down. Clients must not connect before that.
+    pub async fn catch_up_with_settings(&self) {
+        rollout::catch_up(&self.admin).await;
+    }
+
+    /// Reads the configuration files again after each of these signals.
+    pub fn reload_on(&mut self, hangup: tokio::signal::unix::Signal) {
+        self.tasks.spawn_local(changes::reload_on(hangup, self.admin.clone()));
     }
 
     /// Begins to create the applications of `management.bootstrap_apps_file`.

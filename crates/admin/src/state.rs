@@ -31,6 +31,8 @@ pub struct Admin {
     pub audit: Audit,
     pub http_ports: HttpPorts,
     pub plugins: PluginsHandle,
+    /// Locked while this node takes a change of settings through the cluster.
+    pub settings_turn: tokio::sync::Mutex<()>,
     pub rules: RuleStore,
     pub transfer: Transfer,
     pub load: Mutex<LoadHistory>,

@@ -1,4 +1,5 @@
-//! The records of the rule engine. They are replicated with the access records (ADR 0042), but this crate does not read their values.
+//! The records of the rule engine and of the settings. They are replicated with the access records (ADR 0042, 0047), but
+//! this crate does not read their values.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,6 +12,8 @@ pub type Definitions = Arc<BTreeMap<Arc<str>, Arc<[u8]>>>;
 pub enum DefinitionKind {
     Resource,
     Rule,
+    /// A change of the cluster's settings.
+    Settings,
 }
 
 impl DefinitionKind {
@@ -19,14 +22,17 @@ impl DefinitionKind {
         match self {
             DefinitionKind::Resource => "resource",
             DefinitionKind::Rule => "rule",
+            DefinitionKind::Settings => "settings",
         }
     }
 
     pub(crate) fn parse(word: &str) -> Option<DefinitionKind> {
-        [DefinitionKind::Resource, DefinitionKind::Rule].into_iter().find(|kind| kind.word() == word)
+        [DefinitionKind::Resource, DefinitionKind::Rule, DefinitionKind::Settings]
+            .into_iter()
+            .find(|kind| kind.word() == word)
     }
 
-    /// Returns the record key of a rule or a resource.
+    /// Returns the record key for an id.
     pub fn key(self, id: &str) -> Vec<u8> {
         format!("{}\0all\0{id}", self.word()).into_bytes()
     }

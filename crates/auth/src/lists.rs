@@ -171,7 +171,7 @@ pub struct Lists {
     acl: ByName<Vec<AclEntry>>,
     traces: BTreeMap<String, ClusterTrace>,
     watched_topics: BTreeSet<String>,
-    definitions: [Definitions; 2],
+    definitions: [Definitions; 3],
 }
 
 impl Lists {
@@ -252,7 +252,8 @@ impl Lists {
     /// Returns the number of all entries.
     pub fn count(&self) -> usize {
         let entries = self.acl.all().into_iter().map(|(_, _, entries)| entries.len()).sum::<usize>();
-        let definitions = self.definitions.iter().map(|all| all.len()).sum::<usize>();
+        let definitions =
+            self.definitions(DefinitionKind::Rule).len() + self.definitions(DefinitionKind::Resource).len();
         self.accounts.len() + self.bans.len() + self.users.len() + entries + definitions
     }
 
@@ -277,7 +278,7 @@ impl Lists {
         &self.watched_topics
     }
 
-    /// Returns the records of the rules or of the resources.
+    /// Returns the records of one kind.
     pub fn definitions(&self, kind: DefinitionKind) -> Definitions {
         self.definitions[kind as usize].clone()
     }

@@ -158,6 +158,16 @@ impl Sources {
         self.back_ends.iter().map(Arc::as_ref).find(|open| open.name() == name)
     }
 
+    /// Returns the line and the text of each rule of `acl_file`.
+    pub fn file_rules(&self) -> &[String] {
+        &self.rules.sources
+    }
+
+    /// Replaces the rules of `acl_file` by those of other sources.
+    pub fn take_file_rules(&mut self, other: Sources) {
+        self.rules = other.rules;
+    }
+
     /// Returns whether back ends are asked about the ACL.
     #[inline]
     pub fn has_remote_acl(&self) -> bool {

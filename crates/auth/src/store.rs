@@ -109,7 +109,7 @@ impl AccessStore {
         std::mem::take(&mut self.acl_changed)
     }
 
-    /// True if rules or resources have changed since the last call.
+    /// True if rules, resources or settings have changed since the last call.
     pub fn take_rules_changed(&mut self) -> bool {
         std::mem::take(&mut self.rules_changed)
     }
@@ -152,7 +152,7 @@ impl AccessStore {
         Snapshot(live.collect())
     }
 
-    /// Returns all records as text, one line of key and JSON each, for the backup before a wipe. It has the secrets of resources.
+    /// Returns all records as text, one line of key and JSON each, for the backup before a wipe. It has the secrets of resources and settings.
     pub fn dump(&self) -> Vec<u8> {
         let mut out = Vec::new();
         for (key, value) in self.records.iter().filter_map(|(k, (_, v))| Some((k, v.as_ref()?))) {

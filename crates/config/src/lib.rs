@@ -1,13 +1,16 @@
-//! The configuration of a node: `etc/emqx.conf`, `etc/plugins/*.conf` and `EMQX_…` variables.
+//! The configuration of a node: `etc/emqx.conf`, `etc/plugins/*.conf`, the values of the cluster and `EMQX_…` variables.
 //!
 //! Each setting is declared once, as a row in `settings/TOPIC.rs`. [`load`] checks everything and returns either the typed [`Settings`] or all
 //! problems. The crate only reads the configuration; the other crates act on it.
 #![forbid(unsafe_code)]
 
+pub mod cluster_values;
+mod difference;
 mod emqx5;
 mod environment;
 pub mod erlang_term;
 mod groups;
+mod layers;
 mod lines;
 mod listing;
 mod load;
@@ -16,6 +19,7 @@ mod problem;
 mod reader;
 #[cfg(test)]
 mod reference;
+pub mod secrets;
 mod session_risks;
 mod settings;
 pub mod shipped;
@@ -28,8 +32,11 @@ pub mod value;
 mod values;
 mod warnings;
 
+pub use cluster_values::ClusterValues;
+pub use difference::{Consequence, Difference, OtherValue};
 pub use environment::{EPMD_PORT, Environment};
 pub use groups::applies;
+pub use layers::Layers;
 pub use listing::{EditedSetting, ListedSetting};
 pub use load::{Section, load, locate_node, reload};
 pub use problem::{Origin, Problem, Problems};

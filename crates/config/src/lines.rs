@@ -66,7 +66,7 @@ fn setting(line: &str) -> Result<(&str, &str), &'static str> {
     Ok((key, value))
 }
 
-fn legal_word(word: &str) -> bool {
+pub(crate) fn legal_word(word: &str) -> bool {
     let bare = word.replace("\\.", "");
     let legal = |c: char| c.is_ascii_alphanumeric() || "_-@/:".contains(c);
     !word.is_empty() && bare.chars().all(legal)

@@ -2,15 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::difference::effective;
 use crate::groups::{all_rows, applies, declared};
 use crate::problem::Origin;
+use crate::secrets::{HIDDEN, is_secret, shown};
 use crate::settings::Settings;
 use crate::table::{Applies, Effect, Row};
-use crate::value::without_login;
 use crate::values::Values;
-
-/// Text in place of a secret.
-const HIDDEN: &str = "******";
 
 /// A setting with its value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,6 +110,17 @@ impl Values {
 }
 
 impl Settings {
+    /// Returns [`Values::listed`], with the keys that only the next start sets, and with `further` if it is a key.
+    pub fn listed(&self, further: Option<&str>) -> Vec<ListedSetting> {
+        let waiting = self.waiting_for_restart();
+        let unset = |key| Some(listed(key, declared(key)?.1, effective(&self.values, key), None));
+        let mut all = self.values.listed();
+        all.extend(waiting.iter().map(String::as_str).chain(further).filter_map(unset));
+        all.sort_by(|a, b| a.key.cmp(&b.key));
+        all.dedup_by(|a, b| a.key == b.key);
+        all
+    }
+
     /// Returns true if a user may expect an effect of the key: it is in `etc/emqx.conf`, its plugin is on, or its value is not the shipped one.
     /// EMQ X does not read the files of plugins that are off.
     pub fn matters(&self, key: &str) -> bool {
@@ -125,28 +134,13 @@ fn listed(key: &str, row: &Row, value: Option<&str>, origin: Option<Origin>) -> 
     let is_secret = is_secret(key);
     ListedSetting {
         key: key.to_owned(),
-        value: value.map(|value| if is_secret { HIDDEN.to_owned() } else { without_logins(value) }),
+        value: value.map(|value| shown(key, value)),
         default: row.default.map(|default| if is_secret { HIDDEN } else { default }),
         origin,
         has_effect: row.effect == Effect::Works,
         applies: applies(key),
         description: row.doc.to_owned(),
     }
-}
-
-/// Returns true if the name of a key says that its value may be a secret. So new keys are hidden without a further line.
-pub(crate) fn is_secret(key: &str) -> bool {
-    const SECRETS: [&str; 6] = ["password", "secret", "cookie", "token", "header", "credential"];
-    const HARMLESS: [&str; 3] = ["password_hash", "password_field", "password.attributetype"];
-    SECRETS.iter().any(|word| key.contains(word)) && !HARMLESS.iter().any(|end| key.ends_with(end))
-}
-
-/// Removes user names and passwords from the URLs of a list.
-fn without_logins(value: &str) -> String {
-    if !value.contains("://") || !value.contains('@') {
-        return value.to_owned();
-    }
-    value.split(',').map(|part| without_login(part).0).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]

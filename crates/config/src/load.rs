@@ -1,41 +1,73 @@
 //! Loads the [`Settings`] from files and variables, or reports all problems at once.
 //!
-//! Variables win over the main file, the main file wins over its includes, and these win over the defaults.
+//! The main file wins over its includes. `layers.rs` has the order of the other sources.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use crate::cluster_values::{self, ClusterValues};
 use crate::environment::Environment;
 use crate::groups::{GROUPS, all_rows, declared, file_of, rows_of};
-use crate::listing::is_secret;
-use crate::overrides::{SECRET_FILE, overrides};
+use crate::layers::Layers;
+use crate::overrides::SECRET_FILE;
 use crate::problem::{Origin, Phase, Problem, Problems};
 use crate::reader::Reader;
+use crate::secrets::{hide_in, is_secret};
 use crate::settings::Settings;
 use crate::settings::modules::Modules;
 use crate::values::Values;
 use crate::warnings::warnings;
 use crate::{emqx5, lines, shipped, suggest, text_file, value};
 
-/// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins and the variables.
+/// Loads `etc/emqx.conf` under `root`, its includes, the files of the plugins, the values of the cluster and the variables.
 ///
 /// # Errors
 /// All problems. Nothing has been changed.
 pub fn load(root: &Path, environment: &Environment) -> Result<Settings, Problems> {
-    let mut loader = Loader { root, values: Values::default(), files: Vec::new(), problems: Vec::new() };
-    loader.main_file();
-    if let Some(foreign) = loader.problems.iter().find(|problem| problem.phase == Phase::Foreign) {
-        return Err(Problems(vec![foreign.clone()]));
+    let mut loader = Loader::new(root, Values::default());
+    loader.all_files(&Values::default())?;
+    let mut layers = loader.layers(environment);
+    let file = locate(root, &layers).1.join(cluster_values::FILE);
+    if file.exists() {
+        let text = loader.text_of(&file.display().to_string(), None);
+        layers.cluster = cluster_values::parse(&text.unwrap_or_default());
     }
-    loader.plugin_files();
-    loader.environment(environment);
-    loader.finish(environment, None, |_| true)
+    loader.merge(&layers, &Values::default(), Section::All);
+    loader.finish(&layers, None).map_err(|mut problems| {
+        let advice = way_out(&layers, &file).map(|text| Problem {
+            origin: None,
+            key: None,
+            text,
+            phase: Phase::Translation,
+        });
+        problems.0.extend(advice);
+        problems
+    })
 }
 
-/// The settings of one plugin or module.
+impl Settings {
+    /// Returns advice for a start that has failed, if the cluster has values.
+    pub fn way_out(&self) -> Option<String> {
+        way_out(&self.layers, &self.node.data_dir.join(cluster_values::FILE))
+    }
+}
+
+fn way_out(layers: &Layers, file: &Path) -> Option<String> {
+    (!layers.cluster.is_empty()).then(|| {
+        format!(
+            "If a value of the cluster is the cause, override it with its EMQX_ variable, or delete {}. The node then applies the \
+             values that it can, and names the others in the alarm settings_not_applied.",
+            file.display()
+        )
+    })
+}
+
+/// A part of the files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Section {
     None,
+    All,
     /// The file of the plugin with this name.
     Plugin(&'static str),
     /// The keys of `etc/emqx.conf` with this prefix.
@@ -43,49 +75,58 @@ pub enum Section {
 }
 
 impl Section {
-    fn has(self, key: &str) -> bool {
+    pub fn has(self, key: &str) -> bool {
         match self {
             Section::None => false,
+            Section::All => true,
             Section::Plugin(plugin) => declared(key).is_some_and(|(group, _)| group == plugin),
             Section::Prefix(prefix) => key.starts_with(prefix),
         }
     }
 }
 
-/// Returns the settings of a running node with one section read again, and with the lists of `modules`. Edits in the files of other
-/// plugins have no effect, and neither have their errors.
+/// Returns the settings of a running node with one section of the files read again, with the lists of `modules`, and with these values of
+/// the cluster. Edits in other sections have no effect, and neither have errors in other files. Keys that need a restart keep their values.
 ///
 /// # Errors
 /// All problems. Nothing has been changed.
 pub fn reload(
     running: &Settings,
-    environment: &Environment,
     modules: &Modules,
     section: Section,
+    cluster: ClusterValues,
 ) -> Result<Settings, Problems> {
-    let root = &running.root;
-    let mut loader = Loader { root, values: Values::default(), files: Vec::new(), problems: Vec::new() };
+    let mut loader = Loader::new(&running.root, Values::default());
+    let known = &running.layers.files;
     match section {
         Section::None => {}
-        Section::Plugin(plugin) => {
-            let shown = plugin_file(&running.values, plugin);
-            // Without its file a back end would check nobody, so a file that has vanished is an error.
-            let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if *file == shown);
-            if loader.has_file(&shown)
-                || running.values.with_origins().any(|(_, _, origin)| is_from_it(origin))
-            {
-                loader.plugin_file(plugin, &shown);
-            }
-        }
+        Section::All => loader.all_files(known)?,
+        Section::Plugin(plugin) => loader.plugin_file(plugin, &plugin_file(&running.values, plugin), known),
         Section::Prefix(_) => loader.main_file(),
     }
-    loader.environment(environment);
-    let read = std::mem::replace(&mut loader.values, running.values.clone());
-    loader.values.entries.retain(|key, _| !section.has(key));
-    loader.values.secret_files.retain(|key, _| !section.has(key));
-    loader.values.entries.extend(read.entries.into_iter().filter(|(key, _)| section.has(key)));
-    loader.files.clone_from(&running.files);
-    loader.finish(environment, Some(modules), |key| section.has(key))
+    if section != Section::All {
+        loader.files.clone_from(&running.files);
+    }
+    loader.values.take_from(known, |key| !section.has(key));
+    let certificate_dir = running.layers.certificate_dir.clone();
+    let mut layers = Layers { cluster, certificate_dir, ..loader.layers(&running.layers.environment) };
+    loader.merge(&layers, running.next_values(), section);
+    let next = loader.finish(&layers, Some(modules))?;
+
+    let mut held = running.values.differing(&next.values);
+    held.retain(|key| !crate::applies(key).is_live());
+    if held.is_empty() {
+        return Ok(next);
+    }
+    let mut loader = Loader { files: next.files, ..Loader::new(&running.root, next.values.clone()) };
+    loader.values.take_from(&running.values, |key| held.contains(key));
+    layers.after_restart = Some(Arc::new(next.values));
+    loader.finish(&layers, Some(modules)).map_err(|mut problems| {
+        let advice =
+            format!(". The node needs a restart with the new {} first", Vec::from_iter(held).join(", "));
+        problems.0.iter_mut().for_each(|problem| problem.text.push_str(&advice));
+        problems
+    })
 }
 
 /// Returns the path of a plugin's file as it is shown.
@@ -97,10 +138,14 @@ fn plugin_file(values: &Values, plugin: &str) -> String {
 /// Returns the name and the data directory of the node. Ignores all problems: `emqx stop` must find a running node even if its
 /// configuration has become invalid.
 pub fn locate_node(root: &Path, environment: &Environment) -> (String, PathBuf) {
-    let mut loader = Loader { root, values: Values::default(), files: Vec::new(), problems: Vec::new() };
+    let mut loader = Loader::new(root, Values::default());
     loader.main_file();
-    loader.environment(environment);
-    loader.substitute(|_| true);
+    locate(root, &loader.layers(environment))
+}
+
+fn locate(root: &Path, layers: &Layers) -> (String, PathBuf) {
+    let mut loader = Loader::new(root, layers.merged());
+    loader.substitute();
     let value = |key: &str| {
         let default = declared(key).and_then(|(_, row)| row.default).unwrap_or_default();
         loader.values.entry(key).map_or(default, |(value, _)| value).to_owned()
@@ -115,16 +160,45 @@ struct Loader<'a> {
     problems: Vec<Problem>,
 }
 
-impl Loader<'_> {
-    /// Resolves the values that were just read, and checks all.
-    fn finish(
-        mut self,
-        environment: &Environment,
-        running: Option<&Modules>,
-        is_new: impl Fn(&str) -> bool,
-    ) -> Result<Settings, Problems> {
-        self.substitute(&is_new);
-        self.secret_files(&is_new);
+impl<'a> Loader<'a> {
+    fn new(root: &'a Path, values: Values) -> Self {
+        Loader { root, values, files: Vec::new(), problems: Vec::new() }
+    }
+
+    /// Takes the lines that were read.
+    fn layers(&mut self, environment: &Environment) -> Layers {
+        let files = Arc::new(std::mem::take(&mut self.values));
+        Layers { files, environment: Arc::new(environment.clone()), ..Layers::default() }
+    }
+
+    /// Makes the values of the layers. Outside `section`, a secret whose file `before` has read is not read again.
+    fn merge(&mut self, layers: &Layers, before: &Values, section: Section) {
+        for (key, value) in &layers.cluster {
+            if let Err(why) = cluster_values::check(key, value) {
+                self.problem(Phase::Datatypes, Some(Origin::Cluster), Some(key), why);
+            }
+        }
+        self.values = layers.merged();
+        self.substitute();
+        let mut unread = BTreeSet::new();
+        for (key, (value, _)) in &mut self.values.entries {
+            let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key)) else { continue };
+            let file = self.root.join(path);
+            match before
+                .text(key)
+                .filter(|_| before.secret_files.get(key) == Some(&file) && !section.has(key))
+            {
+                Some(secret) => secret.clone_into(value),
+                None => _ = unread.insert(key.clone()),
+            }
+            self.values.secret_files.insert(key.clone(), file);
+        }
+        self.problems.extend(self.values.read_secret_files(|key| unread.contains(key)));
+    }
+
+    /// Checks all values.
+    fn finish(mut self, layers: &Layers, running: Option<&Modules>) -> Result<Settings, Problems> {
+        let environment = &layers.environment;
         self.check_types();
         let reader = Reader::new(self.root, &self.values, self.problems);
         for row in all_rows() {
@@ -132,9 +206,24 @@ impl Loader<'_> {
                 reader.invalid(row.key, &why);
             }
         }
-        let settings = Settings::read(&reader, environment, running);
-        reader.finish()?;
-        Ok(Settings { files: self.files, warnings: warnings(&self.values, environment), ..settings })
+        let mut settings = Settings::read(&reader, environment, running);
+        if let Some(dir) = &layers.certificate_dir {
+            settings.take_certificates_from(dir);
+        }
+        reader.finish().map_err(|mut problems| {
+            // The problems of a running node go to its log and to users of the API.
+            for Problem { key, text, .. } in problems.0.iter_mut().filter(|_| running.is_some()) {
+                let key = key.as_deref().unwrap_or_default();
+                *text = hide_in(text, key, self.values.text(key).unwrap_or_default());
+            }
+            problems
+        })?;
+        Ok(Settings {
+            files: self.files,
+            warnings: warnings(&self.values, environment),
+            layers: layers.clone(),
+            ..settings
+        })
     }
 
     fn problem(&mut self, phase: Phase, origin: Option<Origin>, key: Option<&str>, text: String) {
@@ -170,23 +259,29 @@ impl Loader<'_> {
         }
     }
 
-    fn plugin_files(&mut self) {
+    fn all_files(&mut self, known: &Values) -> Result<(), Problems> {
+        self.main_file();
+        if let Some(foreign) = self.problems.iter().find(|problem| problem.phase == Phase::Foreign) {
+            return Err(Problems(vec![foreign.clone()]));
+        }
         let plugins: BTreeSet<&str> =
             GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
         for plugin in plugins {
-            let shown = plugin_file(&self.values, plugin);
-            if self.has_file(&shown) {
-                self.plugin_file(plugin, &shown);
-            }
+            self.plugin_file(plugin, &plugin_file(&self.values, plugin), known);
         }
+        Ok(())
     }
 
-    fn has_file(&self, shown: &str) -> bool {
+    /// A file may be missing, unless `known` has lines of it: without them a back end would check nobody.
+    fn plugin_file(&mut self, plugin: &str, shown: &str, known: &Values) {
         let path = self.root.join(shown);
-        path.exists() || shipped::in_place_of(&path).is_some()
-    }
-
-    fn plugin_file(&mut self, plugin: &str, shown: &str) {
+        let is_from_it = |origin: &Origin| matches!(origin, Origin::Line { file, .. } if file == shown);
+        if !path.exists()
+            && shipped::in_place_of(&path).is_none()
+            && !known.with_origins().any(|(.., origin)| is_from_it(origin))
+        {
+            return;
+        }
         let Some(text) = self.text_of(shown, None) else { return };
         let lines = lines::parse(&text, shown);
         self.problems.extend(lines.problems);
@@ -248,29 +343,9 @@ impl Loader<'_> {
         self.problem(Phase::Datatypes, Some(origin), Some(key), text);
     }
 
-    fn environment(&mut self, environment: &Environment) {
-        for (key, value, name) in overrides(environment) {
-            if value.is_empty() {
-                self.values.entries.remove(&key);
-            } else {
-                self.values.entries.insert(key, (value, Origin::Variable(name)));
-            }
-        }
-    }
-
-    /// Replaces each secret that names its file, `file://PATH`, by the text of that file.
-    fn secret_files(&mut self, is_new: impl Fn(&str) -> bool) {
-        for (key, (value, _)) in &self.values.entries {
-            if let Some(path) = value.strip_prefix(SECRET_FILE).filter(|_| is_secret(key) && is_new(key)) {
-                self.values.secret_files.insert(key.clone(), self.root.join(path));
-            }
-        }
-        self.problems.extend(self.values.read_secret_files(is_new));
-    }
-
     /// Replaces each `$(key)` by the value of that key, which may contain others.
-    fn substitute(&mut self, is_new: impl Fn(&str) -> bool) {
-        let keys: Vec<String> = self.values.entries.keys().filter(|key| is_new(key)).cloned().collect();
+    fn substitute(&mut self) {
+        let keys: Vec<String> = self.values.entries.keys().cloned().collect();
         for key in keys {
             let mut path = vec![key.clone()];
             match self.resolved(&key, &mut path) {
@@ -296,6 +371,10 @@ impl Loader<'_> {
         }
         let raw = self.values.entry(key).map_or("", |(value, _)| value);
         let mut value = raw.to_owned();
+        // Otherwise a user of the API could copy a secret into a value that is shown.
+        if matches!(self.values.entry(key), Some((_, Origin::Cluster))) {
+            return Ok(value);
+        }
         for other in lines::references(raw) {
             if path.iter().any(|step| step == other) {
                 path.push(other.to_owned());

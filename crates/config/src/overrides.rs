@@ -2,7 +2,7 @@
 
 use crate::environment::Environment;
 use crate::groups::declared;
-use crate::listing::is_secret;
+use crate::secrets::is_secret;
 
 /// Returns the settings in the environment in the order in which they apply: key, value and name of the variable. An empty value
 /// unsets the key.

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// The line or variable that has set a value.
+/// The source that has set a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     /// A line of a file.
@@ -14,6 +14,8 @@ pub enum Origin {
     },
     /// An environment variable.
     Variable(String),
+    /// The values of the cluster.
+    Cluster,
 }
 
 impl fmt::Display for Origin {
@@ -21,6 +23,7 @@ impl fmt::Display for Origin {
         match self {
             Origin::Line { file, line } => write!(f, "{file} line {line}"),
             Origin::Variable(name) => write!(f, "environment {name}"),
+            Origin::Cluster => f.write_str("value of the cluster"),
         }
     }
 }

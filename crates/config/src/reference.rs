@@ -13,6 +13,7 @@ const INTRODUCTION: &str = "\
 Settings are lines `key = value` in `etc/emqx.conf`, or in the file that a section below names. In a key, `$name` and the like stand for a word
 that you choose. *Default* is the value without a line, *shipped* the value in the files that FlockMQ ships. An environment variable overrides
 a line: `EMQX_` and the key in capitals, with `__` for each dot, such as `EMQX_CLUSTER__DISCOVERY=static`. An empty variable removes the line.
+A [value of the cluster](../guide/settings.md) overrides a line too, but no variable.
 
 A duration is a sum of numbers with the units `ms`, `s`, `m`, `h`, `d`, `w` or `f` (fortnight), such as `1h30m`. A size is a number of bytes,
 or a number with `KB`, `MB` or `GB`. `include path` adds the lines of another file for keys that this file does not set. `$(key)` in a value

@@ -49,6 +49,7 @@ use self::tls::RevocationPace;
 use self::web_hook::WebHook;
 use self::zone::Zone;
 use crate::environment::Environment;
+use crate::layers::Layers;
 use crate::reader::Reader;
 use crate::values::Values;
 
@@ -103,10 +104,12 @@ pub struct Settings {
     pub management: Management,
     /// All lines and variables as text.
     pub values: Values,
+    /// The sources of these values.
+    pub layers: Layers,
 }
 
 impl Settings {
-    /// Reads all topics. The caller adds the files and the warnings.
+    /// Reads all topics. The caller adds the files, the layers and the warnings.
     pub(crate) fn read(reader: &Reader, environment: &Environment, running: Option<&Modules>) -> Settings {
         let zones = zone::zones(reader, listener::zone_names(reader.values));
         let mut listeners = listener::listeners(reader, &zones);
@@ -154,6 +157,7 @@ impl Settings {
             modules,
             zones,
             values: reader.values.clone(),
+            layers: Layers::default(),
         }
     }
 
@@ -175,6 +179,7 @@ impl Settings {
 
     /// Replaces the directory `etc/certs` by `dir` in the paths of the listeners' certificates.
     pub fn take_certificates_from(&mut self, dir: &Path) {
+        self.layers.certificate_dir = Some(dir.to_owned());
         let usual = self.certificate_dirs();
         for tls in self.listeners.iter_mut().filter_map(|listener| listener.tls.as_mut()) {
             let own = tls.certificates.iter_mut().flat_map(|(certificate, key)| [certificate, key]);

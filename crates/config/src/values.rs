@@ -1,6 +1,6 @@
 //! The configuration as text: each key that is set, with its value and origin.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
@@ -67,6 +67,23 @@ impl Values {
     /// Returns the keys that are set, in alphabetical order, with their values.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.with_origins().map(|(key, value, _)| (key, value))
+    }
+
+    /// Returns the keys whose text or secret file is not the same in `other`.
+    pub fn differing(&self, other: &Values) -> BTreeSet<String> {
+        let differs = |key: &&String| {
+            self.text(key) != other.text(key) || self.secret_files.get(*key) != other.secret_files.get(*key)
+        };
+        self.entries.keys().chain(other.entries.keys()).filter(differs).cloned().collect()
+    }
+
+    /// Replaces some keys by those of `other`.
+    pub(crate) fn take_from(&mut self, other: &Values, is_taken: impl Fn(&str) -> bool) {
+        let Values { entries, secret_files } = other.clone();
+        self.entries.retain(|key, _| !is_taken(key));
+        self.secret_files.retain(|key, _| !is_taken(key));
+        self.entries.extend(entries.into_iter().filter(|(key, _)| is_taken(key)));
+        self.secret_files.extend(secret_files.into_iter().filter(|(key, _)| is_taken(key)));
     }
 
     /// Returns the words that follow `prefix` in the keys that are set, such as the names of all listeners.

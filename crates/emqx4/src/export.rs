@@ -89,7 +89,10 @@ impl Data {
                 "it does not say whether its logins are user names or client ids: {remedy}"
             )));
         }
-        let mut data = Data::default();
+        let settings = serde_json::from_value::<Option<_>>(own["settings"].clone()).map_err(|_| {
+            ExportError::Field("settings must be an object whose values are texts".to_owned())
+        })?;
+        let mut data = Data { settings: settings.unwrap_or_default(), ..Data::default() };
         data.rule_rows.rules.extend(rows("rules").cloned());
         data.rule_rows.resources.extend(rows("resources").chain(rows("modules").filter(is_source)).cloned());
         if minor < 3 {

@@ -40,6 +40,8 @@ pub struct Data {
     /// Retained messages in the order of their topics, without those of the old node itself.
     pub retained: Vec<Message>,
     pub delayed: Vec<Delayed>,
+    /// The values that are set for the whole cluster.
+    pub settings: config::ClusterValues,
     pub rule_rows: RuleRows,
     /// The records of the resources and rules that can run here. The importer makes them from the rows.
     pub rule_records: Vec<Record>,

@@ -377,7 +377,9 @@ fn an_export_comes_back_as_it_was() {
     let lists = access.snapshot().into_lists();
     disk.stop();
     let text = writer
-        .write(&lists, Default::default(), "2020-03-24 18:31:21", || messages.pop().unwrap_or_default())
+        .write(&lists, Default::default(), &Default::default(), "2020-03-24 18:31:21", || {
+            messages.pop().unwrap_or_default()
+        })
         .unwrap();
     let text = String::from_utf8(text).unwrap();
     assert_eq!(count.load(Ordering::Relaxed), 7);

@@ -33,6 +33,7 @@ impl<W: Write> ExportWriter<W> {
         mut self,
         lists: &Lists,
         rule_rows: RuleRows,
+        settings: &config::ClusterValues,
         date: &str,
         mut messages: impl FnMut() -> Vec<Message>,
     ) -> io::Result<W> {
@@ -68,6 +69,9 @@ impl<W: Write> ExportWriter<W> {
         self.rows("retained", all.map(|message| retained(&message)))?;
         if !restricted.is_empty() {
             self.rows("restricted_rights", restricted.into_iter().map(acl_entry))?;
+        }
+        if !settings.is_empty() {
+            writeln!(self.out, "\"settings\":{},", json!(settings))?;
         }
         writeln!(self.out, "\"roles\":{roles}}}}}")?;
         Ok(self.out)

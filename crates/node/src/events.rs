@@ -18,7 +18,7 @@ pub enum NodeEvent<'a> {
     LeftCluster,
     /// This node has deleted the data of its cluster, to leave it or to join another one.
     Wiped,
-    /// The records of rules or resources have changed.
+    /// The records of rules, resources or settings have changed.
     RulesChanged,
     /// A peer has failed. It had these client ids.
     PeerFailed { name: &'a str, clients: &'a [Arc<str>] },

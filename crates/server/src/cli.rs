@@ -177,6 +177,11 @@ fn check_conf(install: &Install) -> ExitCode {
     match examine(install) {
         Ok((settings, found)) => {
             let mut lines = vec![texts::conf_is_ok(&settings)];
+            if let count @ 1.. = settings.layers.cluster.len() {
+                let file = settings.node.data_dir.join(config::cluster_values::FILE);
+                lines
+                    .push(format!("Values of the cluster win over the files: {count} in {}", file.display()));
+            }
             lines.extend(found.login);
             let warnings = [found.warnings, settings.session_risks()].concat();
             lines.extend(warnings.iter().map(|line| format!("WARNING: {line}")));
@@ -203,7 +208,7 @@ fn examine(install: &Install) -> Result<(Settings, Findings), String> {
             Ok((settings, Findings { warnings, ..found }))
         }
         // The cause may be a setting that has a warning, such as a value in quotes.
-        Err(why) => Err([warnings, vec![why]].concat().join("\n")),
+        Err(why) => Err([warnings, vec![why], Vec::from_iter(settings.way_out())].concat().join("\n")),
     }
 }
 

@@ -65,6 +65,7 @@ pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
 
 async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
     let mut stop_signal = std::pin::pin!(stop::wanted());
+    let hangup = stop::reload_signal();
     let mut prepared = PreparedNode::new(&settings).await?;
     let stored_sessions = std::mem::take(&mut prepared.stored_sessions);
     let first_wait = prepared.first_wait;
@@ -73,6 +74,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
         () = &mut stop_signal => {}
         has_all_crls = node.prepare_for_clients(&settings, first_wait, first_round, stored_sessions) => {
             node.admit_clients(&settings, &ready, has_all_crls).await;
+            hangup.into_iter().for_each(|signal| node.admin.reload_on(signal));
             stop_signal.await;
         }
     }
@@ -192,6 +194,7 @@ impl RunningNode {
         self.integration.bridges.start().await;
         self.restore_sessions(&self.node.settings(), stored_sessions).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
+        self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
         self.admin.create_configured_users().await;
         // Without its revocation lists a listener refuses valid clients.

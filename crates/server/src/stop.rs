@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Time limit of a stop. The documentation promises ten seconds.
 const LIMIT: Duration = Duration::from_secs(9);
@@ -40,11 +41,8 @@ pub fn limit() -> io::Result<()> {
 /// Waits for a signal that stops this process. It is registered by this call, not by the first poll: the kernel drops earlier
 /// signals to the first process of a container.
 pub fn wanted() -> impl Future<Output = ()> {
-    use tokio::signal::unix::{SignalKind, signal};
     let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()].map(signal);
-    // A node in a terminal ends with it. Without a terminal the signal means that the log files were moved, which the log notices
-    // by itself.
-    let hangup_counts = std::io::stdin().is_terminal();
+    let hangup_counts = ends_with_terminal();
     async move {
         let [Ok(mut term), Ok(mut int), Ok(mut hangup)] = signals else {
             tracing::error!("signals cannot be waited for; only kill -9 ends this node");
@@ -58,4 +56,14 @@ pub fn wanted() -> impl Future<Output = ()> {
             }
         }
     }
+}
+
+/// Returns SIGHUP if it means that the node reads its files again.
+pub fn reload_signal() -> Option<Signal> {
+    signal(SignalKind::hangup()).ok().filter(|_| !ends_with_terminal())
+}
+
+/// A node in a terminal ends with it, by SIGHUP. The terminal of a container lasts as long as its first process.
+fn ends_with_terminal() -> bool {
+    io::stdin().is_terminal() && std::process::id() != 1
 }

@@ -7,7 +7,7 @@ use platform::Clock;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::audit::change::{Change, text};
+use crate::audit::change::{Change, Details, text};
 use crate::rest::query::{self, REPLY_BYTES_MAX};
 use crate::rest::{Answer, Endpoint, Listing, Request, Result, endpoint_table, query_table};
 use crate::state::Admin;
@@ -48,6 +48,8 @@ pub(crate) async fn record(
     // The answers of this API are complete in memory, so this waits for nothing.
     let body = to_bytes(body, usize::MAX).await.unwrap_or_default();
     let code = serde_json::from_slice::<Coded>(&body).ok().and_then(|coded| coded.code.as_u64());
+    let is_of_settings = path.starts_with("/api/v4/settings") || path.ends_with("/settings/reload");
+    let of_settings = is_of_settings.then(|| Details::of_settings(&serde_json::from_slice(&body).ok()?));
     let change = Change {
         at: Clock::epoch().0,
         node: admin.node.name.clone(),
@@ -57,7 +59,7 @@ pub(crate) async fn record(
         path: text(path),
         status: parts.status.as_u16(),
         code: code.and_then(|code| u16::try_from(code).ok()),
-        details: parts.extensions.remove(),
+        details: of_settings.flatten().or(parts.extensions.remove()),
     };
     admin.audit.record(change).await;
     Response::from_parts(parts, Body::from(body))

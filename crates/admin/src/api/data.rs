@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::rules::ApplyRules;
+use super::settings::changes::{self, Requester};
 use crate::rest::schema::Bare;
 use crate::rest::{
     Answer, Code, Done, Endpoint, Refusal, Request, Result, Scope, endpoint_table, query, query_table,
@@ -23,7 +24,7 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(3600);
 const READ_BYTES_MAX: u64 = 64 << 20;
 
 pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
-    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules and resources to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
+    POST "/api/v4/data/export" export, "Writes users, ACL rules, bans, accounts, rules, resources and the settings of the cluster to a file in data/backup. With ?retained=true also the retained messages." -> ExportFile where ["retained"];
     GET "/api/v4/data/export" files, "Lists the files of exports of all running nodes, the oldest first." -> Vec<ExportFile>;
     GET "/api/v4/data/file/{file}" read, "Returns the text of a file of this node." -> Bare<FileText>;
     POST "/api/v4/data/file" upload, "Stores a file on this node. Fields: file (its text), filename." (UploadBody) -> Stored;
@@ -36,7 +37,7 @@ query_table! {
     "ExportFiles" ListFiles -> Vec<(u64, ExportFile)> = |admin| local_files(admin).await;
     /// Imports a file of the node, with keys that replace those of the file.
     "ImportFile" ImportFile(filename: String, env: Map<String, Value>) -> std::result::Result<Imported, Failure> =
-        |admin| import_here(admin, Source::File { filename, path: None, env }).await;
+        |admin| import_here(admin, Source::File { filename, path: None, env }, Requester::default()).await;
 }
 
 /// `POST /data/export`.
@@ -144,14 +145,24 @@ async fn import(admin: &Admin, request: Request) -> Result<Answer> {
                 Refusal::new(Code::Unnumbered, "no_existent_node", format!("{node} does not answer"));
             reply.and_then(|reply| reply.ok()).ok_or(silent)?
         }
-        (_, source) => import_here(admin, source).await,
+        (_, source) => import_here(admin, source, Requester::of(&request)).await,
     };
     Answer::data(&imported.map_err(refusal)?)
 }
 
-/// Returns when all running nodes use the imported rules.
-async fn import_here(admin: &Admin, source: Source) -> std::result::Result<Imported, Failure> {
-    let done = admin.transfer.spawn(|transfer| transfer.import(source)).await?;
+/// Returns when all running nodes use the imported rules and settings.
+async fn import_here(
+    admin: &Admin,
+    source: Source,
+    requester: Requester,
+) -> std::result::Result<Imported, Failure> {
+    let (mut done, settings) = admin.transfer.spawn(|transfer| transfer.import(source)).await?;
+    if let count @ 1.. = settings.len() as u64 {
+        match changes::import(admin, settings, requester).await {
+            Ok(()) => done.imported.extend([("settings".to_owned(), count)]),
+            Err(faults) => done.skipped.extend([("settings".to_owned(), faults)]),
+        }
+    }
     if ["rules", "resources"].iter().any(|kind| done.imported.contains_key(*kind)) {
         // The query fails only while this node stops, and the records are on its disk.
         let _ = query::cluster(admin, ApplyRules).await;

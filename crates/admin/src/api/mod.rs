@@ -43,7 +43,7 @@ mod resources;
 pub mod retained;
 mod rule_types;
 pub(crate) mod rules;
-mod settings;
+pub mod settings;
 mod shared;
 pub mod subscriptions;
 mod telemetry;

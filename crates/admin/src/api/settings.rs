@@ -1,14 +1,21 @@
-//! The settings of a node, with the sources of their values.
+//! The settings of a node, with the sources of their values. `settings/` compares and changes those of all nodes.
+
+pub mod changes;
+pub mod comparison;
+pub mod rollout;
 
 use std::path::Path;
 use std::sync::Arc;
 
-use config::{EditedSetting, Environment, ListedSetting, Origin, Problem, Settings, Values};
+use config::{EditedSetting, Environment, ListedSetting, OtherValue, Problem, Settings, Values};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use self::changes::{PastChange, ReloadBody, SettingsBody, UndoBody, change, history, reload, undo};
+use self::comparison::{ClusterSettings, Compared, compare_nodes};
 use crate::rest::refusal::blocking;
 use crate::rest::{Answer, Endpoint, Refusal, Request, Result, endpoint_table, query, query_table};
+use crate::settings::report::{Report, source};
 use crate::state::Admin;
 
 /// Errors of the files that an answer names.
@@ -18,10 +25,17 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     GET "/api/v4/settings" settings, "Lists the settings of this node with their values, defaults and sources. Secrets are ******." -> Vec<SettingJson>;
     GET "/api/v4/nodes/{node}/settings" settings, "Lists the settings of one node." -> Vec<SettingJson>;
     GET "/api/v4/nodes/{node}/settings/pending" pending, "Reads the configuration files of one node, and lists the edits that are not in effect yet." -> PendingSettings;
+    GET "/api/v4/settings/cluster" compare_nodes, "Lists the settings of all running nodes, and says whether they agree." -> ClusterSettings where ["prefix"];
+    PUT "/api/v4/settings" change, "Changes values for the whole cluster, all or none. Fields: set, unset, remove, dry_run." (SettingsBody) -> Report;
+    GET "/api/v4/settings/history" history, "Lists the changes of the cluster's values, the newest first." -> Vec<PastChange>;
+    POST "/api/v4/settings/undo" undo, "Takes back a change; without an id the latest one. Fields: id, dry_run." (UndoBody) -> Report;
+    POST "/api/v4/settings/reload" reload, "Has all running nodes read their configuration files again. Fields: dry_run." (ReloadBody) -> Report;
+    POST "/api/v4/nodes/{node}/settings/reload" reload, "Has one node read its configuration files again. Fields: dry_run." (ReloadBody) -> Report;
 };
 
 query_table! {
-    "Settings" ListSettings -> Vec<SettingJson> = |admin| local_settings(&admin.node.settings().values);
+    "Settings" ListSettings -> Vec<SettingJson> = |admin| local_settings(&admin.node.settings());
+    "ComparedSettings" ListCompared(prefix: String) -> Compared = |admin| comparison::local(&admin.node.settings(), &prefix);
     "PendingSettings" ListPending -> Option<PendingSettings> = |admin| local_pending(admin.node.settings()).await;
 }
 
@@ -33,7 +47,7 @@ pub struct SettingJson {
     /// `None`: it is not set, and has no default.
     pub value: Option<String>,
     pub default: Option<String>,
-    /// `etc/emqx.conf:123`, the name of an environment variable, or `default`.
+    /// `etc/emqx.conf:123`, the name of an environment variable, `cluster` or `default`.
     pub source: String,
     /// False for settings that are accepted and ignored.
     pub has_effect: bool,
@@ -42,6 +56,24 @@ pub struct SettingJson {
     pub is_changed: Option<bool>,
     /// The plugin whose file has the setting.
     pub plugin: Option<String>,
+    /// True if a change needs no restart.
+    pub is_live: Option<bool>,
+    /// `at_once`, `unless_announced`, `unless_replicated`, `new_connections` or `restart`.
+    pub applies: Option<String>,
+    pub is_secret: Option<bool>,
+    /// True if the cluster cannot have a value for it.
+    pub is_per_node: Option<bool>,
+    /// The values of weaker sources.
+    #[serde(default)]
+    pub shadowed: Vec<SourcedValue>,
+    /// A new value that waits for a restart.
+    pub after_restart: Option<SourcedValue>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct SourcedValue {
+    pub value: Option<String>,
+    pub source: String,
 }
 
 /// Edits of the configuration files that are not in effect.
@@ -71,8 +103,8 @@ async fn settings(admin: &Admin, request: Request) -> Result<Answer> {
     Answer::data(&query::one(admin, request.one_node(), ListSettings).await?)
 }
 
-fn local_settings(values: &Values) -> Vec<SettingJson> {
-    values.listed().into_iter().map(|one| setting_json(one, values)).collect()
+fn local_settings(settings: &Settings) -> Vec<SettingJson> {
+    settings.listed(None).into_iter().map(|one| setting_json(one, settings)).collect()
 }
 
 async fn local_pending(settings: Arc<Settings>) -> Option<PendingSettings> {
@@ -107,8 +139,16 @@ fn syntax_error_location(text: &str) -> Option<String> {
     Some(format!("{file}:{}", rest.split(' ').next()?))
 }
 
-fn setting_json(setting: ListedSetting, values: &Values) -> SettingJson {
+fn setting_json(setting: ListedSetting, settings: &Settings) -> SettingJson {
+    let (key, values) = (&setting.key, &settings.values);
+    let sourced = |(value, origin): OtherValue| SourcedValue { value, source: source(origin) };
     SettingJson {
+        is_live: Some(setting.applies.is_live()),
+        applies: Some(setting.applies.word().to_owned()),
+        is_secret: Some(config::secrets::is_secret(key)),
+        is_per_node: Some(config::cluster_values::is_per_node(key)),
+        shadowed: settings.shadowed(key).into_iter().map(sourced).collect(),
+        after_restart: settings.after_restart(key).map(sourced),
         is_changed: Some(values.is_changed(&setting.key)),
         plugin: plugin(values, &setting.key),
         name: setting.key,
@@ -122,12 +162,4 @@ fn setting_json(setting: ListedSetting, values: &Values) -> SettingJson {
 
 fn plugin(values: &Values, key: &str) -> Option<String> {
     Some(values.group_of(key)).filter(|group| *group != "core").map(str::to_owned)
-}
-
-fn source(origin: Option<Origin>) -> String {
-    match origin {
-        None => "default".to_owned(),
-        Some(Origin::Line { file, line }) => format!("{file}:{line}"),
-        Some(Origin::Variable(name)) => name,
-    }
 }

@@ -55,13 +55,28 @@ impl Details {
             Value::Array(items) => items,
             one => vec![one],
         };
+        Details::with_fields(&given, FIELDS)
+    }
+
+    /// Takes old and new values from the answer to a change of settings. The request has only the new ones, and has them with secrets.
+    pub fn of_settings(answer: &Value) -> Option<Details> {
+        let report = &answer["data"];
+        let mut rows = report["changes"].as_array().or(answer["problems"].as_array())?.clone();
+        for row in rows.iter_mut().filter_map(Value::as_object_mut) {
+            row.insert("id".to_owned(), report["id"].clone());
+            row.extend((report["dry_run"] == true).then(|| ("dry_run".to_owned(), true.into())));
+        }
+        Details::with_fields(&rows, "id name old new effect dry_run")
+    }
+
+    fn with_fields(given: &[Value], names: &str) -> Option<Details> {
         let (mut items, mut bytes) = (Vec::new(), 0);
-        for item in &given {
+        for item in given {
             if bytes >= DETAILS_BYTES_MAX {
                 break;
             }
             let field = |name: &str| Some((name.to_owned(), kept(item.get(name)?)?));
-            let fields: Map<String, Value> = FIELDS.split(' ').filter_map(field).collect();
+            let fields: Map<String, Value> = names.split(' ').filter_map(field).collect();
             bytes += serde_json::json!(fields).to_string().len();
             items.push(fields);
         }

@@ -17,6 +17,7 @@ mod buffers;
 mod clients;
 mod cluster;
 mod command;
+mod conf;
 mod data;
 mod durable;
 mod failure;
@@ -61,6 +62,7 @@ static TOPICS: &[&[Command]] = &[
     acl::COMMANDS,
     accounts::COMMANDS,
     data::COMMANDS,
+    conf::COMMANDS,
     modules::COMMANDS,
     hook_servers::COMMANDS,
     measured::COMMANDS,

@@ -27,7 +27,7 @@ use super::rate::{FILES_MAX, REQUESTS_MAX, Rate};
 use super::{cookie, cross_site};
 use crate::api::audit::{self, Author};
 use crate::api::dashboard_sessions;
-use crate::rest::request::Classic;
+use crate::rest::request::{AccountName, Classic};
 use crate::state::Admin;
 
 /// Password that everybody knows. It counts only for requests from the host of the node.
@@ -215,6 +215,7 @@ pub(super) async fn admit(
         );
         (StatusCode::FORBIDDEN, text).into_response()
     } else {
+        request.extensions_mut().insert(AccountName(principal.name.clone()));
         next.run(request).await
     };
     if !audit::is_change(&method, &path) {
@@ -327,7 +328,9 @@ fn needed_role(method: &Method, path: &str, name: &str) -> Role {
     });
     match *method {
         // The doctor connects to any node that the request names.
-        Method::GET | Method::HEAD if is_about(&["apps", "users", "data", "audit", "cluster/doctor"]) => {
+        Method::GET | Method::HEAD
+            if is_about(&["apps", "users", "data", "audit", "settings/history", "cluster/doctor"]) =>
+        {
             Role::Administrator
         }
         Method::GET | Method::HEAD => Role::Viewer,

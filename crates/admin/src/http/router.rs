@@ -19,7 +19,7 @@ use crate::api::topics::endpoints;
 use crate::audit::change::Details;
 use crate::rest::endpoint::Endpoint;
 use crate::rest::refusal::{Code, http_error};
-use crate::rest::request::{self, Request};
+use crate::rest::request::{self, AccountName, Request};
 use crate::rest::silent;
 use crate::state::Admin;
 
@@ -64,9 +64,10 @@ pub fn for_socket(admin: &Arc<Admin>) -> Router {
 }
 
 /// Writes the changes by the owner of the node to the audit.
-async fn audited(State(admin): State<Arc<Admin>>, request: HttpRequest, next: Next) -> Response {
+async fn audited(State(admin): State<Arc<Admin>>, mut request: HttpRequest, next: Next) -> Response {
     let (method, path) = (request.method().clone(), request.uri().path().to_owned());
     let account = request.extensions().get::<HostUser>().map(HostUser::name).unwrap_or_default();
+    request.extensions_mut().insert(AccountName(account.clone()));
     let answer = next.run(request).await;
     if !audit::is_change(&method, &path) {
         return answer;

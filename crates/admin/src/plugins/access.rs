@@ -20,8 +20,8 @@ pub(super) fn back_end<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Chang
 }
 
 pub(super) fn built_in<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
-    let Change { name, before, after } = change;
-    let sources = admin.node.shared.access_control.prepare_back_ends(after, Vec::new())?;
+    let Change { name, before, after, .. } = change;
+    let sources = sources(admin, change)?;
     Ok(Box::pin(async move {
         install(admin, sources).await;
         if after.modules.plugins.is_on(name) {
@@ -35,7 +35,7 @@ pub(super) fn built_in<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Chang
 pub(super) fn hook_servers<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let setup = admin.integration.exhook.prepare(&change.after)?;
     // These sources know the place of the servers in the order.
-    let sources = admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new())?;
+    let sources = sources(admin, change)?;
     Ok(Box::pin(async move {
         install(admin, sources).await;
         admin.integration.exhook.apply(setup).await;
@@ -56,7 +56,13 @@ pub(super) fn acl_file<'a>(Plugins { admin, .. }: &'a Plugins, change: &'a Chang
     }))
 }
 
-async fn install(admin: &Admin, sources: Sources) {
+fn sources(admin: &Admin, change: &Change) -> Result<Sources, String> {
+    let with_same_back_ends =
+        || admin.node.shared.access_control.prepare_back_ends(&change.after, Vec::new());
+    change.sources.clone().map_or_else(with_same_back_ends, Ok)
+}
+
+pub(super) async fn install(admin: &Admin, sources: Sources) {
     // No shard may drop the last reference: the drivers of databases close their connections in a Tokio runtime.
     let _old = admin.node.shared.access_control.sources();
     admin.node.shared.access_control.install(sources);

@@ -64,13 +64,13 @@ pub(super) fn traces<'a>(Plugins { admin, .. }: &'a Plugins, _: &'a Change) -> P
     Ok(Box::pin(cluster_traces::apply(admin)))
 }
 
-pub(super) fn dashboard<'a>(Plugins { admin, router }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn dashboard<'a>(Plugins { admin, router, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let listeners = &change.after.management.listeners;
     admin.http_ports.check(AccountKind::User, listeners)?;
     Ok(Box::pin(admin.http_ports.replace(AccountKind::User, listeners, |kind| router(admin, kind))))
 }
 
-pub(super) fn management<'a>(Plugins { admin, router }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
+pub(super) fn management<'a>(Plugins { admin, router, .. }: &'a Plugins, change: &'a Change) -> Prepared<'a> {
     let settings = &change.after.management;
     admin.http_ports.check(AccountKind::Application, &settings.listeners)?;
     Ok(Box::pin(async move {

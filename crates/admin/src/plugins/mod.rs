@@ -1,30 +1,41 @@
 //! Loads, unloads and reloads the plugins and modules of a running node (ADR 0029). `table.rs` has a row for each.
 //!
-//! A change has two phases. The first reads and checks everything, and may fail. The second puts the result in force.
+//! A change has two phases. The first reads and checks everything, and may fail. The second puts the result in force. Changes of
+//! settings use the same rows and the same task (`settings.rs`).
 
 mod access;
 mod features;
 pub mod handle;
+mod settings;
 pub mod table;
 
+use std::cell::Cell;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
-use auth::AccountKind;
+use auth::{AccountKind, Sources};
 use axum::Router;
-use config::{Environment, Problems, Section, Settings, Switch, Switches};
+use config::{Section, Settings, Switch, Switches};
+use node::NodeEvent;
 use node::atomic_file::write_atomically;
 use tokio::sync::mpsc;
 
 use crate::plugins::handle::{ModuleChange, ModuleChanged, ModuleList, Request};
+use crate::settings::report::{Fault, lines};
 use crate::state::Admin;
 use table::{Plugin, ROWS};
 
+/// Pause until values of the cluster are tried again: a missing file or a port may have become available.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+
 /// Makes the changes.
 pub struct Plugins {
-    pub admin: Arc<Admin>,
+    admin: Arc<Admin>,
     /// Creates the HTTP service of a port.
-    pub router: fn(&Arc<Admin>, AccountKind) -> Router,
+    router: fn(&Arc<Admin>, AccountKind) -> Router,
+    /// True while this node cannot apply some values of the cluster.
+    is_behind: Cell<bool>,
 }
 
 /// A change of one plugin, as its row sees it.
@@ -32,27 +43,45 @@ struct Change {
     name: &'static str,
     before: Arc<Settings>,
     after: Arc<Settings>,
+    /// The sources of authentication and ACL, if the change is part of a larger one that has made them.
+    sources: Option<Sources>,
 }
 
 /// The result of the first phase: the second phase, or the reason why nothing changes.
 type Prepared<'a> = Result<Pin<Box<dyn Future<Output = ()> + 'a>>, String>;
 
 impl Plugins {
+    pub fn new(admin: Arc<Admin>, router: fn(&Arc<Admin>, AccountKind) -> Router) -> Plugins {
+        Plugins { admin, router, is_behind: Cell::new(false) }
+    }
+
     /// Makes one change after the other, for as long as it is polled.
     pub async fn run(self, mut requests: mpsc::Receiver<Request>) {
-        while let Some(Request(row, change, reply)) = requests.recv().await {
-            let plugin = &ROWS[row];
-            let outcome = self.change(plugin, change).await.err().unwrap_or(ModuleChanged::Now);
-            let (name, change) = (plugin.name, change.word());
-            match &outcome {
-                // Some tools look at the status of HTTP only, which is 200 as in 4.4.
-                ModuleChanged::Refused { message, .. } => {
-                    tracing::warn!(name, change, why = message, "a plugin or module stays as it was");
-                }
-                _ => tracing::info!(name, change, "a plugin or module has changed"),
+        let has_news = self.admin.node.signal(|event| matches!(event, NodeEvent::RulesChanged));
+        loop {
+            tokio::select! {
+                request = requests.recv() => match request {
+                    Some(Request::Plugin(row, change, reply)) => drop(reply.send(self.logged(&ROWS[row], change).await)),
+                    Some(Request::Settings(job, reply)) => drop(reply.send(self.perform(job).await)),
+                    None => return,
+                },
+                () = has_news.notified() => drop(self.follow_cluster().await),
+                () = tokio::time::sleep(RETRY_AFTER), if self.is_behind.get() => drop(self.follow_cluster().await),
             }
-            let _ = reply.send(outcome);
         }
+    }
+
+    async fn logged(&self, plugin: &'static Plugin, change: ModuleChange) -> ModuleChanged {
+        let outcome = self.change(plugin, change).await.err().unwrap_or(ModuleChanged::Now);
+        let (name, change) = (plugin.name, change.word());
+        match &outcome {
+            // Some tools look at the status of HTTP only, which is 200 as in 4.4.
+            ModuleChanged::Refused { message, .. } => {
+                tracing::warn!(name, change, why = message, "a plugin or module stays as it was");
+            }
+            _ => tracing::info!(name, change, "a plugin or module has changed"),
+        }
+        outcome
     }
 
     async fn change(&self, plugin: &'static Plugin, wanted: ModuleChange) -> Result<(), ModuleChanged> {
@@ -70,11 +99,11 @@ impl Plugins {
         let section = if wanted == ModuleChange::Unload { Section::None } else { plugin.section };
         let running = before.clone();
         let read = off_thread(move || {
-            config::reload(&running, &Environment::of_process(), &modules, section)
-                .map_err(|problems| one_line(&problems))
+            config::reload(&running, &modules, section, running.layers.cluster.clone())
+                .map_err(|problems| lines(&Fault::of_files(problems)).join("; "))
         });
         let after = Arc::new(read.await.map_err(unchanged("parse_config_file_failed"))?);
-        let change = Change { name, before, after };
+        let change = Change { name, before, after, sources: None };
         let error = if name == auth::FILE_MODULE { "bad_rules" } else { "failed" };
         let commit = (plugin.prepare)(self, &change).map_err(unchanged(error))?;
         if let Some(switch) = switch {
@@ -118,11 +147,6 @@ fn switch_for(
         ModuleChange::Reload if plugin.list() == ModuleList::Plugins => Ok(Some(Switch::On)),
         _ => Err(ModuleChanged::refused("not_started", format!("{name} is off"))),
     }
-}
-
-fn one_line(problems: &Problems) -> String {
-    let texts: Vec<String> = problems.0.iter().map(ToString::to_string).collect();
-    texts.join("; ").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 fn unchanged(error: &str) -> impl Fn(String) -> ModuleChanged {

@@ -136,24 +136,39 @@ pub async fn try_all<Q: Query>(
     limit: Duration,
     query: Q,
 ) -> Result<Vec<(String, Outcome<Q>)>> {
-    let (node, is_cluster) = (&admin.node, scope == Scope::Cluster);
+    let is_cluster = scope == Scope::Cluster;
+    let outcomes = try_each(admin, nodes_in(&admin.node, scope).await, limit, query).await;
+    let checked = outcomes.into_iter().map(|(name, outcome)| match outcome {
+        // A member may leave while it is queried.
+        Some(Err(Cause::NodeNotInCluster)) if !is_cluster => Err(Refusal::node_down(&name)),
+        Some(outcome) => Ok((name, outcome)),
+        None => Err(Refusal::node_down(&name)),
+    });
+    checked.collect()
+}
+
+/// Queries these nodes at the same time. An outcome is `None` as for [`send`].
+pub async fn try_each<Q: Query>(
+    admin: &Admin,
+    nodes: Vec<String>,
+    limit: Duration,
+    query: Q,
+) -> Vec<(String, Option<Outcome<Q>>)> {
+    let node = &admin.node;
     let start = |name: String| ((name != node.name).then(|| send(node, &name, limit, &query)), name);
-    let pending: Vec<_> = nodes_in(node, scope).await.into_iter().map(start).collect();
+    let pending: Vec<_> = nodes.into_iter().map(start).collect();
     let mut outcomes = Vec::new();
     for (sent, name) in pending {
         let outcome = match sent {
-            None => Ok(query.clone().reply(admin).await),
-            Some(sent) => sent.await.ok_or_else(|| Refusal::node_down(&name))?,
+            None => Some(Ok(query.clone().reply(admin).await)),
+            Some(sent) => sent.await,
         };
-        match outcome {
-            // A member may leave while it is queried.
-            Err(Cause::NodeNotInCluster) if !is_cluster => return Err(Refusal::node_down(&name)),
-            Err(_) => silent::note([name.clone()]),
-            Ok(_) => {}
+        if matches!(&outcome, Some(Err(cause)) if *cause != Cause::NodeNotInCluster) {
+            silent::note([name.clone()]);
         }
         outcomes.push((name, outcome));
     }
-    Ok(outcomes)
+    outcomes
 }
 
 /// Returns the replies of the nodes in a scope, with their names. If the scope is a single node, its silence is an error.

@@ -39,6 +39,10 @@ pub enum Scope {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Classic(pub AccountKind);
 
+/// The account of a request on a port, or the user of the host on the Unix socket.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct AccountName(pub String);
+
 /// True if the answer must have the exact form of EMQ X 4.4.
 pub(crate) fn is_classic(http: &HttpRequest) -> bool {
     http.extensions().get::<Classic>().is_some()
@@ -56,6 +60,8 @@ pub(crate) struct Request {
     body: Bytes,
     /// The accounts of the port that the request came in by. `None`: the Unix socket.
     pub port: Option<AccountKind>,
+    /// See [`AccountName`].
+    pub account: String,
 }
 
 impl Request {
@@ -66,6 +72,7 @@ impl Request {
         row_limit: usize,
     ) -> std::result::Result<Request, Response> {
         let port = http.extensions().get::<Classic>().map(|Classic(kind)| *kind);
+        let AccountName(account) = http.extensions().get().cloned().unwrap_or_default();
         let (mut parts, body) = http.into_parts();
         let bad =
             |text: String| http_error(StatusCode::BAD_REQUEST, Code::BadParameter, "bad_request", &text);
@@ -81,7 +88,7 @@ impl Request {
                 // On the ports filters may be in the body too, as in 4.4. The first field of a name counts.
                 let in_body = if body_selects { fields_as_text(&body) } else { Vec::new() };
                 let query = query.into_iter().chain(in_body).rev().collect();
-                return Ok(Request { own_name, row_limit, path, query, body, port });
+                return Ok(Request { own_name, row_limit, path, query, body, port, account });
             }
             Ok(Err(error)) => (error.status(), error.body_text()),
             Err(_) => (StatusCode::REQUEST_TIMEOUT, "the body did not arrive in time".to_owned()),

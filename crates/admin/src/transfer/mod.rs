@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use auth::passwords::LegacyHash;
-use config::text_file;
+use config::{ClusterValues, text_file};
 use emqx4::{Data, ExportError, ExportWriter};
 use mqtt::Message;
 use node::Node;
@@ -25,6 +25,7 @@ use serde_json::{Map, Value};
 
 use crate::rule_engine::export;
 use crate::rule_engine::import::RuleImport;
+use crate::settings::history::History;
 use crate::transfer::exports::{Export, Exports};
 
 /// Time that a job waits for the one before it.
@@ -169,6 +170,7 @@ impl Transfer {
             ExportWriter::new(out, written).write(
                 &lists,
                 export::rows(&lists),
+                &History::of(&lists).values(),
                 &local_time(at * 1_000),
                 messages,
             )
@@ -214,8 +216,8 @@ impl Transfer {
     }
 
     /// Imports an export into the cluster: entries that exist are overwritten, and none are deleted. Nothing is written unless the
-    /// export can be read.
-    pub fn import(&self, source: Source) -> Result<Imported, Failure> {
+    /// export can be read. The settings are returned, since all nodes have to check them.
+    pub fn import(&self, source: Source) -> Result<(Imported, ClusterValues), Failure> {
         self.run("import", || {
             let (mut data, settings) = (self.read(source)?, self.node.settings());
             RuleImport::new(&settings, &settings.node.data_dir).with_stored(&self.node).convert(&mut data);
@@ -237,7 +239,7 @@ impl Transfer {
                 self.progress.lock().done += count;
             }
             drop(records);
-            let Data { retained, others, invalid, .. } = data;
+            let Data { retained, others, invalid, settings, .. } = data;
             let refused = self.import_retained(retained, &mut done)?;
             done.skipped =
                 others.into_iter().map(|(kind, names)| (kind, names.into_iter().collect())).collect();
@@ -245,7 +247,7 @@ impl Transfer {
             done.skipped.insert("entries that are not valid".to_owned(), invalid);
             done.skipped.retain(|_, names| !names.is_empty());
             done.skipped.values_mut().for_each(limit);
-            Ok(done)
+            Ok((done, settings))
         })
     }
 

@@ -6,7 +6,7 @@ use super::back_ends::is_back_end;
 use super::monitoring::PushGateway;
 use super::rewriting::Rewriting;
 use crate::environment::Environment;
-use crate::reader::{Reader, Setting, duration, nonzero, number};
+use crate::reader::{Reader, Setting, duration, list, nonzero, number};
 use crate::switches::{Switch, SwitchFile, Switches};
 use crate::table::{Row, rows, settings};
 use crate::value::{between, not_negative};
@@ -27,8 +27,10 @@ settings! {
             /// File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.
             "plugins.loaded_file": Text @ Restart;
         };
+        /// Plugins that are loaded beside those of `plugins.loaded_file`, separated by commas, such as `emqx_auth_jwt`.
+        enabled: Vec<String> = plugin_names, ["plugins.enabled": Text];
         /// The list of plugins.
-        plugins: Switches = running.map_or_else(|| switches(reader, &plugin_file), |it| it.plugins.clone());
+        plugins: Switches = plugin_switches(reader, &plugin_file, &enabled, running);
         /// Modules and plugins that a user has switched on and FlockMQ does not have.
         absent: Vec<String> = [unsupported(&loaded, MODULES), unsupported(&plugins, PLUGINS)].concat();
         /// True if the rules of `acl_file` are checked.
@@ -136,6 +138,34 @@ fn switches(reader: &Reader, file: &SwitchFile) -> Switches {
         Switches::of(file.shipped)
     });
     file.forced.iter().for_each(|name| all.set(name, Switch::On));
+    all
+}
+
+fn plugin_names(setting: &Setting) -> Vec<String> {
+    let names = list(setting);
+    for name in &names {
+        let is_plugin =
+            is_back_end(name) || (SUPPORTED.contains(&name.as_str()) && !name.starts_with("emqx_mod_"));
+        setting.require(is_plugin, &format!("{name} is not among the names of `emqx_ctl plugins list`"));
+    }
+    names
+}
+
+/// A running node keeps its list until `enabled` changes. Then it gets the list of its next start.
+fn plugin_switches(
+    reader: &Reader,
+    file: &SwitchFile,
+    enabled: &[String],
+    running: Option<&Modules>,
+) -> Switches {
+    if let Some(running) = running.filter(|it| it.enabled == enabled) {
+        return running.plugins.clone();
+    }
+    let mut all = switches(reader, file);
+    // The order is that of authentication, and has to be the same after a restart.
+    for name in enabled {
+        all.change(name, Switch::On);
+    }
     all
 }
 

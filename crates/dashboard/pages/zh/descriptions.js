@@ -290,6 +290,8 @@ export const descriptions = {
   "Time that is measured, from the arrival of a message at the broker. internal: until it is sent to the client. whole, response: with QoS 1 and 2 until the client acknowledges it.":
     "从消息到达 Broker 起的计时范围。internal：到发给客户端为止。whole、response：QoS 1、2 到客户端确认为止。",
   "Directory of the configuration files of the plugins.": "插件配置文件的目录。",
+  "Plugins that are loaded beside those of `plugins.loaded_file`, separated by commas, such as `emqx_auth_jwt`.":
+    "除 `plugins.loaded_file` 之外还要加载的插件，以逗号分隔，例如 `emqx_auth_jwt`。",
   "File that lists the plugins and whether they are on. Without `emqx_retainer` in it no message is retained.":
     "记录各插件是否启用的文件。其中没有 `emqx_retainer` 时不保留消息。",
   "Interval at which the topics under `$SYS` are published.": "发布 `$SYS` 主题的间隔。",

@@ -51,6 +51,7 @@ pub static ROWS: &[Row] = &[
     row("sessions_copy_missing", AtRisk, "a copy of the persistent sessions is missing"),
     row("sessions_not_replicated", AtRisk, "persistent sessions are not replicated"),
     row("cluster_state_damaged", AtRisk, "the node has lost its list of members"),
+    row("settings_not_applied", AtRisk, "the node cannot apply settings of the cluster"),
     row("node_down", AtRisk, "a member is down"),
     row("partition", AtRisk, "a member cannot be reached"),
     row("data_lane_down", AtRisk, "messages cannot reach a member"),

@@ -209,8 +209,9 @@ fn run(install: &Install, node: Node, ready: Ready) -> ExitCode {
         .map_err(|problems| problems.to_string())
         .and_then(|settings| {
             let (data_dir, log) = (settings.node.data_dir.clone(), settings.log.clone());
+            let way_out = settings.way_out().map(|advice| format!("\n{advice}")).unwrap_or_default();
             let ended = prepare_and_run(install, settings, node, &ready);
-            ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log))
+            ended.map_err(|StartError(why)| full_disk::with_advice(why, &data_dir, &log) + &way_out)
         });
     match ended {
         Ok(()) => ExitCode::SUCCESS,

@@ -229,6 +229,11 @@ function kinds() {
       text: t("Logins and operations that it decides may be refused. Messages are published unchanged."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
     },
+    settings_not_applied: {
+      title: t("A node cannot apply settings of the cluster"),
+      text: t("It keeps its earlier values for the settings that the alarm names."),
+      todo: t("Mend the cause on that node, or undo the change. The node tries again by itself."),
+    },
     shipped_acl_unanswered: {
       title: t("A shipped ACL setting has never worked"),
       text: t("An authentication back end also gets ACL queries, and has never answered. The other sources decide."),

@@ -1,0 +1,202 @@
+//! The requests that change settings, by the API, by an import and by SIGHUP, and their history.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use config::ClusterValues;
+use config::secrets::shown;
+use platform::Clock;
+use platform::log::NOTICE;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use tokio::signal::unix::Signal;
+
+use super::rollout::{self, Order};
+use crate::audit::change::{Change, Details};
+use crate::plugins::handle::{Mode, SettingsJob};
+use crate::rest::{Answer, Code, Refusal, Request, Result};
+use crate::settings::edits::EditRequest;
+use crate::settings::history::{Edit, History, Record};
+use crate::settings::report::{Fault, Faults, Outcome, lines};
+use crate::state::Admin;
+
+/// A mistyped `dry_run` must not make the change, so these bodies refuse unknown fields.
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct SettingsBody {
+    /// Texts, numbers or booleans by key. `******` keeps a secret.
+    set: BTreeMap<String, Value>,
+    /// Keys, zones or `listener.TYPE.NAME.*` for which the files count again.
+    unset: Vec<String>,
+    /// Keys, listeners or zones that go, also if the files have them.
+    remove: Vec<String>,
+    dry_run: bool,
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct UndoBody {
+    id: Option<String>,
+    dry_run: bool,
+}
+
+#[derive(Default, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct ReloadBody {
+    dry_run: bool,
+}
+
+/// A change of the cluster's values.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct PastChange {
+    pub id: String,
+    /// Milliseconds since 1970.
+    pub at: u64,
+    /// The node that was asked.
+    pub node: String,
+    pub account: String,
+    /// The id of the change that this one takes back.
+    pub undoes: Option<String>,
+    pub is_undone: bool,
+    pub changes: Vec<PastValue>,
+}
+
+/// Without a value the files count. An empty one hides their lines.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct PastValue {
+    pub name: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+}
+
+/// The sender of a request.
+#[derive(Clone, Default)]
+pub struct Requester {
+    account: String,
+    /// True on the Unix socket: its user may read all that the node may read.
+    owns_node: bool,
+}
+
+impl Requester {
+    pub fn of(request: &Request) -> Requester {
+        Requester { account: request.account.clone(), owns_node: !request.is_classic() }
+    }
+}
+
+pub(super) async fn change(admin: &Admin, request: Request) -> Result<Answer> {
+    // The message of the parser may quote a secret.
+    let form = |_| {
+        refusal(Fault::only(
+            r#"the body must be JSON with some of these fields: {"set": {"KEY": "VALUE"}, "unset": ["KEY"], "remove": ["KEY"], "dry_run": true}"#,
+        ))
+    };
+    let SettingsBody { set, unset, remove, dry_run } = request.body().map_err(form)?;
+    let text = |(key, value): (String, Value)| match value {
+        Value::String(text) => Ok((key, text)),
+        Value::Bool(_) | Value::Number(_) => Ok((key, value.to_string())),
+        _ => Err(refusal(Fault::only(
+            "a value must be a text, a number or a boolean. The items of a list have commas between them",
+        ))),
+    };
+    let edits = EditRequest { set: set.into_iter().map(text).collect::<Result<_>>()?, unset, remove };
+    answer(edit(admin, edits, Requester::of(&request), dry_run.into()).await)
+}
+
+async fn edit(admin: &Admin, request: EditRequest, requester: Requester, mode: Mode) -> Outcome {
+    let request = request.checked()?;
+    if !requester.owns_node {
+        request.check_paths(&admin.node.settings())?;
+    }
+    rollout::change(admin, Order::Edit(request), requester.account, mode).await
+}
+
+/// Sets the values of an export as one change. The error has a line for each fault.
+pub async fn import(
+    admin: &Admin,
+    set: ClusterValues,
+    requester: Requester,
+) -> std::result::Result<(), Vec<String>> {
+    let outcome = edit(admin, EditRequest { set, ..EditRequest::default() }, requester, Mode::Apply).await;
+    outcome.map(drop).map_err(|faults| lines(&faults))
+}
+
+pub(super) async fn undo(admin: &Admin, request: Request) -> Result<Answer> {
+    let UndoBody { id, dry_run } = request.body()?;
+    answer(rollout::change(admin, Order::Undo(id), request.account, dry_run.into()).await)
+}
+
+pub(super) async fn reload(admin: &Admin, request: Request) -> Result<Answer> {
+    let ReloadBody { dry_run } = request.body()?;
+    answer(rollout::reload(admin, request.scope(), dry_run.into()).await)
+}
+
+pub(super) async fn history(admin: &Admin, _: Request) -> Result<Answer> {
+    let history = History::of_node(&admin.node);
+    let undone = history.undone();
+    let value = |(name, Edit { old, new }): (String, Edit)| {
+        let [old, new] = [old, new].map(|value| value.map(|value| shown(&name, &value)));
+        PastValue { name, old, new }
+    };
+    let row = |Record { id, at, author, undoes, edits, .. }| PastChange {
+        is_undone: undone.contains(id.as_str()),
+        id,
+        at,
+        node: author.node,
+        account: author.account,
+        undoes,
+        changes: edits.into_iter().map(value).collect(),
+    };
+    Answer::data(&history.0.iter().rev().cloned().map(row).collect::<Vec<_>>())
+}
+
+/// Reads the files again after each signal. The log has the answer.
+pub async fn reload_on(mut hangup: Signal, admin: Arc<Admin>) {
+    while hangup.recv().await.is_some() {
+        let (code, answer) = match admin.plugins.settings(SettingsJob::Reload(Mode::Apply)).await {
+            // Log rotation sends this signal too.
+            Ok(report) if report.changes.is_empty() => {
+                tracing::info!("SIGHUP: the files have not changed");
+                continue;
+            }
+            Ok(report) => {
+                let changes: Vec<_> =
+                    report.changes.iter().map(|it| format!("{} ({:?})", it.name, it.effect)).collect();
+                tracing::warn!(target: NOTICE, changes = changes.join(", "), "SIGHUP: the files were read again");
+                report.warnings.iter().for_each(|line| tracing::warn!("{line}"));
+                (0, json!({"data": report}))
+            }
+            Err(faults) => {
+                tracing::error!(
+                    why = lines(&faults).join("; "),
+                    "SIGHUP: the files cannot be applied, and nothing has changed"
+                );
+                (Code::BadRequest as u16, json!({"problems": faults}))
+            }
+        };
+        let change = Change {
+            at: Clock::epoch().0,
+            node: admin.node.name.clone(),
+            account: "SIGHUP".to_owned(),
+            from: "signal".to_owned(),
+            method: "POST".to_owned(),
+            path: "/api/v4/nodes/self/settings/reload".to_owned(),
+            status: 200,
+            code: Some(code),
+            details: Details::of_settings(&answer),
+        };
+        admin.audit.record(change).await;
+    }
+}
+
+fn answer(outcome: Outcome) -> Result<Answer> {
+    Answer::data(&outcome.map_err(refusal)?)
+}
+
+fn refusal(faults: Faults) -> Refusal {
+    let mut lines = lines(&faults);
+    lines.extend(
+        faults.iter().all(|fault| !fault.may_have_changed).then(|| "Nothing has changed.".to_owned()),
+    );
+    Refusal::new(Code::BadRequest, "settings_refused", lines.join("\n")).with("problems", json!(faults))
+}

@@ -1,0 +1,172 @@
+//! The answer to a change of settings. It has no secrets.
+
+use std::collections::BTreeSet;
+
+use config::{Consequence, Difference, Origin, Problems, Settings};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+pub type Outcome = Result<Report, Faults>;
+
+/// The effects of a change of settings.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "SettingsReport")]
+pub struct Report {
+    /// The entry in the history. A reload, a dry run and a request that changes nothing have none.
+    pub id: Option<String>,
+    pub dry_run: bool,
+    /// A key has several rows if the nodes differ.
+    pub changes: Vec<ChangedSetting>,
+    /// All keys that wait for a restart, also those of earlier changes.
+    pub needs_restart: BTreeSet<String>,
+    pub warnings: BTreeSet<String>,
+    /// The nodes that took part.
+    pub nodes: Vec<String>,
+    /// Members that are down, stopping or cut off. They get the values of the cluster when they are back.
+    pub away: Vec<String>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedSetting {
+    pub name: String,
+    pub old: Option<String>,
+    pub new: Option<String>,
+    pub effect: SettingEffect,
+    /// The stronger source of a shadowed value: a variable, or `cluster`.
+    pub by: Option<String>,
+    /// `at_once`, `unless_announced`, `unless_replicated`, `new_connections` or `restart`.
+    pub applies: String,
+    pub nodes: Vec<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum SettingEffect {
+    Live,
+    Restart,
+    Shadowed,
+    None,
+}
+
+impl Report {
+    /// Returns the report of one node.
+    pub fn new(before: &Settings, after: &Settings, differences: Vec<Difference>) -> Report {
+        let node = &before.node.name;
+        let mut warnings = &doubts(after) - &doubts(before);
+        let row = |Difference { key, old, new, consequence }| {
+            let (effect, by) = match consequence {
+                Consequence::Live => (SettingEffect::Live, None),
+                Consequence::Restart => (SettingEffect::Restart, None),
+                Consequence::Shadowed(origin) => (SettingEffect::Shadowed, Some(source(Some(origin)))),
+                Consequence::None(why) => {
+                    warnings.extend(new.as_ref().map(|_| format!("a value has no effect: {why}")));
+                    (SettingEffect::None, None)
+                }
+            };
+            let applies = config::applies(&key).word().to_owned();
+            ChangedSetting { name: key, old, new, effect, by, applies, nodes: vec![node.clone()] }
+        };
+        let changes = differences.into_iter().map(row).collect();
+        let needs_restart = after.waiting_for_restart().into_iter().collect();
+        Report { changes, needs_restart, warnings, nodes: vec![node.clone()], ..Report::default() }
+    }
+
+    fn add(&mut self, other: Report) {
+        for change in other.changes {
+            let is_same = |known: &&mut ChangedSetting| {
+                known.name == change.name
+                    && **known == ChangedSetting { nodes: known.nodes.clone(), ..change.clone() }
+            };
+            match self.changes.iter_mut().find(is_same) {
+                Some(known) => known.nodes.extend(change.nodes),
+                None => self.changes.push(change),
+            }
+        }
+        self.changes.sort_by(|a, b| a.name.cmp(&b.name));
+        self.needs_restart.extend(other.needs_restart);
+        self.warnings.extend(other.warnings);
+        self.nodes.extend(other.nodes);
+    }
+}
+
+/// Returns a line for each setting that is valid but probably a mistake.
+fn doubts(settings: &Settings) -> BTreeSet<String> {
+    let is_empty = |zone: &str| {
+        let prefix = format!("zone.{}.", zone.replace('.', "\\."));
+        settings.values.iter().all(|(key, _)| !key.starts_with(&prefix))
+    };
+    let empty = settings.zones_of_listeners().filter(|(_, zone)| is_empty(zone));
+    let lines = empty.map(|(key, zone)| format!("{key}: the zone {zone} has no settings of its own"));
+    lines.chain(settings.warnings.iter().cloned()).collect()
+}
+
+/// Combines the outcomes of several nodes. It is a success only if each one is.
+pub fn combine(outcomes: Vec<(String, Outcome)>) -> Outcome {
+    let (mut all, mut faults) = (Report::default(), Faults::new());
+    for (node, outcome) in outcomes {
+        for fault in outcome.map(|report| all.add(report)).err().unwrap_or_default() {
+            match faults.iter_mut().find(|known| known.message == fault.message) {
+                Some(known) if known.nodes.contains(&node) => {}
+                Some(known) => known.nodes.push(node.clone()),
+                None => faults.push(Fault { nodes: vec![node.clone()], ..fault }),
+            }
+        }
+    }
+    if faults.is_empty() { Ok(all) } else { Err(faults) }
+}
+
+pub type Faults = Vec<Fault>;
+
+/// A reason why a change is refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fault {
+    /// The key, if the fault has one.
+    pub name: Option<String>,
+    pub message: String,
+    /// Empty for a fault of the request.
+    pub nodes: Vec<String>,
+    /// True if the change may be in force on some nodes.
+    pub may_have_changed: bool,
+}
+
+impl From<String> for Fault {
+    fn from(text: String) -> Fault {
+        let message = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        Fault { name: None, message, nodes: Vec::new(), may_have_changed: false }
+    }
+}
+
+impl Fault {
+    pub fn only(message: impl Into<String>) -> Faults {
+        vec![Fault::from(message.into())]
+    }
+
+    /// Returns a fault after which the change may be in force.
+    pub fn late(message: String) -> Fault {
+        Fault { may_have_changed: true, ..Fault::from(message) }
+    }
+
+    pub fn of_files(problems: Problems) -> Faults {
+        const PROBLEMS_MAX: usize = 100;
+        let first = problems.0.into_iter().take(PROBLEMS_MAX);
+        first.map(|problem| Fault { name: problem.key.clone(), ..Fault::from(problem.to_string()) }).collect()
+    }
+}
+
+/// Returns a line for each fault.
+pub fn lines(faults: &[Fault]) -> Vec<String> {
+    let line = |Fault { message, nodes, .. }: &Fault| {
+        if nodes.is_empty() { message.clone() } else { format!("{}: {message}", nodes.join(", ")) }
+    };
+    faults.iter().map(line).collect()
+}
+
+/// Returns the source of a value as the API names it.
+pub fn source(origin: Option<Origin>) -> String {
+    match origin {
+        None => "default".to_owned(),
+        Some(Origin::Line { file, line }) => format!("{file}:{line}"),
+        Some(Origin::Variable(name)) => name,
+        Some(Origin::Cluster) => "cluster".to_owned(),
+    }
+}

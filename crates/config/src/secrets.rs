@@ -1,0 +1,33 @@
+//! Values as operators see them: without secrets.
+
+use crate::value::without_login;
+
+/// Text in place of a secret.
+pub const HIDDEN: &str = "******";
+
+/// Returns true if the name of a key says that its value may be a secret. So new keys are hidden without a further line.
+pub fn is_secret(key: &str) -> bool {
+    const SECRETS: [&str; 6] = ["password", "secret", "cookie", "token", "header", "credential"];
+    const HARMLESS: [&str; 4] =
+        ["password_hash", "password_field", "password.attributetype", "mnesia.new_passwords"];
+    SECRETS.iter().any(|word| key.contains(word)) && !HARMLESS.iter().any(|end| key.ends_with(end))
+}
+
+/// Hides a secret, and removes user names and passwords from the URLs of a list.
+pub fn shown(key: &str, value: &str) -> String {
+    if is_secret(key) && !value.is_empty() {
+        return HIDDEN.to_owned();
+    }
+    if !value.contains("://") || !value.contains('@') {
+        return value.to_owned();
+    }
+    value.split(',').map(|part| without_login(part).0).collect::<Vec<_>>().join(",")
+}
+
+/// Hides the secrets of a value in a message that may quote it, or an item of it.
+pub(crate) fn hide_in(message: &str, key: &str, value: &str) -> String {
+    value
+        .split(',')
+        .map(str::trim)
+        .fold(message.to_owned(), |text, item| text.replace(item, &shown(key, item)))
+}
