@@ -17,6 +17,7 @@ mod certificates;
 mod chaos;
 mod cli;
 mod client;
+mod cluster_settings;
 mod config;
 mod conformance;
 mod data;

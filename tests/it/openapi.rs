@@ -49,6 +49,10 @@ POST mqtt/publish {"topic":"ruled"}
 PUT nodes/SELF/plugins/emqx_bridge_mqtt/load
 POST nodes/SELF/bridges/b/forwards {"topic":"up"}
 POST nodes/SELF/bridges/b/subscriptions {"topic":"down","qos":1}
+PUT settings {"set":{"alarm.size_limit":500},"unset":["log.level"]}
+POST settings/undo {"dry_run":true}
+POST settings/reload {"dry_run":true}
+POST nodes/OTHER/settings/reload {"dry_run":true}
 POST data/export
 POST data/file {"filename":"mine.json","file":"{\"version\":\"4.4\",\"users\":[]}"}
 "##;
@@ -136,6 +140,8 @@ GET telemetry/data
 GET nodes/OTHER/modules
 GET nodes/OTHER/plugins
 GET settings
+GET settings/cluster?prefix=node.
+GET settings/history
 GET nodes/OTHER/settings
 GET nodes/OTHER/settings/pending
 GET alarms

@@ -19,6 +19,7 @@ replace_program() {
 	clients settle
 }
 replace_program s1 "$new"
+shows "emqx@s2.emqx.io, emqx@s3.emqx.io: the node runs an older release" ctl s1 conf set log.level info
 replace_program s1 "$old"
 for h in s1 s2 s3; do replace_program $h "$new"; done
 end_traffic
