@@ -12,8 +12,8 @@ blocks() { awk -v start="\`\`\`$1" '$0 == start {on = 1; next} $0 == "```" {on =
 
 # in_node COMMAND : its output, with the MQTT port of this node.
 in_node() { (timeout 60 bash -c "${1//-p 1883/-p $mqtt}" 2>&1 || true) | lasting; }
-# Neither the time of day nor the version is compared.
-lasting() { sed -E 's/[0-9]{4}-[0-9]{2}-[0-9]{2} [0-9:]{8}/TIME/g; s/FlockMQ [0-9.]+/FlockMQ VERSION/'; }
+# The time of day, the version and the name of the node are not compared.
+lasting() { sed -E 's/[0-9]{4}-[0-9]{2}-[0-9]{2} [0-9:]{8}/TIME/g; s/FlockMQ [0-9.]+/FlockMQ VERSION/; s/^Reloaded on .*/Reloaded/'; }
 
 # check COMMAND TEXT
 check() {

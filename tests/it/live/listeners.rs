@@ -68,7 +68,6 @@ fn a_change_with_a_fault_or_a_dry_run_leaves_everything_as_it_was() {
         (format!("listener.ws.more={}", at(&node, 7)), 1, "is in use"),
         (format!("listener.ws.more={}", at(&node, 1)), 1, "mqtt:tcp:internal has this address too"),
         ("listener.ssl.external.certfile=etc/certs/none.pem".into(), 1, "none.pem"),
-        ("log.error.file=test-stdout/error.log".into(), 1, "The log cannot be written"),
         ("--dry-run".into(), 0, "listener.tcp.external"),
     ] {
         assert_eq!(node.ctl(&[&valid[..], &[&more]].concat()).has(text).code, code);

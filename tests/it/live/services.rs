@@ -23,6 +23,8 @@ fn the_log_takes_a_new_level_format_directory_and_rotation() {
         read(file).lines().find(|line| line.contains(id)).unwrap().to_owned()
     };
     node.ctl(&["log", "set-level", "info"]).ok();
+    node.set("log.dir", "etc/emqx.conf");
+    node.ctl(&["conf", "reload"]).has("The log cannot be written").fails();
     reload(&node, "log.dir = moved\nlog.formatter = json");
     let line = logged("pump-1", "moved/emqx.log.1");
     assert_eq!(serde_json::from_str::<Value>(&line).unwrap()["level"], "info");
