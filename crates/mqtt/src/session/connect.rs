@@ -165,6 +165,16 @@ pub fn authenticate(
 /// because 3.x has no return code for that [MQTT-3.2.2-6], or if the CONNACK is larger than the client accepts
 /// [MQTT-3.1.2-24].
 pub fn refuse(client: impl Into<ClientCapabilities>, reason: Reason, out: &mut OutputBuffer) {
+    redirect(client, reason, None, out);
+}
+
+/// Like [`refuse`]. A client of 5.0 also gets the Server Reference.
+pub fn redirect(
+    client: impl Into<ClientCapabilities>,
+    reason: Reason,
+    reference: Option<&str>,
+    out: &mut OutputBuffer,
+) {
     let ClientCapabilities { version, packet_bytes_max } = client.into();
     let is_violation = matches!(
         reason,
@@ -172,8 +182,24 @@ pub fn refuse(client: impl Into<ClientCapabilities>, reason: Reason, out: &mut O
     );
     if version.is_v5() || !is_violation {
         let reason = reason.or_unspecified(on::CONNACK);
-        let connack = Connack { session_present: false, reason, properties: Properties::NONE };
-        out.packet_within(packet_bytes_max as usize, |bytes| connack.encode(version, bytes));
+        send_with_reference(reference, packet_bytes_max as usize, out, |properties, bytes| {
+            Connack { session_present: false, reason, properties }.encode(version, bytes);
+        });
     }
     out.close(Close::ByServer(reason));
+}
+
+/// Sends a packet with a Server Reference, or without it if the packet would be too large. Returns false if neither fits.
+pub(super) fn send_with_reference(
+    reference: Option<&str>,
+    bytes_max: usize,
+    out: &mut OutputBuffer,
+    write: impl Fn(Properties<'_>, &mut Vec<u8>),
+) -> bool {
+    let mut list = Vec::new();
+    if let Some(reference) = reference.filter(|text| text.len() <= usize::from(u16::MAX)) {
+        Property::ServerReference(reference).write(&mut list);
+    }
+    out.packet_within(bytes_max, |bytes| write(Properties::trusted(&list), bytes))
+        || out.packet_within(bytes_max, |bytes| write(Properties::NONE, bytes))
 }

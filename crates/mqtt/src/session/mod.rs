@@ -22,7 +22,7 @@ use config::Zone;
 
 pub use ack_queue::AckTicket;
 pub use burst::Burst;
-pub use connect::{ClientCapabilities, Welcome, authenticate, check_connect, refuse};
+pub use connect::{ClientCapabilities, Welcome, authenticate, check_connect, redirect, refuse};
 pub use encode_cache::EncodeCache;
 pub use inflight::{Entry, Inflight};
 pub use outgoing::{DeliveryOptions, DeliveryOutcome};
@@ -553,10 +553,20 @@ impl Session {
 
     /// Closes the connection. Clients of 5.0 get a DISCONNECT with the reason [MQTT-3.14.1-1].
     pub fn close(&mut self, reason: Reason, out: &mut OutputBuffer) {
+        self.redirect(reason, None, out);
+    }
+
+    /// Like [`Session::close`]. The DISCONNECT also has the Server Reference.
+    pub fn redirect(&mut self, reason: Reason, reference: Option<&str>, out: &mut OutputBuffer) {
         if self.version().is_v5() {
             let reason = reason.or_unspecified(on::DISCONNECT);
-            let packet = Disconnect { reason, properties: Properties::NONE };
-            self.send_packet(out, |bytes| packet.encode(self.version(), bytes));
+            let bytes_max = self.rules.client_packet_max as usize;
+            let fits = connect::send_with_reference(reference, bytes_max, out, |properties, bytes| {
+                Disconnect { reason, properties }.encode(self.version(), bytes);
+            });
+            if !fits {
+                out.close(Close::ByServer(Reason::PacketTooLarge));
+            }
         }
         out.close(Close::ByServer(reason));
     }
