@@ -32,6 +32,7 @@ mod endurance;
 mod exclusive;
 mod fleet;
 mod following;
+mod hand_over;
 mod health;
 mod hook_servers;
 mod hostile;

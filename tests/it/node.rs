@@ -434,6 +434,13 @@ pub fn sessions_of_4_4(node: &Node) {
     fs::write(node.conf(), text).expect("etc/emqx.conf can be written");
 }
 
+/// Stops these nodes at once, and waits until they have ended.
+pub fn stop_together(nodes: &mut [Node]) {
+    nodes.iter().for_each(|node| node.signal("TERM"));
+    nodes.iter_mut().for_each(|node| until_within(3 * LIMIT, "the node has stopped", || !node.runs()));
+    nodes.iter_mut().for_each(Node::kill);
+}
+
 /// Starts a cluster of `n` nodes.
 pub fn cluster(n: usize) -> Vec<Node> {
     cluster_with(n, |_| {})

@@ -153,7 +153,7 @@ pub(crate) enum State {
         conn: ConnId,
         session: Box<Session>,
     },
-    /// Connected; the session is being fetched from a peer.
+    /// The session is being fetched from a peer: its client has connected, or the peer has offered it.
     Fetching(Box<Fetching>),
     /// Not connected; the session is kept.
     Disconnected(Box<Disconnected>),
@@ -202,6 +202,10 @@ pub(crate) struct Fetching {
     pub(crate) give_up_at: Now,
     /// Another node that asks for the session as soon as it is here.
     pub(crate) next: Option<SessionRequest>,
+    /// The claim of the node that was asked first.
+    pub(crate) old_stamp: Stamp,
+    /// The timers of a session that its node has offered. They go on here.
+    pub(crate) offered: Option<Disconnected>,
 }
 
 /// The request of another node for a session.

@@ -149,6 +149,17 @@ pub trait Effects {
     /// the ticket.
     fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait;
 
+    /// Asks whether the entries of [`crate::Shard::log_sessions`] so far are on disk. If not yet, [`crate::Shard::routes_in`] is called
+    /// with the ticket.
+    fn sessions_stored(&mut self, _ticket: Ticket) -> Wait {
+        Wait::Over
+    }
+
+    /// Whether the node takes a session or a will of this size that a peer offers.
+    fn takes_offer(&self, _bytes: u64) -> bool {
+        true
+    }
+
     /// Claims a client id for this node in the registries of the peers; `None` releases it.
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>);
 

@@ -260,6 +260,8 @@ pub enum Cause {
     Overload,
     /// The node stops, or joins or leaves a cluster.
     Stopping,
+    /// An evacuation or a rebalance sends the client to another node.
+    Evacuated,
     /// Its replicated session could not be kept up to date from this node.
     NoQuorum,
     /// Its session moves from memory to a quorum of disks.
@@ -282,6 +284,7 @@ impl Cause {
             Cause::Overfull => "message_queue_too_long",
             Cause::Overload => "overload",
             Cause::Stopping => "server_shutting_down",
+            Cause::Evacuated => "use_another_server",
             Cause::NoQuorum => "no_quorum",
             Cause::ListenerRemoved => "listener_removed",
             Cause::Adopted => "session_replicated",

@@ -19,6 +19,15 @@ const GIVE: u8 = 2;
 const SETTLED: u8 = 3;
 const LATE: u8 = 4;
 const ASK_FOR: u8 = 5;
+// Only nodes that have answered as recipients get the following kinds (ADR 0045).
+const OFFER: u8 = 6;
+const OFFER_DECLINED: u8 = 7;
+const WILL: u8 = 8;
+const WILL_ANSWER: u8 = 9;
+const WILL_CANCELLED: u8 = 10;
+
+/// Stands for a timer that is not set.
+const NO_TIMER: u64 = u64::MAX;
 
 /// The part of a session that outlives its connection.
 #[derive(Debug, Default)]
@@ -170,15 +179,72 @@ fn decode_messages(reader: &mut Reader<'_>) -> Option<Vec<QueuedMessage>> {
 pub(crate) enum HandoffMessage<'a> {
     /// Asks for the session of a client that has connected to the sender, with this claim. With `discard` the session shall
     /// end and not move.
-    Ask { discard: bool, stamp: Stamp },
+    Ask {
+        discard: bool,
+        stamp: Stamp,
+    },
     /// Asks for the node with this key. It had asked the sender, which has given the session to the receiver.
-    AskFor { key: u64, discard: bool, stamp: Stamp },
+    AskFor {
+        key: u64,
+        discard: bool,
+        stamp: Stamp,
+    },
     /// The session as bytes; `None`: there is none.
     Give(Option<&'a [u8]>),
     /// All nodes send messages for the session to its new node now.
     Settled,
     /// Messages that came to the old node before that.
     Late(Vec<QueuedMessage>),
+    /// Invites the receiver to ask for a session whose client is absent.
+    Offer(Offer<'a>),
+    OfferDeclined,
+    /// The will of an evicted client, in a [`crate::session_log::Header`]. The sender stops.
+    Will {
+        due_in_ms: u64,
+        header: &'a [u8],
+    },
+    WillAnswer {
+        is_taken: bool,
+    },
+    /// The client has connected with this claim while its will was in transit.
+    WillCancelled(Stamp),
+}
+
+/// The facts about a session that a CONNECT brings in other handoffs. The timers are relative, as the clocks of two nodes may differ.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Offer<'a> {
+    pub(crate) ends_in_ms: Option<u64>,
+    /// `None`: it has no will that may be published.
+    pub(crate) will_in_ms: Option<u64>,
+    /// The size of its messages.
+    pub(crate) bytes: u64,
+    pub(crate) keepalive: u16,
+    pub(crate) is_stored: bool,
+    /// An encoded [`crate::session_log::Header`].
+    pub(crate) header: &'a [u8],
+}
+
+impl<'a> Offer<'a> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        for number in [self.ends_in_ms.unwrap_or(NO_TIMER), self.will_in_ms.unwrap_or(NO_TIMER), self.bytes] {
+            out.extend_from_slice(&number.to_be_bytes());
+        }
+        out.extend_from_slice(&self.keepalive.to_be_bytes());
+        out.push(u8::from(self.is_stored));
+        put_bytes(out, self.header);
+    }
+
+    fn decode(reader: &mut Reader<'a>) -> Option<Offer<'a>> {
+        let timer = |ms: u64| (ms != NO_TIMER).then_some(ms);
+        Some(Offer {
+            ends_in_ms: timer(reader.u64()?),
+            will_in_ms: timer(reader.u64()?),
+            bytes: reader.u64()?,
+            keepalive: reader.u16()?,
+            is_stored: reader.byte()? != 0,
+            header: reader.bytes()?,
+        })
+    }
 }
 
 impl HandoffMessage<'_> {
@@ -202,6 +268,23 @@ impl HandoffMessage<'_> {
                 put_bytes(&mut out, session);
             }
             HandoffMessage::Settled => out.push(SETTLED),
+            HandoffMessage::Offer(offer) => {
+                out.push(OFFER);
+                offer.encode(&mut out);
+            }
+            HandoffMessage::OfferDeclined => out.push(OFFER_DECLINED),
+            HandoffMessage::Will { due_in_ms, header } => {
+                out.push(WILL);
+                out.extend_from_slice(&due_in_ms.to_be_bytes());
+                put_bytes(&mut out, header);
+            }
+            HandoffMessage::WillAnswer { is_taken } => {
+                out.extend_from_slice(&[WILL_ANSWER, u8::from(*is_taken)])
+            }
+            HandoffMessage::WillCancelled(stamp) => {
+                out.push(WILL_CANCELLED);
+                out.extend_from_slice(&stamp.encode());
+            }
             HandoffMessage::Late(messages) => {
                 out.push(LATE);
                 let mut parcel = Parcel::from(out);
@@ -210,6 +293,11 @@ impl HandoffMessage<'_> {
             }
         }
         out
+    }
+
+    /// Sends a message that belongs to no request.
+    pub(crate) fn send(&self, peer: Destination, client: &str, fx: &mut impl Effects) {
+        fx.send_handoff(peer, client, &self.encode(client, 0));
     }
 
     /// Returns the client id, the request and the message. `None`: the bytes are malformed.
@@ -233,6 +321,11 @@ impl HandoffMessage<'_> {
             GIVE => HandoffMessage::Give(Some(reader.bytes()?)),
             SETTLED => HandoffMessage::Settled,
             LATE => HandoffMessage::Late(decode_messages(&mut reader)?),
+            OFFER => HandoffMessage::Offer(Offer::decode(&mut reader)?),
+            OFFER_DECLINED => HandoffMessage::OfferDeclined,
+            WILL => HandoffMessage::Will { due_in_ms: reader.u64()?, header: reader.bytes()? },
+            WILL_ANSWER => HandoffMessage::WillAnswer { is_taken: reader.byte()? != 0 },
+            WILL_CANCELLED => HandoffMessage::WillCancelled(Stamp::decode(reader.take(16)?)?),
             _ => return None,
         };
         Some((client, request, message))
@@ -363,6 +456,18 @@ mod tests {
             HandoffMessage::Give(Some(&[1, 2])),
             HandoffMessage::Settled,
             HandoffMessage::Late(session().messages),
+            HandoffMessage::Offer(Offer {
+                ends_in_ms: Some(1),
+                will_in_ms: None,
+                bytes: 2,
+                keepalive: 3,
+                is_stored: true,
+                header: &[4],
+            }),
+            HandoffMessage::OfferDeclined,
+            HandoffMessage::Will { due_in_ms: 5, header: &[6] },
+            HandoffMessage::WillAnswer { is_taken: true },
+            HandoffMessage::WillCancelled(stamp),
         ] {
             let bytes = message.encode("client", 77);
             let (client, request, back) = HandoffMessage::decode(&bytes).unwrap();

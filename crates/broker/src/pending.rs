@@ -19,6 +19,8 @@ pub(crate) enum Pending {
     Subscribe { slot: u32, serial: u64, packet_id: u16, codes: Vec<u8> },
     /// Tell the old node of a session that the routes are known.
     Settle { slot: u32, request: u64 },
+    /// The same, when the session is also on disk.
+    SettleStored { slot: u32, request: u64 },
     /// Refuse a session to a node that has asked for it, when that node knows the newer claim.
     Decline { client: Arc<str>, request: SessionRequest },
     /// Finish a SUBSCRIBE with exclusive filters.

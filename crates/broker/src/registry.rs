@@ -14,6 +14,12 @@ use crate::split_table::SplitTable;
 /// Client ids in [`Registry::end_older_later`]. Beyond that older sessions live until they expire.
 const ENDED_MAX: usize = 100_000;
 
+/// The claim of a node that takes a session without its client. It is newer than the claim of the old node and has the same time, so each
+/// later connection of the client wins against it, whatever the clocks say.
+pub(crate) fn pushed_claim(old: Stamp) -> Stamp {
+    Stamp { node: old.node.wrapping_add(1 << 16), ..old }
+}
+
 /// The reason why a peer does not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Absence {
@@ -119,6 +125,20 @@ impl Registry {
         let claims = self.claims.part(hash).iter_hash(hash).filter(|e| *e.client == *client);
         let newest = claims.filter(|e| !self.masked.contains(&e.destination)).max_by_key(|e| e.stamp);
         newest.map(|e| (e.destination, e.stamp))
+    }
+
+    /// The reachable peer to which the client has connected after `stamp`.
+    pub(crate) fn reconnected_to(&self, client: &str, stamp: Stamp) -> Option<Destination> {
+        let newer =
+            self.owner(client).filter(|(_, claimed)| *claimed > stamp && *claimed != pushed_claim(stamp));
+        newer.map(|(destination, _)| destination)
+    }
+
+    /// The claim of one peer, reachable or not.
+    pub(crate) fn claim_of(&self, destination: Destination, client: &str) -> Option<Stamp> {
+        let hash = self.hasher.hash_one(client);
+        let mut claims = self.claims.part(hash).iter_hash(hash);
+        claims.find(|e| e.destination == destination && *e.client == *client).map(|e| e.stamp)
     }
 
     /// The reachable peers whose claims of the client id are older than `stamp`.

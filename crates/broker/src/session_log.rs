@@ -23,6 +23,7 @@ use crate::subscription::Subscription;
 use crate::subscriptions::Subscriptions;
 use record::Writer;
 
+pub(crate) use stored::{Header, encode_header};
 pub use stored::{StoredSession, StoredSessions};
 
 /// Bytes that the session log may have beyond twice those of its sessions. The store copies what it keeps again and again: with 64 MiB that

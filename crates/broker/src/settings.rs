@@ -1,6 +1,8 @@
 //! The settings of the whole broker. The settings of a listener's clients are in [`config::Zone`].
 
-use config::{Access, AclCacheRules, Broker, Retainer, SharedStrategy};
+use std::sync::Arc;
+
+use config::{Access, AclCacheRules, Broker, Retainer, SharedStrategy, Zone, Zones};
 
 /// The part of the configuration that a shard acts on. The defaults are those of the shipped files.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,6 +25,8 @@ pub struct Settings {
     pub clears_unseen: bool,
     /// Cache of access decisions; `None`: off (`enable_acl_cache`, `acl_cache_max_size`, `acl_cache_ttl`).
     pub acl_cache: Option<AclCacheRules>,
+    /// The zones by name, for sessions that come without a connection.
+    pub zones: Zones,
 }
 
 impl Settings {
@@ -38,7 +42,13 @@ impl Settings {
             retains: retainer.enabled,
             clears_unseen: retainer.enabled && retainer.stop_publish_clear_msg,
             acl_cache: access.acl_cache,
+            zones: Zones::new(),
         }
+    }
+
+    /// The zone of that name, or the default one if this node has none.
+    pub fn zone(&self, name: &str) -> Arc<Zone> {
+        self.zones.get(name).or_else(|| self.zones.get("")).cloned().unwrap_or_default()
     }
 }
 

@@ -17,6 +17,8 @@
 //! | [`SessionLog`] | what the session log on disk says about sessions | `storing` |
 //! | [`Outbox`] | requests to the replicated sessions, and what waits for them | `attach`, `replicate`, `adopt` |
 //! | [`MigrationDedup`] | publications that a session has received on another node | `handoff`, `merge`, `deliver` |
+//! | [`Pushes`] | sessions that this node offers to others | `push` |
+//! | [`HeldWills`] | wills of evicted clients that may come back | `evict` |
 
 mod absent;
 mod access;
@@ -31,6 +33,7 @@ mod deliver;
 mod dispatch;
 mod ending;
 mod events;
+mod evict;
 mod exclusive;
 mod features;
 mod fetch;
@@ -39,6 +42,7 @@ mod handoff;
 mod merge;
 mod peers;
 mod publish;
+mod push;
 mod records;
 mod regroup;
 mod replay;
@@ -69,10 +73,12 @@ use crate::effects::{Effects, Extent, Ticket, Wait};
 use crate::event::{Cause, EventKind};
 use crate::group_backlog::GroupBacklog;
 use crate::groups::Rng;
+use crate::held_wills::HeldWills;
 use crate::lookup::SharedTargets;
 use crate::pending::{Pending, PendingAnswers};
 use crate::permissions::Permissions;
 use crate::publication_marks::{MigrationDedup, PublicationMarks};
+use crate::pushes::Pushes;
 use crate::registry::Registry;
 use crate::replicated::outbox::Outbox;
 use crate::routes::Destination;
@@ -83,6 +89,7 @@ use crate::subscription::Target;
 use crate::subscriptions::Subscriptions;
 use crate::tickets::Tickets;
 
+pub use evict::{Eviction, Occupancy};
 pub use subscribe::check_filter;
 
 /// Clients whose search for retained messages goes on in one turn.
@@ -120,6 +127,10 @@ pub struct Shard {
     registry: Registry,
     publications: PublicationMarks,
     dedup: MigrationDedup,
+    pushes: Pushes,
+    held_wills: HeldWills,
+    /// Serial numbers and slots of the connections, the newest last. Empty unless clients are being evicted.
+    eviction_order: Vec<(u64, u32)>,
     pending: PendingAnswers,
     tickets: Tickets,
     /// Clients whose search for retained messages goes on in the next turn.
@@ -171,6 +182,9 @@ impl Shard {
             registry: Registry::new(rng.next()),
             publications: PublicationMarks::new(rng.next()),
             dedup: MigrationDedup::default(),
+            pushes: Pushes::default(),
+            held_wills: HeldWills::default(),
+            eviction_order: Vec::new(),
             pending: PendingAnswers::new(),
             tickets: Tickets::default(),
             searching: Vec::new(),
@@ -364,7 +378,8 @@ impl Shard {
                     self.end_if_closing(slot, conn, now, fx);
                 }
             }
-            Some(Pending::Settle { slot, request }) => self.announce_settled(slot, request, fx),
+            Some(Pending::Settle { slot, request }) => self.settle_when_stored(slot, request, fx),
+            Some(Pending::SettleStored { slot, request }) => self.announce_settled(slot, request, fx),
             Some(Pending::Decline { client, request }) => request.refuse(&client, fx),
             Some(Pending::Adopt { slot, serial }) => self.adoption_routed(slot, serial, now),
             Some(Pending::Exclusive(_) | Pending::KeepExclusive { .. }) | None => {}
@@ -386,6 +401,7 @@ impl Shard {
     pub fn expire(&mut self, now: Now, fx: &mut impl Effects) {
         self.dedup.expire(now);
         self.expire_waits(now, fx);
+        self.publish_due_wills(now, fx);
         if self.group_backlog.wake_at().is_some_and(|at| at <= now) {
             self.serve_group_backlog(now, fx);
         }
@@ -404,7 +420,8 @@ impl Shard {
     /// The time at which [`Shard::expire`] has to be called.
     pub fn wake_at(&self) -> Option<Now> {
         if self.searching.is_empty() {
-            earlier(earlier(self.clients.wake_at(), self.outbox.wake_at()), self.group_backlog.wake_at())
+            let rare = earlier(self.group_backlog.wake_at(), self.held_wills.wake_at());
+            earlier(earlier(self.clients.wake_at(), self.outbox.wake_at()), rare)
         } else {
             Some(Now(0))
         }

@@ -1,6 +1,7 @@
 //! The handle of a running node: the one way in which features reach it (ADR 0037).
 
 mod buffers;
+mod evacuate;
 pub(crate) mod observe;
 mod publish;
 
@@ -11,11 +12,11 @@ use std::time::Duration;
 
 use config::Settings;
 use net::pipe::ClientEnd;
-use parking_lot::RwLock;
 use platform::Clock;
 use tokio::sync::{Notify, oneshot, watch};
 
 use crate::alarms::problems::Problems;
+use crate::availability::Phase;
 use crate::control::message::{ControlCommand, ControlHandle};
 use crate::control::{Control, Dialer};
 use crate::drop_alarms::{self, NodeDrops};
@@ -31,18 +32,6 @@ use crate::status::ClusterStatus;
 pub use buffers::Buffers;
 pub use publish::{Busy, Publisher, Receipt};
 
-/// Time for clients to take their last bytes when the node stops.
-const DRAIN_LIMIT: Duration = Duration::from_secs(4);
-
-/// The part of its life that a node is in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Phase {
-    /// The listeners are not open yet.
-    Starting,
-    Running,
-    Stopping,
-}
-
 /// A running node, for any thread.
 pub struct Node {
     /// `Name@Host`.
@@ -56,7 +45,6 @@ pub struct Node {
     pub problems: Problems,
     /// Connects to other nodes as this node.
     pub dialer: Dialer,
-    phase: RwLock<Phase>,
     settings: watch::Sender<Arc<Settings>>,
     /// Number of publishers and sessions so far.
     turns: AtomicUsize,
@@ -80,7 +68,6 @@ impl Node {
             problems: control.alarms().problems(),
             dialer: control.dialer(),
             turns: AtomicUsize::new(0),
-            phase: RwLock::new(Phase::Starting),
             settings: watch::Sender::new(Arc::new(settings.clone())),
         }
     }
@@ -99,11 +86,11 @@ impl Node {
     }
 
     pub fn phase(&self) -> Phase {
-        *self.phase.read()
+        self.shared.service.read().phase
     }
 
     pub fn set_phase(&self, phase: Phase) {
-        *self.phase.write() = phase;
+        self.shared.service.write().phase = phase;
     }
 
     pub async fn status(&self) -> ClusterStatus {
@@ -166,8 +153,8 @@ impl Node {
         Ok(self.next_shard().connect(listener.clone(), peer, None))
     }
 
-    /// Closes the listeners, tells all clients that the node stops, and waits until they have taken their last bytes.
-    pub async fn drain(&self) {
+    /// Closes the listeners, tells all clients that the node stops, and waits up to `limit` until they have taken their last bytes.
+    pub async fn drain(&self, limit: Duration) {
         self.listeners.begin_stop();
         for shard in &self.shards {
             let _ = shard.ask(ShardCommand::Drain).await;
@@ -177,7 +164,7 @@ impl Node {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        if tokio::time::timeout(DRAIN_LIMIT, all_are_flushed).await.is_err() {
+        if tokio::time::timeout(limit, all_are_flushed).await.is_err() {
             tracing::warn!("some clients did not take their last bytes and are cut off");
         }
         self.listeners.end_quic().await;

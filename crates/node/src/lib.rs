@@ -2,6 +2,7 @@
 
 pub mod alarms;
 pub mod atomic_file;
+pub mod availability;
 pub mod control;
 pub mod delayed;
 pub mod doctor;
@@ -9,6 +10,7 @@ pub mod downtime;
 pub mod drop_alarms;
 mod events;
 pub mod expiry;
+pub mod hand_over;
 mod handle;
 pub mod listener;
 pub mod listeners;
@@ -23,9 +25,11 @@ pub mod settings;
 pub mod shard;
 pub mod status;
 
+pub use availability::{Availability, Phase};
+pub use broker::{Moves, Occupancy};
 pub use events::NodeEvent;
 pub use handle::observe::{Observation, Subscriber};
-pub use handle::{Buffers, Busy, Node, Phase, Publisher, Receipt};
+pub use handle::{Buffers, Busy, Node, Publisher, Receipt};
 pub use reconfigure::PreparedSettings;
 pub use shard::message::Admission;
 pub use shard::observers::{BlockageOf, Hold, Observer};

@@ -162,6 +162,12 @@ impl Gauge {
         Some(self.replicated_queues_max.load(Ordering::Relaxed) as usize).filter(|bytes| *bytes > 0)
     }
 
+    /// Returns whether so many more bytes leave memory for new clients.
+    pub fn has_capacity_for(&self, bytes: u64) -> bool {
+        let below_first_step = |limit: u64| limit / 100 * (STEPS[0].1 - HYSTERESIS);
+        self.limit().is_none_or(|limit| self.used().saturating_add(bytes) < below_first_step(limit))
+    }
+
     /// Returns the present step.
     pub fn pressure(&self) -> Pressure {
         match self.step.load(Ordering::Relaxed) {

@@ -5,15 +5,19 @@ use std::ffi::OsStr;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::time::Duration;
+
+/// Time for the process to end after the limit of its stop.
+const EXIT_TIME: Duration = Duration::from_secs(10);
 
 /// Reports that the node serves.
 pub fn ready() {
     notify("READY=1\nSTATUS=serving clients");
 }
 
-/// Reports that the node has begun to stop.
-pub fn stopping() {
-    notify("STOPPING=1\nSTATUS=stopping");
+/// Reports that the node has begun to stop, and may take as long as `limit`.
+pub fn stopping(limit: Duration) {
+    notify(&format!("STOPPING=1\nSTATUS=stopping\nEXTEND_TIMEOUT_USEC={}", (limit + EXIT_TIME).as_micros()));
 }
 
 /// The node runs on if nobody hears it.

@@ -12,6 +12,7 @@ pub fn broker_settings(settings: &Settings) -> broker::Settings {
     broker::Settings {
         delayed: settings.modules.delayed,
         replicates: crate::replica::is_wanted(settings),
+        zones: settings.zones.clone(),
         ..broker::Settings::new(&settings.broker, &settings.retainer, &settings.access)
     }
 }

@@ -3,3 +3,4 @@
 pub mod cli;
 pub mod run;
 mod stop;
+mod stop_progress;

@@ -9,6 +9,7 @@ mod prepare;
 mod reaper;
 mod settings;
 mod sockets;
+mod stopping;
 mod storage;
 
 use std::sync::Arc;
@@ -27,25 +28,25 @@ use discovery::{DiscoveryHandle, DiscoveryTask};
 use integration::Integration;
 use net::tls;
 use node::control;
+use node::control::message::{CatchUp, ControlCommand};
 use node::delayed;
 use node::listeners::crl;
 use node::ready::{Ready, StartError};
-use node::replica::{self, Host, ReplicaMessage, hand_over};
-use node::service_manager;
-use node::shard::message::{ShardCommand, ShardHandle, ShardMessage, home};
+use node::replica::{self, Host, ReplicaMessage};
+use node::shard::message::{ShardCommand, ShardHandle, home};
 use node::shard::{Shared, Unstarted};
 use node::{Node, Phase};
 use observe::metrics::{Kind, Metric, Metrics, Values};
 use platform::disk::DiskThread;
-use platform::log::NOTICE;
 use prepare::PreparedNode;
 
 pub use examine::{Findings, examine};
 pub use import::{Stored, import};
 use node::settings::broker_settings;
 
-/// Time from the beginning of a stop within which buffers may send. The last steps need the rest of the limit in `stop.rs`.
-const SEND_LIMIT: Duration = Duration::from_millis(7_500);
+/// Longest times that clients wait at a start: for members that do not answer, and for the tables of those that do.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const COPY_LIMIT: Duration = Duration::from_secs(30);
 
 /// Runs a node until it is told to stop.
 pub fn run(settings: Settings, ready: Ready) -> Result<(), StartError> {
@@ -78,7 +79,7 @@ async fn serve(settings: Settings, ready: Ready) -> Result<(), StartError> {
             stop_signal.await;
         }
     }
-    node.stop(&settings).await;
+    node.stop().await;
     Ok(())
 }
 
@@ -175,6 +176,7 @@ impl RunningNode {
         first_round: FirstRound,
         stored_sessions: Vec<StoredSession>,
     ) -> bool {
+        let began = Instant::now();
         self.integration.exhook.load().await;
         if !first_wait.is_zero() {
             tracing::info!(time = ?first_wait, "the node is new: clients wait in case a cluster knows its name");
@@ -193,6 +195,7 @@ impl RunningNode {
         self.admin.apply_rules().await;
         self.integration.bridges.start().await;
         self.restore_sessions(&self.node.settings(), stored_sessions).await;
+        self.catch_up_with_peers(began + CONNECT_LIMIT.min(settings.cluster.join_wait)).await;
         replica::until(&self.node.shards, ReplicaMessage::IsReady).await;
         self.admin.catch_up_with_settings().await;
         self.admin.catch_up_with_rules().await;
@@ -201,15 +204,34 @@ impl RunningNode {
         crl::fetch(&self.node.listeners, settings.revocation).await
     }
 
+    /// Waits for the routes and the client ids of the other nodes. Without them a client would not find its session, and an acknowledged
+    /// message would miss its subscribers.
+    async fn catch_up_with_peers(&self, connect_until: Instant) {
+        let began = Instant::now();
+        loop {
+            match self.node.control.ask(ControlCommand::CatchUp).await {
+                Ok(CatchUp::Connecting) if Instant::now() < connect_until => {}
+                Ok(CatchUp::Copying) if began.elapsed() < COPY_LIMIT => {}
+                Ok(CatchUp::Copying) => {
+                    return tracing::warn!(
+                        "the routes of a member are still missing: clients are let in without them"
+                    );
+                }
+                _ => return,
+            }
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    }
+
     /// Gives the sessions of the last run to their shards, and waits until they are in the new logs.
     async fn restore_sessions(&self, settings: &Settings, sessions: Vec<StoredSession>) {
         let (count, began) = (sessions.len(), Instant::now());
         let mut by_shard: Vec<Vec<_>> = self.node.shards.iter().map(|_| Vec::new()).collect();
         let unconfirmed = node::downtime::unconfirmed(&settings.node.data_dir);
+        let of_broker = broker_settings(settings);
         for mut session in sessions {
             session.discount(unconfirmed);
-            let zone = settings.zones.get(session.zone()).or_else(|| settings.zones.get(""));
-            let zone = zone.cloned().unwrap_or_default();
+            let zone = of_broker.zone(session.zone());
             by_shard[home(session.client_id(), self.node.shards.len())].push((session, zone));
         }
         for (shard, sessions) in self.node.shards.iter().zip(by_shard) {
@@ -253,62 +275,6 @@ impl RunningNode {
         tracing::info!(shards = self.node.shards.len(), "the node serves");
         // Most of it has only run for the start.
         platform::host::release_code();
-    }
-
-    /// Stops the node: first discovery, then the clients, the cluster, and the disk last.
-    async fn stop(mut self, settings: &Settings) {
-        let began = tokio::time::Instant::now();
-        tracing::warn!(target: NOTICE, "the node stops");
-        self.node.set_phase(Phase::Stopping);
-        service_manager::stopping();
-        stop::waits_for("discovery to take back the entry of this node");
-        if let Some(discovering) = self.discovering {
-            discovering.stop().await;
-        }
-        self.admin.abort_tasks();
-        for task in self.background {
-            task.abort();
-        }
-
-        stop::waits_for("sessions to be replicated");
-        hand_over::adopt_if_switching(&self.node.shards, settings, began).await;
-        // The others prepare while the clients leave.
-        replica::ask(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
-
-        stop::waits_for("clients to take their last messages");
-        self.node.drain().await;
-        let sending = spawn_local(async move { self.integration.stop().await });
-        let has_heirs = self.node.shared.delayed.has_copies
-            && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
-        if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {
-            tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
-        }
-
-        stop::waits_for("other nodes to take over the replicated sessions");
-        hand_over::before_stop(&self.node.shards, began).await;
-
-        stop::waits_for("rules, web hooks and bridges to send their last records");
-        if tokio::time::timeout_at(began + SEND_LIMIT, sending).await.is_err() {
-            tracing::error!("the stop leaves no more time for buffers: their records in memory are lost");
-        }
-
-        self.accepting_peers.abort();
-        stop::waits_for("the other members to be told");
-        let _ = self.control.stop.send(());
-        let _ = self.control.task.await;
-        self.admin.stop().await;
-
-        stop::waits_for("the disk");
-        for shard in &self.node.shards {
-            shard.sender.send(ShardMessage::Stop);
-        }
-        for thread in self.shard_threads {
-            if thread.join().is_err() {
-                tracing::error!("a shard's thread has panicked");
-            }
-        }
-        self.disk.stop();
-        tracing::warn!(target: NOTICE, "the node has stopped");
     }
 }
 

@@ -1,30 +1,40 @@
 //! The signals that stop the process, and the time limit after which it ends even if a step of the stop hangs.
 
 use std::io::{self, IsTerminal};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-/// Time limit of a stop. The documentation promises ten seconds.
-const LIMIT: Duration = Duration::from_secs(9);
+/// Time limit of the steps after the hand-over, and of a stop that cannot even begin.
+pub const LAST_STEPS: Duration = Duration::from_secs(9);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// The present step of the start or the stop.
 static WAITS_FOR: Mutex<&str> = Mutex::new("the start to end");
+static DEADLINE: Mutex<Option<Instant>> = Mutex::new(None);
 
 /// Sets the present step of the stop, for the message if it hangs.
 pub fn waits_for(what: &'static str) {
     *WAITS_FOR.lock() = what;
 }
 
-/// Starts a thread that ends the process if it still runs [`LIMIT`] after a stop signal. The thread has its own runtime, because
+/// Sets the time that the stop may still take.
+pub fn ends_within(limit: Duration) {
+    *DEADLINE.lock() = Some(Instant::now() + limit);
+}
+
+/// Starts a thread that ends the process if it still runs at the deadline of its stop. The thread has its own runtime, because
 /// the control thread may be the one that hangs.
 pub fn limit() -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let limiting = move || {
         runtime.block_on(async {
             wanted().await;
-            tokio::time::sleep(LIMIT).await;
+            let unless_begun = Instant::now() + LAST_STEPS;
+            while Instant::now() < DEADLINE.lock().unwrap_or(unless_begun) {
+                tokio::time::sleep(CHECK_EVERY).await;
+            }
         });
         let waits_for = *WAITS_FOR.lock();
         tracing::error!(

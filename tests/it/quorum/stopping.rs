@@ -1,13 +1,7 @@
 //! Nodes stop in good order, and those that stay keep a quorum.
 
 use super::*;
-
-/// Stops these nodes at once, and waits until they have ended.
-fn stop_together(nodes: &mut [Node]) {
-    nodes.iter().for_each(|node| node.signal("TERM"));
-    nodes.iter_mut().for_each(|node| until("the node has stopped", || !node.runs()));
-    nodes.iter_mut().for_each(Node::kill);
-}
+use crate::node::stop_together;
 
 #[test]
 fn three_nodes_stop_in_turn_down_to_one_and_return() {

@@ -75,6 +75,7 @@ fn end(cause: Cause) -> String {
         Cause::NoQuorum => "The node could not reach a quorum of disks for a persistent session.",
         Cause::Adopted => "Its session moved from memory to the disks of the cluster.",
         Cause::ListenerRemoved => "Its listener was removed.",
+        Cause::Evacuated => "An evacuation or a rebalance sent the client to another node.",
         Cause::Stopping => "The node stopped, or joined or left a cluster.",
         Cause::Refused(Reason::PacketTooLarge) => "The client sent a packet above max_packet_size.",
         Cause::Refused(Reason::NotAuthorized) => "The client did something that the rules do not allow.",
@@ -91,6 +92,7 @@ fn refusal(reason: Reason) -> String {
         Reason::Banned => "The client is banned.",
         Reason::ServerBusy => "The node was short of memory, or had too many passwords to compare.",
         Reason::ServerUnavailable => "The node had not finished joining its cluster, or stopped.",
+        Reason::UseAnotherServer => "An evacuation or a rebalance sent the client to another node.",
         Reason::ClientIdNotValid => "The client id is empty, too long or not allowed.",
         reason => return format!("The CONNECT was refused: {}.", reason.name()),
     };

@@ -23,7 +23,8 @@ const CLEAN_START: u8 = 4;
 const HAS_WILL: u8 = 8;
 const HAS_USERNAME: u8 = 16;
 
-/// Everything of a session but its subscriptions and messages. Times are milliseconds since 1970.
+/// Everything of a session but its subscriptions and messages. Times are milliseconds since 1970. Offers to other nodes have the same
+/// encoding.
 #[derive(Clone, Debug)]
 pub(crate) struct Header {
     pub stamp: Stamp,
@@ -73,7 +74,7 @@ impl Client {
     }
 }
 
-pub(super) fn encode_header(client: &Client, out: &mut Vec<u8>) {
+pub(crate) fn encode_header(client: &Client, out: &mut Vec<u8>) {
     let (info, username) = (&client.info, client.username());
     let flags = [
         (info.discards_older, DISCARDS_OLDER),
@@ -114,7 +115,7 @@ pub(super) fn encode_header(client: &Client, out: &mut Vec<u8>) {
 }
 
 impl Header {
-    fn decode(bytes: &[u8]) -> Option<Header> {
+    pub(crate) fn decode(bytes: &[u8]) -> Option<Header> {
         let reader = &mut Reader(bytes);
         let stamp = Stamp::decode(reader.take(16)?)?;
         let (created_at, connected_at, disconnected_at) = (reader.u64()?, reader.u64()?, reader.u64()?);

@@ -221,6 +221,7 @@ impl Shard {
         for slot in &slots {
             self.stop_client(*slot, Cause::Stopping, now, fx);
         }
+        self.publish_held_wills(fx);
         // The Raft log must not keep wills that have been published or dropped.
         self.outbox.hurry();
         let end = SessionChange::Terminated(Cause::Stopping.word());
@@ -243,8 +244,16 @@ impl Shard {
         }
     }
 
+    /// Like [`Shard::drain`], for a node that will serve again.
+    pub fn disconnect_all(&mut self, now: Now, fx: &mut impl Effects) {
+        let was_stopping = self.is_stopping;
+        self.drain(now, fx);
+        self.is_stopping = was_stopping;
+    }
+
     /// Ends all connections and sessions, as the node joins or leaves a cluster.
     pub fn wipe(&mut self, now: Now, fx: &mut impl Effects) {
+        self.publish_held_wills(fx);
         for slot in self.clients.slots() {
             self.stop_client(slot, Cause::Stopping, now, fx);
             if self.clients.contains(slot) {

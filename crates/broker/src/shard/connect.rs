@@ -80,11 +80,10 @@ impl Shard {
             return self.connect_unknown(pending, since, now, fx);
         };
         let client = &mut self.clients[slot];
-        let newer = self.registry.owner(&client.id).filter(|(_, claimed)| *claimed > client.stamp);
+        let newer = self.registry.reconnected_to(&client.id, client.stamp);
         // The other node may still wait for the session that is here.
-        let request = newer.and_then(|(destination, _)| {
-            client.arriving.as_mut()?.next.take_if(|next| next.from == destination)
-        });
+        let request = newer
+            .and_then(|destination| client.arriving.as_mut()?.next.take_if(|next| next.from == destination));
         if newer.is_some() && request.is_none() {
             return self.replace_outdated(slot, pending, now, fx);
         }
@@ -226,6 +225,7 @@ impl Shard {
         }
         self.clients.connected += 1;
         self.note_will(slot);
+        self.note_return(slot, fx);
         self.count_accepted(pending);
         self.report_connected(slot, pending, is_present, fx);
         self.pump(slot, fx);

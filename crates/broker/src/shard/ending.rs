@@ -234,7 +234,7 @@ impl Shard {
     }
 
     /// Publishes a will. Its message is created now, and its expiry counts from here. [MQTT-3.1.3-9]
-    fn publish_will(&mut self, will: &Will, owner: Option<OwnedProfile>, fx: &mut impl Effects) {
+    pub(super) fn publish_will(&mut self, will: &Will, owner: Option<OwnedProfile>, fx: &mut impl Effects) {
         let message = MessageRef { created: fx.epoch(), ..will.message.view() };
         self.source.will_of = owner;
         self.publish_local(&message, fx);
@@ -242,7 +242,7 @@ impl Shard {
     }
 
     /// A copy of a client for the events of its will, if an observer may want them.
-    fn observed_owner(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
+    pub(super) fn observed_owner(&self, will: &Will, client: &Client) -> Option<OwnedProfile> {
         self.subscriptions.selection().may_watch(will.message.view().topic).then(|| OwnedProfile::of(client))
     }
 

@@ -34,7 +34,8 @@ impl Shard {
                 Pending::Decline { .. }
                 | Pending::Adopt { .. }
                 | Pending::Subscribe { .. }
-                | Pending::Settle { .. },
+                | Pending::Settle { .. }
+                | Pending::SettleStored { .. },
             )
             | None => {}
         }

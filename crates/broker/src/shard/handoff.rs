@@ -20,7 +20,7 @@
 //! | 4, 5 | takes over, as on one node | that node gets the session after step 7 | step 7 without late messages |
 //!
 //! `merge.rs` does the same for a client that has a session on both nodes, `peers.rs` tells of claims and lost nodes, and
-//! `snapshot.rs` turns a session into a value and back.
+//! `snapshot.rs` turns a session into a value and back. `push.rs` begins a handoff without a client.
 
 use std::sync::Arc;
 
@@ -30,17 +30,17 @@ use mqtt::{Now, Reason};
 
 use super::Shard;
 use crate::client::{Arriving, ArrivingStep, Client, Fetching, Leaving, LeavingStep, SessionRequest, State};
-use crate::effects::{Effects, Extent};
+use crate::effects::{Effects, Extent, Wait};
 use crate::event::{Cause, SessionChange};
 use crate::mailbox::QueuedMessage;
 use crate::migration::{HandoffMessage, MovingSession};
 use crate::pending::Pending;
 use crate::pending_conn::{PendingConn, WaitingConn};
-use crate::registry::Absence;
+use crate::registry::{Absence, pushed_claim};
 use crate::routes::Destination;
 
 /// Milliseconds that a connection waits for its session from a peer.
-const FETCH_LIMIT_MS: u64 = 15_000;
+pub(super) const FETCH_LIMIT_MS: u64 = 15_000;
 /// Milliseconds that the old node keeps a session that it has given away, at most.
 const LEAVING_LIMIT_MS: u64 = 30_000;
 /// Milliseconds that the new node waits for late messages, at most.
@@ -65,7 +65,7 @@ impl Shard {
         let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
         self.claim(&id.as_str().into(), Some(stamp), fx);
         match owner {
-            Some((peer, _)) => self.ask_for_session(peer, pending, stamp, now, fx),
+            Some(owner) => self.ask_for_session(owner, pending, stamp, now, fx),
             None => self.begin_session(pending, stamp, now, fx),
         }
     }
@@ -73,7 +73,7 @@ impl Shard {
     /// Step 2, ask. A client with a clean start waits too: the old session has to end first.
     fn ask_for_session(
         &mut self,
-        from: Destination,
+        (from, old_stamp): (Destination, Stamp),
         pending: PendingConn,
         stamp: Stamp,
         now: Now,
@@ -89,6 +89,8 @@ impl Shard {
             waiting: None,
             give_up_at: now.plus(FETCH_LIMIT_MS),
             next: None,
+            old_stamp,
+            offered: None,
         };
         let mut client = Client::new(&pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
         if let State::Fetching(fetching) = &mut client.state {
@@ -182,7 +184,14 @@ impl Shard {
                     }),
                 }
             }
-            (HandoffMessage::Give(_) | HandoffMessage::Settled, None) => {}
+            (HandoffMessage::Offer(offer), _) => self.session_offered(from, client, offer, now, fx),
+            (HandoffMessage::OfferDeclined, Some(slot)) => self.pushes.decline(slot, from),
+            (HandoffMessage::Will { due_in_ms, header }, _) => {
+                self.will_offered(from, client, header, now.plus(due_in_ms), fx)
+            }
+            (HandoffMessage::WillAnswer { is_taken }, _) => self.held_wills.answered(client, from, is_taken),
+            (HandoffMessage::WillCancelled(stamp), _) => self.cancel_held_will(client, stamp, fx),
+            (HandoffMessage::Give(_) | HandoffMessage::Settled | HandoffMessage::OfferDeclined, None) => {}
         }
     }
 }
@@ -327,8 +336,12 @@ impl Shard {
         let client = &mut self.clients[slot];
         let State::Leaving(leaving) = &mut client.state else { return };
         let (late, waiting) = (std::mem::take(&mut leaving.late), leaving.next.take());
+        // A client gets no message before all nodes know the claim of its connection.
+        let had_no_client = absence == Some(Absence::Ended)
+            && self.registry.claim_of(leaving.to, &client.id) == Some(pushed_claim(client.stamp));
         client.state = State::Disconnected(Box::new(std::mem::take(&mut leaving.kept)));
-        if let Some(absence) = absence {
+        self.clients.note_change(slot);
+        if let Some(absence) = absence.filter(|_| !had_no_client) {
             self.keep_given_in_doubt(slot, absence, fx);
         }
         for queued in late {
@@ -371,11 +384,13 @@ impl Shard {
         if fetching.request != request {
             return;
         }
-        // The session may have been refused to an older connection of the client, which has connected here again since.
+        // The session may have been refused to an older connection of the client, which has connected here again since. Or the
+        // request has crossed a push, and the other node of that push has the session.
         if session.is_none()
-            && fetching.stamp < client.stamp
             && let Some(waiting) = &fetching.waiting
-            && let Some((owner, _)) = self.registry.owner(&client.id)
+            && let Some((owner, claimed)) = self.registry.owner(&client.id)
+            && (fetching.stamp < client.stamp
+                || (owner != fetching.from && claimed.time == fetching.old_stamp.time))
         {
             (fetching.discard, fetching.stamp) = (waiting.pending.clean_start, client.stamp);
             (fetching.from, fetching.request) = (owner, self.rng.next());
@@ -435,7 +450,14 @@ impl Shard {
         let give_up_at = now.plus(ARRIVING_LIMIT_MS);
         let arriving = Arriving::new(from, request, ArrivingStep::TakenIn, give_up_at);
         self.clients[slot].arriving = Some(Box::new(arriving));
+        let offered = match &mut self.clients[slot].state {
+            State::Fetching(fetching) => fetching.offered.take(),
+            _ => None,
+        };
         let inflight = self.restore(slot, session, now, fx);
+        if let Some(timers) = offered {
+            self.clients[slot].continue_timers(timers);
+        }
         match waiting {
             Some(waiting) => self.let_in(slot, waiting, Some(inflight), now, fx),
             None => {
@@ -482,6 +504,17 @@ impl Shard {
             self.stats.session_created += 1;
         }
         self.welcome(slot, &pending, is_present, now, fx);
+    }
+
+    /// The old node removes a stored session from its disk in step 6, so the session has to be on this one before.
+    pub(super) fn settle_when_stored(&mut self, slot: u32, request: u64, fx: &mut impl Effects) {
+        if self.clients.get(slot).is_some_and(|client| client.is_stored) {
+            let ticket = self.pending.ticket();
+            if fx.sessions_stored(ticket) == Wait::Later {
+                return self.pending.insert(ticket, Pending::SettleStored { slot, request });
+            }
+        }
+        self.announce_settled(slot, request, fx);
     }
 
     /// Step 5, settle: all nodes know the new routes.

@@ -29,6 +29,7 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         self.registry.claim(peer, client, stamp);
+        self.cancel_held_will(client, stamp, fx);
         self.yield_to(client, stamp, now, fx);
     }
 
@@ -49,6 +50,8 @@ impl Shard {
     /// A peer had counted this node as down, though it was running: messages to it are lost. Requests without an answer are
     /// repeated; it does no harm if the peer has got them.
     pub fn peer_interrupted(&mut self, peer: Destination, fx: &mut impl Effects) {
+        self.pushes.give_up_on(peer);
+        self.held_wills.take_back_from(peer);
         for (_, client) in self.clients.iter() {
             if let State::Fetching(fetching) = &client.state
                 && fetching.from == peer
@@ -68,6 +71,8 @@ impl Shard {
     /// A peer does not serve any more: its claims do not count, and handoffs with it end.
     pub fn peer_masked(&mut self, peer: Destination, absence: Absence, now: Now, fx: &mut impl Effects) {
         self.registry.mask(peer, absence);
+        self.pushes.give_up_on(peer);
+        self.held_wills.take_back_from(peer);
         self.note_cut(now);
         for slot in self.clients.slots() {
             if absence == Absence::OutOfReach && self.clients.contains(slot) {
@@ -138,7 +143,7 @@ impl Shard {
     pub(super) fn limit_if_superseded(&mut self, slot: u32, now: Now) {
         let client = &mut self.clients[slot];
         if let State::Disconnected(kept) = &mut client.state
-            && self.registry.owner(&client.id).is_some_and(|(_, claimed)| claimed > client.stamp)
+            && self.registry.reconnected_to(&client.id, client.stamp).is_some()
         {
             let until = now.plus(SUPERSEDED_MS);
             kept.ends_at = Some(kept.ends_at.map_or(until, |at| at.min(until)));

@@ -3,6 +3,7 @@
 mod absent;
 mod bursts;
 mod delaying;
+mod evacuating;
 mod events;
 mod exclusive;
 mod harness;

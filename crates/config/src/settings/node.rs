@@ -36,6 +36,15 @@ settings! {
         io_uring: bool = flag, ["node.io_uring": Flag = "on"];
         /// Number of threads that serve clients; 0 is one for each core.
         shards: usize = number, ["node.shards": Integer = "0" where between::<0, 256>];
+        /// Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time
+        /// that the load balancer needs to take a node out.
+        stop_wait_health_check: Duration = stop_time, ["node.stop_wait_health_check": Duration = "0s" @ AtOnce];
+        /// Longest time of a stop, in which clients and sessions move to the other nodes. A node with nothing to hand over stops at once.
+        /// Keep it below the time after which the process is killed, such as the grace period of a pod.
+        stop_timeout: Duration = |it| stop_limit(it, stop_wait_health_check), ["node.stop_timeout": Duration = "30s" @ AtOnce];
+        /// Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait
+        /// for it.
+        stop_will_delay: Duration = stop_time, ["node.stop_will_delay": Duration = "10s" @ AtOnce];
         /// Address on which this node listens for its peers.
         dist_use_interface: IpAddr = |it| interface(it, transport), ["node.dist_use_interface": Text where ip_address];
         /// First and last port for peers in epmd mode.
@@ -170,6 +179,19 @@ fn port_range([min, max]: &[Setting; 2]) -> (u16, u16) {
     let last = max.parse(value::number).filter(|_| first != 0).unwrap_or(first);
     max.require(last >= first, "must not be less than node.dist_listen_min");
     (first, last)
+}
+
+fn stop_time(setting: &Setting) -> Duration {
+    let time = duration(setting);
+    setting.require(time <= Duration::from_secs(86_400), "must be at most 1d");
+    time
+}
+
+fn stop_limit(setting: &Setting, health_check: Duration) -> Duration {
+    let limit = stop_time(setting);
+    let is_enough = limit.saturating_sub(health_check) >= Duration::from_secs(2);
+    setting.require(is_enough, "must be at least 2s more than node.stop_wait_health_check");
+    limit
 }
 
 /// Returns zero for `off`.

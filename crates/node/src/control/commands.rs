@@ -61,6 +61,9 @@ impl Control {
                 nodes.retain(|node| NodeName::parse(node).is_ok_and(is_duplicate));
                 answer(reply, nodes);
             }
+            ControlCommand::Stances(reply) => self.ask_stances(reply),
+            ControlCommand::HasQueuedHandoffs(reply) => answer(reply, !self.fx.handoffs.is_empty()),
+            ControlCommand::CatchUp(reply) => answer(reply, self.catch_up()),
             ControlCommand::UnreachedNodes(reply) => answer(reply, self.unreached()),
             ControlCommand::LaneLags(lags) => self.report_lags(&lags),
             ControlCommand::Links { backlogs, reply } => answer(reply, self.member_links(&backlogs)),

@@ -33,8 +33,8 @@ use super::peers::{PeerState, Peers};
 use super::sync::PendingSyncs;
 use super::sys_filters::SysFilters;
 use super::wire_ids::{
-    CAN_REPLICATE, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS, REQUEST_API,
-    REQUEST_SYNC, ROUTES,
+    CAN_REPLICATE, CAN_TAKE_OFFERS, CAST_CONNECT_LANE, CAST_MOVES, CLIENTS, EXCLUSIVE, GROUPS, HOLDERS,
+    REQUEST_API, REQUEST_STANCE, REQUEST_SYNC, ROUTES,
 };
 use crate::events::{NodeEvent, Watchers};
 use crate::shard::Shared;
@@ -76,6 +76,7 @@ pub(super) struct Deferred {
     pub(super) wipe: Option<Wipe>,
     /// Encoded moves for all peers.
     pub(super) moves: Vec<u8>,
+    pub(super) stance_requests: Vec<IncomingRequest>,
     pub(super) api_requests: Vec<(IncomingRequest, Vec<u8>)>,
 }
 
@@ -122,7 +123,7 @@ impl NodeFx {
             incarnation: identity.incarnation,
             cluster: identity.cluster,
             cookies: self.dialer.bus.cookies.clone(),
-            capabilities: CAN_REPLICATE,
+            capabilities: CAN_REPLICATE | CAN_TAKE_OFFERS,
             standing: Standing { is_blank: true, ..Standing::default() },
         });
     }
@@ -317,6 +318,7 @@ impl Effects for NodeFx {
     fn request(&mut self, asked: IncomingRequest, kind: u16, body: &[u8]) {
         match kind {
             REQUEST_SYNC => self.syncs.receive(asked, body),
+            REQUEST_STANCE => self.deferred.stance_requests.push(asked),
             REQUEST_API => self.deferred.api_requests.push((asked, body.to_vec())),
             // A request of a later version. The sender reaches its time limit, and treats that as an answer.
             _ => {}

@@ -18,6 +18,7 @@ use serde_json::Value;
 use tokio::sync::oneshot;
 
 use crate::alarms::Alarm;
+use crate::availability::Stance;
 use crate::shard::lanes::LaneBacklog;
 use crate::shard::message::{LaneOut, Note, Reply};
 use crate::status::{ClusterEvent, ClusterStatus, Link};
@@ -85,6 +86,12 @@ pub enum ControlCommand {
         nodes: Vec<String>,
         reply: Reply<Vec<String>>,
     },
+    /// Asks all members that may run whether they take sessions.
+    Stances(Reply<Vec<PeerStance>>),
+    /// `true` if handoff messages wait for capacity on a link.
+    HasQueuedHandoffs(Reply<bool>),
+    /// The progress of a starting node in learning the tables of its peers.
+    CatchUp(Reply<CatchUp>),
     /// Running members to which this node has no data lane.
     UnreachedNodes(Reply<Vec<String>>),
     /// Milliseconds for which messages of each shard have waited for each peer.
@@ -110,6 +117,24 @@ pub enum ControlCommand {
     StartAnew,
     Records(RecordCommand),
     Alarms(AlarmCommand),
+}
+
+/// A member, and whether it takes sessions.
+#[derive(Clone, Debug)]
+pub struct PeerStance {
+    pub name: String,
+    pub destination: Destination,
+    pub stance: Stance,
+}
+
+/// The steps in which a node that has started learns the routes and the client ids of its peers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CatchUp {
+    /// A member has neither answered nor refused a connection yet.
+    Connecting,
+    /// The tables of a running member are in transit.
+    Copying,
+    Done,
 }
 
 /// The cluster as this node sees it, in numbers.

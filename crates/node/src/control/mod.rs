@@ -28,6 +28,7 @@ mod probe;
 mod recent_events;
 mod records;
 mod replica_view;
+mod stances;
 mod state_file;
 mod sync;
 mod sys_filters;
@@ -35,6 +36,7 @@ mod wipe;
 pub mod wire;
 pub mod wire_ids;
 
+use std::collections::HashSet;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -113,6 +115,9 @@ pub struct Control {
     /// Time of the latest periodic work.
     periodic_at: u64,
     replica_view: ReplicaView,
+    /// Nodes whose last link was that of a release without offers.
+    outdated: HashSet<cluster::NodeId>,
+    shared: Arc<Shared>,
     has_replicated_sessions: Arc<AtomicBool>,
     /// True from a start with sessions on disk until a wipe.
     has_stored_sessions: bool,
@@ -152,6 +157,8 @@ impl Control {
             discovers,
             periodic_at: 0,
             replica_view: ReplicaView::default(),
+            outdated: HashSet::new(),
+            shared: parts.shared.clone(),
             has_replicated_sessions: parts.shared.has_replicated_sessions.clone(),
             has_stored_sessions: parts.has_stored_sessions,
             waits_for_join: false,
@@ -224,6 +231,7 @@ impl Control {
                     return;
                 };
                 self.replica_view.note_link(&peer);
+                self.note_release(&peer);
                 self.update_rank();
                 self.node.link_up(link, dial, &peer, now, &mut self.fx);
                 if !rest.is_empty() {
@@ -295,6 +303,7 @@ impl Control {
         self.finish_exclusive_rounds(now);
         self.fx.interest.publish(&self.fx.shards);
         self.answer_peer_syncs();
+        self.answer_stance_requests();
         for (request, body) in std::mem::take(&mut self.fx.deferred.api_requests) {
             self.fx.watchers.notify(NodeEvent::PeerQuery { request, body: &body });
         }

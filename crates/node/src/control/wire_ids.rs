@@ -27,6 +27,8 @@ pub const ACCESS: MapId = MapId(2);
 
 /// Capability: the node takes part in replicated sessions.
 pub const CAN_REPLICATE: u64 = 1;
+/// Capability: the node answers [`REQUEST_STANCE`], and knows offers of sessions and wills.
+pub const CAN_TAKE_OFFERS: u64 = 1 << 1;
 
 /// Cast: a whole handoff message.
 pub const CAST_HANDOFF: u16 = 1;
@@ -42,3 +44,5 @@ pub const CAST_MOVES: u16 = 6;
 pub const REQUEST_SYNC: u16 = 1;
 /// Request of the layer that answers operators; JSON.
 pub const REQUEST_API: u16 = 2;
+/// Request: the answer is the [`crate::availability::Stance`] of the receiver, in one byte.
+pub const REQUEST_STANCE: u16 = 3;

@@ -8,10 +8,6 @@ use tokio::time::{Instant, timeout_at};
 use super::{ReplicaMessage, ask, is_wanted, until};
 use crate::shard::message::{ShardCommand, ShardHandle, ShardMessage};
 
-/// Times after the beginning of a stop by which the sessions have to be in the Raft log, and the others have to do without this node.
-const ADOPT_LIMIT: Duration = Duration::from_secs(4);
-const STOP_LIMIT: Duration = Duration::from_millis(7_500);
-
 /// Has all persistent sessions of this node replicated from now on. Returns the number that are not yet.
 pub async fn adopt_all(shards: &[ShardHandle]) -> usize {
     shards[0].sender.send(ShardMessage::Replica(ReplicaMessage::Want));
@@ -24,7 +20,7 @@ pub async fn adopt_all(shards: &[ShardHandle]) -> usize {
 
 /// A node that is restarted to switch to `quorum` would lose the sessions in its memory. Its file has the new setting then, or
 /// another node runs with it.
-pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, began: Instant) {
+pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, deadline: Instant) {
     let next = || config::load(&settings.root, &config::Environment::of_process());
     if is_wanted(settings)
         || !(ask(shards, ReplicaMessage::IsWantedByOthers).await == Some(true)
@@ -37,7 +33,7 @@ pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, beg
         if sessions == 0 {
             return;
         }
-        if Instant::now() >= began + ADOPT_LIMIT {
+        if Instant::now() >= deadline {
             return tracing::error!(
                 sessions,
                 "sessions are not replicated yet, and those in memory end with this node: run `emqx_ctl durable adopt` before the next \
@@ -49,9 +45,9 @@ pub async fn adopt_if_switching(shards: &[ShardHandle], settings: &Settings, beg
 }
 
 /// Waits until the voters that stay are a quorum without this node.
-pub async fn before_stop(shards: &[ShardHandle], began: Instant) {
+pub async fn before_stop(shards: &[ShardHandle], deadline: Instant) {
     let handed_over = until(shards, |reply| ReplicaMessage::SetStopping(true, reply));
-    if timeout_at(began + STOP_LIMIT, handed_over).await.is_err() {
+    if timeout_at(deadline, handed_over).await.is_err() {
         tracing::error!(
             "the other nodes have not taken over the replicated sessions in time. If `emqx_ctl durable status` shows no quorum there, \
              start this node again and wait until they have caught up"

@@ -82,6 +82,9 @@ pub fn admit(
     if shared.is_closed.load(Ordering::Acquire) {
         return Err(Reason::ServerUnavailable);
     }
+    if let Some(reason) = shared.service.read().refusal() {
+        return Err(reason);
+    }
     // Another client may come for its queue, which frees memory. Its shard decides.
     if connect.clean_start && shared.memory.pressure() >= Pressure::Admission {
         return Err(Reason::ServerBusy);

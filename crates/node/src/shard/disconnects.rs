@@ -71,7 +71,7 @@ pub(super) fn client_ended(client: &ClientIdentity<'_>, cause: Cause, packet: Op
         Cause::Refused(_) | Cause::ListenerRemoved => {
             tracing::info!(clientid, %peer, reason, "a client was disconnected")
         }
-        Cause::Normal | Cause::Lost | Cause::Stopping => {
+        Cause::Normal | Cause::Lost | Cause::Stopping | Cause::Evacuated => {
             tracing::debug!(clientid, %peer, reason, "a client's connection has ended");
         }
     }

@@ -455,6 +455,16 @@ impl Effects for ShardEffects {
         Wait::Later
     }
 
+    fn sessions_stored(&mut self, ticket: Ticket) -> Wait {
+        let sender = self.siblings[usize::from(self.destination.number())].sender.clone();
+        self.shared.session_logs.when_stored(Box::new(move || sender.send(ShardMessage::RoutesIn(ticket))));
+        Wait::Later
+    }
+
+    fn takes_offer(&self, bytes: u64) -> bool {
+        self.shared.takes_offer(bytes)
+    }
+
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
         self.notes.push(Note::Claim { client: Arc::clone(client), stamp });
     }
@@ -656,6 +666,7 @@ mod tests {
             control: ControlHandle { sender: control },
             has_peers: Arc::default(),
             is_closed: Arc::default(),
+            service: Default::default(),
             is_sys_wanted: Arc::default(),
         };
         let shards = [(); 2].map(|()| crate::shard::prepare().expect("a shard"));

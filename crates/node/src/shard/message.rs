@@ -200,6 +200,14 @@ pub enum ClientCommand {
     Ban { kind: Kind, who: String },
     /// Ends a client and its session, because memory is short.
     Evict { client: Arc<str>, reply: Reply<()> },
+    /// See [`broker::Shard::evict_clients`].
+    SendAway { count: usize, eviction: broker::Eviction, reply: Reply<usize> },
+    /// See [`broker::Shard::begin_push`].
+    BeginPush { count: usize, recipients: Vec<Destination> },
+    /// See [`broker::Shard::continue_push`].
+    ContinuePush { batch: usize, reply: Reply<Option<broker::Moves>> },
+    /// See [`broker::Shard::pass_on_wills`].
+    PassOnWills(Vec<Destination>),
     /// The clients for which most memory is used.
     LargestClients { count: usize, reply: Reply<LargestClients> },
     /// Clients whose output the kernel does not take, in zones with `conn_congestion.alarm`.
@@ -253,6 +261,8 @@ pub enum ShardCommand {
     Unlisten { listener: Arc<String>, reply: Reply<()> },
     /// Accepts clients on this socket, in place of an earlier one of the listener.
     Listen(Arc<Listener>, ListenSocket),
+    /// Closes all listeners. Their clients stay.
+    UnlistenAll(Reply<()>),
     /// Closes all listeners and tells all clients that the node stops.
     Drain(Reply<()>),
     /// Number of connections with output that the kernel has not taken yet.

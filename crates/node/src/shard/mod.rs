@@ -27,7 +27,7 @@ pub(crate) mod view;
 mod worker;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use auth::AccessControl;
 use broker::routes::Interest;
@@ -36,6 +36,7 @@ use platform::Clock;
 use platform::disk::Disk;
 use platform::double_buffer::Reader;
 
+use crate::availability::ServiceState;
 use crate::control::message::ControlHandle;
 use crate::delayed::Delayed;
 use crate::events::Watchers;
@@ -85,4 +86,17 @@ pub struct Shared {
     pub is_closed: Arc<AtomicBool>,
     /// Whether a client in the cluster subscribes to `$SYS` topics about clients.
     pub is_sys_wanted: Arc<AtomicBool>,
+    /// Whether the node starts, serves, is drained or stops.
+    pub service: RwLock<ServiceState>,
+}
+
+impl Shared {
+    /// Whether the node takes a session of this size that a peer offers.
+    pub(crate) fn takes_offer(&self, bytes: u64) -> bool {
+        // The session and the message that brings it are in memory at the same time.
+        self.memory.has_capacity_for(bytes.saturating_mul(2))
+            && self.service.read().is_serving()
+            && !self.is_closed.load(Ordering::Acquire)
+            && !(self.stores_sessions && self.disk.is_stuck())
+    }
 }

@@ -44,7 +44,7 @@ use broker::routes::Destination;
 use broker::{Cause, ConnId, Effects as _, Input, Pressure, Shard, ShardConfig};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
-use mqtt::session::{OutputBuffer, refuse};
+use mqtt::session::OutputBuffer;
 use mqtt::{Now, Reason, Version};
 use net::listen::ListenSocket;
 use net::socket::Socket;

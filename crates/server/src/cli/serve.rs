@@ -12,6 +12,7 @@ use rustix::process::{Resource, Rlimit};
 
 use super::lock::{self, LockError};
 use super::{Install, NOT_RUNNING_YET, Node, PRODUCT, Ready, StartError, VERSION, full_disk, texts};
+use crate::stop_progress::ProgressReader;
 use config::{Secret, Settings, shipped};
 
 /// The hidden command of the process in the background.
@@ -310,17 +311,21 @@ pub(super) fn stop(install: &Install) -> Result<(), String> {
         ));
     }
     let process = i32::try_from(pid).ok().and_then(rustix::process::Pid::from_raw).ok_or(NOT_RUNNING_YET)?;
+    let mut progress = ProgressReader::new(data_dir);
     rustix::process::kill_process(process, rustix::process::Signal::TERM)
         .map_err(|error| format!("Graceful shutdown failed PID=[{pid}]: {error}"))?;
-    // A stop takes some seconds, and longer if a slow disk delays the last records.
-    let seconds = install.environment.seconds("EMQX_WAIT_FOR_STOP").unwrap_or(120);
+    let chosen = install.environment.seconds("EMQX_WAIT_FOR_STOP");
     let began = std::time::Instant::now();
     while lock::holder(data_dir) == Some(Some(pid)) {
+        progress.news().into_iter().for_each(super::warn);
+        // A slow disk may delay the end of the process beyond the limit of the node.
+        let seconds = chosen.unwrap_or(progress.limit_secs.saturating_add(120));
         if began.elapsed().as_secs() >= seconds {
             super::print(&format!("ERROR: {pid} is still around"));
             return Err(format!("Stop failed, dangling after {seconds} seconds"));
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+    progress.news().into_iter().for_each(super::warn);
     Ok(())
 }

@@ -24,7 +24,7 @@ const COMMANDS: &[Help] = &[
     Help {
         words: "stop",
         about: "stop the node",
-        more: "It waits until the process has ended, at most EMQX_WAIT_FOR_STOP seconds (120).",
+        more: "In a cluster its clients and sessions first move to the other nodes, within node.stop_timeout.\nIt waits until the process has ended, at most EMQX_WAIT_FOR_STOP seconds (120 more than that setting).",
     },
     Help {
         words: "restart",

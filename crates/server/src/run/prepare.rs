@@ -95,6 +95,7 @@ impl PreparedNode {
             watchers: Default::default(),
             has_peers: Arc::new(AtomicBool::new(false)),
             is_closed: Arc::new(AtomicBool::new(false)),
+            service: Default::default(),
             is_sys_wanted: Arc::new(AtomicBool::new(false)),
         });
 

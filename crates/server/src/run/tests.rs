@@ -86,7 +86,7 @@ fn sessions_without_a_socket_count_for_their_listener_and_end_with_a_drain() {
         let clients = [connect(node, b'a').await, connect(node, b'b').await];
         assert_eq!(open(node).err(), Some("max_connections"));
         assert_eq!(node.query(|view| view.gauges().connections).await.iter().sum::<u64>(), 2);
-        node.drain().await;
+        node.drain(Duration::from_secs(4)).await;
         for client in clients {
             assert_eq!(client.receive().await, Err(Closed));
         }

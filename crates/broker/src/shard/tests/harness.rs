@@ -45,6 +45,9 @@ pub struct Driver {
     pub stored: VecDeque<Ticket>,
     pub retained: Retained,
     pub disk: Wait,
+    /// While this is set, the session log does not reach the disk, and the tickets of its waits collect here.
+    pub unsynced: Option<Vec<Ticket>>,
+    pub takes_offers: bool,
     /// Delayed messages with their time, and their maximum number.
     pub delayed: Vec<(u64, Message)>,
     pub delayed_max: usize,
@@ -77,6 +80,8 @@ impl Driver {
             stored: VecDeque::new(),
             retained: Retained::default(),
             disk: Wait::Over,
+            unsynced: None,
+            takes_offers: true,
             delayed: Vec::new(),
             delayed_max: 2,
             routes: Wait::Later,
@@ -146,6 +151,16 @@ impl Effects for Driver {
         }
         self.tickets.push_back((extent, ticket));
         Wait::Later
+    }
+
+    fn sessions_stored(&mut self, ticket: Ticket) -> Wait {
+        let Some(tickets) = &mut self.unsynced else { return Wait::Over };
+        tickets.push(ticket);
+        Wait::Later
+    }
+
+    fn takes_offer(&self, _: u64) -> bool {
+        self.takes_offers
     }
 
     fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {

@@ -85,6 +85,10 @@ impl Worker {
                 answer(reply, ());
             }
             ShardCommand::Listen(listener, socket) => self.listen(listener, socket),
+            ShardCommand::UnlistenAll(reply) => {
+                self.listeners.clear();
+                answer(reply, ());
+            }
             ShardCommand::Drain(reply) => {
                 self.listeners.clear();
                 shard.drain(now, fx);
@@ -102,7 +106,7 @@ impl Worker {
                 }
                 answer(reply, ());
             }
-            ShardCommand::DisconnectAll => shard.drain(now, fx),
+            ShardCommand::DisconnectAll => shard.disconnect_all(now, fx),
             ShardCommand::Wipe(reply) => {
                 shard.wipe(now, fx);
                 answer(reply, ());
@@ -173,6 +177,14 @@ impl Worker {
                 shard.evict(&client, now, fx);
                 answer(reply, ());
             }
+            ClientCommand::SendAway { count, eviction, reply } => {
+                answer(reply, shard.evict_clients(count, &eviction, now, fx))
+            }
+            ClientCommand::BeginPush { count, recipients } => shard.begin_push(count, recipients),
+            ClientCommand::ContinuePush { batch, reply } => {
+                answer(reply, shard.continue_push(batch, now, fx))
+            }
+            ClientCommand::PassOnWills(recipients) => shard.pass_on_wills(&recipients, now, fx),
             ClientCommand::LargestClients { count, reply } => {
                 answer(reply, shard.greediest(count, |conn| fx.outs[conn.0 as usize].out.len()));
             }

@@ -2,7 +2,7 @@
 
 use auth::{ClientProfile, Mechanism, SlowAnswer, SlowCheck};
 use broker::{ConnInfo, Endpoint, EventKind};
-use mqtt::session::ClientCapabilities;
+use mqtt::session::{ClientCapabilities, redirect};
 
 use super::super::authentication;
 use super::super::connect_packet::{self, Admitted};
@@ -228,7 +228,9 @@ impl Worker {
     /// Answers with a refusal. The client id may have moved out of `login`.
     fn refuse(&mut self, at: u32, login: &Login, client_id: &str, reason: Reason, now: Now) {
         self.report_refused(at, &mqtt::packet::Connect { client_id, ..login.packet() }, reason);
-        refuse(&login.packet(), reason, self.effects.out(ConnId(at)));
+        let reference =
+            self.shared.service.read().server_reference().filter(|_| reason == Reason::UseAnotherServer);
+        redirect(&login.packet(), reason, reference.as_deref(), self.effects.out(ConnId(at)));
         self.close_refused(at, reason, now);
     }
 

@@ -1,0 +1,180 @@
+//! Eviction: the node sends connected clients to other nodes, and gives them time to arrive before their wills are published.
+//!
+//! A session that its client will resume keeps the will, with a longer delay. Any other session ends at the latest with the next
+//! CONNECT, which would publish the will. So [`crate::held_wills`] keeps that will until a node claims the client id again.
+
+use std::sync::Arc;
+
+use cluster::Stamp;
+use mqtt::{Now, Reason};
+
+use super::Shard;
+use crate::client::{Client, State, Will};
+use crate::effects::Effects;
+use crate::event::Cause;
+use crate::held_wills::HeldWill;
+use crate::migration::HandoffMessage;
+use crate::routes::Destination;
+use crate::session_log::{Header, encode_header};
+
+/// The terms on which clients are sent away.
+#[derive(Clone, Debug, Default)]
+pub struct Eviction {
+    /// The node stops: clients of 5.0 get reason code 0x8B instead of 0x9C.
+    pub is_stop: bool,
+    pub server_reference: Option<Arc<str>>,
+    /// Time for a client to connect again before its will is published.
+    pub will_grace_secs: u32,
+}
+
+/// The clients that depend on a shard or a node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Occupancy {
+    pub connections: u64,
+    /// Sessions without a connection, also those in transit. Replicated ones do not count.
+    pub sessions: u64,
+    /// Wills of evicted clients that are not part of a session.
+    pub wills: u64,
+}
+
+impl Shard {
+    /// Counts the clients in constant time.
+    pub fn occupancy(&self) -> Occupancy {
+        let connections = self.clients.connected;
+        Occupancy {
+            connections,
+            sessions: self.clients.len() as u64 - connections,
+            wills: self.held_wills.len() as u64,
+        }
+    }
+
+    /// Disconnects up to `count` clients, and returns their number. The newest go first: in a rolling restart they have moved before,
+    /// and a load balancer sends the first ones to the node that has just restarted.
+    pub fn evict_clients(
+        &mut self,
+        count: usize,
+        eviction: &Eviction,
+        now: Now,
+        fx: &mut impl Effects,
+    ) -> usize {
+        if self.eviction_order.is_empty() && self.clients.connected > 0 {
+            let connected = self.clients.iter().filter(|(_, client)| client.is_connected());
+            self.eviction_order = connected.map(|(slot, client)| (client.serial, slot)).collect();
+            self.eviction_order.sort_unstable();
+        }
+        let mut evicted = 0;
+        while evicted < count
+            && let Some((serial, slot)) = self.eviction_order.pop()
+        {
+            if self.clients.still_connected(slot, serial).is_some() {
+                self.evict_client(slot, eviction, now, fx);
+                evicted += 1;
+            }
+        }
+        evicted
+    }
+
+    fn evict_client(&mut self, slot: u32, eviction: &Eviction, now: Now, fx: &mut impl Effects) {
+        // Without the registry this node would not learn that the client is back.
+        if self.settings.registry && eviction.will_grace_secs > 0 {
+            self.postpone_will(slot, eviction.will_grace_secs, now);
+        }
+        let (reason, cause) = match eviction.is_stop {
+            true => (Reason::ServerShuttingDown, Cause::Stopping),
+            false => (Reason::UseAnotherServer, Cause::Evacuated),
+        };
+        if let State::Connected { conn, session } = &mut self.clients[slot].state {
+            session.redirect(reason, eviction.server_reference.as_deref(), fx.out(*conn));
+        }
+        // The output is closed, so it gets no second DISCONNECT.
+        self.dismiss(slot, reason, cause, now, fx);
+    }
+
+    fn postpone_will(&mut self, slot: u32, grace_secs: u32, now: Now) {
+        if !self.is_will_allowed(slot, now) {
+            return;
+        }
+        let client = &mut self.clients[slot];
+        let Some(will) = &mut client.will else { return };
+        will.delay = will.delay.min(client.expiry).max(grace_secs);
+        if client.info.clean_start || client.expiry < grace_secs {
+            let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
+            encode_header(client, &mut header);
+            client.will = None;
+            self.held_wills.insert(
+                Arc::clone(&client.id),
+                HeldWill { stamp: client.stamp, due_at, header: header.into() },
+            );
+        }
+    }
+
+    /// Notes a new connection, which may be that of an evicted client.
+    #[inline]
+    pub(super) fn note_return(&mut self, slot: u32, fx: &mut impl Effects) {
+        self.eviction_order = Vec::new();
+        if self.held_wills.len() > 0 {
+            let id = Arc::clone(&self.clients[slot].id);
+            self.cancel_held_will(&id, self.clients[slot].stamp, fx);
+        }
+    }
+
+    pub(super) fn cancel_held_will(&mut self, client: &str, claim: Stamp, fx: &mut impl Effects) {
+        // The connection may be over when the will reaches the peer, which then finds no claim.
+        if let Some(peer) = self.held_wills.cancel(client, claim) {
+            HandoffMessage::WillCancelled(claim).send(peer, client, fx);
+        }
+    }
+
+    /// Sends some held wills to one of these peers, as this node stops. A will counts as held until the peer has confirmed it.
+    pub fn pass_on_wills(&mut self, recipients: &[Destination], now: Now, fx: &mut impl Effects) {
+        let Some(&to) = recipients.get(self.rng.next() as usize % recipients.len().max(1)) else { return };
+        while let Some((client, will)) = self.held_wills.send_next(to) {
+            HandoffMessage::Will { due_in_ms: will.due_at.since(now), header: &will.header }
+                .send(to, client, fx);
+        }
+    }
+
+    pub(super) fn will_offered(
+        &mut self,
+        from: Destination,
+        client: &str,
+        header: &[u8],
+        due_at: Now,
+        fx: &mut impl Effects,
+    ) {
+        let Some(Header { stamp, .. }) = Header::decode(header) else {
+            self.stats.frames_bad += 1;
+            return;
+        };
+        let is_taken = self.takes_offer(header.len() as u64, fx) && !self.held_wills.is_full();
+        if is_taken {
+            self.held_wills.insert(client.into(), HeldWill { stamp, due_at, header: header.into() });
+            let own = self.clients.find(client).map(|slot| self.clients[slot].stamp);
+            if let Some(claim) = own.max(self.registry.owner(client).map(|(_, claim)| claim)) {
+                self.cancel_held_will(client, claim, fx);
+            }
+        }
+        HandoffMessage::WillAnswer { is_taken }.send(from, client, fx);
+    }
+
+    pub(super) fn publish_due_wills(&mut self, now: Now, fx: &mut impl Effects) {
+        while let Some((client, will)) = self.held_wills.take_due(now) {
+            self.publish_held_will(&client, &will, fx);
+        }
+    }
+
+    /// Publishes all held wills, as no node would do so later.
+    pub(super) fn publish_held_wills(&mut self, fx: &mut impl Effects) {
+        for (client, will) in self.held_wills.take_all() {
+            self.publish_held_will(&client, &will, fx);
+        }
+    }
+
+    fn publish_held_will(&mut self, client: &str, held: &HeldWill, fx: &mut impl Effects) {
+        let Some(mut header) = Header::decode(&held.header) else { return };
+        let Some((message, delay)) = header.will.take() else { return };
+        let owner = Client::stored(client.to_owned(), &header, self.settings.zone(&header.zone));
+        let will = Will { message, delay, verdict: None };
+        self.publish_will(&will, self.observed_owner(&will, &owner), fx);
+    }
+}

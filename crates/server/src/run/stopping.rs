@@ -1,0 +1,103 @@
+//! The steps of a stop, and their shares of `node.stop_timeout`.
+
+use std::time::Duration;
+
+use node::replica::{self, ReplicaMessage};
+use node::shard::message::ShardMessage;
+use node::{Occupancy, hand_over, service_manager};
+use platform::log::NOTICE;
+use tokio::task::spawn_local;
+use tokio::time::Instant;
+
+use super::RunningNode;
+use crate::stop;
+use crate::stop_progress::ProgressWriter;
+
+/// Longest times for sessions to enter the Raft log at a switch to `quorum`, and for clients to take their last bytes.
+const ADOPT_LIMIT: Duration = Duration::from_secs(4);
+const FLUSH_LIMIT: Duration = Duration::from_secs(4);
+
+impl RunningNode {
+    /// Stops the node: first the health checks and discovery, then the clients and their sessions, the cluster, and the disk last.
+    pub(super) async fn stop(mut self) {
+        let settings = self.node.settings();
+        let limit = settings.node.stop_timeout;
+        let deadline = Instant::now() + limit;
+        let time_left = || deadline.saturating_duration_since(Instant::now());
+        stop::ends_within(limit);
+        let was_serving = hand_over::begin_stop(&self.node);
+        tracing::warn!(target: NOTICE, "the node stops");
+        service_manager::stopping(limit);
+        let progress = ProgressWriter::start(&settings.node.data_dir, limit);
+        let wait = settings.node.stop_wait_health_check;
+        if was_serving && !wait.is_zero() {
+            stop::waits_for("the load balancer to take this node out");
+            progress.show(format!("Waiting {wait:?} for the load balancer to take this node out"));
+            tokio::time::sleep(wait).await;
+        }
+
+        stop::waits_for("discovery to take back the entry of this node");
+        if let Some(discovering) = self.discovering {
+            let _ = tokio::time::timeout(time_left() / 4, discovering.stop()).await;
+        }
+        self.admin.abort_tasks();
+
+        stop::waits_for("sessions to be replicated");
+        let adopt_until = Instant::now() + ADOPT_LIMIT.min(time_left() / 2);
+        replica::hand_over::adopt_if_switching(&self.node.shards, &settings, adopt_until).await;
+        // The others prepare while the clients leave.
+        replica::ask(&self.node.shards, |reply| ReplicaMessage::SetStopping(true, reply)).await;
+
+        stop::waits_for("other nodes to take over clients and sessions");
+        let show = |Occupancy { connections, sessions, wills }| {
+            progress.show(format!(
+                "Handing over: {connections} clients, {sessions} sessions and {wills} wills are left"
+            ));
+        };
+        let left = time_left();
+        let loss = hand_over::run(&self.node, left - stop::LAST_STEPS.min(left / 3), &show).await;
+        for task in self.background {
+            task.abort();
+        }
+
+        let left = stop::LAST_STEPS.min(time_left());
+        stop::ends_within(left);
+        // The members and the disk need the rest.
+        let send_until = Instant::now() + left * 5 / 6;
+        stop::waits_for("clients to take their last messages");
+        self.node.drain(FLUSH_LIMIT.min(left / 2)).await;
+        let sending = spawn_local(async move { self.integration.stop().await });
+        let has_heirs = self.node.shared.delayed.has_copies
+            && self.node.shared.has_peers.load(std::sync::atomic::Ordering::Relaxed);
+        if !has_heirs && let count @ 1.. = self.node.shared.delayed.count() {
+            tracing::warn!(count, "delayed messages stay on this node, and wait until it starts again");
+        }
+
+        stop::waits_for("other nodes to take over the replicated sessions");
+        replica::hand_over::before_stop(&self.node.shards, send_until).await;
+
+        stop::waits_for("rules, web hooks and bridges to send their last records");
+        if tokio::time::timeout_at(send_until, sending).await.is_err() {
+            tracing::error!("the stop leaves no more time for buffers: their records in memory are lost");
+        }
+
+        self.accepting_peers.abort();
+        stop::waits_for("the other members to be told");
+        let _ = self.control.stop.send(());
+        let _ = self.control.task.await;
+        self.admin.stop().await;
+
+        stop::waits_for("the disk");
+        for shard in &self.node.shards {
+            shard.sender.send(ShardMessage::Stop);
+        }
+        for thread in self.shard_threads {
+            if thread.join().is_err() {
+                tracing::error!("a shard's thread has panicked");
+            }
+        }
+        self.disk.stop();
+        progress.end(loss);
+        tracing::warn!(target: NOTICE, "the node has stopped");
+    }
+}

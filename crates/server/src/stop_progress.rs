@@ -1,0 +1,88 @@
+//! The progress of a stop, which the node tells `emqx stop` through a file in the data directory. The API cannot do that, as it closes
+//! before the last steps. The first line has the time limit in seconds, and the second one a text for the operator.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+const NAME: &str = "stopping";
+/// A stop that is quicker than this shows no progress.
+const WRITE_EVERY: Duration = Duration::from_secs(1);
+
+/// Writes the file on a thread of its own, as the disk may hang. The stop goes on if that fails.
+pub struct ProgressWriter {
+    unwritten: Arc<Mutex<Option<String>>>,
+    end: mpsc::Sender<Option<String>>,
+    thread: Option<thread::JoinHandle<()>>,
+}
+
+impl ProgressWriter {
+    pub fn start(data_dir: &Path, limit: Duration) -> ProgressWriter {
+        let (path, unwritten) = (data_dir.join(NAME), Arc::new(Mutex::new(None)));
+        let (end, ended) = mpsc::channel::<Option<String>>();
+        let next = Arc::clone(&unwritten);
+        let writing = move || {
+            let write = |text: String| drop(fs::write(&path, format!("{}\n{text}\n", limit.as_secs())));
+            loop {
+                let text = match ended.recv_timeout(WRITE_EVERY) {
+                    Err(RecvTimeoutError::Timeout) => next.lock().take(),
+                    Ok(Some(warning)) => return write(format!("WARNING: {warning}")),
+                    _ => return drop(fs::remove_file(&path)),
+                };
+                text.into_iter().for_each(&write);
+            }
+        };
+        ProgressWriter {
+            unwritten,
+            end,
+            thread: thread::Builder::new().name("stop-progress".into()).spawn(writing).ok(),
+        }
+    }
+
+    pub fn show(&self, text: String) {
+        *self.unwritten.lock() = Some(text);
+    }
+
+    /// Removes the file, or leaves a warning in it.
+    pub fn end(self, warning: Option<String>) {
+        let _ = self.end.send(warning);
+        let _ = self.thread.map(thread::JoinHandle::join);
+    }
+}
+
+/// Reads the file, and removes it at the end.
+pub struct ProgressReader {
+    path: PathBuf,
+    last_text: String,
+    /// `node.stop_timeout` of the node; 0 until it has told.
+    pub limit_secs: u64,
+}
+
+impl ProgressReader {
+    /// Removes the file of an earlier stop.
+    pub fn new(data_dir: &Path) -> ProgressReader {
+        let path = data_dir.join(NAME);
+        let _ = fs::remove_file(&path);
+        ProgressReader { path, last_text: String::new(), limit_secs: 0 }
+    }
+
+    /// Returns the text if it is complete and has changed.
+    pub fn news(&mut self) -> Option<&str> {
+        let content = fs::read_to_string(&self.path).ok()?;
+        let (limit, text) = content.strip_suffix('\n')?.split_once('\n')?;
+        self.limit_secs = limit.parse().ok()?;
+        let before = std::mem::replace(&mut self.last_text, text.to_owned());
+        (before != text).then_some(self.last_text.as_str())
+    }
+}
+
+impl Drop for ProgressReader {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.path);
+    }
+}
