@@ -1,6 +1,7 @@
 //! `make sim`, or `simulate [--seed N] [--seeds COUNT] [--steps MS]`: runs seeds of the simulation. Prints the trace of a run that fails, and
 //! the command that repeats it. In seeds from 4294967296 on clients also use exclusive subscriptions, and in those from 8589934592 on
 //! sessions are on disk. In those from 12884901888 on a host dies for good and nodes stop in order.
+//! In seeds from 4563402752 on nodes evict clients and push their sessions.
 //! Seeds from 17179869184 on are those of sessions on a quorum of disks, from 17180917760 on with bursts, from 17196646400 on
 //! with operator stories, and from 17448304640 on with two nodes that may go on alone. Each of these plus 4294967296 has a sink
 //! with `at_least_once`. Seeds from 34359738368 on are those of the pipeline of a sink.
@@ -51,6 +52,7 @@ fn main() -> ExitCode {
     let more = if seed.is_none() { count / 4 } else { 0 };
     for seed in (first..first.saturating_add(count))
         .chain(sim::EXCLUSIVE..sim::EXCLUSIVE + more)
+        .chain(sim::EVACUATIONS..sim::EVACUATIONS + more)
         .chain(sim::STORED..sim::STORED + more)
         .chain(sim::OPERATIONS..sim::OPERATIONS + more)
     {
@@ -65,7 +67,7 @@ fn main() -> ExitCode {
     }
     println!(
         "{count} seeds from {first} on hold, {more} from each of {:?} on",
-        [sim::EXCLUSIVE, sim::STORED, sim::OPERATIONS]
+        [sim::EXCLUSIVE, sim::EVACUATIONS, sim::STORED, sim::OPERATIONS]
     );
     ExitCode::SUCCESS
 }

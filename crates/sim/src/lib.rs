@@ -10,6 +10,7 @@ pub mod check;
 pub mod client;
 pub mod control;
 pub mod delivery;
+pub mod evacuations;
 pub mod faults;
 pub mod network;
 pub mod operations;
@@ -29,7 +30,8 @@ use rand::RngExt;
 
 use oracle::Counts;
 pub use seeds::{
-    DELIVERY, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES, STORED, WITH_SINK,
+    DELIVERY, EVACUATIONS, EXCLUSIVE, OPERATIONS, QUORUM, QUORUM_BURSTS, QUORUM_PAIRS, QUORUM_STORIES,
+    STORED, WITH_SINK,
 };
 use world::{Event, World};
 
@@ -107,7 +109,11 @@ fn play(world: &mut World, chaos: u64) {
         operations::play(world, chaos);
     } else {
         world.push(world.now + 3_000, Event::Fault);
-        world.run_until(world.now + chaos);
+        if evacuations::SEEDS.contains(&world.seed) {
+            evacuations::play(world, chaos);
+        } else {
+            world.run_until(world.now + chaos);
+        }
     }
     if world.oracle.violation.is_some() {
         return;

@@ -119,6 +119,8 @@ pub struct Counts {
     pub expected: u64,
     pub resumed: u64,
     pub moved: u64,
+    /// Sessions that have moved without their clients.
+    pub pushed: u64,
     pub faults: u64,
     /// Exclusive subscriptions that were granted, and refused.
     pub granted: u64,

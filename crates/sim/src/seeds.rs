@@ -2,6 +2,8 @@
 
 /// First seed of the runs in which clients also use exclusive subscriptions.
 pub const EXCLUSIVE: u64 = 1 << 32;
+/// First seed of those runs with exclusive subscriptions that have [`evacuations`].
+pub const EVACUATIONS: u64 = EXCLUSIVE + (1 << 28);
 /// First seed of the runs in which sessions are on the disk of their node.
 pub const STORED: u64 = 1 << 33;
 /// First seed of the runs of [`operations`].

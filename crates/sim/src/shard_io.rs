@@ -28,7 +28,9 @@ impl std::fmt::Debug for TracedBytes {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let client = broker::handoff_client_id(&self.0).unwrap_or_default();
         let kind = self.0.get(3 + client.len() + 8).copied().unwrap_or_default();
-        let word = ["?", "ask", "whole", "settled", "late"].get(usize::from(kind)).unwrap_or(&"?");
+        let word = ["?", "ask", "whole", "settled", "late", "ask for", "offer", "declined"]
+            .get(usize::from(kind))
+            .unwrap_or(&"?");
         write!(f, "{client} {word}, {} bytes", self.0.len())
     }
 }

@@ -9,6 +9,7 @@ fn seeds(range: std::ops::Range<u64>) -> Counts {
                 sum.delivered += counts.delivered;
                 sum.expected += counts.expected;
                 sum.moved += counts.moved;
+                sum.pushed += counts.pushed;
                 sum.resumed += counts.resumed;
                 sum.faults += counts.faults;
                 sum.granted += counts.granted;
@@ -30,6 +31,12 @@ fn the_cluster_loses_no_acknowledged_message_and_converges_after_any_faults() {
 fn an_exclusive_filter_has_one_client_at_a_time_and_is_granted_again_once_it_is_free() {
     let sum = seeds(EXCLUSIVE..EXCLUSIVE + 30);
     assert!(sum.granted > 500 && sum.refused > 500 && sum.faults > 100, "{sum:?}");
+}
+
+#[test]
+fn evicted_clients_find_their_sessions_and_messages_while_nodes_push_them_around() {
+    let sum = seeds(EVACUATIONS..EVACUATIONS + 20);
+    assert!(sum.pushed > 500 && sum.resumed > 200 && sum.expected > 200, "{sum:?}");
 }
 
 #[test]

@@ -118,7 +118,13 @@ impl World {
         let count = [3, 3, 3, 2, 4, 5][rng.random_range(0..6)];
         let shards = rng.random_range(1..=2);
         let crashes = FaultKinds { crashes: true, ..FaultKinds::NONE };
-        let fault_kinds = if seed >= crate::OPERATIONS { crashes } else { FaultKinds::choose(&mut rng) };
+        let fault_kinds = if seed >= crate::OPERATIONS {
+            crashes
+        } else if crate::evacuations::SEEDS.contains(&seed) {
+            FaultKinds { network: rng.random(), ..FaultKinds::NONE }
+        } else {
+            FaultKinds::choose(&mut rng)
+        };
         let clients = traffic::clients(&mut rng);
         let is_stored = (crate::STORED..crate::OPERATIONS).contains(&seed);
         let session_durability = if is_stored { SessionDurability::Local } else { SessionDurability::Memory };
