@@ -6,6 +6,7 @@ mod access;
 mod api;
 mod audit;
 pub mod ctl;
+mod draining;
 mod http;
 mod load_history;
 mod measurements;

@@ -14,8 +14,9 @@ use tokio::task::{JoinHandle, JoinSet, spawn_local};
 use crate::access::accounts::Accounts;
 use crate::access::users;
 use crate::api::settings::{changes, rollout};
-use crate::api::{certificates, cluster_traces, message_trace, monitor, topics};
+use crate::api::{certificates, cluster_traces, coordinator, message_trace, monitor, topics};
 use crate::audit::Audit;
+use crate::draining::donor::Donor;
 use crate::http::ports::HttpPorts;
 use crate::http::{router, socket};
 use crate::load_history::LoadHistory;
@@ -56,6 +57,9 @@ impl Service {
         let (plugins, plugin_requests) = PluginsHandle::new();
         let (handle, measured) = (node.clone(), integration.clone());
         metrics.add_source(move || Snapshot::take(&handle, &measured).metrics().collect());
+        let donor = Arc::new(Donor::new(node.clone()));
+        let source = donor.clone();
+        metrics.add_source(move || source.metrics());
         let admin = Arc::new(Admin {
             node: node.clone(),
             publisher: node.publisher(),
@@ -66,6 +70,8 @@ impl Service {
             accounts: Accounts::new(node.clone()),
             dashboard_sessions: Default::default(),
             audit: Audit::open(settings.log.audit.as_ref()),
+            donor,
+            rebalance: Default::default(),
             http_ports,
             plugins,
             settings_turn: Default::default(),
@@ -90,6 +96,8 @@ impl Service {
             node.signal(|event| matches!(event, NodeEvent::LeftCluster)),
         ));
         tasks.spawn_local(admin.rules.clone().keep_applied());
+        tasks.spawn_local(admin.donor.clone().run());
+        tasks.spawn_local(coordinator::run(admin.clone()));
         tasks.spawn_local(cluster_traces::keep_applied(admin.clone()));
         tasks.spawn_local(admin.measurements.clone().run());
         tasks.spawn_local(monitor::keep_history(admin.clone()));
@@ -107,6 +115,11 @@ impl Service {
     /// Creates the MQTT users of the configuration. Clients must not connect before that.
     pub async fn create_configured_users(&self) {
         users::create_configured(&self.admin.node).await;
+    }
+
+    /// Continues the evacuation of the last run, and returns `true` if there is one.
+    pub async fn resume_evacuation(&self) -> bool {
+        self.admin.donor.resume().await
     }
 
     /// Returns when the stored rules run. No message must be published before that.

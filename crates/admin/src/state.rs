@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use crate::access::accounts::Accounts;
 use crate::audit::Audit;
+use crate::draining::donor::Donor;
+use crate::draining::rebalance::Rebalance;
 use crate::http::ports::HttpPorts;
 use crate::http::sessions::Sessions;
 use crate::load_history::LoadHistory;
@@ -29,6 +31,9 @@ pub struct Admin {
     pub accounts: Accounts,
     pub dashboard_sessions: Mutex<Sessions>,
     pub audit: Audit,
+    pub donor: Arc<Donor>,
+    /// The rebalance that this node coordinates, with its random id.
+    pub rebalance: tokio::sync::watch::Sender<Option<(u64, Rebalance)>>,
     pub http_ports: HttpPorts,
     pub plugins: PluginsHandle,
     /// Locked while this node takes a change of settings through the cluster.

@@ -249,6 +249,9 @@ impl RunningNode {
 
     /// Opens the listeners.
     async fn admit_clients(&mut self, settings: &Settings, ready: &Ready, has_all_crls: bool) {
+        if self.admin.resume_evacuation().await {
+            ready.warn("The node is evacuated, and refuses clients until `emqx_ctl rebalance stop`.");
+        }
         let status = self.node.status().await;
         let listeners = &self.node.listeners;
         let all = listeners.clone();

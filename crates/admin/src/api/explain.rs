@@ -170,6 +170,9 @@ fn explain_connect(node: &Node, attempt: &Attempt, zone: &Arc<Zone>) -> Vec<Step
     if node.shared.is_closed.load(Ordering::Acquire) {
         steps.push(deny(Source::Node, "The node has not finished joining its cluster."));
     }
+    if matches!(node.availability(), node::Availability::Refusing { .. }) {
+        steps.push(deny(Source::Node, "The node gives its clients to other nodes, and takes no new ones."));
+    }
     if node.shared.memory.pressure() >= Pressure::Admission {
         steps.push(deny(Source::Node, "The node is short of memory, and takes no new clients."));
     }

@@ -48,12 +48,17 @@ async fn ready(admin: &Admin, request: Request) -> Result<Answer> {
     if !request.query("listener").is_none_or(is_open) {
         return unready("no listener of that name is open");
     }
-    if let Some(reason) = why_closed(node) {
-        return unready(reason);
-    }
     let rows = node.problems.rows();
     let text =
         rows.iter().map(|row| format!("{} ({})", row.summary, row.alarm)).collect::<Vec<_>>().join("; ");
+    if let Some(reason) = why_closed(node) {
+        let is_donor = admin.donor.progress().is_some();
+        return unready(&if is_donor && !rows.is_empty() {
+            format!("{reason}; {text}")
+        } else {
+            reason.into()
+        });
+    }
     match rows.first().map(|row| row.impact) {
         None => Ok(Answer::Text(StatusCode::OK, "ready\n".into())),
         Some(Impact::Unavailable) if request.query("ignore") != Some("cluster") => unready(&text),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 
 use axum::http::StatusCode;
-use node::{Node, Phase};
+use node::{Availability, Node, Phase};
 use platform::product::{PRODUCT, VERSION};
 use platform::{Clock, format, host};
 use schemars::JsonSchema;
@@ -31,7 +31,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
 };
 
 query_table! {
-    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: why_closed(&admin.node).is_some() };
+    "Broker" ReadBroker -> BrokerReply = |admin| BrokerReply { broker: local_broker(admin).await, is_closed: why_closed(&admin.node).is_some(), can_drain: true };
     "Node" ReadInfo -> RunningNode = |admin| local_info(admin).await;
     "Stats" ReadStats -> BTreeMap<String, u64> = |admin| admin.metrics.stats().await;
     "Metrics" ReadCounters -> BTreeMap<String, u64> = |admin| admin.metrics.counters().await;
@@ -139,6 +139,9 @@ pub(super) struct BrokerReply {
     /// The node lets no client in. Earlier versions do not send it.
     #[serde(default)]
     pub is_closed: bool,
+    /// The node knows the queries about evacuation and rebalancing.
+    #[serde(default)]
+    pub can_drain: bool,
 }
 
 async fn brokers(admin: &Admin, request: Request) -> Result<Answer> {
@@ -242,11 +245,14 @@ async fn local_info(admin: &Admin) -> RunningNode {
     }
 }
 
-/// The reason why this node lets no client in, apart from its problems.
+/// The reason why this node should get no new client, apart from its problems.
 pub(super) fn why_closed(node: &Node) -> Option<&'static str> {
     match node.phase() {
         Phase::Starting => Some("the node starts, and its listeners are not open yet"),
         Phase::Stopping => Some("the node stops"),
+        Phase::Running if node.availability() != Availability::Serving => {
+            Some("the node gives its clients to other nodes")
+        }
         Phase::Running if node.shared.is_closed.load(Ordering::Acquire) => {
             Some("the node has not finished joining its cluster")
         }

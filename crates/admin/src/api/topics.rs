@@ -4,10 +4,10 @@ use serde_json::Value;
 
 use super::{
     accounts, acl, alarms, audit, back_ends, bans, bridges, buffers, certificates, clients, cluster,
-    cluster_traces, dashboard_sessions, data, dead_letters, delayed, drops, durable, explain, health,
-    history, hook_servers, limits, links, listeners, log, measured, message_trace, metrics, modules, monitor,
-    nodes, openapi, publish, resources, retained, rule_types, rules, settings, shared, subscriptions,
-    telemetry, traces, users, web_hook,
+    cluster_traces, coordinator, dashboard_sessions, data, dead_letters, delayed, draining, drops, durable,
+    explain, health, history, hook_servers, limits, links, listeners, log, measured, message_trace, metrics,
+    modules, monitor, nodes, openapi, publish, resources, retained, rule_types, rules, settings, shared,
+    subscriptions, telemetry, traces, users, web_hook,
 };
 use crate::rest::Endpoint;
 use crate::rest::query::{self, Responder};
@@ -56,6 +56,8 @@ pub(super) static TOPICS: &[Topic] = &[
     Topic("cluster_traces", cluster_traces::ENDPOINTS, cluster_traces::QUERIES),
     Topic("follow", message_trace::ENDPOINTS, message_trace::QUERIES),
     Topic("cluster", cluster::ENDPOINTS, &[]),
+    Topic("draining", draining::ENDPOINTS, draining::QUERIES),
+    Topic("coordinator", &[], coordinator::QUERIES),
     Topic("web_hook", web_hook::ENDPOINTS, web_hook::QUERIES),
     Topic("hook_servers", hook_servers::ENDPOINTS, &[]),
     Topic("bridges", bridges::ENDPOINTS, bridges::QUERIES),
@@ -126,6 +128,9 @@ mod tests {
             r#"{"SourceReport":["resource:1",7]}"#,
             r#"{"BridgeEchoes":{"broker":1,"listener":{"name":"e@h/b","filters":["t"]},"echoes":[2]}}"#,
             r#""Echo""#,
+            r#""DrainReport""#,
+            r#"{"StartEvacuation":{"wait_takeover":1}}"#,
+            r#"{"ReleaseDonor":7}"#,
             r#""ApplyTraces""#,
             r#""ApplyRules""#,
             r#"{"RuleStatuses":["r"]}"#,

@@ -15,6 +15,8 @@ const DETAILS_BYTES_MAX: usize = 4_096;
 /// The fields of requests that the audit keeps. All others are left out, so a new field cannot bring a secret into it.
 const FIELDS: &str = "as who clientid username ip_address app_id name node filename type topic topics action access qos retain \
                       retained role status enabled expired until start_at end_at seconds interval level dry_run reason tags \
+                      wait_health_check wait_takeover conn_evict_rate sess_evict_rate redirect_to migrate_to nodes \
+                      abs_conn_threshold rel_conn_threshold abs_sess_threshold rel_sess_threshold \
                       conn_bytes_in conn_messages_in conn_messages_routing id test";
 
 /// `GET /audit`: a request that was to change something.

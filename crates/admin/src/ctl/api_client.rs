@@ -126,6 +126,11 @@ impl ApiClient {
         Ok(())
     }
 
+    /// Returns an answer that has no `code` and `data` around it.
+    pub fn get_bare<T: DeserializeOwned>(&mut self, path: &str) -> Result<T, Failure> {
+        decode(&self.exchange(&Method::GET, path, None)?)
+    }
+
     /// Returns the text at a path without JSON.
     pub fn get_text(&mut self, path: &str) -> Result<String, Failure> {
         Ok(String::from_utf8_lossy(&self.exchange(&Method::GET, path, None)?).into_owned())
@@ -137,11 +142,7 @@ impl ApiClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<Envelope<T>, Failure> {
-        let answer = self.exchange(method, path, body)?;
-        if let Ok(refused) = serde_json::from_slice::<Refused>(&answer) {
-            return Err(Failure::Refused(refused));
-        }
-        let envelope: Envelope<T> = serde_json::from_slice(&answer).map_err(Failure::invalid_answer)?;
+        let envelope: Envelope<T> = decode(&self.exchange(method, path, body)?)?;
         self.silent.extend(envelope.meta.silent.iter().cloned());
         Ok(envelope)
     }
@@ -185,6 +186,13 @@ impl ApiClient {
             Err(_) => Err(Failure::TimedOut),
         }
     }
+}
+
+fn decode<T: DeserializeOwned>(answer: &[u8]) -> Result<T, Failure> {
+    if let Ok(refused) = serde_json::from_slice::<Refused>(answer) {
+        return Err(Failure::Refused(refused));
+    }
+    serde_json::from_slice(answer).map_err(Failure::invalid_answer)
 }
 
 fn connect(node: &ControlledNode) -> Result<(Runtime, SendRequest<Full<Bytes>>), Failure> {

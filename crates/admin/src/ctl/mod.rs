@@ -19,6 +19,7 @@ mod cluster;
 mod command;
 mod conf;
 mod data;
+mod draining;
 mod durable;
 mod failure;
 mod hook_servers;
@@ -57,6 +58,7 @@ static TOPICS: &[&[Command]] = &[
     clients::COMMANDS,
     subscriptions::COMMANDS,
     durable::COMMANDS,
+    draining::COMMANDS,
     bans::COMMANDS,
     users::COMMANDS,
     acl::COMMANDS,

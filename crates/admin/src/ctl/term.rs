@@ -36,7 +36,7 @@ pub(crate) fn json_term(value: &Value) -> String {
 }
 
 /// Formats a list of atoms.
-fn atoms(names: &[String]) -> String {
+pub(super) fn atoms(names: &[String]) -> String {
     let names: Vec<String> = names.iter().map(|name| atom(name)).collect();
     format!("[{}]", names.join(","))
 }

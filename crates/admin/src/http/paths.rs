@@ -3,8 +3,14 @@
 use auth::AccountKind;
 
 /// Paths without login.
-pub(crate) const OPEN: [&str; 5] =
-    ["/status", "/ready", "/metrics", "/api/v4/emqx_prometheus", "/api/v4/auth"];
+pub(crate) const OPEN: [&str; 6] = [
+    "/status",
+    "/ready",
+    "/metrics",
+    "/api/v4/emqx_prometheus",
+    "/api/v4/auth",
+    "/api/v4/load_rebalance/availability_check",
+];
 
 /// Paths under `/api/v4` that only the users of the dashboard have.
 const USERS_ONLY: [&str; 3] = ["/api/v4/apps", "/api/v4/users", "/api/v4/change_pwd"];

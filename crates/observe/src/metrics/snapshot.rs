@@ -350,7 +350,8 @@ All values are those of one node, since its start. A metric has the same value e
 | stat (a gauge) | `emqx_sessions_count` | `sessions.count` in `/api/v4/stats` | `stats/sessions.count` |
 | gauge, histogram | `emqx_vm_cpu_use` | – | – |
 
-[Monitoring](../guide/monitoring.md) says how Prometheus reads them. Rules and buffers have [further metrics](rule-actions.md#metrics).
+[Monitoring](../guide/monitoring.md) says how Prometheus reads them. Rules and buffers have [further metrics](rule-actions.md#metrics),
+and so has [an evacuation](../guide/draining.md#progress).
 
 | name | Prometheus | type | meaning |
 |---|---|---|---|

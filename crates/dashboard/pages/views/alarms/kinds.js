@@ -13,6 +13,7 @@ import { t } from "../../words.js";
 function kinds() {
   const cluster = { view: "cluster", title: t("Show the cluster") };
   const listeners = { view: "listeners", title: t("Show the listeners") };
+  const draining = { view: "draining", title: t("Show evacuations and rebalances") };
   const clients = { view: "clients", title: t("Show the clients") };
   return {
     node_not_joined: {
@@ -145,6 +146,24 @@ function kinds() {
       text: t("Another program has its port, or it has no valid certificate."),
       todo: t("End the other program, or correct the certificate: the listener opens by itself."),
       more: listeners,
+    },
+    node_evacuated: {
+      title: t("A node is evacuated"),
+      text: t("It gives its clients to other nodes and takes no new ones, even after a restart."),
+      todo: t("Stop the evacuation when the node should serve again."),
+      more: draining,
+    },
+    sessions_not_moved: {
+      title: t("Sessions could not leave a node"),
+      text: t("They stay on the evacuated node, which tries again by itself."),
+      todo: t("Start a node that can take them before you stop this one."),
+      more: draining,
+    },
+    rebalance_failed: {
+      title: t("A rebalance has ended early"),
+      text: t("The donors take clients again, but the load may still be uneven."),
+      todo: t("Remove the cause and start it again, or clear this alarm."),
+      more: draining,
     },
     listener_stopped: {
       title: t("A listener is stopped"),

@@ -1,0 +1,88 @@
+//! The sequence of stages that an evacuation and a rebalance share. Each stage ends, whatever the clients and other nodes do.
+
+use std::time::{Duration, Instant};
+
+use super::options::Timing;
+use super::progress::{Order, Progress};
+
+/// Time without progress after which an eviction is given up.
+const STALL_LIMIT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Stage {
+    HealthCheck,
+    Connections,
+    Takeover,
+    Sessions,
+    Done,
+}
+
+pub struct Stages {
+    timing: Timing,
+    stage: Stage,
+    /// The beginning of a wait, or the last progress of an eviction.
+    since: Instant,
+    /// The least work that this stage has had left.
+    left_min: u64,
+}
+
+impl Stages {
+    pub fn new(timing: Timing, stage: Stage, now: Instant) -> Stages {
+        Stages { timing, stage, since: now, left_min: u64::MAX }
+    }
+
+    pub fn stage(&self) -> Stage {
+        self.stage
+    }
+
+    /// Takes the connections or sessions that are `left` for this stage. It advances by one stage at most, so that the donors act on
+    /// each stage before their counts end it.
+    pub fn advance(&mut self, left: u64, now: Instant) {
+        let is_over = match self.wait_left(now) {
+            Some(rest) => rest.is_zero(),
+            None => {
+                if left < self.left_min {
+                    (self.left_min, self.since) = (left, now);
+                }
+                left == 0 || now - self.since >= STALL_LIMIT
+            }
+        };
+        let next = match self.stage {
+            Stage::HealthCheck => Stage::Connections,
+            Stage::Connections => Stage::Takeover,
+            Stage::Takeover => Stage::Sessions,
+            Stage::Sessions | Stage::Done => Stage::Done,
+        };
+        if is_over {
+            *self = Stages::new(self.timing, next, now);
+        }
+    }
+
+    /// The part of an order that follows from the stage. `names` has the name of each stage.
+    pub fn order(&self, names: [&str; 5], now: Instant) -> Order {
+        Order {
+            refuses_clients: self.stage > Stage::HealthCheck,
+            server_reference: None,
+            will_grace: self.timing.wait_takeover,
+            keep_connections: None,
+            keep_absent: None,
+            progress: Progress {
+                state: names[self.stage as usize].into(),
+                seconds_left: self.wait_left(now).map(|rest| rest.as_secs_f64().ceil() as u64),
+                connection_eviction_rate: self.timing.conn_evict_rate,
+                session_eviction_rate: self.timing.sess_evict_rate,
+                ..Progress::default()
+            },
+        }
+    }
+
+    /// `None` if the stage is no wait.
+    fn wait_left(&self, now: Instant) -> Option<Duration> {
+        let seconds = match self.stage {
+            Stage::HealthCheck => self.timing.wait_health_check,
+            Stage::Takeover => self.timing.wait_takeover,
+            Stage::Connections | Stage::Sessions | Stage::Done => return None,
+        };
+        Some(Duration::from_secs(seconds.into()).saturating_sub(now - self.since))
+    }
+}
