@@ -363,7 +363,7 @@ fn programs_for_4_4_find_what_they_read() {
         assert!(figures.as_object().unwrap().values().all(Value::is_u64), "{figures}");
         assert_eq!(figures[name], 1);
     }
-    for path in ["license", "monitor/current_metrics", "load_rebalance/status"] {
+    for path in ["license", "monitor/current_metrics"] {
         let enterprise = send(&node, API, "admin:public", &format!("GET /api/v4/{path}"), "");
         assert_eq!(enterprise.status, 404, "{path} exists in the enterprise edition only");
     }

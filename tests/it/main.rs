@@ -25,6 +25,7 @@ mod delayed;
 mod devices;
 mod disconnects;
 mod disk;
+mod draining;
 mod drops;
 mod durable;
 mod edited_exports;

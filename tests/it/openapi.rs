@@ -209,6 +209,17 @@ PUT nodes/SELF/listeners/mqtt:tcp:internal/start
 PUT nodes/SELF/listeners/mqtt:tcp:internal/restart
 PUT cluster/discovery {"enabled":false}
 POST cluster/heal
+GET load_rebalance/availability_check
+GET load_rebalance/OTHER/status
+POST load_rebalance/SELF/evacuation/start {"wait_health_check":600,"redirect_to":"b:1883","migrate_to":["OTHER"]}
+GET load_rebalance/status
+GET load_rebalance/global_status
+GET node_eviction/status
+POST load_rebalance/SELF/evacuation/stop
+POST load_rebalance/OTHER/start {"wait_health_check":600,"abs_conn_threshold":1,"nodes":["SELF","OTHER"]}
+GET load_rebalance/SELF/status
+GET load_rebalance/global_status
+POST load_rebalance/OTHER/stop
 POST data/import {"filename":"mine.json"}
 POST alarms/deactivated {"name":"listener_closed"}
 GET alarms/deactivated
@@ -339,6 +350,8 @@ fn every_path_answers_as_the_document_says() {
             answer["data"].as_array().is_some_and(|items| !items.is_empty())
         });
     }
+    // A rebalance needs uneven nodes, and the bridge may be a client of the other one.
+    let _surplus = ["c2", "c3", "c4"].map(|id| node.client(id));
     for examples in [VIEWS, CHANGES, REMOVALS] {
         call(examples);
     }

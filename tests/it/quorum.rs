@@ -58,7 +58,7 @@ fn replica(node: &Node) -> Value {
 }
 
 /// Waits until these nodes have the whole log, and three of them or all are the voters.
-fn is_healthy(nodes: &[Node]) {
+pub fn is_healthy(nodes: &[Node]) {
     for node in nodes {
         until(&format!("{} has a healthy replica", node.name), || {
             let replica = replica(node);

@@ -52,6 +52,14 @@ for balancer in s3 s4; do
 	until_ok 10 gets_some || fail "$balancer sends no clients to s2"
 done
 
+echo "-- s1 is evacuated, and comes back"
+ctl s1 rebalance start --evacuation --wait-health-check 600
+avoids_s1() { before=$(connected s1) && connect_all "$1" && ! has_more s1 "$before"; }
+for balancer in s3 s4; do until_ok 20 avoids_s1 $balancer || fail "$balancer still sends clients to the evacuated node"; done
+ctl s1 rebalance stop
+uses_s1() { before=$(connected s1) && connect_all "$1" && has_more s1 "$before"; }
+for balancer in s3 s4; do until_ok 20 uses_s1 $balancer || fail "$balancer does not return to s1"; done
+
 echo "-- s1 stops"
 stop s1
 for balancer in s3 s4; do

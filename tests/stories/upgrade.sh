@@ -20,6 +20,17 @@ replace_program() {
 }
 replace_program s1 "$new"
 shows "emqx@s2.emqx.io, emqx@s3.emqx.io: the node runs an older release" ctl s1 conf set log.level info
+
+step "the new node is evacuated among old ones"
+await_listeners s1
+refuses "Rebalance start error: invalid --migrate-to: $(name_of s2) runs an earlier release" \
+	ctl s1 rebalance start --evacuation --migrate-to "$(name_of s2)"
+prints '{"evacuations":[],"rebalances":[]}' ctl s1 rebalance status --json
+says started ctl s1 rebalance start --evacuation --wait-health-check 1 --wait-takeover 1
+LAB_TIMEOUT=120 says "The node is empty" ctl s1 rebalance wait
+clients settle
+says stopped ctl s1 rebalance stop
+
 replace_program s1 "$old"
 for h in s1 s2 s3; do replace_program $h "$new"; done
 end_traffic
