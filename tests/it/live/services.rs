@@ -73,11 +73,12 @@ fn a_higher_memory_limit_admits_clients_and_one_below_the_use_is_refused() {
 
 #[test]
 fn sys_topics_retained_messages_and_shared_groups_follow_their_settings() {
-    let node = started("broker.sys_heartbeat = 1h\nbroker.shared_subscription_strategy = sticky");
+    let node =
+        started("node.shards = 1\nbroker.sys_heartbeat = 1h\nbroker.shared_subscription_strategy = sticky");
     let mut source = node.client("source");
-    set(&node, "retainer.max_retained_messages", "1");
-    for topic in ["a", "b"] {
-        source.publish_with(topic, "x", 1, true, vec![]);
+    set(&node, "retainer.max_payload_size", "1");
+    for topic in ["a", "long"] {
+        source.publish_with(topic, topic, 1, true, vec![]);
     }
     assert_eq!(node.retained(), ["a"]);
 
