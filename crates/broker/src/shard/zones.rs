@@ -3,7 +3,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use config::{Zone, Zones};
+use config::Zone;
 
 use super::Shard;
 use crate::client::{ConnId, State};
@@ -42,11 +42,11 @@ impl Shard {
 
     /// Gives the absent sessions in some slots the zones of their names. A session whose zone is gone keeps it. Returns true if there
     /// are higher slots.
-    pub fn set_zones_of_absent(&mut self, slots: Range<u32>, zones: &Zones) -> bool {
+    pub fn set_zones_of_absent(&mut self, slots: Range<u32>) -> bool {
         for slot in slots.clone() {
             if let Some(client) = self.clients.get(slot)
                 && !matches!(client.state, State::Connected { .. } | State::Attaching(_))
-                && let Some(zone) = zones.get(&client.zone.name)
+                && let Some(zone) = self.settings.zones.get(&client.zone.name)
                 // They differ if its listener has changed the zone during its last connection.
                 && zone.session_durability == client.zone.session_durability
             {

@@ -138,8 +138,9 @@ impl ListenerChange {
     }
 
     /// Puts the listeners in force, and returns when all clients have their new rules. New sockets open before old ones close.
+    /// The shards must have the new zones already, for absent sessions.
     pub async fn commit(self, control: &ControlHandle) {
-        let ListenerChange { listeners, settings, shards, next, entries, mut changing } = self;
+        let ListenerChange { listeners, shards, next, entries, mut changing, .. } = self;
         *changing = next;
         let (faults, mut ports) = (listeners.faults(), listeners.quic_ports());
         let before = listeners.all.send_replace(entries.iter().map(|(entry, _)| entry.clone()).collect());
@@ -167,7 +168,7 @@ impl ListenerChange {
             control.tell(AlarmCommand::ListenerFaults(listeners.faults()));
         }
         let listeners = listeners.each().map(|(listener, _)| listener).collect();
-        let generation = Generation { number: changing.generation, listeners, zones: settings.zones.clone() };
+        let generation = Generation { number: changing.generation, listeners };
         renew_clients(Arc::new(generation), &shards).await;
     }
 }

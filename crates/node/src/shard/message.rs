@@ -11,7 +11,7 @@ use broker::routes::Destination;
 use broker::stats::{Gauges, Stats};
 use broker::{ClientInfo, Extent, Revision, Stamp, StoredSession, Ticket, Zone};
 use cluster::{Incarnation, NodeId};
-use config::{Rate, Zones};
+use config::Rate;
 use foldhash::fast::FixedState;
 use mqtt::{Message, QoS, Reason};
 use net::listen::ListenSocket;
@@ -281,13 +281,12 @@ pub enum ShardCommand {
     LogRecords(broker::replicated::Records),
 }
 
-/// The listeners and zones after a change of the settings.
+/// The listeners after a change of the settings.
 #[derive(Default)]
 pub struct Generation {
     /// See [`Listener::generation`].
     pub number: u64,
     pub listeners: Vec<Arc<Listener>>,
-    pub zones: Zones,
 }
 
 /// The counters of a shard since its start, and its present numbers.
