@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 pub use timeline::Timeline;
-use timeline::{DAY, HOUR, NONE, Resolution, SERIES, Values, WEEK};
+use timeline::{DAY, HOUR, Mean, NONE, Resolution, SERIES, Values, WEEK};
 
 /// Length of the shortest step.
 pub const TICK_MS: u64 = 10_000;
@@ -110,7 +110,10 @@ impl LoadHistory {
 
     /// The steps of this node in the last hour that ended after `since`.
     pub fn own(&self, since: u64, now: u64) -> NodeMonitor {
-        let steps = self.nodes.get(&self.name).and_then(|own| own.read(HOUR, tick_at(since), tick_at(now)));
+        let steps = self
+            .nodes
+            .get(&self.name)
+            .and_then(|own| own.read(HOUR, Mean::OfUptime, tick_at(since), tick_at(now)));
         let (end, steps) = steps.unwrap_or((tick_at(now.saturating_sub(TICK_MS / 2)), Vec::new()));
         NodeMonitor::new(&self.name, HOUR, end, &steps)
     }
@@ -125,8 +128,9 @@ impl LoadHistory {
                 || wanted().all(|(_, it)| it.ticks(*resolution, last) >= it.ticks(WEEK, last))
         };
         let resolution = [HOUR, DAY].into_iter().find(has_all).unwrap_or(WEEK);
+        let mean = if only.is_some() { Mean::OfUptime } else { Mean::OfStep };
         let read = |node: &str| {
-            let (end, steps) = self.nodes.get(node)?.read(resolution, first, last)?;
+            let (end, steps) = self.nodes.get(node)?.read(resolution, mean, first, last)?;
             Some(NodeMonitor::new(node, resolution, end, &steps))
         };
         let unmeasured =

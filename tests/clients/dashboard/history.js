@@ -54,8 +54,13 @@ await step("a week of history has a former member in its sums, by node and as a 
   await shows("steps of 30 min");
   await until(async () => /clients 900,/.test(await firstValues("Connected clients")));
   await looksRight("week");
-  await chart("Memory").dragTo(chart("Memory"), { sourcePosition: { x: 100, y: 50 }, targetPosition: { x: 200, y: 50 } });
+  const zoomed = () => page.locator(".chart button").count();
+  await until(async () => {
+    await chart("Memory").dragTo(chart("Memory"), { sourcePosition: { x: 100, y: 50 }, targetPosition: { x: 200, y: 50 } });
+    return (await zoomed()) > 1;
+  });
   await click("Zoom out");
+  await until(async () => (await zoomed()) === 0);
   await click("By node");
   await until(async () => (await firstValues("Connected clients · clients")).endsWith(`${b.name} 200, ${GONE} 700`));
   const [file] = await Promise.all([page.waitForEvent("download"), click("Download CSV")]);
@@ -75,7 +80,7 @@ await step("a dead node keeps its page, also after its removal", async () => {
   await shows("Not running, or out of reach", "A member is down");
   await card("Connections from other nodes").locator(".badge.bad").waitFor();
   await looksRight("dead node");
-  await inChinese(() => showsChinese(`nodes/${b.name}`, "最后已知状态"));
+  await inChinese(() => shows("最后已知状态"));
   await send("POST", "cluster/force-leave", { node: b.name });
   await open(`nodes/${b.name}`);
   await shows("This node is no longer a member.");

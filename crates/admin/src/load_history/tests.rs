@@ -76,6 +76,7 @@ fn a_node_and_its_replacement_add_up_and_the_dead_one_stays_for_a_week() {
         |name: &str| history.read(None, 0, at(later)).iter().map(|it| it.series[name][0]).collect::<Vec<_>>();
     assert_eq!(first("connections"), [Some(75.0), Some(25.0)]);
     assert_eq!(first("delivery_ms_p99"), [Some(100.0); 2]);
+    assert_eq!(history.read(Some("old"), 0, at(later))[0].series["memory"], [Some(100.0)]);
     let last = history.latest().remove(1);
     assert_eq!((last.end, last.series["connections"][0]), (at(45), Some(100.0)));
     assert!(history.nodes["old"].bytes() < 500);

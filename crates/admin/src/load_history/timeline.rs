@@ -40,6 +40,15 @@ fn keeps_peak(series: usize) -> bool {
     matches!(SERIES[series], "topics" | "retained" | "delivery_ms_p50" | "delivery_ms_p99")
 }
 
+/// The time over which a long step is averaged.
+#[derive(Clone, Copy)]
+pub enum Mean {
+    /// For sums: a node counts as 0 while it is down. Otherwise a node and its replacement would both count in full.
+    OfStep,
+    /// For a single node, whose load must not seem to fall before a crash.
+    OfUptime,
+}
+
 /// A length of steps, and the number of them that is kept.
 #[derive(Clone, Copy)]
 pub struct Resolution {
@@ -149,9 +158,13 @@ impl Timeline {
     }
 
     /// Returns the tick at which the last step ends, and the values of the steps that end after `since`, the oldest first.
-    ///
-    /// In a mean, the time in which the node did not run counts as 0. Otherwise a node and its replacement would both count in full.
-    pub fn read(&self, resolution: Resolution, since: u32, now: u32) -> Option<(u32, Vec<Values>)> {
+    pub fn read(
+        &self,
+        resolution: Resolution,
+        mean: Mean,
+        since: u32,
+        now: u32,
+    ) -> Option<(u32, Vec<Values>)> {
         let is_past = |step: &&Step| step.number <= resolution.step_of(now.saturating_add(1));
         let steps = self.0[resolution.ring].iter().filter(is_past);
         let steps = steps.filter(|step| !resolution.has_expired(step, now));
@@ -162,7 +175,10 @@ impl Timeline {
         let mut all = vec![[NONE; SERIES.len()]; last.saturating_sub(before) as usize];
         for step in steps.filter(|step| step.number > before) {
             let passed = now.saturating_sub((step.number - 1) * resolution.ticks).clamp(1, resolution.ticks);
-            let ticks = passed.max(step.ticks.into()) as f32;
+            let ticks = match mean {
+                Mean::OfStep => passed.max(step.ticks.into()) as f32,
+                Mean::OfUptime => f32::from(step.ticks.max(1)),
+            };
             all[(step.number - before - 1) as usize] = std::array::from_fn(|series| {
                 step.values[series] / if keeps_peak(series) { 1.0 } else { ticks }
             });

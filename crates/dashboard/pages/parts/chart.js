@@ -1,6 +1,6 @@
 /** Lines over time. The pointer or the arrow keys choose a time, whose values the legend shows. Dragging zooms in. */
 
-import { short, time } from "../format.js";
+import { bytes, number, short, time } from "../format.js";
 import { html } from "../html.js";
 import { useStore } from "../store.js";
 import { theme } from "../theme.js";
@@ -15,6 +15,13 @@ import { locale, t } from "../words.js";
  */
 
 const HEIGHT = 150;
+const POWERS_OF_2 = Array.from({ length: 50 }, (_, power) => 2 ** power);
+/** The charts of a page share their cursor and their zoom. */
+const GROUP = "page";
+
+function zoomOut() {
+  for (const plot of UPlot.sync(GROUP).plots) plot.setData(plot.data);
+}
 
 /** @param {{ title: string, times: number[], lines: Line[], format?: Format }} props `times` are milliseconds since 1970. */
 export function Chart({ title, times, lines, format = short }) {
@@ -22,7 +29,8 @@ export function Chart({ title, times, lines, format = short }) {
   const plot = useRef(/** @type {UPlot | null} */ (null));
   const [chosen, choose] = useState(/** @type {number | null} */ (null));
   const [isZoomed, setIsZoomed] = useState(false);
-  const key = `${useStore(theme)} ${locale()} ${lines.map((line) => line.label).join()}`;
+  useStore(theme);
+  const key = `${document.documentElement.dataset.theme} ${locale()} ${lines.map((line) => line.label).join()}`;
   const data = /** @type {UPlot.AlignedData} */ ([times.map((at) => at / 1000), ...lines.map((line) => line.values)]);
 
   useEffect(() => {
@@ -65,7 +73,7 @@ export function Chart({ title, times, lines, format = short }) {
     <figure class="chart">
       <figcaption>
         <h3>${title}</h3>
-        ${isZoomed && html`<button onClick=${() => plot.current?.setData(data)}>${t("Zoom out")}</button>`}
+        ${isZoomed && html`<button onClick=${zoomOut}>${t("Zoom out")}</button>`}
         <small>${chosen !== null && time(times[index])}</small>
         <p>${lines.map(legend)}</p>
       </figcaption>
@@ -94,7 +102,8 @@ function optionsOf(element, lines, format) {
   return {
     width: element.clientWidth || 300,
     height: HEIGHT,
-    cursor: { y: false, points: { size: 6 }, sync: { key: "page" } },
+    cursor: { y: false, points: { size: 6 }, sync: { key: GROUP } },
+    padding: [12, 30, 0, 0],
     legend: { show: false },
     scales: {
       // The library would stretch a single time over years.
@@ -103,7 +112,12 @@ function optionsOf(element, lines, format) {
     },
     axes: [
       { ...axis, size: 24, space: 70, values: (_, at) => at.map((one) => clock(one * 1000, at)) },
-      { ...axis, size: 58, values: (_, at) => at.map((one) => format(one)) },
+      {
+        ...axis,
+        size: 58,
+        ...(format === bytes && { incrs: POWERS_OF_2 }),
+        values: (_, at) => at.map((one) => (format === number ? short : format)(one)),
+      },
     ],
     series: [{}, ...series],
   };

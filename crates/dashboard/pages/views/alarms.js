@@ -63,7 +63,7 @@ function OneKind({ group: { kind, alarms }, reload }) {
   if (may("operator")) {
     columns.push({ title: "", cell: (one) => html`<button onClick=${() => askEnd(one, reload)}>${t("End")}</button>` });
   }
-  const more = kind.more && html`<a href=${href([kind.more.view])}>${kind.more.title}</a>`;
+  const more = kind.more && html`<a href=${href(kind.more.view.split("/"))}>${kind.more.title}</a>`;
   return html`
     <${Card} title=${kind.title} note=${html`<code>${kind.name}</code>`} actions=${more} wide>
       ${kind.text && html`<p>${kind.text} <b>${kind.todo}</b></p>`}

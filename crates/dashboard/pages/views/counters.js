@@ -71,7 +71,7 @@ function Values({ tab }) {
   const columns = [
     {
       title: t("Name"),
-      cell: (name) => html`<b><code>${name}</code></b><br /><small>${reported(meanings[name] ?? "")}</small>`,
+      cell: (name) => html`<code><b>${name}</b></code><br /><small>${reported(meanings[name] ?? "")}</small>`,
       by: (name) => name,
     },
     figure(t("Total"), total),
@@ -84,7 +84,7 @@ function Values({ tab }) {
   const fields = [
     nodeField(names),
     { name: "text", label: t("Name or meaning"), type: "search" },
-    { name: "show", label: t("Values"), type: "select", choices: choices({ "": t("all"), used: t("above 0") }) },
+    { name: "show", label: t("Show"), type: "select", choices: choices({ "": t("all"), used: t("above 0") }) },
   ];
   return html`
     <${Filters} fields=${fields} />

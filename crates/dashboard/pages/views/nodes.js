@@ -70,7 +70,7 @@ function OneNode({ member, isCurrent }) {
     ${info ? html`<${Resources} member=${member} info=${info} />` : member.seen && html`<${LastState} member=${member} />`}
     ${info && html`<${Listeners} node=${node} />`}
     ${member.isMember && html`<${Peers} node=${node} />`}
-    <${History} node=${node} usual=${info ? "1h" : "7d"} />
+    <${History} node=${node} ended=${info ? undefined : member.seen} />
     <${Events} node=${node} />
   `;
 }

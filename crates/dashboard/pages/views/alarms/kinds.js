@@ -14,6 +14,7 @@ function kinds() {
   const cluster = { view: "cluster", title: t("Show the cluster") };
   const listeners = { view: "listeners", title: t("Show the listeners") };
   const draining = { view: "draining", title: t("Show evacuations and rebalances") };
+  const drops = { view: "counters", title: t("Drops by reason") };
   const clients = { view: "clients", title: t("Show the clients") };
   return {
     node_not_joined: {
@@ -56,13 +57,13 @@ function kinds() {
       title: t("Messages are refused"),
       text: t("The alarm has the reason and the clients. It ends 15 seconds after the last message."),
       todo: t("Remove the cause, or raise the limit that it names."),
-      more: clients,
+      more: drops,
     },
     messages_dropped: {
       title: t("Messages are dropped"),
       text: t("The alarm has the reason and the clients. It ends 15 seconds after the last message."),
       todo: t("Remove the cause, or raise the limit that it names."),
-      more: clients,
+      more: drops,
     },
     sessions_diverged: {
       title: t("Copies of the sessions have diverged"),
@@ -242,6 +243,7 @@ function kinds() {
       title: t("An authentication back end does not answer"),
       text: t("Clients that only this system knows are refused. Connected ones stay."),
       todo: t("Check that it runs, and that this node reaches it. The alarm has its last error."),
+      more: { view: "access/back-ends", title: t("Back ends") },
     },
     hook_server_down: {
       title: t("A hook server does not answer"),

@@ -35,7 +35,7 @@ export function Drops() {
   const columns = [
     {
       title: t("Reason"),
-      cell: (one) => html`<b><code>${one.reason}</code></b><br />${t("Messages {fate}", { fate: translated(one.text) })}`,
+      cell: (one) => html`<code><b>${one.reason}</b></code><br />${t("Messages {fate}", { fate: translated(one.text) })}`,
       by: (one) => one.reason,
     },
     { title: t("Total"), cell: (one) => number(one.count), by: (one) => one.count, isNumber: true },

@@ -35,8 +35,9 @@ const topics = () => [
   { title: t("CPU"), lines: { cpu: t("in use") }, format: percent, isByNode: true },
 ];
 
-/** @param {{ node?: string, usual?: string }} props `usual` is the period if the address names none. */
-export function History({ node, usual = "1h" }) {
+/** @param {{ node?: string, ended?: number }} props At first the period reaches well beyond the time `ended`. */
+export function History({ node, ended = Date.now() }) {
+  const usual = Object.keys(PERIODS).find((name) => PERIODS[name] * 3_600_000 > 2 * (Date.now() - ended)) ?? "7d";
   const { query } = useRoute();
   const period = Object.hasOwn(PERIODS, query.period) ? query.period : usual;
   const isByNode = !node && query.lines === "nodes";
