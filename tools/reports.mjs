@@ -15,7 +15,10 @@ const SOURCES = `
   auth/src/methods/jwt/key_set broker/src/drops connectors/src/ integration/src/delivery/alarms
   integration/src/exhook net/src/grpc net/src/http/ net/src/tls/certificates net/src/tls/error net/src/tls/pem net/src/dial net/src/listen
   node/src/alarms.rs node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms
-  node/src/listeners.rs node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine
+  node/src/listeners.rs node/src/listeners/change node/src/listeners/entry node/src/listeners/upkeep node/src/listeners/crl
+  node/src/listeners/tls node/src/reconfigure admin/src/api/settings/ admin/src/settings/ admin/src/api/draining
+  admin/src/draining/options config/src/cluster_values config/src/value.rs config/src/problem
+  node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine
 `
   .trim()
   .split(/\s+/);
@@ -27,6 +30,8 @@ const EXEMPT = [
   /^emqx(_ctl)? |^(DEALLOCATE|SELECT|SET) |successfully\.$|^Listener restarted/,
   // Texts that a connector looks for in the errors of its server.
   /^ERR |^index row$|^in ts|^, with args|^: probably due/,
+  // The head of a file, and the answer to a load balancer.
+  /^## |^not available: /,
   // An attribute of a protobuf field.
   /^string, string$/,
   // The pages cut off the details of the first, and both forms of the second have an entry.
@@ -72,10 +77,10 @@ const files = readdirSync(crates, { recursive: true, encoding: "utf8" }).filter(
 for (const path of SOURCES)
   if (!files.some((file) => file.startsWith(path))) faults.push(`tools/reports.mjs: no file begins with ${path}`);
 for (const file of files) {
-  // tools/words.mjs checks the descriptions of endpoints.
+  // tools/words.mjs checks the descriptions of endpoints. Those of metrics are no causes.
   const source = read(file)
     .split(/#\[cfg\(test\)\]\n.*mod \w+ \{/)[0]
-    .replace(/^ +[A-Z]+ "\/.*/gm, "");
+    .replace(/^ +[A-Z]+ "\/.*|"\w+\.[\w.]+",\s+(Kind::\w+,\s+)?"[^"]*\."/gm, "");
   if (!SOURCES.some((path) => file.startsWith(path)) && !RAISES_ALARM.test(source)) continue;
   for (const text of new Set(stringsOf(source))) {
     if (!isCovered(shape(text))) faults.push(`crates/${file}: no Chinese for ${JSON.stringify(text)}`);

@@ -60,7 +60,8 @@ export const changes = {
   "Add {name} on all nodes": "在所有节点上添加 {name}",
   "Other options, one in each line": "其他选项，每行一项",
   "Remove {name} on all nodes": "在所有节点上移除 {name}",
-  "Clients that use this listener now: {n}.": "当前有 {n} 个客户端使用此监听器。",
+  "Its clients are disconnected, and their wills are published. Connected now: {n}.":
+    "其客户端将被断开并发布遗嘱。当前连接数：{n}。",
 
   // Settings.
   Back: "返回",
@@ -83,7 +84,8 @@ export const changes = {
   "The change is saved": "变更已保存",
   Review: "检查并预览",
   "Line {n} does not have the form name = value.": "第 {n} 行不是“名称 = 值”的格式。",
-  "without a restart": "无需重启",
+  "at once; MQTT 5 clients when they reconnect": "立即；MQTT 5 客户端在重连后",
+  "at once; replicated sessions when they reconnect": "立即；复制会话在重连后",
   "needs a restart": "需要重启",
   "overridden by {source}": "被 {source} 覆盖",
   "No answer from {nodes}. A node gets the values of the cluster when it returns.":

@@ -91,7 +91,7 @@ export const changeListener = (id, onDone) =>
 export const removeListener = (id, clients, onDone) =>
   review({
     title: t("Remove {name} on all nodes", { name: id }),
-    text: t("Clients that use this listener now: {n}.", { n: number(clients) }),
+    text: t("Its clients are disconnected, and their wills are published. Connected now: {n}.", { n: number(clients) }),
     body: { remove: [keyOf(id)] },
     onDone,
   });

@@ -12,7 +12,7 @@ import { t } from "../../words.js";
  * @import { Field } from "../../parts/dialog.js"
  * @typedef {{ set?: Record<string, string>, unset?: string[], remove?: string[], id?: string }} Body
  * @typedef {{ name: string, old: string | null, new: string | null, effect: "live" | "restart" | "shadowed" | "none",
- *   by: string | null, nodes: string[] }} Effect
+ *   by: string | null, applies: string, nodes: string[] }} Effect
  * @typedef {{ changes: Effect[], needs_restart: string[], warnings: string[], nodes: string[], away: string[] }} Outcome
  * @typedef {{ title: string, text?: string, verb?: "undo" | "reload", body?: Body, onDone: () => void, onBack?: () => void }} Change
  */
@@ -22,13 +22,14 @@ async function send({ verb, body }, options) {
   try {
     return (await request(verb ? "POST" : "PUT", verb ? `settings/${verb}` : "settings", { body: { ...body, ...options } })).data;
   } catch (error) {
-    /** @type {{ name: string | null, message: string, nodes: string[] }[]} */
+    /** @type {{ message: string, nodes: string[], may_have_changed: boolean }[]} */
     const problems = (error instanceof ApiError && error.answer.problems) || [];
     if (problems.length === 0) throw error;
     const lines = problems.map(
       ({ message, nodes }) => `${translated(message)}${nodes.length > 0 ? ` (${nodeNames(nodes)})` : ""}`,
     );
-    throw new Error([...lines, t("Nothing has changed.")].join("\n"));
+    if (!problems.some((one) => one.may_have_changed)) lines.push(t("Nothing has changed."));
+    throw new Error(lines.join("\n"));
   }
 }
 
@@ -81,14 +82,23 @@ export const settingLines = (text) =>
     if (/^\s*(#|$)/.test(line)) return [];
     const [, name, value] = line.match(/^\s*([^\s=]+)\s*=(.*)/) ?? [];
     if (!name) throw new Error(t("Line {n} does not have the form name = value.", { n: at + 1 }));
-    return [[name, value.replace(/\s#.*/, "").trim()]];
+    return [[name, value.trim()]];
   });
+
+/** When a new value takes effect. @param {string} applies */
+export const whenApplied = (applies) =>
+  ({
+    at_once: t("at once"),
+    new_connections: t("for new connections"),
+    unless_announced: t("at once; MQTT 5 clients when they reconnect"),
+    unless_replicated: t("at once; replicated sessions when they reconnect"),
+  })[applies] ?? t("after a restart");
 
 /** @param {{ of: Outcome }} props */
 function Effects({ of: { changes, warnings, nodes, away } }) {
   const line = (/** @type {Effect} */ one) => {
     const effects = {
-      live: t("without a restart"),
+      live: whenApplied(one.applies),
       restart: t("needs a restart"),
       shadowed: t("overridden by {source}", { source: translated(one.by ?? "") }),
       none: t("no effect"),

@@ -7,13 +7,13 @@ import { Badge, Facts } from "../../parts/page.js";
 import { Table } from "../../parts/table.js";
 import { reported, translated } from "../../reported.js";
 import { t } from "../../words.js";
-import { askChange, review } from "./change.js";
+import { askChange, review, whenApplied } from "./change.js";
 
 /**
  * @typedef {{ source: string, value: string | null }} Layer
  * @typedef {Layer & { node?: string, after_restart: Layer | null }} InUse
  * @typedef {InUse & { name: string, default: string | null, has_effect: boolean, description: string, is_changed: boolean | null,
- *   plugin: string | null, is_live: boolean, applies?: string, is_secret: boolean, is_per_node: boolean, shadowed: Layer[],
+ *   plugin: string | null, is_live: boolean, applies: string, is_secret: boolean, is_per_node: boolean, shadowed: Layer[],
  *   agree: boolean, nodes?: InUse[] }} Setting It has `nodes` only if they differ in value or source.
  * @typedef {{ settings: Setting[], values: Record<string, string>, older: string[] }} ClusterSettings `values` are the cluster's own.
  */
@@ -45,7 +45,7 @@ export function SettingsTable({ settings, own, isOff, onDone }) {
     { title: t("Set in"), cell: sourcesOf },
     {
       title: t("Takes effect"),
-      cell: (one) => html`<${Badge} kind=${one.is_live && one.has_effect ? "good" : "plain"}>${effectOf(one)}<//>`,
+      cell: effectOf,
     },
   ];
   const reset = (/** @type {string} */ name) =>
@@ -68,11 +68,7 @@ export function SettingsTable({ settings, own, isOff, onDone }) {
 }
 
 /** @param {Setting} setting */
-function effectOf({ has_effect, is_live, applies }) {
-  if (!has_effect) return t("no effect");
-  if (!is_live) return t("after a restart");
-  return applies === "new_connections" ? t("for new connections") : t("at once");
-}
+const effectOf = ({ has_effect, applies }) => (has_effect ? whenApplied(applies) : t("no effect"));
 
 /** Lists of ciphers fill a screen. @param {string | null} text */
 const valueText = (text) =>
