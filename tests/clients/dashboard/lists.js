@@ -43,21 +43,21 @@ await step("clients are sorted across nodes and pages, by a column that is remem
 });
 
 await step("selected clients are disconnected and banned, and a failure is named", async () => {
-  const [one, gone, two, kept] = await Promise.all(["one", "gone", "two", "kept"].map((id, n) => connect(n % 2 ? a : b, `lamp-${id}`)));
+  const [one, far, two, kept] = await Promise.all(["one", "far", "two", "kept"].map((id, n) => connect(n % 2 ? a : b, `lamp-${id}`)));
   await open("clients?text=lamp");
   await shows("4 found");
-  for (const id of ["one", "gone", "two"]) await select(`lamp-${id}`);
+  for (const id of ["one", "far", "two"]) await select(`lamp-${id}`);
   await looksRight("selection");
-  await gone.endAsync();
-  await until(async () => (await get("clients/lamp-gone")).length === 0);
+  const json = { code: 102, message: "its node does not answer" };
+  await page.route("**/api/v4/clients/lamp-far", (route) => route.fulfill({ json }), { times: 1 });
   await click("Disconnect", selected);
   await submit();
-  await dialog.getByText(/Done for 2 of 3.*lamp-gone: /s).waitFor();
+  await dialog.getByText(/Done for 2 of 3.*lamp-far: its node/s).waitFor();
   await picture("partial failure");
   await until(() => !one.connected && !two.connected);
-  const [back, spared] = [await connect(a, "lamp-gone"), await connect(a, "lamp-one")];
+  const spared = await connect(b, "lamp-one");
   await confirm();
-  await until(() => !back.connected);
+  await until(() => !far.connected);
   assert.ok(kept.connected && spared.connected);
   for (const id of ["one", "kept"]) await select(`lamp-${id}`);
   await act("Ban", selected);

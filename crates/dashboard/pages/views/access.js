@@ -161,13 +161,9 @@ function AclRules() {
     });
   const loss = t("Both are removed, to publish and to subscribe. The next rule that matches decides then.");
   const drop = (/** @type {AclRule} */ rule) => request("DELETE", pathOf(rule));
-  // One request removes the rules to publish and to subscribe, which may be two selected rows.
-  const dropped = new Set();
-  const dropOnce = async (/** @type {AclRule} */ rule) =>
-    dropped.has(pathOf(rule)) || drop(rule).then(() => dropped.add(pathOf(rule)));
   /** @type {import("../parts/selection.js").Bulk<AclRule>} */
   const bulk = {
-    actions: [{ label: t("Remove"), text: loss, run: dropOnce }],
+    actions: [{ label: t("Remove"), text: loss, run: drop }],
     nameOf: (one) => `${holderOf(one)}: ${one.topic}`,
     onDone: found.reload,
   };

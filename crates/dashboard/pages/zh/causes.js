@@ -359,4 +359,5 @@ export const causes = {
   "{+text} can't be outside the range 0 - 100%": "{+text} 须在 0 到 100% 之间",
   "{+why}. Remove the quotes": "{+why}。请去掉引号",
   "{+why}. A comment needs a line of its own": "{+why}。注释须单独占一行",
+  "must be {min} to {max}": "须在 {min} 到 {max} 之间",
 };

@@ -255,7 +255,8 @@ export const cluster = {
     "如果该系统仅用于认证，请删除告警中指出的那一行，然后重新加载插件。",
   "A node cannot apply settings of the cluster": "节点无法应用集群配置",
   "It keeps its earlier values for the settings that the alarm names.": "告警中列出的配置项在该节点上仍使用原来的值。",
-  "Mend the cause on that node, or undo the change. The node tries again by itself.": "请在该节点上排除原因，或撤销这次修改。节点会自动重试。",
+  "Mend the cause on that node, or undo the change. The node tries again by itself.":
+    "请在该节点上排除原因，或撤销这次修改。节点会自动重试。",
   "A hook server does not answer": "钩子服务器无响应",
   "Logins and operations that it decides may be refused. Messages are published unchanged.":
     "由它决定的登录和操作可能被拒绝。消息将原样发布。",
