@@ -10,14 +10,14 @@ const read = (/** @type {string} */ file) => readFileSync(new URL(file, crates),
 
 /** Beginnings of the paths whose sentences the dashboard shows. Each file that raises an alarm counts too. */
 const SOURCES = `
-  admin/src/api/doctor admin/src/api/explain admin/src/api/history
-  auth/src/authentication auth/src/authorization auth/src/back_end/ auth/src/explain auth/src/sources auth/src/methods/http
-  auth/src/methods/jwt/key_set broker/src/drops connectors/src/ integration/src/delivery/alarms
-  integration/src/exhook net/src/grpc net/src/http/ net/src/tls/certificates net/src/tls/error net/src/tls/pem net/src/dial net/src/listen
-  node/src/alarms.rs node/src/control/member_ node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms
-  node/src/listeners.rs node/src/listeners/change node/src/listeners/entry node/src/listeners/upkeep node/src/listeners/crl
-  node/src/listeners/tls node/src/reconfigure admin/src/api/settings/ admin/src/settings/ admin/src/api/draining
-  admin/src/draining/options config/src/cluster_values config/src/value.rs config/src/problem
+  admin/src/api/doctor admin/src/api/draining admin/src/api/explain admin/src/api/history admin/src/api/settings/
+  admin/src/draining/options admin/src/settings/ auth/src/authentication auth/src/authorization auth/src/back_end/
+  auth/src/explain auth/src/methods/http auth/src/methods/jwt/key_set auth/src/sources broker/src/drops
+  config/src/cluster_values config/src/difference config/src/problem config/src/value.rs connectors/src/
+  integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc net/src/http/ net/src/listen
+  net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/alarms.rs node/src/control/member_
+  node/src/control/recent_events node/src/doctor.rs node/src/drop_alarms node/src/listeners.rs node/src/listeners/change
+  node/src/listeners/crl node/src/listeners/entry node/src/listeners/tls node/src/listeners/upkeep node/src/reconfigure
   node/src/replica/status observe/src/alarms observe/src/message_trace pipeline/src/machine
 `
   .trim()

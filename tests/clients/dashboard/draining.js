@@ -28,6 +28,7 @@ await step("a drain shows its step, and only an administrator can stop it", asyn
 });
 
 await step("a node is drained, and returns to service", async () => {
+  await until(async () => (await get("clients")).length === 0);
   await (await connect(b, "absent", { clean: false, properties: { sessionExpiryInterval: 3600 } })).endAsync();
   let farewell;
   (await connect(b, "present")).on("disconnect", (packet) => (farewell = packet));

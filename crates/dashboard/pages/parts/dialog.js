@@ -3,7 +3,7 @@
 import { number } from "../format.js";
 import { html } from "../html.js";
 import { store, useStore } from "../store.js";
-import { useEffect, useRef, useState } from "../vendor/preact.js";
+import { useLayoutEffect, useRef, useState } from "../vendor/preact.js";
 import { t } from "../words.js";
 
 /**
@@ -102,7 +102,7 @@ function Dialog({ asked }) {
   const [state, setState] = useState({ isBusy: false, error: "" });
   const [progress, setProgress] = useState(/** @type {{ done: number, all: number } | null} */ (null));
   const [aborter] = useState(() => new AbortController());
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (!dialog.current?.open) dialog.current?.showModal();
     return () => aborter.abort();
   }, []);

@@ -74,8 +74,8 @@ function Values({ tabs }) {
       ${tabs}
       <div class="state">${warnings.map((text) => text && html`<p class="message warn" role="status">${text}</p>`)}</div>
       <${Pending} of=${pending} settings=${settings} />
-      <${Log} log=${log} />
       <${Search} of=${found} onDone=${onDone} />
+      <${Log} log=${log} />
     <//>
   `;
 }

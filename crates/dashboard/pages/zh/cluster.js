@@ -449,7 +449,7 @@ export const cluster = {
   "{node} would not start with its files. Errors: {places}. emqx check_conf explains them.":
     "{node} 无法用当前配置文件启动。错误位置：{places}。运行 emqx check_conf 查看原因。",
   "In use": "当前值",
-  "In the files": "文件中的值",
+  "New value": "新值",
   "Takes effect": "生效时间",
   "when {plugin} is loaded or reloaded": "加载或重新加载 {plugin} 时",
   "when the node restarts": "节点重启时",

@@ -27,7 +27,7 @@ export function Pending({ of, settings }) {
   const columns = [
     { title: t("Setting"), cell: (one) => html`<b>${one.name}</b><br /><small>${translated(one.source)}</small>` },
     { title: t("In use"), cell: (one) => html`<span class="code">${one.in_use ?? "–"}</span>` },
-    { title: t("In the files"), cell: (one) => html`<span class="code">${one.in_files ?? "–"}</span>` },
+    { title: t("New value"), cell: (one) => html`<span class="code">${one.in_files ?? "–"}</span>` },
     { title: t("Node"), cell: (one) => nodeLink(one.node) },
     {
       title: t("Takes effect"),
