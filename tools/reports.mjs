@@ -61,13 +61,16 @@ const shape = (text) => text.replace(/\{[^{}]*\}/g, "{}");
 
 const entries = Object.keys({ ...reports, ...causes }).map(shape);
 const patterns = entries.map((entry) => new RegExp(`^${entry.replace(/[.*+?^$()|[\]\\]/g, "\\$&").replaceAll("{}", "(.+?)")}$`));
+/** The words between the placeholders. @param {string} text */
+const piecesOf = (text) => text.split("{}").map((piece) => piece.replace(/^[ .:]+|[ .:]+$/g, ""));
+const pieces = new Set(entries.flatMap(piecesOf));
 const isSentence = (/** @type {string} */ text) =>
   /\b[a-z]+,? (\{\} )?[a-z]{2}/i.test(text) && !EXEMPT.some((one) => one.test(text));
 
 /** True if a text is an entry, a piece from which the node builds one, or an entry with such values. @param {string} text @returns {boolean} */
 const isCovered = (text) =>
   !isSentence(text) ||
-  entries.some((entry) => entry.includes(text.replace(/^(\{\})+(: )?|(\{\})+$/g, ""))) ||
+  piecesOf(text).every((piece) => pieces.has(piece)) ||
   patterns.some((pattern) => pattern.exec(text)?.slice(1).every(isCovered));
 
 const faults = [];

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
 # Test: the dashboard in a browser: the tools of lists, drain and rebalance, changes of settings and listeners, causes in Chinese.
 set -euo pipefail
+# A drain has no need to move replicated sessions.
+SETTINGS="mqtt.session_durability=memory"
 . "$(dirname "$0")/dashboard/lib.sh"
 # The steps about listeners stop a node, so they are last.
 browse lists draining settings listeners

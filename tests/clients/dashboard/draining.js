@@ -35,8 +35,9 @@ await step("a node is drained, and returns to service", async () => {
   await open("draining");
   await act("Drain", row(b.name), { ...QUICK, redirect_to: `127.0.0.1:${a.port}` });
   await shows("The node is empty.", "1 of 1", "2 of 2");
+  await until(() => farewell);
   assert.deepEqual([farewell.reasonCode, farewell.properties.serverReference], [0x9c, `127.0.0.1:${a.port}`]);
-  assert.equal((await get("clients/absent"))[0].node, a.name);
+  await until(async () => (await get("clients/absent"))[0]?.node === a.name);
   assert.ok(!(await mayConnect(b, "present")));
   await inChinese(async () => {
     await showsChinese("alarms", "node_evacuated");

@@ -17,7 +17,7 @@ import { askDrain, askRebalance } from "./draining/start.js";
 
 /**
  * @import { Status } from "./draining/process.js"
- * @typedef {{ node: string, node_status: string, connections?: number }} NodeLoad
+ * @typedef {{ node: string, node_status: string, live_connections?: number }} NodeLoad
  */
 
 export function Draining() {
@@ -32,7 +32,7 @@ export function Draining() {
   for (const { node } of evacuations) roles.set(node, t("out of service"));
   for (const node of rebalances.flatMap((one) => one.donors ?? [])) roles.set(node, t("gives clients away"));
   const serving = running?.map((one) => one.node).filter((node) => !roles.has(node)) ?? [];
-  const total = running?.reduce((sum, one) => sum + (one.connections ?? 0), 0);
+  const total = running?.reduce((sum, one) => sum + (one.live_connections ?? 0), 0);
   const wanted = useRoute().query.node;
   /** @type {import("../parts/table.js").Column<NodeLoad>[]} */
   const columns = [
@@ -44,11 +44,11 @@ export function Draining() {
           ? "–"
           : html`<${Badge} kind=${roles.has(node) ? "warn" : "good"}>${roles.get(node) ?? t("in service")}<//>`,
     },
-    numberColumn(t("Connections"), (one) => one.connections ?? 0),
+    numberColumn(t("Connections"), (one) => one.live_connections ?? 0),
     {
       title: t("Share"),
       isNumber: true,
-      cell: ({ connections = 0 }) => (total ? `${Math.round((connections / total) * 100)} %` : "–"),
+      cell: ({ live_connections = 0 }) => (total ? `${Math.round((live_connections / total) * 100)} %` : "–"),
     },
   ];
   const drain = (/** @type {NodeLoad} */ { node }) =>

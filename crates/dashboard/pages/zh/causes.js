@@ -28,6 +28,7 @@ export const causes = {
   "{name} cannot start: {+why}": "{name} 无法启动：{+why}",
   "an unknown node": "未知节点",
   "the sink has made no attempt": "数据目标未尝试发送",
+  "no disk has an intact copy": "所有磁盘上都没有完好的副本",
   "the buffer or the Raft log is full": "缓冲区或 Raft 日志已满",
 
   // Authentication and ACL.
@@ -243,6 +244,8 @@ export const causes = {
   'its hook {name} has the invalid topic filter "{filter}"': '其钩子 {name} 的主题过滤器 "{filter}" 无效',
   "it names no hook": "它未指定任何钩子",
   "too many redirects": "重定向次数过多",
+  "the URL must begin with http:// or https://": "URL 须以 http:// 或 https:// 开头",
+  "the connection was closed": "连接已关闭",
   "URL scheme is not allowed": "不允许该 URL 协议",
   "a chunk has no valid size": "分块大小无效",
   "it is not HTTP/1": "不是 HTTP/1",
@@ -360,4 +363,9 @@ export const causes = {
   "{+why}. Remove the quotes": "{+why}。请去掉引号",
   "{+why}. A comment needs a line of its own": "{+why}。注释须单独占一行",
   "must be {min} to {max}": "须在 {min} 到 {max} 之间",
+  "the plugin {name} is not loaded; plugins.enabled loads it": "插件 {name} 未加载，可通过 plugins.enabled 加载",
+  "{name} has no address": "{name} 没有地址",
+  "no listener uses {name}": "没有监听器使用 {name}",
+  "{id} listener on {address}: {+why}": "监听器 {id}（{address}）：{+why}",
+  "the node does not answer": "节点无响应",
 };

@@ -230,7 +230,8 @@ export const cluster = {
     "节点数据所在磁盘的可用空间不足十分之一，且少于 5 GB。",
   "Free some space: old logs, backups and traces first.": "请释放磁盘空间，优先清理旧日志、备份和追踪文件。",
   "A node is evacuated": "节点已疏散",
-  "It gives its clients to other nodes and takes no new ones, even after a restart.": "它把客户端交给其他节点，且不接受新客户端，重启后也是如此。",
+  "It gives its clients to other nodes and takes no new ones, even after a restart.":
+    "它把客户端交给其他节点，且不接受新客户端，重启后也是如此。",
   "Stop the evacuation when the node should serve again.": "需要该节点恢复服务时，请停止疏散。",
   "Sessions could not leave a node": "会话未能迁出节点",
   "They stay on the evacuated node, which tries again by itself.": "它们仍留在已疏散的节点上，该节点会自动重试。",

@@ -704,8 +704,8 @@ export const descriptions = {
   "Lists the sources of authentication and ACL of all running nodes in their order, with state, answers and latency.":
     "按顺序列出所有运行中节点的认证和 ACL 数据源，及其状态、结果和延迟。",
   "Returns the meaning of each metric, by its name.": "按名称返回每个指标的含义。",
-  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped).":
-    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。",
+  "Lists the clients of the cluster. Filters: clientid, username, conn_state, ip_address, proto_name, proto_ver, clean_start, zone; parts of names (_like_clientid, _like_username); ranges (_gte_… and _lte_… with created_at, connected_at, mqueue_len, mqueue_dropped). _sort names a field to sort by, and _order is asc or desc.":
+    "列出集群的客户端。过滤：clientid、username、conn_state、ip_address、proto_name、proto_ver、clean_start、zone；模糊匹配（_like_clientid、_like_username）；范围（_gte_… 和 _lte_… 加 created_at、connected_at、mqueue_len、mqueue_dropped）。_sort 指定排序字段，_order 为 asc 或 desc。",
   "Finds a client on any node.": "在所有节点上查找客户端。",
   "Lists the clients of one user name.": "列出某用户名的客户端。",
   "Lists the clients of one node, with the same filters.": "列出指定节点的客户端，过滤条件相同。",
@@ -927,8 +927,8 @@ export const descriptions = {
     "规则跳过 Broker 在 `$SYS` 下的消息，即使规则指定了这些主题。",
   "With `on` or `on, qos0` to `on, qos2`, an event that a rule uses is also published as JSON to `$events/NAME`. The names: client_connected, client_disconnected, session_subscribed, session_unsubscribed, message_delivered, message_acked, message_dropped.":
     "设为 `on` 或 `on, qos0` 至 `on, qos2` 时，规则使用的事件还会以 JSON 发布到 `$events/NAME`。名称：client_connected、client_disconnected、session_subscribed、session_unsubscribed、message_delivered、message_acked、message_dropped。",
-  "Writes users, ACL rules, bans, accounts, rules and resources to a file in data/backup. With ?retained=true also the retained messages.":
-    "把用户、访问规则、封禁、账号、规则和资源写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
+  "Writes users, ACL rules, bans, accounts, rules, resources and the settings of the cluster to a file in data/backup. With ?retained=true also the retained messages.":
+    "把用户、访问规则、封禁、账号、规则、资源和集群级配置写入 data/backup 中的文件。带 ?retained=true 时包含保留消息。",
   "Lists the files of exports of all running nodes, the oldest first.": "列出所有运行中节点的导出文件，最早的在前。",
   "Returns the text of a file of this node.": "返回本节点某文件的内容。",
   "Stores a file on this node. Fields: file (its text), filename.": "在本节点保存文件。字段：file（内容）、filename。",
@@ -938,4 +938,31 @@ export const descriptions = {
   "Returns how far the running export or import is.": "返回当前导出或导入的进度。",
   "Lists the latest changes by operators on all running nodes, the newest first.":
     "列出所有运行中节点上最近的操作记录，最新的在前。",
+  "Longest time of a stop, in which clients and sessions move to the other nodes. A node with nothing to hand over stops at once. Keep it below the time after which the process is killed, such as the grace period of a pod.":
+    "停止节点的最长时间，其间客户端和会话迁往其他节点。无需移交时节点立即停止。应小于进程被强制终止前的时间，如 Pod 的宽限期。",
+  "Time at the beginning of a stop in which `/ready` answers 503 while the node still serves and admits clients. Choose the time that the load balancer needs to take a node out.":
+    "停止开始后的一段时间：`/ready` 返回 503，但节点仍提供服务并接受客户端。请设为负载均衡器摘除节点所需的时间。",
+  "Time for the clients of a stopping node to connect to another node before their wills are published. The stop does not wait for it.":
+    "节点停止时，其客户端连到其他节点的时限，超时则发布遗嘱。停止过程不等待这段时间。",
+  "Lists the settings of all running nodes, and says whether they agree.": "列出所有运行中节点的配置，并说明是否一致。",
+  "Changes values for the whole cluster, all or none. Fields: set, unset, remove, dry_run.":
+    "修改整个集群的配置，全部生效或全部不生效。字段：set、unset、remove、dry_run。",
+  "Lists the changes of the cluster's values, the newest first.": "列出集群级配置的变更，最新的在前。",
+  "Takes back a change; without an id the latest one. Fields: id, dry_run.":
+    "撤销一次变更；不指定 id 则撤销最近一次。字段：id、dry_run。",
+  "Has all running nodes read their configuration files again. Fields: dry_run.":
+    "让所有运行中的节点重新读取配置文件。字段：dry_run。",
+  "Has one node read its configuration files again. Fields: dry_run.": "让一个节点重新读取配置文件。字段：dry_run。",
+  "Tells a load balancer without a login whether the node takes clients: 200, or 503 if it is evacuated, is a donor, starts or stops.":
+    "告知负载均衡器节点是否接受客户端，无需登录：200；疏散、迁出客户端、启动或停止期间为 503。",
+  "Returns the progress of this node if it is evacuated or is a donor.": "返回本节点疏散或迁出客户端的进度。",
+  "Returns the progress of a node if it is evacuated or is a donor.": "返回一个节点疏散或迁出客户端的进度。",
+  "Lists the evacuations and rebalances of the cluster.": "列出集群中的疏散和重平衡。",
+  "Moves all clients and sessions of a node to others. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, redirect_to, migrate_to.":
+    "将节点的全部客户端和会话迁往其他节点。字段：wait_health_check、conn_evict_rate、wait_takeover、sess_evict_rate、redirect_to、migrate_to。",
+  "Ends the evacuation of a node, which then takes clients again.": "结束节点的疏散，使其重新接受客户端。",
+  "Starts a rebalance that this node coordinates. Fields: wait_health_check, conn_evict_rate, wait_takeover, sess_evict_rate, nodes, abs_conn_threshold, rel_conn_threshold, abs_sess_threshold, rel_sess_threshold.":
+    "开始由此节点协调的重平衡。字段：wait_health_check、conn_evict_rate、wait_takeover、sess_evict_rate、nodes、abs_conn_threshold、rel_conn_threshold、abs_sess_threshold、rel_sess_threshold。",
+  "Ends the rebalance of which the node is the coordinator or a donor.": "结束以该节点为协调者或源节点的重平衡。",
+  "Returns whether this node gives clients away, and how many it has.": "返回本节点是否正在迁出客户端，以及现有的数量。",
 };

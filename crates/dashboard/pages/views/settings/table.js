@@ -95,7 +95,8 @@ function valuesOf(setting) {
 const sourcesOf = (setting) => html`
   ${[...new Set(statesOf(setting).map((one) => one.source))].map((source) => html`<p>${translated(source)}</p>`)}
   ${setting.shadowed
-.filter(({ source }) => source !== setting.source).map(({ source }) => html`<p class="note">${t("overrides {source}", { source: translated(source) })}</p>`)}
+    .filter(({ source }) => source !== setting.source)
+    .map(({ source }) => html`<p class="note">${t("overrides {source}", { source: translated(source) })}</p>`)}
 `;
 
 /** @param {Setting} setting @param {string | undefined} own The value of the cluster. @param {() => void} onDone */
