@@ -6,9 +6,8 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::{Value, json};
 
-use crate::client::Packet;
 use crate::http_api::{API, DASHBOARD, send};
-use crate::node::{CommandOutput, Node, cluster, until};
+use crate::node::{CommandOutput, Node, cluster, cluster_with, sessions_of_4_4, until};
 use crate::plugins::configure;
 use crate::web_logins::token;
 
@@ -28,7 +27,7 @@ fn api(node: &Node, method: &str, path: &str, body: &Value) -> Value {
 }
 
 fn enters(node: &Node, password: &str) -> bool {
-    matches!(node.connect("new").login("joe", password).answer().1, Packet::Connack { code: 0, .. })
+    node.connect("new").login("joe", password).attempt().is_some()
 }
 
 fn is_behind(node: &Node) -> bool {
@@ -43,7 +42,7 @@ fn started() -> Node {
 
 #[test]
 fn a_back_end_reaches_running_absent_and_new_nodes_and_its_secret_is_never_shown() {
-    let mut nodes = cluster(2);
+    let mut nodes = cluster_with(2, sessions_of_4_4);
     let [old, new] = ["hidden-1", "hidden-2$(node.cookie)"].map(|secret| token(secret, "{}"));
     let mut client = nodes[0].client("stays");
     let first = conf(
@@ -58,7 +57,9 @@ fn a_back_end_reaches_running_absent_and_new_nodes_and_its_secret_is_never_shown
         .has(&format!("away: {}", nodes[1].name))
         .ok();
     nodes[1].start();
-    nodes.push(started());
+    nodes.push(Node::new());
+    sessions_of_4_4(&nodes[2]);
+    nodes[2].start();
     nodes[2].join(&nodes[0]);
     for node in &nodes {
         node.sees(&nodes.iter().collect::<Vec<_>>(), &[]);
@@ -80,6 +81,10 @@ fn a_back_end_reaches_running_absent_and_new_nodes_and_its_secret_is_never_shown
 
     conf(&nodes[2], "undo").ok();
     assert!(nodes.iter().all(|node| enters(node, &old) && !enters(node, &new)));
+    nodes[2].ctl(&["cluster", "leave"]).ok();
+    until("the files count again", || enters(&nodes[2], &new));
+    assert!(!fs::read_to_string(nodes[2].root.join(FILE)).unwrap().contains("hidden-"));
+    nodes[..2].iter().for_each(|node| node.sees(&[&nodes[0], &nodes[1]], &[]));
     conf(&nodes[1], "undo").ok();
     assert!(nodes.iter().all(|node| enters(node, &new)));
     conf(&nodes[0], "undo").has("no change to undo").fails();

@@ -74,13 +74,11 @@ pub fn path_in<'a>(key: &str, value: &'a str) -> Option<&'a str> {
 
 /// Returns a typed value as a file would have it. Nobody has to remember whether a switch takes `on` or `true`.
 pub fn normalized<'a>(key: &str, typed: &'a str) -> &'a str {
-    match (declared(key).map(|(_, row)| row.kind), typed.trim()) {
-        (Some(Kind::Flag), "true") => "on",
-        (Some(Kind::Flag), "false") => "off",
-        (Some(Kind::Boolean), "on") => "true",
-        (Some(Kind::Boolean), "off") => "false",
-        (_, value) => value,
-    }
+    const SYNONYMS: [(&str, &str); 4] = [("on", "true"), ("off", "false"), ("true", "on"), ("false", "off")];
+    let typed = typed.trim();
+    let fits = |text| declared(key).is_some_and(|(_, row)| value::check(row.kind, text).is_ok());
+    let synonym = SYNONYMS.into_iter().find(|&(word, other)| word == typed && !fits(word) && fits(other));
+    synonym.map_or(typed, |(_, other)| other)
 }
 
 /// Checks one value by itself.

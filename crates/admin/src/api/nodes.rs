@@ -139,7 +139,7 @@ pub(super) struct BrokerReply {
     /// The node lets no client in. Earlier versions do not send it.
     #[serde(default)]
     pub is_closed: bool,
-    /// The node knows the queries about evacuation and rebalancing.
+    /// The node knows the queries about evacuation, rebalancing and changes of settings.
     #[serde(default)]
     pub can_drain: bool,
 }

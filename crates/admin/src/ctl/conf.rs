@@ -1,6 +1,6 @@
 //! Commands about settings: `conf`.
 
-use config::cluster_values::{is_key, unknown};
+use config::cluster_values::{is_key, object_of, unknown};
 use hyper::Method;
 use platform::format::local_time;
 use serde_json::{Map, Value, json};
@@ -133,6 +133,8 @@ fn send(call: &mut Call<'_>, method: Method, path: &str, body: Value) -> Outcome
 
 fn change_line(change: &ChangedSetting, all_nodes: &[String]) -> String {
     let effect = match (change.effect, change.by.as_deref().unwrap_or_default()) {
+        // A listener opens, moves or closes at once.
+        (SettingEffect::Live, _) if object_of(&change.name) == Some(change.name.as_str()) => String::new(),
         (SettingEffect::Live, _) if change.applies == "new_connections" => {
             " (for new connections)".to_owned()
         }

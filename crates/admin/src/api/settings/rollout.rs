@@ -30,7 +30,7 @@ const CHANGE_LIMIT: Duration = Duration::from_secs(100);
 const POLL: Duration = Duration::from_millis(10);
 
 query_table! {
-    /// `None` while the node stops. The reply does not wait for anything.
+    /// `None` while the node stops.
     "SettingsDigest" ReadDigest -> Option<[u8; 32]> = |admin| (admin.node.phase() != Phase::Stopping).then(|| digest(admin));
     "SettingsJob" Perform(job: SettingsJob) -> Outcome = |admin| admin.plugins.settings(job).await;
     "ChangeSettings" Coordinate(order: Order, author: Author, mode: Mode) -> Outcome = |admin| coordinate(admin, order, author, mode).await;
@@ -205,31 +205,25 @@ pub(super) struct Members {
 }
 
 impl Members {
-    /// An older node ignores the first query. Its reply to the second one tells it from a silent node, without a wait for the timeout.
     pub async fn survey(admin: &Admin, scope: Scope) -> Members {
-        const GRACE: Duration = Duration::from_millis(50);
-        let (node, mut members) = (&admin.node, Members::default());
+        let (mut members, mut current) = (Members::default(), Vec::new());
         if scope == Scope::Cluster {
-            members.away = node.status().await.stopped_nodes;
+            members.away = admin.node.status().await.stopped_nodes;
         }
-        let send = |name: &str| {
-            (query::send(node, name, TIMEOUT, &ReadDigest), query::send(node, name, TIMEOUT, &ReadBroker))
-        };
-        let names = query::nodes_in(node, scope).await.into_iter();
-        let pending: Vec<_> = names.map(|name| ((name != node.name).then(|| send(&name)), name)).collect();
-        for (sent, name) in pending {
-            let (is_alive, reply) = match sent {
-                None => (true, Some(ReadDigest.reply(admin).await)),
-                Some((first, second)) => {
-                    let is_alive = matches!(second.await, Some(Ok(_)));
-                    (is_alive, timeout(GRACE, first).await.ok().flatten().and_then(Result::ok))
-                }
-            };
+        let names = query::nodes_in(&admin.node, scope).await;
+        // An older node never answers the queries of this file. They came with the same release as draining.
+        for (name, reply) in ask(admin, &names, TIMEOUT, ReadBroker).await {
+            match reply {
+                Some(reply) if reply.can_drain => current.push(name),
+                Some(_) => members.older.push(name),
+                None => members.silent.push(name),
+            }
+        }
+        for (name, reply) in ask(admin, &current, TIMEOUT, ReadDigest).await {
             members.digests.extend(reply.flatten());
             match reply {
                 Some(Some(_)) => members.running.push(name),
                 Some(None) => members.away.push(name),
-                None if is_alive => members.older.push(name),
                 None => members.silent.push(name),
             }
         }
