@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::alarms::request;
-use crate::client::{Connect, LIMIT, Level};
+use crate::client::{Connect, LIMIT, Level, prop};
 use crate::node::{Node, cluster_with, stop_together, until};
 
 fn cluster(count: usize, durability: &str) -> Vec<Node> {
@@ -67,9 +67,10 @@ fn a_rolling_restart_under_traffic_loses_no_session_and_no_message() {
 #[test]
 fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
     type Kind = (&'static str, fn(Connect) -> Connect);
-    let kinds: [Kind; 4] = [
+    let kinds: [Kind; 5] = [
         ("clean3", |connect| connect.level(Level::V311)),
         ("clean5", |connect| connect),
+        ("fresh5", |connect| connect.prop(prop::SESSION_EXPIRY, prop::u32(600))),
         ("kept3", |connect| connect.level(Level::V311).keep()),
         ("kept5", |connect| connect.expiry(600)),
     ];
@@ -86,10 +87,13 @@ fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
         // These leave first, as they are newer. So their wills would come first too.
         let (_away, mut evicted) = (connect(&nodes[0], "away"), connect(&nodes[0], "back"));
         nodes[0].signal("TERM");
-        assert_eq!(evicted.each_mut().map(|client| client.ended()), [None, Some(0x8B), None, Some(0x8B)]);
+        assert_eq!(
+            evicted.each_mut().map(|client| client.ended()),
+            [None, Some(0x8B), Some(0x8B), None, Some(0x8B)]
+        );
         nodes[0].logs("the node has handed over");
         let back = connect(&nodes[1], "back");
-        assert_eq!(back.each_ref().map(|client| client.present), [false, false, true, true]);
+        assert_eq!(back.each_ref().map(|client| client.present), [false, false, false, true, true]);
         until("the node has stopped", || !nodes[0].runs());
         let mut wills = kinds.map(|_| watcher.message_within(3 * LIMIT).expect("a will").text());
         wills.sort();

@@ -71,6 +71,17 @@ fn a_single_node_publishes_each_will_once_after_a_stop_and_after_a_crash() {
 }
 
 #[test]
+fn the_will_of_an_evicted_client_outlives_its_short_session_and_a_crash_of_the_other_node() {
+    let mut nodes = quorum_with(2, |node| node.set("node.stop_will_delay", "3s"));
+    absent(&nodes[1], "archive", "wills/#", 1);
+    let _client = nodes[0].connect("short").expiry(1).will("wills/short", "gone", 1, false).open();
+    nodes[0].stop();
+    nodes[1].kill();
+    nodes[1].start();
+    assert_eq!(topics(&mut resumed(&nodes[1], "archive"), 1), ["wills/short"]);
+}
+
+#[test]
 fn a_node_that_returns_late_disconnects_the_clients_whose_wills_were_published() {
     for count in [3, 2] {
         let nodes = quorum_with(count, |node| node.set("mqtt.session_alone_after", "2s"));

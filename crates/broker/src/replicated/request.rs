@@ -133,6 +133,8 @@ pub(crate) enum WillRequest<'a> {
     Remove { id: &'a str, stamp: u64 },
     /// Another history has published the wills of a node up to this stamp.
     Published(NodeKey, u64),
+    /// The node has just evicted this client. The will of its session becomes a copy, which waits for its whole delay or for any CONNECT.
+    Hold(&'a str),
 }
 
 /// The fields are those of [`super::item::Item`].

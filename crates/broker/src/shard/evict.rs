@@ -1,7 +1,8 @@
 //! Eviction: the node sends connected clients to other nodes, and gives them time to arrive before their wills are published.
 //!
 //! A session that its client will resume keeps the will, with a longer delay. Any other session ends at the latest with the next
-//! CONNECT, which would publish the will. So [`crate::held_wills`] keeps that will until a node claims the client id again.
+//! CONNECT, which would publish the will. So [`crate::held_wills`] keeps that will until a node claims the client id again. The Raft log
+//! does the same for replicated sessions.
 
 use std::sync::Arc;
 
@@ -14,6 +15,7 @@ use crate::effects::Effects;
 use crate::event::Cause;
 use crate::held_wills::HeldWill;
 use crate::migration::HandoffMessage;
+use crate::replicated::request::{Extension, WillRequest};
 use crate::routes::Destination;
 use crate::session_log::{Header, encode_header};
 
@@ -76,8 +78,18 @@ impl Shard {
 
     fn evict_client(&mut self, slot: u32, eviction: &Eviction, now: Now, fx: &mut impl Effects) {
         // Without the registry this node would not learn that the client is back.
-        if self.settings.registry && eviction.will_grace_secs > 0 {
-            self.postpone_will(slot, eviction.will_grace_secs, now);
+        let has_grace =
+            self.settings.registry && eviction.will_grace_secs > 0 && self.is_will_allowed(slot, now);
+        let client = &mut self.clients[slot];
+        let id = Arc::clone(&client.id);
+        let holds_will = has_grace && (client.info.clean_start || client.expiry < eviction.will_grace_secs);
+        if let Some(will) = client.will.as_mut().filter(|_| has_grace) {
+            will.delay = will.delay.min(client.expiry).max(eviction.will_grace_secs);
+        }
+        // A replicated session without an expiry ends together with its connection.
+        let is_for_log = client.is_replicated && client.expiry > 0;
+        if holds_will && !is_for_log {
+            self.hold_will(slot, now);
         }
         let (reason, cause) = match eviction.is_stop {
             true => (Reason::ServerShuttingDown, Cause::Stopping),
@@ -88,24 +100,18 @@ impl Shard {
         }
         // The output is closed, so it gets no second DISCONNECT.
         self.dismiss(slot, reason, cause, now, fx);
+        if holds_will && is_for_log {
+            self.outbox.extension(&Extension::Will(WillRequest::Hold(&id)));
+        }
     }
 
-    fn postpone_will(&mut self, slot: u32, grace_secs: u32, now: Now) {
-        if !self.is_will_allowed(slot, now) {
-            return;
-        }
-        let client = &mut self.clients[slot];
-        let Some(will) = &mut client.will else { return };
-        will.delay = will.delay.min(client.expiry).max(grace_secs);
-        if client.info.clean_start || client.expiry < grace_secs {
-            let (due_at, mut header) = (now.plus(u64::from(will.delay) * 1_000), Vec::new());
-            encode_header(client, &mut header);
-            client.will = None;
-            self.held_wills.insert(
-                Arc::clone(&client.id),
-                HeldWill { stamp: client.stamp, due_at, header: header.into() },
-            );
-        }
+    fn hold_will(&mut self, slot: u32, now: Now) {
+        let (client, mut header) = (&mut self.clients[slot], Vec::new());
+        encode_header(client, &mut header);
+        let Some(will) = client.will.take() else { return };
+        let due_at = now.plus(u64::from(will.delay) * 1_000);
+        self.held_wills
+            .insert(Arc::clone(&client.id), HeldWill { stamp: client.stamp, due_at, header: header.into() });
     }
 
     /// Notes a new connection, which may be that of an evicted client.

@@ -1,4 +1,5 @@
-//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The Raft log publishes those of a lost node.
+//! Copies of the wills of clean sessions (ADR 0036). A living node publishes its wills itself. The Raft log publishes those of a lost node,
+//! and the held wills of evicted clients with replicated sessions (ADR 0045).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub(in crate::replicated) struct WillCopy {
     pub stamp: u64,
     /// The entry that has brought it.
     kept_in: u64,
-    /// Set when its node is lost.
+    /// Set when its node is lost, or has evicted its client.
     pub due_at: Option<u64>,
     message: Body,
 }
@@ -175,7 +176,20 @@ impl Sessions {
                 wills.is_renewed &= self.at.own != Some(node);
             }
             WillRequest::Published(..) => {}
+            WillRequest::Hold(id) => self.hold_will(from, id),
         }
+    }
+
+    fn hold_will(&mut self, node: NodeKey, id: &str) {
+        let has_left = |slot: &u32| self.table[*slot].node == node && !self.table[*slot].is_attached();
+        let Some(slot) = self.table.find(id).filter(has_left) else { return };
+        let Some(will) = self.update(slot, |session| session.will.take()) else { return };
+        let due_at = Some(self.at.time + u64::from(will.delay) * 1_000);
+        // With the stamp 0, its publication says nothing about the connections that the node still has.
+        self.wills.insert(
+            id.into(),
+            WillCopy { node, stamp: 0, kept_in: self.at.index, due_at, message: will.message },
+        );
     }
 
     /// Starts the timers of the wills of a lost node. If it lives, it stops them by sending the wills again.
