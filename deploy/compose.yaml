@@ -7,8 +7,8 @@
 x-node: &node
   image: flockmq:0.3.0
   restart: unless-stopped
-  # A node takes up to 10 s to stop.
-  stop_grace_period: 30s
+  # A node hands over its clients and sessions within node.stop_timeout, which is 30 s unless you set it.
+  stop_grace_period: 35s
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

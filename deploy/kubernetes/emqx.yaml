@@ -35,7 +35,6 @@ metadata:
     app.kubernetes.io/name: emqx
     app.kubernetes.io/instance: emqx
 automountServiceAccountToken: false
-
 ---
 # Source: emqx/templates/configuration.yaml
 # The cookie, which the nodes of a cluster share.
@@ -50,7 +49,6 @@ metadata:
   annotations:
     kubernetes.io/service-account.name: emqx-cookie
 type: kubernetes.io/service-account-token
-
 ---
 # Source: emqx/templates/configuration.yaml
 apiVersion: v1
@@ -69,8 +67,9 @@ data:
   EMQX_CLUSTER__K8S__SUFFIX: svc.cluster.local
   EMQX_MODULES__LOADED_FILE: etc/files/loaded_modules
   EMQX_NAME: emqx
+  EMQX_NODE__STOP_TIMEOUT: 55s
+  EMQX_NODE__STOP_WAIT_HEALTH_CHECK: 5s
   EMQX_PLUGINS__LOADED_FILE: etc/files/loaded_plugins
-
 ---
 # Source: emqx/templates/discovery.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -84,7 +83,6 @@ rules:
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]
-
 ---
 # Source: emqx/templates/discovery.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -138,7 +136,7 @@ spec:
 
 ---
 # Source: emqx/templates/discovery.yaml
-# The names of the pods. A node needs them before it is ready, to join the others.
+# The names of the pods. A node needs them before it is ready, to join the others, and while it stops, to hand over its sessions.
 apiVersion: v1
 kind: Service
 metadata:
@@ -156,7 +154,6 @@ spec:
     - name: ekka
       port: 4370
       targetPort: ekka
-
 ---
 # Source: emqx/templates/statefulset.yaml
 apiVersion: apps/v1
@@ -180,12 +177,12 @@ spec:
         app.kubernetes.io/name: emqx
         app.kubernetes.io/instance: emqx
       annotations:
-        checksum/config: 0b57203a11a29015fe38438f4b8a070a88bab0491e455582461520a387627e49
+        checksum/config: 0c7fdafa789fde0e442a5db66e48ae44e92ffcb64971c8472e82c40835bf2f76
     spec:
       serviceAccountName: emqx
       automountServiceAccountToken: true
-      # The hook takes 5 s and the node at most 10 s.
-      terminationGracePeriodSeconds: 30
+      # On SIGTERM the node hands over its clients and sessions within EMQX_NODE__STOP_TIMEOUT, which must be shorter.
+      terminationGracePeriodSeconds: 60
       securityContext:
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
@@ -234,7 +231,7 @@ spec:
               containerPort: 18083
             - name: ekka
               containerPort: 4370
-          # `ping` succeeds as long as the node answers operators, under any load and on each side of a network split.
+          # `ping` succeeds as long as the node answers operators: under any load, when it is evacuated, and on each side of a network split.
           startupProbe:
             exec:
               command: [/opt/emqx/bin/emqx, ping]
@@ -261,8 +258,8 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Meanwhile the service learns that this pod ends, and sends the clients to others when they connect again.
-                command: [sleep, "5"]
+                # The images of 0.1 and 0.2 lack node.stop_wait_health_check, so the hook waits for the service in their place.
+                command: [sh, -c, 'case $(/opt/emqx/bin/emqx versions) in *" 0.1.0 "*) sleep 5 ;; esac']
           securityContext:
             allowPrivilegeEscalation: false
             capabilities:

@@ -101,6 +101,25 @@ refused "/replicaCount" replicaCount=three
 refused "emqx_lua_hook" emqxConfig.EMQX_LOADED_PLUGINS="emqx_retainer\,emqx_lua_hook"
 refused "emqx_lua_hook" emqxLoadedPlugins="emqx_lua_hook."
 
+echo "-- the values of the pods"
+renders() { # VALUES WORDS...
+	local words got
+	got=$(helm template x $chart --set "$1")
+	for words in "${@:2}"; do [[ $got == *"$words"* ]] || fail "with $1 the manifests lack: $words"; done
+}
+renders terminationGracePeriodSeconds=300 "Seconds: 300" "STOP_TIMEOUT: 295s" "HEALTH_CHECK: 5s"
+renders terminationGracePeriodSeconds=10 "STOP_TIMEOUT: 5s" "HEALTH_CHECK: 1s"
+renders terminationGracePeriodSeconds=null,clusterDomain=null,podLabels=null "STOP_TIMEOUT: 55s" "SUFFIX: svc.cluster.local"
+renders emqxConfig.EMQX_NODE__STOP_WAIT_HEALTH_CHECK=20s "HEALTH_CHECK: 20s"
+renders priorityClassName=high,podLabels.build=20261228,podLabels.mesh=false 'ClassName: "high"' '"build": "20261228"' '"mesh": "false"'
+renders clusterDomain=corp.example. "SUFFIX: svc.corp.example" ").svc.corp.example"$'\n'
+renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns "default.svc.corp.example" ").svc.corp.example"
+renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__K8S__ADDRESS_TYPE=dns "SUFFIX: pod.corp.example"
+refused "at least 10" terminationGracePeriodSeconds=0
+refused "/terminationGracePeriodSeconds" terminationGracePeriodSeconds=2m
+refused "Set terminationGracePeriodSeconds" emqxConfig.EMQX_NODE__STOP_TIMEOUT=2m
+refused "podLabels cannot change" 'podLabels.app\.kubernetes\.io/name=other'
+
 # A small Kubernetes: the pods of the manifests run on hosts of the laboratory. pod.py does the work of their kubelets, and this
 # script that of the controllers: it starts and ends pods, and publishes their addresses.
 declare -A host=() runs=() # of each pod: its host, and the process that waits for its container

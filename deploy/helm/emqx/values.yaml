@@ -94,6 +94,12 @@ serviceAccount:
 
 # With OrderedReady a pod without a quorum counts as ready and gets clients, as the others would never start.
 podManagementPolicy: Parallel
+# The time of a pod to hand over its clients and sessions: at least 10. The setting node.stop_timeout is 5 s less.
+terminationGracePeriodSeconds: 60
+# The DNS domain of the Kubernetes cluster. It is part of the node names.
+clusterDomain: cluster.local
+priorityClassName: ""
+podLabels: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

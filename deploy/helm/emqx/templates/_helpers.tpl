@@ -14,6 +14,27 @@ app.kubernetes.io/name: {{ include "emqx.name" . }}
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 
+{{- /* The labels of the pods. Services and the StatefulSet select by those of the chart. */}}
+{{- define "emqx.podLabels" -}}
+{{- $own := include "emqx.labels" . }}
+{{- $own }}
+{{- range $key, $value := .Values.podLabels }}
+{{- if hasKey (fromYaml $own) $key }}{{ fail (printf "podLabels cannot change %s: the chart selects its pods by it." $key) }}{{ end }}
+{{ quote $key }}: {{ kindIs "string" $value | ternary $value (toJson $value) | quote }}
+{{- end }}
+{{- end }}
+
+{{- /* These two repeat their defaults, because `helm upgrade --reuse-values` takes the defaults of the older chart. */}}
+{{- define "emqx.clusterDomain" -}}
+{{ .Values.clusterDomain | default "cluster.local" | trimAll "." | lower }}
+{{- end }}
+{{- define "emqx.gracePeriod" -}}
+{{- $given := .Values.terminationGracePeriodSeconds }}
+{{- $seconds := has $given (list nil "") | ternary 60 (int $given) }}
+{{- if lt $seconds 10 }}{{ fail "terminationGracePeriodSeconds must be at least 10: a pod needs time to hand over its sessions." }}{{ end }}
+{{- $seconds }}
+{{- end }}
+
 {{- define "emqx.serviceAccountName" -}}
 {{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "emqx.fullname" .) "default") }}
 {{- end }}
@@ -50,20 +71,29 @@ app.kubernetes.io/instance: {{ .Release.Name }}
     {{- $_ := set $config $variable (tpl (toString $value) $) }}
   {{- end }}
 {{- end }}
+{{- /* The node ends before Kubernetes kills it. Its clients stay until the service no longer sends them back to this pod. */}}
+{{- if $config.EMQX_NODE__STOP_TIMEOUT }}
+  {{- fail "Set terminationGracePeriodSeconds instead of node.stop_timeout: Kubernetes kills the pod after that time." }}
+{{- end }}
+{{- $stop := sub (include "emqx.gracePeriod" .) 5 }}
+{{- $_ := merge $config (dict
+  "EMQX_NODE__STOP_TIMEOUT" (printf "%ds" $stop)
+  "EMQX_NODE__STOP_WAIT_HEALTH_CHECK" (div $stop 5 | min 5 | printf "%ds")) }}
 {{- /* Discovery asks for the headless service of this chart, whatever the values say, and makes the names of the nodes. */}}
 {{- $service := printf "%s-headless" (include "emqx.fullname" .) }}
+{{- $domain := include "emqx.clusterDomain" . }}
 {{- $discovery := $config.EMQX_CLUSTER__DISCOVERY }}
 {{- if eq $discovery "k8s" }}
   {{- $type := $config.EMQX_CLUSTER__K8S__ADDRESS_TYPE | default "hostname" }}
   {{- $_ := merge $config (dict
     "EMQX_CLUSTER__K8S__APISERVER" "https://kubernetes.default.svc:443"
     "EMQX_CLUSTER__K8S__ADDRESS_TYPE" $type
-    "EMQX_CLUSTER__K8S__SUFFIX" (eq $type "dns" | ternary "pod.cluster.local" "svc.cluster.local")) }}
+    "EMQX_CLUSTER__K8S__SUFFIX" (print (eq $type "dns" | ternary "pod." "svc.") $domain)) }}
   {{- $_ := set $config "EMQX_CLUSTER__K8S__SERVICE_NAME" $service }}
   {{- $_ := set $config "EMQX_CLUSTER__K8S__APP_NAME" $config.EMQX_NAME }}
 {{- else if eq $discovery "dns" }}
   {{- $_ := merge $config (dict "EMQX_CLUSTER__DNS__TYPE" "srv") }}
-  {{- $_ := set $config "EMQX_CLUSTER__DNS__NAME" (printf "%s.%s.svc.cluster.local" $service .Release.Namespace) }}
+  {{- $_ := set $config "EMQX_CLUSTER__DNS__NAME" (printf "%s.%s.svc.%s" $service .Release.Namespace $domain) }}
   {{- $_ := set $config "EMQX_CLUSTER__DNS__APP" $config.EMQX_NAME }}
 {{- end }}
 {{- /* The node refuses to start with it, too: everybody could connect. */}}
@@ -94,7 +124,7 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- $type := $config.EMQX_CLUSTER__K8S__ADDRESS_TYPE | default $config.EMQX_CLUSTER__DNS__TYPE | default "hostname" }}
 {{- if and (not $config.EMQX_HOST) (has $type (list "hostname" "srv")) }}
 - name: EMQX_HOST
-  value: $(POD_NAME).{{ $name }}-headless.$(POD_NAMESPACE).{{ $config.EMQX_CLUSTER__K8S__SUFFIX | default "svc.cluster.local" }}
+  value: $(POD_NAME).{{ $name }}-headless.$(POD_NAMESPACE).{{ $config.EMQX_CLUSTER__K8S__SUFFIX | default (print "svc." (include "emqx.clusterDomain" .)) }}
 {{- end }}
 - name: EMQX_NODE__COOKIE
   valueFrom:

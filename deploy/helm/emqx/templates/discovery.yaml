@@ -1,5 +1,5 @@
 {{- $config := include "emqx.config" . | fromYaml }}
-# The names of the pods. A node needs them before it is ready, to join the others.
+# The names of the pods. A node needs them before it is ready, to join the others, and while it stops, to hand over its sessions.
 apiVersion: v1
 kind: Service
 metadata:

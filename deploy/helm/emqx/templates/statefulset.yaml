@@ -15,7 +15,7 @@ spec:
     matchLabels: {{- include "emqx.labels" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "emqx.labels" . | nindent 8 }}
+      labels: {{- include "emqx.podLabels" . | nindent 8 }}
       annotations:
         {{- if .Values.recreatePods }}
         checksum/config: {{ include (print $.Template.BasePath "/configuration.yaml") . | sha256sum }}
@@ -24,8 +24,11 @@ spec:
     spec:
       serviceAccountName: {{ include "emqx.serviceAccountName" . }}
       automountServiceAccountToken: {{ eq $config.EMQX_CLUSTER__DISCOVERY "k8s" }}
-      # The hook takes 5 s and the node at most 10 s.
-      terminationGracePeriodSeconds: 30
+      # On SIGTERM the node hands over its clients and sessions within EMQX_NODE__STOP_TIMEOUT, which must be shorter.
+      terminationGracePeriodSeconds: {{ include "emqx.gracePeriod" . }}
+      {{- with .Values.priorityClassName }}
+      priorityClassName: {{ quote . }}
+      {{- end }}
       {{- if .Values.podSecurityContext.enabled }}
       securityContext: {{- omit .Values.podSecurityContext "enabled" | toYaml | nindent 8 }}
       {{- end }}
@@ -61,7 +64,7 @@ spec:
           ports: {{- include "emqx.ports" . | trim | nindent 12 }}
             - name: ekka
               containerPort: 4370
-          # `ping` succeeds as long as the node answers operators, under any load and on each side of a network split.
+          # `ping` succeeds as long as the node answers operators: under any load, when it is evacuated, and on each side of a network split.
           startupProbe:
             exec:
               command: [/opt/emqx/bin/emqx, ping]
@@ -98,8 +101,8 @@ spec:
           lifecycle:
             preStop:
               exec:
-                # Meanwhile the service learns that this pod ends, and sends the clients to others when they connect again.
-                command: [sleep, "5"]
+                # The images of 0.1 and 0.2 lack node.stop_wait_health_check, so the hook waits for the service in their place.
+                command: [sh, -c, 'case $(/opt/emqx/bin/emqx versions) in *" 0.1.0 "*) sleep 5 ;; esac']
           {{- if .Values.containerSecurityContext.enabled }}
           securityContext: {{- omit .Values.containerSecurityContext "enabled" | toYaml | nindent 12 }}
           {{- end }}
