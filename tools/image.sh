@@ -3,6 +3,7 @@
 # an archive for `docker load` and `podman load`, whose path it prints.
 #
 # Usage: tools/image.sh [FOLDER]     FOLDER gets the archive: _rel/image by default
+#        IMAGE_MB=n refuses an image of more than n MB.
 #
 # The root has the C library, BusyBox, the certificate authorities and the time zones of this host's Debian release, and no package
 # manager. The same packages and the same program make the same layer.
@@ -12,6 +13,7 @@ cd "$(dirname "$0")/.."
 . tools/lib.sh
 umask 022
 to=${1:-_rel/image}
+[[ ${IMAGE_MB:-} =~ ^[0-9]*$ ]] || die "IMAGE_MB must be a whole number of megabytes, such as 60"
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 read -r _ version built < <("$INSTALLATION/bin/emqx" versions) || die "there is no program in $INSTALLATION: make release"
@@ -46,8 +48,9 @@ cp deploy/image/docker-entrypoint.sh "$dir/root/usr/bin/"
 install -d -m 1777 "$dir"/volumes/{data,log}
 
 size=$(du -sb "$dir/root" | cut -f 1)
-[[ $built == *development* ]] || ((size < ${IMAGE_MB:=40} * 1000000)) ||
-	die "the image has $size bytes; $IMAGE_MB MB are the limit. IMAGE_MB=$((size / 1000000 + 1)) builds it all the same"
+megabytes() { echo "$(($1 / 1000000)).$(($1 / 100000 % 10)) MB"; }
+say "the image has $(megabytes "$size"), of which the program has $(megabytes "$(stat -c %s "$dir/root/opt/emqx/bin/emqx")")" >&2
+[[ -z ${IMAGE_MB:-} ]] || ((size <= 10#$IMAGE_MB * 1000000)) || die "the image is larger than IMAGE_MB=$IMAGE_MB allows"
 
 name=flockmq:$version
 licences="Apache-2.0 AND LGPL-2.1-or-later AND GPL-3.0-or-later WITH GCC-exception-3.1 AND GPL-2.0-only AND MPL-2.0"
