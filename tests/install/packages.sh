@@ -160,6 +160,21 @@ exactly 3 inactive inside systemctl is-active emqx
 prints "FlockMQ 0.3.0 is started successfully!" inside emqx start
 prints active inside systemctl is-active emqx
 
+echo "-- systemctl reload"
+pid=$(inside emqx pid)
+anonymous() { on s1 mosquitto_pub -t a -m b -q 1; }
+edit allow_anonymous false
+inside systemctl reload emqx
+! anonymous || fail "the reload has no effect"
+edit allow_anonymous perhaps
+! inside systemctl reload emqx || fail "the reload of an invalid file succeeds"
+is_explained() { inside journalctl -u emqx | grep perhaps; }
+until_ok 30 is_explained || fail "the journal does not name the invalid value"
+edit allow_anonymous true
+inside systemctl reload emqx
+anonymous
+prints "$pid" inside emqx pid
+
 echo "-- upgrade"
 apt install /packages/new.deb
 serves edited
