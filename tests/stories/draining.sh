@@ -12,30 +12,29 @@ follow() {
 	LAB_TIMEOUT=120 on "$2" env PATH="$DIR/$2/bin:$PATH" sh -ec "$commands" || fail "the example has failed: $1"
 }
 connections() { metric "$1" live_connections_count; }
-has_clients() { (($(connections "$1") > 0)); }
 
 story 3
 cluster s1 s2 s3
 begin_traffic --stay
 clients archive away
-eventually has_clients s1
+fullest=$(for h in s1 s2 s3; do echo "$(connections $h) $h"; done | sort -n | sed -n '$s/.* //p')
 
-follow "Empty a node" s1
-is_unready s1
-prints 0 connections s1
-expect_trouble node_evacuated s1
+follow "Empty a node" "$fullest"
+is_unready "$fullest"
+prints 0 connections "$fullest"
+expect_trouble node_evacuated "$fullest"
 clients settle
 
 step "the node restarts, and stays evacuated"
-restart_in_turn s1
-await_listeners s1
-is_unready s1
-expect_refusal s1 orders
-follow "Let the node serve again" s1
+restart_in_turn "$fullest"
+await_listeners "$fullest"
+is_unready "$fullest"
+expect_refusal "$fullest" orders
+follow "Let the node serve again" "$fullest"
 expect_healthy
 
-refuses "Rebalance start error: nothing_to_balance" ctl s1 rebalance start
-follow "Rebalance" s1
+refuses "Rebalance start error: nothing_to_balance" ctl "$fullest" rebalance start
+follow "Rebalance" "$fullest"
 clients settle
 expect_healthy
 

@@ -57,7 +57,7 @@ fn sessions_move_between_the_named_nodes_and_the_donor_serves_again() {
     publisher.publish("t", "queued", 1);
     start(coordinator, &format!("{SHORT_WAITS} --nodes {},{}", donor.name, recipient.name));
     until_within(6 * LIMIT, "the rebalance ends", || rebalances(donor) == json!([]));
-    assert_eq!([donor, recipient, coordinator].map(sessions), [7, 6, 0]);
+    until("half of the sessions have moved", || [donor, recipient, coordinator].map(sessions) == [7, 6, 0]);
     assert!(!alarms(coordinator).contains("rebalance_failed"));
     serves(donor);
     publisher.ping();

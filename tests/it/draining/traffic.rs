@@ -1,6 +1,7 @@
 //! Messages and wills during an evacuation, in each mode of sessions.
 
 use std::thread;
+use std::time::{Duration, Instant};
 
 use super::*;
 use crate::client::{Level, Packet};
@@ -79,27 +80,32 @@ fn publishes_only_the_wills_of_clients_that_stay_away(mode: &str) {
             with_will(node, "old").level(Level::V311).keep().open(),
         ]
     };
-    let _evicted = returning(node);
-    evacuate(node, "--wait-health-check 1 --wait-takeover 600");
-    reaches(node, "waiting_takeover");
-    let _back = returning(other);
-    ctl(node, "stop").ok();
-
+    let evicted = returning(node);
     let _away = [
         with_will(node, "away").expiry(600).open(),
         with_will(node, "away-clean").open(),
         with_will(node, "delayed").will_delay(600).expiry(900).open(),
     ];
-    evacuate(node, SHORT_WAITS);
+    let began = Instant::now();
+    evacuate(node, "--wait-health-check 1 --wait-takeover 4");
+    assert_eq!(
+        evicted.map(|mut client| client.ended()),
+        [Some(USE_ANOTHER_SERVER), Some(USE_ANOTHER_SERVER), None]
+    );
+    let back = returning(other);
+    // On a slow machine the clients come back too late, and then their wills are due.
+    let is_late = began.elapsed() > Duration::from_secs(3);
     assert_eq!(ctl(node, "wait").ok(), "The node is empty");
-    let mut wills = [watcher.message().text(), watcher.message().text()];
-    wills.sort();
-    assert_eq!(wills, ["away", "away-clean"]);
-    watcher.publish("will", "end", 1);
-    assert_eq!(watcher.message().text(), "end");
+    let is_excused = |will: &String| is_late && back.iter().any(|client| client.id == *will);
+    let mut wills = std::iter::repeat_with(|| watcher.message().text()).filter(|will| !is_excused(will));
+    let mut first: Vec<String> = wills.by_ref().take(2).collect();
+    first.sort();
+    assert_eq!(first, ["away", "away-clean"]);
+    other.client("last").publish("will", "end", 1);
+    assert_eq!(wills.next().unwrap(), "end");
     // A clean start ends the session, which still has its will.
     other.client("delayed").close();
-    assert_eq!(watcher.message().text(), "delayed");
+    assert_eq!(wills.next().unwrap(), "delayed");
 }
 
 macro_rules! in_modes {

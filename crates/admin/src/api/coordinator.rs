@@ -98,7 +98,7 @@ pub(super) async fn start(admin: &Admin, options: RebalanceOptions) -> Result<()
     let install = |slot: &mut Option<_>| slot.is_none() && slot.replace((id, rebalance)).is_none();
     if replies.iter().all(|reply| *reply == Some(true)) && admin.rebalance.send_if_modified(install) {
         admin.node.control.deactivate(FAILED);
-        tracing::warn!(target: NOTICE, ?donors, "a rebalance has started");
+        tracing::warn!(target: NOTICE, donors = donors.join(","), "a rebalance has started");
         return Ok(());
     }
     ask(admin, &donors, Release(id)).await;

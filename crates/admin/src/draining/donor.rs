@@ -24,9 +24,6 @@ pub const ROUND: Duration = Duration::from_millis(200);
 const RECIPIENTS_INTERVAL: Duration = Duration::from_secs(1);
 /// Time between two batches.
 const TICK: Duration = Duration::from_millis(10);
-/// The longest delay that a batch makes up for. A batch of sessions waits for other nodes, and so takes many ticks.
-const CLIENTS_CATCH_UP: Duration = Duration::from_millis(100);
-const SESSIONS_CATCH_UP: Duration = Duration::from_secs(1);
 /// Time for which the order of a coordinator is valid.
 const LEASE: Duration = Duration::from_secs(15);
 
@@ -193,52 +190,50 @@ impl Donor {
     }
 
     async fn evict_clients(&self) {
-        let mut pacer = Pacer::new(CLIENTS_CATCH_UP, Instant::now());
+        let surplus = |duty: &Duty| duty.current.connections.checked_sub(duty.order.keep_connections?);
+        let mut pacer = Pacer::new(Instant::now());
         loop {
-            let order = self
-                .next_order(|duty| {
-                    duty.order.keep_connections.is_some_and(|keep| duty.current.connections > keep)
-                })
-                .await;
-            let surplus =
-                self.load().await.connections.saturating_sub(order.keep_connections.unwrap_or(u64::MAX));
-            if let count @ 1.. =
-                pacer.batch(order.progress.connection_eviction_rate, Instant::now()).min(surplus)
-            {
-                self.node.evict_clients(count as usize, Duration::from_secs(order.will_grace.into())).await;
-            }
+            let (count, order) = self.next_batch(&mut pacer, surplus, |it| it.connection_eviction_rate).await;
+            self.node.evict_clients(count, Duration::from_secs(order.will_grace.into())).await;
         }
     }
 
     async fn move_sessions(&self) {
-        let has_work = |duty: &Duty| {
-            duty.order.keep_absent.is_some_and(|keep| duty.current.absent > keep)
-                && duty.backoff.is_due(Instant::now())
-        };
-        // The wait for this stage must not count as a delay to make up for.
-        self.next_order(has_work).await;
-        let mut pacer = Pacer::new(SESSIONS_CATCH_UP, Instant::now());
+        let surplus = |duty: &Duty| duty.current.absent.checked_sub(duty.order.keep_absent?);
+        let mut pacer = Pacer::new(Instant::now());
         loop {
-            let Order { keep_absent, progress, .. } = self.next_order(has_work).await;
-            let surplus = self.load().await.absent.saturating_sub(keep_absent.unwrap_or(u64::MAX));
-            if let count @ 1.. = pacer.batch(progress.session_eviction_rate, Instant::now()).min(surplus) {
-                let to = &progress.session_recipients;
-                if !to.is_empty() && self.node.move_sessions(count as usize, to).await.moved > 0 {
-                    self.with_duty(|duty| duty.backoff = Backoff::default());
-                } else {
-                    self.with_duty(|duty| duty.backoff.fail(Instant::now()));
-                }
+            let (count, order) = self.next_batch(&mut pacer, surplus, |it| it.session_eviction_rate).await;
+            let to = &order.progress.session_recipients;
+            if !to.is_empty() && self.node.move_sessions(count, to).await.moved > 0 {
+                self.with_duty(|duty| duty.backoff = Backoff::default());
+            } else {
+                self.with_duty(|duty| duty.backoff.fail(Instant::now()));
+            }
+            while self.with_duty(|duty| duty.backoff.is_due(Instant::now())) == Some(false) {
+                sleep(ROUND).await;
             }
         }
     }
 
-    /// Waits for a tick, and then until the duty has work.
-    async fn next_order(&self, has_work: fn(&Duty) -> bool) -> Order {
-        sleep(TICK).await;
+    /// Waits until the node has a surplus and the rate allows a batch. Returns its size, and the present order.
+    async fn next_batch(
+        &self,
+        pacer: &mut Pacer,
+        surplus: fn(&Duty) -> Option<u64>,
+        rate: fn(&Progress) -> u32,
+    ) -> (usize, Order) {
         loop {
-            match self.with_duty(|duty| has_work(duty).then(|| duty.order.clone())).flatten() {
-                Some(order) => return order,
-                None => sleep(ROUND).await,
+            sleep(TICK).await;
+            self.load().await;
+            let work = self.with_duty(|duty| Some((surplus(duty)?, duty.order.clone()))).flatten();
+            let Some((surplus @ 1.., order)) = work else {
+                sleep(ROUND).await;
+                // Time without work is no delay to make up for.
+                *pacer = Pacer::new(Instant::now());
+                continue;
+            };
+            if let count @ 1.. = pacer.batch(rate(&order.progress), Instant::now()).min(surplus) {
+                return (count as usize, order);
             }
         }
     }

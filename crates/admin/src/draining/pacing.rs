@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+/// The longest delay that a batch makes up for, so that a busy node keeps the rate.
+const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 /// Failures in a row after which sessions count as stuck. The pauses between them add up to 3.5 s.
 const ATTEMPTS: u32 = 4;
 const PAUSE_MIN: Duration = Duration::from_millis(500);
@@ -9,21 +11,19 @@ const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 /// A token bucket. It spreads a rate over the second, because one batch a second would delay the messages of other clients.
 pub struct Pacer {
-    /// The longest delay that the next batch makes up for.
-    catch_up: Duration,
     /// The fraction that the last batch has left.
     credit: f64,
     at: Instant,
 }
 
 impl Pacer {
-    pub fn new(catch_up: Duration, now: Instant) -> Pacer {
-        Pacer { catch_up, credit: 0.0, at: now }
+    pub fn new(now: Instant) -> Pacer {
+        Pacer { credit: 0.0, at: now }
     }
 
     /// Returns the size of the batch that is due at `rate` a second.
     pub fn batch(&mut self, rate: u32, now: Instant) -> u64 {
-        let due = self.credit + (now - self.at).min(self.catch_up).as_secs_f64() * f64::from(rate);
+        let due = self.credit + (now - self.at).min(CATCH_UP_MAX).as_secs_f64() * f64::from(rate);
         (self.credit, self.at) = (due.fract(), now);
         due as u64
     }

@@ -100,14 +100,14 @@ fn a_rebalance_evicts_no_client_for_uneven_sessions_and_fails_if_they_are_stuck(
 }
 
 #[test]
-fn a_rate_is_spread_over_the_second_and_a_stall_causes_no_burst() {
+fn a_rate_is_spread_over_the_second_and_a_stall_counts_as_one_second() {
     let tick = Duration::from_secs(1) / 64;
     for rate in [1, 7, 500, 100_000] {
-        let mut pacer = Pacer::new(tick * 8, at(0));
+        let mut pacer = Pacer::new(at(0));
         let batches: Vec<u64> = (1..=64).map(|number| pacer.batch(rate, at(0) + tick * number)).collect();
         assert_eq!(batches.iter().sum::<u64>(), u64::from(rate));
         assert_eq!(batches.into_iter().max(), Some(rate.div_ceil(64).into()));
-        assert_eq!(pacer.batch(rate, at(60)), u64::from(rate / 8));
+        assert_eq!(pacer.batch(rate, at(60)), u64::from(rate));
     }
 }
 
