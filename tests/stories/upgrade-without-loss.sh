@@ -42,5 +42,5 @@ for DURABILITY in memory quorum; do
 	# With `quorum`, a slow election makes an upgraded node unready for a moment, and HAProxy then uses the others.
 	[[ $DURABILITY == quorum ]] || tail -n 1 "$counts" | jq -e '.reconnects_max == 2' || fail "a client has reconnected too often"
 	expect_healthy
-	kill_nodes s1 s2 s3
+	for h in s1 s2 s3; do kill9 $h; done
 done
