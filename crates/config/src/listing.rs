@@ -161,6 +161,7 @@ mod tests {
         let environment = Environment::of([("EMQX_MQTT__MAX_PACKET_SIZE", "2MB")]);
         let all = load(root.path(), &environment).unwrap().values.listed();
         assert!(!format!("{all:?}").contains("hidden-"), "{all:?}");
+        assert_eq!(shown("web.hook.url", "http://joe:a,b@h/x"), "http://h/x");
         let find = |key: &str| all.iter().find(|setting| setting.key == key).unwrap();
         assert_eq!(find("node.cookie").value.as_deref(), Some(HIDDEN));
         assert_eq!(find("cluster.etcd.server").value.as_deref(), Some("http://a:1,http://b:2"));

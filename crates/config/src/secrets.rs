@@ -21,7 +21,10 @@ pub fn shown(key: &str, value: &str) -> String {
     if !value.contains("://") || !value.contains('@') {
         return value.to_owned();
     }
-    value.split(',').map(|part| without_login(part).0).collect::<Vec<_>>().join(",")
+    // A password may contain a comma, so only a scheme begins the next URL.
+    let parts: Vec<&str> = value.split(',').collect();
+    let urls = parts.chunk_by(|_, next| !next.contains("://"));
+    urls.map(|url| without_login(&url.join(",")).0).collect::<Vec<_>>().join(",")
 }
 
 /// Hides the secrets of a value in a message that may quote it, or an item of it.
@@ -29,5 +32,5 @@ pub(crate) fn hide_in(message: &str, key: &str, value: &str) -> String {
     value
         .split(',')
         .map(str::trim)
-        .fold(message.to_owned(), |text, item| text.replace(item, &shown(key, item)))
+        .fold(message.replace(value, &shown(key, value)), |text, item| text.replace(item, &shown(key, item)))
 }
