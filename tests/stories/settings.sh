@@ -19,12 +19,12 @@ check() {
 }
 
 step "the guide"
-commands=() texts=()
+examples=() texts=()
 while IFS= read -r line; do
-	if [[ $line == '$ '* ]]; then commands+=("${line#'$ '}") texts+=(''); else texts[-1]+=$line$'\n'; fi
+	if [[ $line == '$ '* ]]; then examples+=("${line#'$ '}") texts+=(''); else texts[-1]+=$line$'\n'; fi
 done < <(awk '$0 == "```console" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/settings.md)
-((${#commands[@]} >= 12)) || fail "the guide has only ${#commands[@]} commands"
-for i in "${!commands[@]}"; do check "${commands[i]}" "${texts[i]}"; done
+((${#examples[@]} >= 12)) || fail "the guide has only ${#examples[@]} commands"
+for i in "${!examples[@]}"; do check "${examples[i]}" "${texts[i]}"; done
 says "THE NODES DIFFER" ctl s2 conf show retainer.max_retained_messages
 clients settle
 
