@@ -26,7 +26,7 @@ await step("a silent node, the missing quorum and refused messages are shown, an
   const far = await connect(b, "far", { protocolVersion: 4, clean: false });
   await far.subscribeAsync("far/#", { qos: 1 });
   const near = await connect(a, ODD);
-  await until(async () => (await get("monitor/history")).find((one) => one.node === b.name).series.connections.some(Boolean));
+  await until(async () => (await get("monitor/history")).find((one) => one.node === b.name)?.series.connections.some(Boolean));
   process.kill(pid, "SIGSTOP");
   // The alarm ends soon after the last refusal.
   const again = setInterval(() => near.publish("far/1", "refused", { qos: 1 }, () => {}), 3000);
