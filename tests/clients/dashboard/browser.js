@@ -182,12 +182,17 @@ export async function showsChinese(at, text) {
 /** A client id that would be a script if a page took it for HTML. */
 export const ODD = `<img src=x onerror="document.title='run'">/ä%2F`;
 
-/** Runs steps with the login of a new viewer. @param {string} username @param {() => Promise<unknown>} run */
-export async function asViewer(username, run) {
-  await send("POST", "users", { username, password: "only-looks-1", role: "viewer", tags: "" });
+/** Runs steps with the login of a viewer. @param {() => Promise<unknown>} run */
+export async function asViewer(run) {
+  await send("POST", "users", { username: "guest", password: "looking-1", role: "viewer" });
   await click("Log out");
-  await logIn(username, "only-looks-1");
-  await run().finally(() => click("Log out").then(() => logIn()));
+  await logIn("guest", "looking-1");
+  await run().finally(async () => {
+    await click("Log out");
+    await logIn();
+    await click("Later");
+    await send("DELETE", "users/guest");
+  });
 }
 
 /** Waits for the review of a change of settings, with these texts, and applies it. @param {...(string | RegExp)} texts */

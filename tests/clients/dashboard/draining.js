@@ -17,7 +17,7 @@ await step("a drain shows its step, and only an administrator can stop it", asyn
   await page.locator("[aria-current=step]", { hasText: /load balancer.*min left/ }).waitFor();
   assert.equal(await availability(), 503);
   await looksRight("draining");
-  await asViewer("drain-viewer", async () => {
+  await asViewer(async () => {
     await row(b.name, "out of service").waitFor();
     assert.equal(await page.getByRole("button", { name: /^(Stop|Drain|Rebalance)$/ }).count(), 0);
   });

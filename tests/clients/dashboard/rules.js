@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";
 import { text } from "node:stream/consumers";
-import { a, act, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, logIn, ODD } from "./browser.js";
+import { a, act, asViewer, b, card, click, confirm, connect, dialog, fill, get, group, heading, inChinese, loaded, ODD } from "./browser.js";
 import { looksRight, open, page, picture, row, send, shows, showsChinese, step, submit, until } from "./browser.js";
 
 const SQL = `SELECT\n  clientid, float(payload.celsius) AS celsius\nFROM\n  "ovens/+"\nWHERE\n  payload.celsius > 250`;
@@ -82,17 +82,6 @@ async function addFallback(web, oven) {
   await until(() => oven.got.includes("alerts/unsent 304.0"));
 }
 
-async function asViewer(run) {
-  await send("POST", "users", { username: "guest", password: "looking-1", role: "viewer" });
-  await click("Log out");
-  await logIn("guest", "looking-1");
-  await run();
-  await click("Log out");
-  await logIn();
-  await click("Later");
-  await send("DELETE", "users/guest");
-}
-
 await step("a rule is written, tested, watched, repaired and deleted", async () => {
   const [web, oven] = [await webServer(), await connect(a, ODD)];
   await oven.subscribeAsync("alerts/#");
@@ -122,7 +111,8 @@ await step("a rule is written, tested, watched, repaired and deleted", async () 
   await inChinese(() => showsChinese("rules/list/hot-ovens", "应答为"));
   await asViewer(async () => {
     await row("/hot").waitFor();
-    assert.deepEqual(await page.locator(".page-head, .card").locator("button, .button").allInnerTexts(), ["Show"]);
+    const reading = ["Columns", "Download CSV", "Time", "Target", "Cause", "Payload", "Show"];
+    assert.deepEqual(await page.locator(".page-head, .card").locator("button, .button").allInnerTexts(), reading);
   });
   await act("Resend all");
   await until(() => web.taken.includes("/hot north 302"));

@@ -72,7 +72,7 @@ await step("the files are reloaded unless one is broken, and nodes that differ a
 
 await step("a viewer sees values and lists, and nothing that changes them", async () => {
   await connect(a, "watched");
-  await asViewer("settings-viewer", async () => {
+  await asViewer(async () => {
     for (const [at, text] of [["settings", "node.name"], ["listeners", "mqtt:tcp:external"], ["clients", "watched"]]) {
       await open(at);
       await row(text).waitFor();

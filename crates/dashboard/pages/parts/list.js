@@ -58,7 +58,7 @@ export function Rows({ of, onPage = (page) => setQuery({ page }), ...table }) {
     <${State} of=${of} />
     <${Silent} silent=${meta?.silent} />
     <div class="state">${isCut && html`<p class="message warn" role="status">${warning}</p>`}</div>
-    <div class="rows" aria-busy=${of.isOld}><${Table} rows=${data} silent=${meta?.silent} source=${source} sorting=${sorting} ...${table} /></div>
+    <div class="listed" aria-busy=${of.isOld}><${Table} rows=${data} silent=${meta?.silent} source=${source} sorting=${sorting} ...${table} /></div>
     <${Pager} meta=${isCut ? { ...meta, hasnext: false } : meta} onPage=${onPage} />
   `;
 }
