@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use cluster::bus::handshake::Peer;
-use cluster::{LinkState, MemberLink};
+use cluster::{Cause, DownReason, LinkState, MemberLink};
 use tokio::sync::oneshot;
 
 use super::Control;
@@ -29,7 +29,7 @@ impl Control {
     /// a request too, of a kind that it knows.
     pub(super) fn ask_stances(&mut self, reply: Reply<Vec<PeerStance>>) {
         let (now, mut asked) = (self.fx.clock.cluster_now(), Vec::new());
-        for link in self.node.member_links(now).into_iter().filter(|link| link.state != LinkState::Down) {
+        for link in self.node.member_links(now).into_iter().filter(may_run) {
             let is_outdated = self.outdated.contains(&link.id);
             let kind = if is_outdated { REQUEST_SYNC } else { REQUEST_STANCE };
             let (sender, response) = oneshot::channel();
@@ -82,4 +82,11 @@ impl Control {
             CatchUp::Done
         }
     }
+}
+
+/// A member that was silent counts as down also while its new link is being set up.
+fn may_run(link: &MemberLink) -> bool {
+    let may_return =
+        link.down == Some(DownReason::Silent) && link.failure != Some(Cause::NodeDown) && !link.is_apart;
+    link.state != LinkState::Down || may_return
 }

@@ -453,12 +453,11 @@ impl Lanes {
         }
     }
 
-    /// Number of connected outgoing lanes with frames that the peer has not acknowledged.
+    /// Number of lanes with messages that a running peer has not acknowledged. Frames of the replica do not count: they never cease while
+    /// other nodes have traffic.
     pub fn unacknowledged(&self) -> usize {
-        self.lanes
-            .iter()
-            .filter(|(_, l)| l.from.is_none() && l.wire.is_some() && l.lane.backlog() > 0)
-            .count()
+        let to_running = self.lanes.iter().filter(|(_, l)| l.from.is_none() && l.absence.is_none());
+        to_running.filter(|(_, l)| l.lane.frames().any(|(kind, _)| kind == FORWARD)).count()
     }
 
     /// Returns the backlog of each outgoing lane.
