@@ -40,7 +40,7 @@ await step("a node is drained, and returns to service", async () => {
   await until(async () => (await get("clients/absent"))[0]?.node === a.name);
   assert.ok(!(await mayConnect(b, "present")));
   await inChinese(async () => {
-    await showsChinese("alarms", "node_evacuated");
+    await showsChinese("alarms", "节点处于疏散状态");
     await showsChinese("clients/present", "疏散");
     await showsChinese("draining", "节点已清空");
   });

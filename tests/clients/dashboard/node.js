@@ -73,7 +73,7 @@ await step("a plugin is loaded, reloaded and unloaded, and a failure names its n
   for (const node of [a, b]) configure(node, "first");
   await open("settings");
   await click("Refresh");
-  await row("auth.jwt.secret", b.name).getByRole("link").click();
+  await row("auth.jwt.secret", b.name).getByRole("link", { name: "emqx_auth_jwt" }).click();
   await act("Load", plugin);
   assert.deepEqual(await both("first"), [false, true]);
   assert.deepEqual((await get(`nodes/${b.name}/settings/pending`)).edits, []);

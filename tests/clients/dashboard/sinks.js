@@ -59,7 +59,7 @@ await step("a rule writes to PostgreSQL, and its buffer shows a backlog and a de
     // The statement that the form suggests fits this table.
     await sql("CREATE TABLE messages (clientid text, topic text, payload text CONSTRAINT short CHECK (length(payload) < 5)); GRANT INSERT ON messages TO broker");
     await until(async () => (await get("rules/readings/dead_letters")).length > 0);
-    await row("readings/").getByRole("link").click();
+    await row("readings/").getByRole("link", { name: "readings/" }).click();
     await click("Show", row("check constraint", "Show"));
     await dialog.getByText("it's hot").first().waitFor();
     await picture("sink dead letter");
