@@ -80,7 +80,7 @@ const files = readdirSync(crates, { recursive: true, encoding: "utf8" }).filter(
 for (const path of SOURCES)
   if (!files.some((file) => file.startsWith(path))) faults.push(`tools/reports.mjs: no file begins with ${path}`);
 for (const file of files) {
-  // tools/words.mjs checks the descriptions of endpoints. Those of metrics are no causes.
+  // tools/words.mjs checks the descriptions of endpoints. The help texts of metrics are no causes.
   const source = read(file)
     .split(/#\[cfg\(test\)\]\n.*mod \w+ \{/)[0]
     .replace(/^ +[A-Z]+ "\/.*|"\w+\.[\w.]+",\s+(Kind::\w+,\s+)?"[^"]*\."/gm, "");
