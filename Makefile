@@ -13,16 +13,16 @@ FUZZ = SECONDS=$(or $(SECONDS),60) $(if $(SEED),SEED=$(SEED)) $(if $(KEEP),KEEP=
 	-Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares) \
 	-Clink-arg=-Wl,--unresolved-symbols=ignore-all" $(CARGO) test --target host-tuple --profile fuzz --locked
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-sinks test-install test-clients test-lab check fix bench bench-guard sim chaos stories docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
 
 help:
-	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-14s %s\n", a[1], $$2}' Makefile
+	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
 
 release: ## the release directory _rel/emqx
 	@tools/setup.sh build
 	@tools/release.sh
 
-image: ## the container image, as an archive in _rel/image and in the storage of podman
+image: ## the container image, as an archive in _rel/image and in the storage of podman; IMAGE_MB=n limits its size
 	@tools/setup.sh image
 	@tools/release.sh
 	@INSTALLATION=_rel/emqx tools/image.sh
@@ -61,6 +61,10 @@ test-sinks: ## each sink against its server, also those that `make test` leaves 
 test-install: ## each way to install the program
 	@tools/setup.sh install
 	@tools/test.sh install
+
+test-containers: ## image, compose file and chart under real Docker, Podman and Kubernetes; ONLY="a b" picks some; INSTALLATION=_rel/emqx
+	@tools/setup.sh containers
+	@tools/test.sh containers $(ONLY)
 
 test-clients: ## real clients against the release
 	@tools/setup.sh clients

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|chaos|released|bench|test
+# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -200,14 +200,23 @@ kubernetes() {
 	quiet "pip could not install kubernetes-validate" python3 -m pip install --target "$to" kubernetes-validate
 }
 
-# without_service NAME PACKAGE... : installs a package of that name, and others, without starting its service.
+# Docker, Podman and the programs of a Kubernetes. The tests start their own daemons, and leave those of this machine alone.
+containers() {
+	command -v containerd >/dev/null || without_service containerd runc
+	command -v dockerd >/dev/null || { SERVICE=docker without_service docker.io; stop_service docker.socket; }
+	apt podman runc buildah containernetworking-plugins catatonit busybox-static conntrack iproute2 iptables procps curl jq mosquitto-clients
+	conda containers kubernetes-server=1.34 kubernetes-client=1.34 kubernetes-helm=4 etcd coredns docker-compose
+	[[ $(id -u) != 0 ]] || apt_update
+}
+
+# without_service NAME PACKAGE... : installs a package of that name, and others, without starting its service, which is NAME or $SERVICE.
 without_service() {
-	local systemd=
+	local systemd= service=${SERVICE:-$1}
 	[[ ! -d /run/systemd/system ]] || systemd=1
-	[[ -z $systemd ]] || systemctl mask --runtime --quiet "$1"
+	[[ -z $systemd ]] || systemctl mask --runtime --quiet "$service"
 	apt "$@"
-	[[ -z $systemd ]] || systemctl unmask --runtime --quiet "$1"
-	stop_service "$1"
+	[[ -z $systemd ]] || systemctl unmask --runtime --quiet "$service"
+	stop_service "$service"
 }
 
 # stop_service NAME : stops and disables the service that a package has just started.
@@ -247,6 +256,7 @@ bench)
 	[[ -x /usr/sbin/nginx ]] || without_service nginx
 	;;
 install) lab; install ;;
+containers) containers ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|clients|lab|chaos|released|bench|test" ;;
+*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|test" ;;
 esac

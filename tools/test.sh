@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|rust|sinks|install|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
+# Usage: tools/test.sh all|rust|sinks|install|containers|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
 #        JOBS=n Rust tests and SCRIPTS=n scripts run at a time.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -107,8 +107,8 @@ scripts() { # FOLDER NAME...
 	# The earlier releases for the tests of an upgrade are built here, because a test has a time limit.
 	[[ -z ${building:-} ]] || { wait "$building" || true; building=; }
 	[[ $folder != install ]] || released 66cae53
-	[[ ${all[*]} != *stories/upgrade.sh* ]] || released 9598d99
-	[[ ${all[*]} != *lab/chaos* && $folder != stories ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
+	[[ ${all[*]} != *stories/upgrade.sh* && ${all[*]} != *containers/upgrade* ]] || released 9598d99
+	[[ ${all[*]} != *lab/chaos* && $folder != stories && $folder != containers ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
 	# Hosts of the lab have separate networks, and their tests mostly wait, so several can run at once.
 	[[ $folder == clients ]] || n=${SCRIPTS:-2}
 	run_parallel $n "${all[@]}"
@@ -132,8 +132,9 @@ all)
 	;;
 rust) rust ;;
 sinks) rust -- --include-ignored sinks:: ;;
+containers) LIMIT=${LIMIT:-1800} SCRIPTS=${SCRIPTS:-1} scripts containers "$@" ;;
 install | clients | lab | stories) scripts "$what" "$@" ;;
-*) die "usage: tools/test.sh all|rust|sinks|install|clients|lab|stories [NAME...]" ;;
+*) die "usage: tools/test.sh all|rust|sinks|install|containers|clients|lab|stories [NAME...]" ;;
 esac
 if [[ $(untracked) != "$before" ]]; then
 	echo "FAIL the tests left untracked files:"

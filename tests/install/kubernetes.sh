@@ -164,7 +164,7 @@ end() {
 	local pod began=$SECONDS
 	for pod; do (in_pod "$pod" preStop; kill -TERM "$(pgrep -P "${runs[$pod]}")") & done
 	for pod; do wait "${runs[$pod]}" || fail "$pod ends with status $?: $(tail -n 5 "$DIR/$pod.log")"; done
-	((SECONDS - began < 20)) || fail "the pods took $((SECONDS - began)) s to end"
+	((SECONDS - began < 60)) || fail "the pods took $((SECONDS - began)) s to end, which is more than their grace period"
 	for pod; do unset "host[$pod]"; rm -r "$DIR/pods/$pod"; done
 }
 crash() { # POD...

@@ -1,0 +1,8 @@
+#!/usr/bin/env bash
+# Test: the image under Docker: health check, volumes, users, signals and exit status.
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+. tests/containers/engines.sh
+sandbox
+start_docker
+try_image docker

@@ -1,0 +1,58 @@
+# Docker and Podman in the sandbox. Sourced after lib.sh.
+IMAGE=$(sed -n 's/^ *image: //p' deploy/compose.yaml)
+
+start_docker() {
+	start_containerd
+	daemon dockerd --containerd /run/containerd/containerd.sock
+	patiently docker info
+	docker version --format 'Docker {{.Server.Version}}'
+}
+
+load_image() { "$1" load --quiet --input "$DIR"/new/*.tar; }
+
+# try_image ENGINE : runs the commands of docs/guide/install.md.
+try_image() {
+	local engine=$1
+	load_image "$engine"
+
+	step "a container serves, and stops with status 0"
+	run_node --volume emqx-data:/opt/emqx/data
+	says "uid=1000(emqx)" "$engine" exec emqx id
+	leave_messages "$SANDBOX_ADDRESS"
+	stop_node
+
+	step "a new container without privileges has another node name and the same data"
+	run_node --volume emqx-data:/opt/emqx/data --read-only --cap-drop ALL --security-opt no-new-privileges
+	expect_messages "$SANDBOX_ADDRESS"
+	stop_node
+
+	step "any user can run it, and SIGHUP reads a mounted file again"
+	install -m 644 release/etc/emqx.conf /run/emqx.conf
+	run_node --user 123456 --volume /run/emqx.conf:/opt/emqx/etc/emqx.conf:ro
+	sed 's/^allow_anonymous = .*/allow_anonymous = false/' release/etc/emqx.conf >/run/emqx.conf
+	"$engine" kill --signal HUP emqx
+	patiently refuses_anonymous
+	stop_node
+
+	step "an invalid setting ends it with status 1"
+	refuses "" "$engine" run --rm --env EMQX_LISTENER__TCP__EXTERNAL=nowhere "$IMAGE"
+}
+
+run_node() {
+	"$engine" run --detach --name emqx --stop-timeout 35 --publish 1883:1883 "$@" "$IMAGE"
+	patiently is_healthy
+	patiently publish
+}
+stop_node() {
+	"$engine" stop emqx
+	prints 0 "$engine" inspect --format '{{.State.ExitCode}}' emqx
+	"$engine" rm emqx
+}
+is_healthy() {
+	"$engine" logs emqx
+	# Podman leaves the schedule of its health checks to systemd.
+	[[ $engine == docker ]] || podman healthcheck run emqx
+	[[ $("$engine" inspect --format '{{.State.Health.Status}}' emqx) == healthy ]]
+}
+publish() { mosquitto_pub -h "$SANDBOX_ADDRESS" -q 1 -t a -m b; }
+refuses_anonymous() { [[ $(publish 2>&1) == *"not authorised"* ]]; }
