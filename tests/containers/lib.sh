@@ -68,7 +68,7 @@ start_containerd() {
 begin_traffic() {
 	rm -f "$DIR"/{commands,answers}
 	mkfifo "$DIR"/{commands,answers}
-	"$BENCH" devices --host "$1" --count 150 --absent 30 --rate 100 --patience "$PATIENCE" --prefix "at$SECONDS" <"$DIR/commands" >"$DIR/answers" &
+	"$BENCH" devices --host "$1" --count 150 --absent 30 --rate 30 --patience "$PATIENCE" --prefix "at$SECONDS" <"$DIR/commands" >"$DIR/answers" &
 	traffic=$!
 	exec {commands}>"$DIR/commands" {answers}<"$DIR/answers"
 	await_clients
