@@ -115,6 +115,8 @@ renders priorityClassName=high,podLabels.build=20261228,podLabels.mesh=false 'Cl
 renders clusterDomain=corp.example. "SUFFIX: svc.corp.example" ").svc.corp.example"$'\n'
 renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__DISCOVERY=dns "default.svc.corp.example" ").svc.corp.example"
 renders clusterDomain=corp.example,emqxConfig.EMQX_CLUSTER__K8S__ADDRESS_TYPE=dns "SUFFIX: pod.corp.example"
+renders image.tag=0.1.0 "image: flockmq:0.1.0"
+renders image.tag=4.4.19 "$(grep 'image: ' deploy/kubernetes/emqx.yaml)"
 refused "at least 10" terminationGracePeriodSeconds=0
 refused "/terminationGracePeriodSeconds" terminationGracePeriodSeconds=2m
 refused "Set terminationGracePeriodSeconds" emqxConfig.EMQX_NODE__STOP_TIMEOUT=2m

@@ -39,11 +39,12 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{ .Values.serviceAccount.name | default (.Values.serviceAccount.create | ternary (include "emqx.fullname" .) "default") }}
 {{- end }}
 
-{{- /* The image. That of EMQ X, which the values of its chart name, is replaced. */}}
+{{- /* The image. That of EMQ X, which the values of its chart name, is replaced. A tag alone counts if it is a version of FlockMQ. */}}
 {{- define "emqx.image" -}}
 {{- $image := .Values.image }}
-{{- if or (not $image.repository) (include "emqx.isForeignImage" .) }}{{ $image = dict "repository" "flockmq" }}{{ end }}
-{{- printf "%s:%v" $image.repository ($image.tag | default .Chart.AppVersion) }}
+{{- $is_named := or $image.repository (regexMatch "^[0-2][.]" (toString $image.tag)) }}
+{{- if or (not $is_named) (include "emqx.isForeignImage" .) }}{{ $image = dict }}{{ end }}
+{{- printf "%s:%v" ($image.repository | default "flockmq") ($image.tag | default .Chart.AppVersion) }}
 {{- end }}
 {{- define "emqx.isForeignImage" -}}
 {{ regexFind "(^|/)emqx/emqx(-ee)?$" (.Values.image.repository | default "") }}
