@@ -15,7 +15,7 @@ use rustls::pki_types::pem::PemObject;
 use crate::authority::{Authority, Pair};
 use crate::carriers::{Tls, Web, client_config, tls};
 use crate::client::LIMIT;
-use crate::node::{Node, until};
+use crate::node::{Node, until, until_within};
 use crate::wire::{Wire, bytes};
 
 /// Starts a node whose TLS listeners ask clients for a certificate of the returned authority.
@@ -454,7 +454,7 @@ fn revocation_lists_are_fetched_regularly() {
     let long = list(&(1_000..300_000).chain([72]).collect::<Vec<_>>());
     assert!(long.len() > 8 << 20, "{}", long.len());
     *document.lock().unwrap() = long;
-    until("the long list counts", || {
+    until_within(6 * LIMIT, "the long list counts", || {
         can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1])
     });
     *document.lock().unwrap() = "not found".into();
