@@ -65,6 +65,22 @@ fn a_rolling_restart_under_traffic_loses_no_session_and_no_message() {
 }
 
 #[test]
+fn a_queue_above_a_lowered_limit_outlives_a_move_and_a_restart() {
+    let mut nodes = cluster(2, "local");
+    leave_session(&nodes[0], "device");
+    let mut publisher = nodes[0].client("publisher");
+    for payload in ["1", "2", "3", "last"] {
+        publisher.publish("t", payload, 1);
+    }
+    publisher.close();
+    nodes[0].ctl(&["conf", "set", "zone.external.max_mqueue_len", "2"]).ok();
+    nodes[0].stop();
+    nodes[1].stop();
+    nodes[1].start();
+    assert_eq!(resume(&nodes[1], "device"), ["t 1", "t 2", "t 3"]);
+}
+
+#[test]
 fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
     type Kind = (&'static str, fn(Connect) -> Connect);
     let kinds: [Kind; 5] = [

@@ -102,24 +102,20 @@ impl Mailbox {
         if contents.bytes == 0 {
             contents.allowance = 0;
         }
-        contents.count_in(&queued);
-        let queue = if zone.mqueue_priorities.is_empty() {
-            // The client's last zone had priorities: messages that have waited since go first.
-            contents.end_ranking();
-            &mut contents.plain
-        } else {
-            let priority = priority(queued.message.view().topic, zone);
-            contents.ranked.get_or_insert_default().queue(priority)
-        };
-        queue.push_back(queued);
-        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(contents.allowance.into()))
-        {
+        let allowance = contents.allowance;
+        let queue = contents.add(queued, zone);
+        if zone.max_mqueue_len.is_none_or(|max| queue.len() <= max.saturating_add(allowance.into())) {
             return Pushed::Kept;
         }
         let Some(oldest) = queue.pop_front() else { return Pushed::Kept };
         contents.count_out(&oldest);
         contents.dropped += 1;
         Pushed::Displaced(oldest.message)
+    }
+
+    /// Keeps a message that the session had on another node or before a restart. The limits may have been higher then.
+    pub(crate) fn push_restored(&mut self, queued: QueuedMessage, zone: &Zone) {
+        self.0.get_or_insert_default().add(queued, zone);
     }
 
     /// Lets the queued messages go before all later ones. With other priorities, newer messages of a topic could overtake them.
@@ -326,6 +322,22 @@ impl Mailbox {
 }
 
 impl Contents {
+    /// Appends a message to the queue of its priority, and returns that queue.
+    #[inline(always)]
+    fn add(&mut self, queued: QueuedMessage, zone: &Zone) -> &mut Queue<QueuedMessage> {
+        self.count_in(&queued);
+        let queue = if zone.mqueue_priorities.is_empty() {
+            // The client's last zone had priorities: messages that have waited since go first.
+            self.end_ranking();
+            &mut self.plain
+        } else {
+            let priority = priority(queued.message.view().topic, zone);
+            self.ranked.get_or_insert_default().queue(priority)
+        };
+        queue.push_back(queued);
+        queue
+    }
+
     #[inline(always)]
     fn end_ranking(&mut self) {
         let mut ranked = self.ranked.take();

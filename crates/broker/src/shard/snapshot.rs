@@ -85,8 +85,9 @@ impl Shard {
         // Messages of an older session of this node.
         let older = self.dedup.take_in_doubt(slot);
         let older = self.still_owed(slot, older, fx);
+        let client = &mut self.clients[slot];
         for queued in older.into_iter().chain(session.messages) {
-            self.enqueue(slot, queued, fx);
+            client.mailbox.push_restored(queued, &client.zone);
         }
         if !session.replays.is_empty() {
             self.clients[slot].mailbox.replays_mut().extend(session.replays);
