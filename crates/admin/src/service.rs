@@ -153,6 +153,11 @@ impl Service {
         self.tasks.spawn_local(async move { admin.accounts.create_configured().await });
     }
 
+    /// Ends the rebalance that this node coordinates, as its donors take no clients and no sessions. Does not wait for their answers.
+    pub fn end_rebalance(&self) {
+        spawn_local(coordinator::give_up(self.admin.clone()));
+    }
+
     /// Ends the background tasks. The API still answers while the node stops.
     pub fn abort_tasks(&mut self) {
         self.tasks.abort_all();

@@ -91,6 +91,16 @@ fn all_nodes_show_a_rebalance_and_a_donor_can_stop_it() {
 }
 
 #[test]
+fn a_coordinator_that_stops_hands_its_sessions_over_to_a_donor() {
+    let mut nodes = cluster_in("memory", 2);
+    let _clients = devices(&nodes[0], "device", 6);
+    leave_sessions(&nodes[1], 1);
+    start(&nodes[1], "--wait-health-check 600");
+    nodes[1].stop();
+    resumed(&nodes[0], "absent-0").close();
+}
+
+#[test]
 fn a_donor_serves_again_if_the_coordinator_dies() {
     let (mut nodes, _clients) = with_refusing_donor();
     nodes[1].kill();

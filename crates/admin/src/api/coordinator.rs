@@ -114,6 +114,13 @@ pub(super) async fn stop(admin: &Admin) -> bool {
     true
 }
 
+/// Lets the rebalance that this node coordinates fail, as the node stops.
+pub async fn give_up(admin: Arc<Admin>) {
+    let Some((id, rebalance)) = admin.rebalance.send_replace(None) else { return };
+    report_failure(&admin, rebalance.donors(), &format!("{} no longer takes part", admin.node.name));
+    ask(&admin, rebalance.donors(), Release(id)).await;
+}
+
 /// Drives each rebalance that this node coordinates.
 pub async fn run(admin: Arc<Admin>) {
     let mut slot = admin.rebalance.subscribe();
@@ -148,13 +155,15 @@ async fn round(admin: &Admin) {
     match outcome {
         None => return,
         Some(Ok(())) => tracing::warn!(target: NOTICE, "the rebalance is complete"),
-        Some(Err(cause)) => {
-            let message = format!("The rebalance has ended early: {cause}");
-            admin.node.control.update_alarm(FAILED, json!({"donors": donors}), message);
-        }
+        Some(Err(cause)) => report_failure(admin, &donors, &cause),
     }
     ask(admin, &donors, Release(id)).await;
     admin.rebalance.send_if_modified(|slot| slot.take_if(|(present, _)| *present == id).is_some());
+}
+
+fn report_failure(admin: &Admin, donors: &[String], cause: &str) {
+    let message = format!("The rebalance has ended early: {cause}");
+    admin.node.control.update_alarm(FAILED, json!({"donors": donors}), message);
 }
 
 async fn take_part(admin: &Admin, id: u64, order: Order) -> Option<Load> {

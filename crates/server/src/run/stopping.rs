@@ -28,6 +28,7 @@ impl RunningNode {
         let was_serving = hand_over::begin_stop(&self.node);
         tracing::warn!(target: NOTICE, "the node stops");
         service_manager::stopping(limit);
+        self.admin.end_rebalance();
         let progress = ProgressWriter::start(&settings.node.data_dir, limit);
         let wait = settings.node.stop_wait_health_check;
         if was_serving && !wait.is_zero() {
