@@ -279,6 +279,19 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
 }
 
 #[test]
+fn a_reload_refuses_an_emptied_main_file() {
+    let node = started();
+    let mut client = node.client("stays");
+    let file = node.root.join("etc/emqx.conf");
+    let text = fs::read(&file).unwrap();
+    fs::write(&file, "").unwrap();
+    let answer = api(&node, "POST", "settings/reload", &json!({}));
+    fs::write(&file, text).unwrap();
+    assert!(answer["message"].to_string().contains("has no settings any more"), "{answer}");
+    client.ping();
+}
+
+#[test]
 fn an_export_restores_the_values_of_the_cluster() {
     let node = started();
     let body = json!({"set": {LEVELS: 5, "auth.jwt.pubkey": "etc/certs/cert.pem"}, "remove": ["listener.ws.external"]});

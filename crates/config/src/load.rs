@@ -264,6 +264,16 @@ impl<'a> Loader<'a> {
         if let Some(foreign) = self.problems.iter().find(|problem| problem.phase == Phase::Foreign) {
             return Err(Problems(vec![foreign.clone()]));
         }
+        // A full disk or an unfinished copy leaves an empty file. A reload of it would remove all listeners.
+        let is_of_core = |key: &str| declared(key).is_some_and(|(group, _)| group == "core");
+        if self.problems.is_empty()
+            && self.values.entries.is_empty()
+            && known.iter().any(|(key, _)| is_of_core(key))
+        {
+            let text =
+                "etc/emqx.conf has no settings any more: restore it, or restart the node to run without them";
+            self.problem(Phase::Parsing, None, None, text.to_owned());
+        }
         let plugins: BTreeSet<&str> =
             GROUPS.iter().map(|group| group.name).filter(|name| *name != "core").collect();
         for plugin in plugins {
