@@ -292,6 +292,15 @@ fn a_reload_refuses_an_emptied_main_file() {
 }
 
 #[test]
+fn a_new_list_of_plugins_warns_of_those_that_it_unloads() {
+    let node = started();
+    conf(&node, "set plugins.enabled=emqx_auth_jwt auth.jwt.secret=hidden-1").ok();
+    conf(&node, "set plugins.enabled emqx_retainer --dry-run").has("this unloads emqx_auth_jwt").ok();
+    let both = conf(&node, "set plugins.enabled emqx_auth_jwt,emqx_retainer --dry-run");
+    assert!(!both.ok().contains("unloads"), "{both:?}");
+}
+
+#[test]
 fn an_export_restores_the_values_of_the_cluster() {
     let node = started();
     let body = json!({"set": {LEVELS: 5, "auth.jwt.pubkey": "etc/certs/cert.pem"}, "remove": ["listener.ws.external"]});

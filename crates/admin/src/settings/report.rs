@@ -53,6 +53,9 @@ impl Report {
     pub fn new(before: &Settings, after: &Settings, differences: Vec<Difference>) -> Report {
         let node = &before.node.name;
         let mut warnings = &doubts(after) - &doubts(before);
+        let unloaded = before.modules.plugins.listed_on().filter(|name| !after.modules.plugins.is_on(name));
+        warnings
+            .extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
         let row = |Difference { key, old, new, consequence }| {
             let (effect, by) = match consequence {
                 Consequence::Live => (SettingEffect::Live, None),

@@ -330,6 +330,7 @@ export const causes = {
   "{key} has changed again since {id}: undo the later change first, or set the value":
     "{key} 在 {id} 之后又被修改：请先撤销较晚的变更，或直接设置该值",
   "a value has no effect: {+why}": "某个值不起作用：{+why}",
+  "this unloads {name}, as plugins.enabled does not list it": "此更改会卸载 {name}，因为 plugins.enabled 未列出它",
   "{key}: the zone {zone} has no settings of its own": "{key}：Zone {zone} 没有自己的配置",
   "$(key) works only in files": "$(key) 只能在文件中使用",
   "there is no setting {key}. Did you mean {near}?": "没有配置项 {key}。是否想输入 {near}？",
