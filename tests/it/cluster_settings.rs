@@ -236,6 +236,7 @@ fn mistakes_and_paths_from_the_ports_are_refused_with_their_cause() {
         ("set log.level=", "empty"),
         ("unset log.levl", "Did you mean log.level?"),
         ("remove listener.tcp.externl", "no running node has"),
+        ("remove listener.tcp.externl.*", "no running node has"),
         ("relaod", "unknown"),
     ] {
         conf(&node, words).has(why).fails();

@@ -137,8 +137,10 @@ fn check_removed(request: &EditRequest, edits: &Edits, report: &Report) -> Resul
         report.changes.iter().any(|change| config::cluster_values::object_of(&change.name) == Some(name))
     };
     let mut removed = edits.keys().filter_map(|key| removed_object(key));
-    let unknown =
-        removed.find(|object| request.remove.iter().any(|name| name == object) && !is_known(object));
+    let unknown = removed.find(|object| {
+        request.remove.iter().any(|name| removed_object(name).unwrap_or(name.as_str()) == *object)
+            && !is_known(object)
+    });
     unknown.map_or(Ok(()), |object| Err(Fault::only(format!("no running node has {object}"))))
 }
 
