@@ -34,7 +34,7 @@ fn with_node(feature: impl AsyncFnOnce(&Node)) {
         running.prepare_for_clients(&settings, Duration::ZERO, first_round, Vec::new()).await;
         running.admit_clients(&settings, &Ready::silent(), true).await;
         tokio::time::timeout(Duration::from_secs(60), feature(&running.node)).await.expect("no step hangs");
-        running.stop(&settings).await;
+        running.stop().await;
     });
 }
 
