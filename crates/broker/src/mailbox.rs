@@ -20,7 +20,7 @@ const TURN: u32 = 10;
 #[derive(Clone, Debug)]
 pub(crate) struct QueuedMessage {
     /// Identifies the message where two sessions of one client have it, see [`crate::publication_marks`]; 0: unknown, or of a
-    /// shared group.
+    /// shared group outside a handoff.
     pub(crate) publication: Publication,
     pub(crate) message: Message,
     /// The subscription's options, where `qos` is already the QoS of this delivery and
@@ -42,6 +42,14 @@ pub(crate) struct Replay {
 impl QueuedMessage {
     pub(crate) fn new(message: Message, options: Options, group: u32) -> QueuedMessage {
         QueuedMessage { publication: Publication::default(), message, options: options.pack(), group }
+    }
+
+    /// Forgets the publication of a shared group's message. It would hide the same publication for a plain subscription.
+    pub(crate) fn for_mailbox(mut self) -> QueuedMessage {
+        if self.group != 0 {
+            self.publication = Publication::default();
+        }
+        self
     }
 
     pub(crate) fn options(&self) -> Options {

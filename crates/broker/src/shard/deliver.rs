@@ -10,8 +10,7 @@ use crate::client::State;
 use crate::drops::DropReason;
 use crate::effects::Effects;
 use crate::event::EventKind;
-use crate::frame::Publication;
-use crate::frame::Reach;
+use crate::frame::{Head, Publication, Reach};
 use crate::groups::Pick;
 use crate::linked;
 use crate::mailbox::{Pushed, QueuedMessage};
@@ -37,9 +36,9 @@ pub(super) struct Origin {
 }
 
 /// The subscription through which a session gets a message.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug)]
 struct Via {
-    /// Of a plain subscription, to which the same publication may come from two nodes.
+    /// A plain subscription may get the same publication from two nodes. A shared one needs it only for the order during a handoff.
     publication: Publication,
     /// The tag of the shared group, of which no other member gets the message; 0: a plain subscription.
     group: u32,
@@ -78,7 +77,7 @@ impl Shard {
         &mut self,
         group: u32,
         pick: Pick,
-        reach: Reach,
+        head: &Head,
         message: &MessageRef<'_>,
         cache: &mut EncodeCache,
         fx: &mut impl Effects,
@@ -97,13 +96,13 @@ impl Shard {
                 member = other;
             }
         }
-        if matches!(reach, Reach::Picks(_)) {
+        if matches!(head.reach, Reach::Picks(_)) {
             self.allow_inherited(member.session());
         }
         let mut options = member.options();
         options.retain_as_published &= message.retain;
         let is_observed = self.wants(EventKind::Delivered) || self.wants(EventKind::Queued);
-        let via = Via { group: tag, is_observed, ..Via::default() };
+        let via = Via { publication: head.publication, group: tag, is_observed };
         self.hand_over(member.session(), options, via, message, cache, fx);
     }
 
@@ -132,7 +131,8 @@ impl Shard {
         fx: &mut impl Effects,
     ) {
         let Some(client) = self.clients.get_mut(slot) else {
-            return self.deliver_to_feature(slot, via.publication, message, fx);
+            let publication = if via.group == 0 { via.publication } else { Publication::default() };
+            return self.deliver_to_feature(slot, publication, message, fx);
         };
         options.qos = granted(options.qos, message.qos, &client.zone);
         if options.qos > 0 && client.is_replicated {
@@ -210,8 +210,8 @@ impl Shard {
         let queue = match (&mut client.state, &mut client.arriving) {
             (State::Leaving(leaving), _) => &mut leaving.late,
             (_, Some(arriving)) => &mut arriving.held,
-            _ if client.is_replicated => return self.hold_live(slot, queued, fx),
-            _ => return self.enqueue(slot, queued, fx),
+            _ if client.is_replicated => return self.hold_live(slot, queued.for_mailbox(), fx),
+            _ => return self.enqueue(slot, queued.for_mailbox(), fx),
         };
         queue.push_back(queued);
         if queue.len() > client.zone.max_mqueue_len.map_or(MOVING_MAX, |max| max.max(MOVING_MAX)) {

@@ -154,7 +154,7 @@ impl Shard {
                 continue;
             }
             match candidate.own {
-                Some(own) => self.deliver_to_member(own, pick, Reach::Everyone, message, cache, fx),
+                Some(own) => self.deliver_to_member(own, pick, &head, message, cache, fx),
                 None => picks.push((candidate.destination, n, pick)),
             }
         }

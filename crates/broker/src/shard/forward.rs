@@ -93,7 +93,7 @@ impl Shard {
                 continue;
             };
             match candidate.own {
-                Some(group) => self.deliver_to_member(group, pick, frame.head.reach, message, cache, fx),
+                Some(group) => self.deliver_to_member(group, pick, &frame.head, message, cache, fx),
                 None => {
                     picks.push((candidate.destination, groups.len(), pick));
                     groups.push(here);

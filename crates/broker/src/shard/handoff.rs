@@ -345,7 +345,7 @@ impl Shard {
             self.keep_given_in_doubt(slot, absence, fx);
         }
         for queued in late {
-            self.enqueue(slot, queued, fx);
+            self.enqueue(slot, queued.for_mailbox(), fx);
         }
         self.limit_if_superseded(slot, now);
         self.clients.arm(slot);
@@ -643,7 +643,7 @@ impl Shard {
         let is_wanted = |l: &QueuedMessage| is_new(l) && !(is_merge && self.is_outdated(slot, l));
         let held: Vec<QueuedMessage> = arriving.held.into_iter().filter(is_wanted).collect();
         self.dedup.end(slot, seen, now);
-        self.enqueue_all(slot, late.into_iter().chain(held), fx);
+        self.enqueue_all(slot, in_order(late, held).into_iter().map(QueuedMessage::for_mailbox), fx);
         if arriving.resubscribed {
             // The old node was still picked for the groups that the client has left meanwhile.
             self.give_back_left_groups(slot, fx);
@@ -657,4 +657,20 @@ impl Shard {
             self.merge_next(slot, Some(arriving.from), now, fx);
         }
     }
+}
+
+/// Puts the late messages before the held ones. While both nodes had the route of a shared group, publishers picked either node, so the
+/// messages of groups are sorted.
+fn in_order(mut late: Vec<QueuedMessage>, held: Vec<QueuedMessage>) -> Vec<QueuedMessage> {
+    let is_shared = |queued: &QueuedMessage| queued.group != 0;
+    let is_interleaved = late.iter().any(is_shared) && held.iter().any(is_shared);
+    late.extend(held);
+    if is_interleaved {
+        let mut shared: Vec<_> = late.iter().filter(|queued| is_shared(queued)).cloned().collect();
+        shared.sort_by_cached_key(|queued| (queued.message.view().created.0, queued.publication));
+        for (place, queued) in late.iter_mut().filter(|queued| is_shared(queued)).zip(shared) {
+            *place = queued;
+        }
+    }
+    late
 }

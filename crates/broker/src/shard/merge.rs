@@ -85,7 +85,8 @@ impl Shard {
         // it.
         let waiting: BTreeSet<Publication> = older.messages.iter().map(|queued| queued.publication).collect();
         let has_got = |queued: &QueuedMessage| {
-            older.received.binary_search(&queued.publication).is_ok()
+            queued.group == 0
+                && older.received.binary_search(&queued.publication).is_ok()
                 && !waiting.contains(&queued.publication)
         };
         arriving.held.retain(|queued| !has_got(queued));

@@ -40,15 +40,14 @@ impl Shard {
             return self.keep_for_group(key, candidate.destination, message.clone(), fx);
         }
         let publication = self.publications.next();
+        let head = Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
         match candidate.own {
             Some(own) => {
                 let mut cache = EncodeCache::with_message(message.clone());
-                self.deliver_to_member(own, pick, Reach::Picks(hops_left), &view, &mut cache, fx);
+                self.deliver_to_member(own, pick, &head, &view, &mut cache, fx);
             }
             None => {
                 let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
-                let head =
-                    Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
                 self.send_frames(&view, head, &[], &[group], &picks, fx);
             }
         }

@@ -135,6 +135,28 @@ fn a_client_may_connect_to_any_node_in_any_step_of_a_push() {
 }
 
 #[test]
+fn the_only_member_of_a_shared_group_gets_the_messages_of_a_push_in_order() {
+    let (mut harness, other) = cluster();
+    let c = harness.connect(0, "c", PERSISTENT);
+    harness.got(c);
+    harness.subscribe(c, "$share/g/s", 1);
+    harness.lose(c);
+    harness.wait(1);
+    offer(&mut harness, 1);
+    let sent: Vec<_> = (0..96).map(|n| n.to_string()).collect();
+    for step in sent.chunks(8) {
+        harness.spread_routes();
+        for payload in step {
+            harness.publish_only(other, "s", payload, 1, false);
+        }
+        harness.step_without_routes();
+    }
+    assert_eq!(outcome(&mut harness), (1, 0));
+    let c = harness.connect(1, "c", PERSISTENT);
+    assert_eq!(harness.read_all(c), sent);
+}
+
+#[test]
 fn a_client_that_returns_between_the_claim_and_the_request_of_the_recipient_keeps_its_session() {
     let (mut harness, _) = cluster();
     absent(&mut harness, "c", PERSISTENT);
