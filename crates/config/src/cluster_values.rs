@@ -88,7 +88,7 @@ pub fn normalized<'a>(key: &str, typed: &'a str) -> &'a str {
 pub fn check(key: &str, value: &str) -> Result<(), String> {
     let object = removed_object(key).filter(|_| value.is_empty());
     // The text may be a whole line with its secret, so the message does not quote it.
-    if !is_key(object.unwrap_or(key)) {
+    if !is_key(object.unwrap_or(key)) || (object.is_none() && key.contains(':') && declared(key).is_none()) {
         return Err(
             "a key consists of words with dots between them, such as zone.external.max_inflight".into()
         );
@@ -103,6 +103,8 @@ pub fn check(key: &str, value: &str) -> Result<(), String> {
         format!("a value is one line of at most {VALUE_BYTES_MAX} bytes, without control characters")
     } else if value.is_empty() || is_secret(key) {
         return Ok(());
+    } else if value.contains(crate::secrets::HIDDEN) {
+        "the value has asterisks in place of its secret".to_owned()
     } else if !lines::references(value).is_empty() {
         "$(key) works only in files".to_owned()
     } else if let Err(why) = value::check(row.kind, value) {

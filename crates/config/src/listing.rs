@@ -162,6 +162,10 @@ mod tests {
         let all = load(root.path(), &environment).unwrap().values.listed();
         assert!(!format!("{all:?}").contains("hidden-"), "{all:?}");
         assert_eq!(shown("web.hook.url", "http://joe:a,b@h/x"), "http://h/x");
+        assert_eq!(
+            shown("web.hook.url", "joe:a@h/x?db=1&Token=t&api_key=k"),
+            "h/x?db=1&Token=******&api_key=******"
+        );
         let find = |key: &str| all.iter().find(|setting| setting.key == key).unwrap();
         assert_eq!(find("node.cookie").value.as_deref(), Some(HIDDEN));
         assert_eq!(find("cluster.etcd.server").value.as_deref(), Some("http://a:1,http://b:2"));

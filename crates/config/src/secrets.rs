@@ -13,18 +13,28 @@ pub fn is_secret(key: &str) -> bool {
     SECRETS.iter().any(|word| key.contains(word)) && !HARMLESS.iter().any(|end| key.ends_with(end))
 }
 
-/// Hides a secret, and removes user names and passwords from the URLs of a list.
+/// Hides a secret, also in the query of a URL, and removes user names and passwords from the URLs of a list.
 pub fn shown(key: &str, value: &str) -> String {
     if is_secret(key) && !value.is_empty() {
         return HIDDEN.to_owned();
     }
-    if !value.contains("://") || !value.contains('@') {
+    if !value.contains("://") && !key.ends_with("url") {
         return value.to_owned();
     }
     // A password may contain a comma, so only a scheme begins the next URL.
     let parts: Vec<&str> = value.split(',').collect();
     let urls = parts.chunk_by(|_, next| !next.contains("://"));
-    urls.map(|url| without_login(&url.join(",")).0).collect::<Vec<_>>().join(",")
+    urls.map(|url| hide_in_query(&without_login(&url.join(",")).0)).collect::<Vec<_>>().join(",")
+}
+
+fn hide_in_query(url: &str) -> String {
+    let Some((address, query)) = url.split_once('?') else { return url.to_owned() };
+    let is_hidden = |name: &str| is_secret(name) || name.ends_with("key") || name.starts_with("sig");
+    let parameters = query.split('&').map(|parameter| match parameter.split_once('=') {
+        Some((name, _)) if is_hidden(&name.to_lowercase()) => format!("{name}={HIDDEN}"),
+        _ => parameter.to_owned(),
+    });
+    format!("{address}?{}", parameters.collect::<Vec<_>>().join("&"))
 }
 
 /// Hides the secrets of a value in a message that may quote it, or an item of it.

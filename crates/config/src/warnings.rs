@@ -5,6 +5,7 @@ use crate::emqx5;
 use crate::environment::Environment;
 use crate::groups::declared;
 use crate::overrides::{VARIABLES, key_of, secret_in_file};
+use crate::settings::sources::{known_sources, source_name, source_words};
 use crate::suggest;
 use crate::table::Effect;
 use crate::value::{is_commented, is_quoted};
@@ -16,6 +17,14 @@ pub(crate) fn warnings(values: &Values, environment: &Environment) -> Vec<String
         environment.variables().filter(|(name, value)| !is_known(name) && !is_of_a_service(name, value));
     let mut lines: Vec<String> = variables.filter_map(|(name, _)| unknown_variable(name)).collect();
     lines.extend(crate::settings::rule_engine::warnings(values));
+    for key in ["auth_order", "acl_order"] {
+        if values
+            .entry(key)
+            .is_some_and(|(list, _)| source_words(list).any(|word| source_name(word).is_none()))
+        {
+            lines.push(format!("{key} has a name that is none of {}", known_sources().join(", ")));
+        }
+    }
     for (key, value, origin) in values.with_origins() {
         let works = declared(key).is_some_and(|(_, row)| row.effect == Effect::Works);
         let (mistake, remedy) = match value {

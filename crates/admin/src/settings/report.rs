@@ -56,6 +56,17 @@ impl Report {
         let unloaded = before.modules.plugins.listed_on().filter(|name| !after.modules.plugins.is_on(name));
         warnings
             .extend(unloaded.map(|name| format!("this unloads {name}, as plugins.enabled does not list it")));
+        for user in &before.access.users {
+            if !after
+                .access
+                .users
+                .iter()
+                .any(|kept| (kept.is_client, &kept.name) == (user.is_client, &user.name))
+            {
+                warnings
+                    .insert(format!("{} can still log in until you delete that built-in user", user.name));
+            }
+        }
         let row = |Difference { key, old, new, consequence }| {
             let (effect, by) = match consequence {
                 Consequence::Live => (SettingEffect::Live, None),
@@ -100,7 +111,16 @@ fn doubts(settings: &Settings) -> BTreeSet<String> {
     };
     let empty = settings.zones_of_listeners().filter(|(_, zone)| is_empty(zone));
     let lines = empty.map(|(key, zone)| format!("{key}: the zone {zone} has no settings of its own"));
-    lines.chain(settings.warnings.iter().cloned()).collect()
+    let mut lines: BTreeSet<_> = lines.chain(settings.warnings.iter().cloned()).collect();
+    let is_set = |key| settings.values.entry(key).is_some();
+    if settings.modules.plugins.is_on("emqx_auth_jwt")
+        && settings.values.is_as_shipped("auth.jwt.secret")
+        && !is_set("auth.jwt.pubkey")
+        && !is_set("auth.jwt.jwks")
+    {
+        lines.insert("auth.jwt.secret is the shipped one: everybody can sign tokens with it".to_owned());
+    }
+    lines
 }
 
 /// Combines the outcomes of several nodes. It is a success only if each one is.
