@@ -104,6 +104,8 @@ async fn run(
         if let Err(error) = outcome {
             tracing::debug!(%error, "a link between nodes has ended");
         }
+        // A write can fail before the last bytes of the peer are read, and these may announce an orderly stop.
+        let _ = read(link, &mut wire, &mut buffer, &control).await;
         control.send(ControlMessage::LinkDown { link });
     }
 }
@@ -159,6 +161,30 @@ mod tests {
     use tokio::sync::Notify;
 
     use super::*;
+
+    #[tokio::test]
+    async fn the_last_bytes_of_a_peer_arrive_although_a_write_fails() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let mut peer =
+            std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
+        let (mut tcp, _) = listener.accept().expect("accepts");
+        peer.write_all(b"bye").expect("writes");
+        tcp.peek(&mut [0]).expect("arrives");
+        drop(peer);
+        while tcp.write(b"x").is_ok() {}
+        tcp.set_nonblocking(true).expect("a socket");
+        let (sender, inbox) = platform::inbox::inbox(Box::new(Notify::new()));
+        let (commands, receiver) = mpsc::unbounded_channel();
+        commands.send(LinkCommand::Send(vec![0])).expect("a receiver");
+        let wire = AsyncWire::new(Wire::plain(mio::net::TcpStream::from_std(tcp))).expect("a wire");
+        run(LinkId(1), wire, receiver, sender).await;
+        let mut messages = Vec::new();
+        inbox.take(&mut messages);
+        assert!(matches!(
+            &messages[..],
+            [ControlMessage::LinkBytes { bytes, .. }, ControlMessage::LinkDown { .. }] if bytes == b"bye"
+        ));
+    }
 
     #[tokio::test]
     async fn a_link_that_receives_without_a_pause_does_not_block_its_thread() {
