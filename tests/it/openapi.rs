@@ -1,12 +1,13 @@
 //! Compares the answers of the HTTP API with its OpenAPI document. Each path needs a line in one of the lists below.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 use std::net::TcpListener;
 
 use serde_json::{Map, Value, json};
 
 use crate::http_api::{Answer, DASHBOARD, send};
-use crate::node::{Node, until};
+use crate::node::{Node, until, until_within};
 use crate::rules::receiver::Receiver;
 
 /// The contents of `data/loaded_modules`.
@@ -334,6 +335,9 @@ fn every_path_answers_as_the_document_says() {
     };
     call(JOIN);
     node.sees(&[&node, &other], &[]);
+    until_within(Duration::from_secs(60), "the history has its first step", || {
+        ask("GET /api/v4/monitor/latest", "").json()["data"][0].is_object()
+    });
     let mut client = node.connect("c1").login("joe", "").keep().open();
     client.subscribe("$share/g/s", 1);
     client.publish("$delayed/600/later", "x", 1);
