@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::alarms::request;
 use crate::client::{Connect, LIMIT, Level, prop};
-use crate::node::{Node, cluster_with, stop_together, until};
+use crate::node::{Node, cluster_with, stop_together, until, until_within};
 
 fn cluster(count: usize, durability: &str) -> Vec<Node> {
     cluster_with(count, |node| {
@@ -92,6 +92,9 @@ fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
     ];
     let check = |durability| {
         let mut nodes = cluster(3, durability);
+        if durability == "quorum" {
+            crate::quorum::is_healthy(&nodes);
+        }
         let mut watcher = nodes[2].client("watcher");
         watcher.subscribe("wills", 1);
         let connect = |node: &Node, fate: &str| {
@@ -110,7 +113,7 @@ fn only_clients_that_stay_away_after_a_stop_have_their_wills_published() {
         nodes[0].logs("the node has handed over");
         let back = connect(&nodes[1], "back");
         assert_eq!(back.each_ref().map(|client| client.present), [false, false, false, true, true]);
-        until("the node has stopped", || !nodes[0].runs());
+        until_within(3 * LIMIT, "the node has stopped", || !nodes[0].runs());
         let mut wills = kinds.map(|_| watcher.message_within(3 * LIMIT).expect("a will").text());
         wills.sort();
         assert_eq!(wills, kinds.map(|(kind, _)| format!("away-{kind}")), "{durability}");

@@ -25,10 +25,10 @@ fn the_past_reaches_new_members_and_outlives_crashes_and_a_removal() {
     let line = json!(["gone@h", [[], [], [{"number": number, "ticks": 180, "values": vec![900; 16]}]]]);
     std::fs::write(b.root.join(FILE), format!("{line}\n[\"torn")).unwrap();
     a.start();
-    b.start();
+    // The first step may end 5 s after the start. Without the client, it would keep the mean below 1.
+    let mut client = b.start().client("c");
     a.join(&b);
     b.sees(&[&a, &b], &[]);
-    let mut client = b.client("c");
     until_within(ROUNDS, "the new member has the past and the present", || {
         client.ping();
         connections(&a, "gone@h") == [5.0] && connections(&a, &b.name).contains(&json!(1.0))

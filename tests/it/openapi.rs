@@ -1,8 +1,8 @@
 //! Compares the answers of the HTTP API with its OpenAPI document. Each path needs a line in one of the lists below.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 use std::net::TcpListener;
+use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
