@@ -47,6 +47,6 @@ done
 step "the operator moves one of them"
 says Changed ctl s2 conf set listener.tcp.right=1886
 for h in s1 s2 s3; do
-	for port in 1885 1886; do mqtt pub $h -p $port -t other -m x || fail "$h does not listen on $port"; done
+	for port in 1885 1886; do eventually mqtt pub $h -p $port -t other -m x; done
 done
 end_traffic messages_refused
