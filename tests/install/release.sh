@@ -33,10 +33,11 @@ for n in 1 2 3; do
 done
 echo "-- a release does not touch a node's data or what was edited"
 retained=$(_rel/cluster/2/bin/emqx_ctl cluster status)
-echo "## edited" >>$INSTALLATION/etc/acl.conf
+# Other tests copy this file meanwhile, so it has to stay valid.
+echo "%% edited" >>$INSTALLATION/etc/acl.conf
 tools/release.sh quick >/dev/null
-grep -q "## edited" $INSTALLATION/etc/acl.conf || fail "an edited file was overwritten"
-cp release/etc/acl.conf $INSTALLATION/etc/acl.conf
+grep -q "%% edited" $INSTALLATION/etc/acl.conf || fail "an edited file was overwritten"
+sed -i "/%% edited/d" $INSTALLATION/etc/acl.conf
 [[ $(_rel/cluster/2/bin/emqx_ctl cluster status) == "$retained" ]] || fail "the cluster changed"
 
 echo "-- make cluster-stop"
