@@ -39,6 +39,7 @@ mod features;
 mod fetch;
 mod forward;
 mod handoff;
+mod in_place;
 mod merge;
 mod peers;
 mod publish;

@@ -23,6 +23,9 @@ use crate::codec::{Properties, Property};
 use crate::topic;
 use crate::{Epoch, QoS};
 
+/// Size from which a message is read straight into its buffer. A smaller one is cheaper to copy than to give a read of its own.
+pub const IN_PLACE_BYTES_MIN: usize = 32 << 10;
+
 const LAYOUT: u8 = 1 << 5;
 const LAYOUT_BITS: u8 = 7 << 5;
 const HAS_EXPIRY: u8 = 1 << 3;
@@ -290,6 +293,18 @@ impl Message {
     /// Validates the canonical encoding and copies it.
     pub fn from_bytes(bytes: &[u8]) -> Result<Message, InvalidMessage> {
         EncodedMessage::check(bytes).map(|encoded| encoded.to_message())
+    }
+
+    /// Validates the canonical encoding, and copies nothing.
+    pub fn from_buffer(buffer: Arc<[u8]>) -> Result<Message, InvalidMessage> {
+        EncodedMessage::check(&buffer)?;
+        Ok(Message(buffer))
+    }
+
+    /// Returns whether `view` is this message and borrows its payload.
+    pub fn is_buffer_of(&self, view: &MessageRef<'_>) -> bool {
+        std::ptr::eq(self.payload(), view.payload)
+            && MessageRef { payload: &[], ..self.view() } == MessageRef { payload: &[], ..*view }
     }
 
     /// Returns the canonical encoding.

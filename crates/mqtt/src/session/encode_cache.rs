@@ -15,6 +15,8 @@ const SHARED_BYTES_MIN: usize = 4096;
 #[derive(Debug, Default)]
 pub struct EncodeCache {
     message: Option<Message>,
+    /// A buffer that may hold one of the next messages already.
+    offered: Option<Message>,
     /// Buffer in which small messages are encoded before they are copied to their own allocation.
     scratch: Vec<u8>,
     /// Number of bytes in `scratch` before the payload; 0 if `scratch` belongs to another message.
@@ -111,8 +113,13 @@ impl EncodeCache {
     pub fn shared_message(&mut self, message: &MessageRef<'_>) -> &Message {
         self.message.get_or_insert_with(|| match message.payload.len() {
             ..LARGE_PAYLOAD_BYTES => message.message_via_scratch(&mut self.scratch, &mut self.scratch_header),
-            _ => message.to_message(),
+            _ => large_message(message, self.offered.as_ref()),
         })
+    }
+
+    /// Offers a buffer to [`EncodeCache::shared_message`], which takes it for a large message that lies in it. `None` ends the offer.
+    pub fn offer(&mut self, buffer: Option<Message>) {
+        (self.message, self.offered) = (None, buffer);
     }
 
     /// Like [`EncodeCache::shared_message`], for a message that arrived in its canonical encoding.
@@ -170,4 +177,9 @@ impl EncodeCache {
         self.packet_key = Some(key);
         true
     }
+}
+
+#[inline(never)]
+fn large_message(message: &MessageRef<'_>, offered: Option<&Message>) -> Message {
+    offered.filter(|buffer| buffer.is_buffer_of(message)).cloned().unwrap_or_else(|| message.to_message())
 }

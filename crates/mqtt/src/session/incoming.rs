@@ -6,16 +6,36 @@ use std::num::NonZeroU64;
 
 use super::ack_queue::{AckQueue, AckTicket};
 use super::alias::InboundAliases;
-use super::{Published, Rules, Topic};
+use super::{Published, Rules, Session, Topic};
 use crate::codec::Property;
 use crate::message::is_forwarded;
 use crate::packet::Publish;
-use crate::{Now, QoS, Reason};
+use crate::{Epoch, MessageRef, Now, Properties, QoS, Reason};
 
 /// Maximum number of unsent acknowledgements. It is the number of packet identifiers.
 const PENDING_ACKS_MAX: usize = 65_535;
 /// Unsent acknowledgements at which a client should not be read.
 const PENDING_ACKS_MANY: usize = 512;
+
+impl Session {
+    /// Returns the valid encoding, without the payload, of the message that a PUBLISH would become. It changes nothing.
+    pub fn message_head(
+        &self,
+        publish: &Publish<'_>,
+        mountpoint: &str,
+        publisher: &[u8],
+        created: Epoch,
+    ) -> Option<Vec<u8>> {
+        let PublishProperties { forwarded, expiry, .. } = PublishProperties::split(publish).ok()?;
+        let topic = self.topic_of(publish)?;
+        let topic = if mountpoint.is_empty() { topic } else { &[mountpoint, topic].concat() };
+        let (Publish { qos, retain, .. }, properties) = (*publish, Properties::trusted(&forwarded));
+        let mut head = Vec::new();
+        MessageRef { topic, payload: &[], properties, qos, retain, created, expiry, publisher }
+            .encode(&mut head);
+        crate::message::decode(&head).is_ok().then_some(head)
+    }
+}
 
 /// State of the messages that the client sends.
 #[derive(Debug)]
@@ -232,6 +252,7 @@ struct PublishProperties<'p> {
 }
 
 impl<'p> PublishProperties<'p> {
+    #[inline(always)]
     fn split(publish: &Publish<'p>) -> Result<PublishProperties<'p>, Reason> {
         let mut properties = PublishProperties { forwarded: Cow::Borrowed(&[]), expiry: None, alias: None };
         let raw = publish.properties.raw();
@@ -304,7 +325,6 @@ impl super::Session {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Properties;
 
     fn split(list: &[Property<'_>]) -> (Vec<u8>, bool, Option<u32>, Option<u16>) {
         let mut raw = Vec::new();

@@ -141,11 +141,15 @@ impl OutputBuffer {
         self.small.len() - self.written as usize
     }
 
-    /// Fills `pieces` with the next bytes to write. Returns the number of slices; none of them is empty.
-    pub fn pieces<'a>(&'a self, pieces: &mut [IoSlice<'a>]) -> usize {
+    /// Fills `pieces` with the next bytes to write, at most `left`. Returns the number of slices; none of them is empty.
+    pub fn pieces<'a>(&'a self, pieces: &mut [IoSlice<'a>], mut left: usize) -> usize {
         let mut count = 0;
         for (slot, bytes) in pieces.iter_mut().zip(self.unwritten()) {
-            *slot = IoSlice::new(bytes);
+            if left == 0 {
+                break;
+            }
+            *slot = IoSlice::new(&bytes[..bytes.len().min(left)]);
+            left -= slot.len();
             count += 1;
         }
         count
@@ -282,10 +286,11 @@ mod tests {
             assert_eq!(out.len(), expected.len());
             while !out.is_empty() {
                 let mut pieces = [IoSlice::new(&[]); 5];
-                let count = out.pieces(&mut pieces);
+                let count = out.pieces(&mut pieces, step);
                 assert!(count > 0 && pieces[..count].iter().all(|p| !p.is_empty()));
                 let before = got.len();
-                got.extend(pieces[..count].iter().flat_map(|p| p.iter().copied()).take(step));
+                got.extend(pieces[..count].iter().flat_map(|p| p.iter().copied()));
+                assert!(got.len() - before <= step);
                 out.advance(got.len() - before);
                 if got.len() == 2100 {
                     mixed(&mut out, &mut expected, 4);

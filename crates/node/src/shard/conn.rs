@@ -9,21 +9,25 @@ use mqtt::session::OutputBuffer;
 use mqtt::{Now, Version};
 use net::stream::Stream;
 
+use super::bulk::BulkSize;
 use super::coalescing::Activity;
+use super::partial::Partial;
 use super::pending::{PendingConnection, Step};
 use super::rate_limit::RateLimiter;
 use crate::listener::Listener;
 
 /// Maximum pieces of output in one system call.
 const PIECES_MAX: usize = 64;
+/// Bytes of one step of reading or writing, which takes about 50 µs. A byte costs more with TLS or WebSocket.
+const STEP_BYTES: usize = 272 << 10;
 /// Bytes that a closing connection may still send before it is dropped.
 const LINGER_BYTES: u32 = 256 << 10;
 
 /// A connection from accept to close.
 pub struct Conn {
     pub stream: Stream,
-    /// Bytes of an incomplete packet. Empty and without an allocation when the connection is idle.
-    pub partial: Vec<u8>,
+    pub partial: Partial,
+    pub bulk_size: BulkSize,
     pub phase: Phase,
     /// Protocol version, known after the CONNECT.
     pub version: Version,
@@ -64,6 +68,8 @@ pub enum Phase {
 pub enum FlushOutcome {
     /// The kernel has taken all output.
     Complete,
+    /// The rest is for the next step.
+    Yielded,
     /// The socket takes no more for now.
     Blocked,
     /// The connection is broken.
@@ -84,14 +90,18 @@ impl Conn {
 
     /// Keeps more bytes of an incomplete packet. Before the login the allocation never exceeds the limit for a CONNECT.
     pub fn keep(&mut self, bytes: &[u8]) {
-        let needed = self.partial.len() + bytes.len();
-        if needed > self.partial.capacity() {
-            let doubled = 2 * self.partial.capacity();
-            let most = if self.is_open() { doubled } else { self.pending_bytes_max() };
-            let capacity = needed.max(doubled.min(most));
-            self.partial.reserve_exact(capacity - self.partial.len());
-        }
-        self.partial.extend_from_slice(bytes);
+        let capacity_max = if self.is_open() { usize::MAX } else { self.pending_bytes_max() };
+        self.partial.extend(bytes, capacity_max);
+    }
+
+    /// Returns whether the client is sending large messages.
+    pub fn is_bulk(&self) -> bool {
+        self.bulk_size.is_bulk() || self.partial.has_large()
+    }
+
+    /// The most bytes that are read or written before other connections have their turn.
+    pub fn step_bytes(&self) -> usize {
+        if self.stream.plain().is_some() { STEP_BYTES } else { STEP_BYTES / 4 }
     }
 
     /// The most input that is kept before the login. A CONNECT that is decoded already counts too.
@@ -146,42 +156,41 @@ impl Conn {
         Phase::Closing { deadline, bytes_left: LINGER_BYTES }
     }
 
-    /// Writes the content of `out`. Once that is empty, its buffer moves to `spare`.
+    /// Writes one step of `out`. Once that is empty, its buffer moves to `spare`.
     pub fn flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> FlushOutcome {
-        match self.try_flush(out, spare) {
-            Ok(true) => FlushOutcome::Complete,
-            Ok(false) => {
-                self.write_blocked = true;
-                FlushOutcome::Blocked
-            }
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                self.write_blocked = true;
-                FlushOutcome::Blocked
-            }
-            Err(_) => FlushOutcome::Broken,
-        }
+        let outcome = self.try_flush(out, spare).unwrap_or_else(|error| match error.kind() {
+            io::ErrorKind::WouldBlock => FlushOutcome::Blocked,
+            _ => FlushOutcome::Broken,
+        });
+        self.write_blocked |= outcome == FlushOutcome::Blocked;
+        outcome
     }
 
-    fn try_flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> io::Result<bool> {
+    fn try_flush(&mut self, out: &mut OutputBuffer, spare: &mut Vec<u8>) -> io::Result<FlushOutcome> {
+        let mut left = self.step_bytes();
         while !out.is_empty() {
+            if left == 0 {
+                return Ok(FlushOutcome::Yielded);
+            }
             let written = match out.single_piece() {
-                Some(piece) => self.stream.write(&[IoSlice::new(piece)])?,
+                Some(piece) => self.stream.write(&[IoSlice::new(&piece[..piece.len().min(left)])])?,
                 None => {
                     let mut pieces = [IoSlice::new(&[]); PIECES_MAX];
-                    let count = out.pieces(&mut pieces);
+                    let count = out.pieces(&mut pieces, left);
                     self.stream.write(&pieces[..count])?
                 }
             };
             if written == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
             }
+            left -= written;
             if written == out.len() {
                 *spare = out.reclaim_buffer();
             } else {
                 out.advance(written);
             }
         }
-        self.stream.flush()
+        Ok(if self.stream.flush()? { FlushOutcome::Complete } else { FlushOutcome::Blocked })
     }
 }
 

@@ -2,6 +2,7 @@
 //! Messages from other threads come through the inbox. Outgoing messages leave in one batch per receiver and turn.
 
 mod authentication;
+mod bulk;
 mod coalescing;
 mod conn;
 mod connect_packet;
@@ -16,6 +17,7 @@ mod latency;
 pub mod message;
 pub(crate) mod observers;
 mod output;
+mod partial;
 mod pending;
 pub mod rate_limit;
 mod renewal;

@@ -15,6 +15,8 @@ broker::counters! {
         batched = "sockets.batched",
         /// Turns after which a thread slept briefly, to find more messages in the next one (`node.coalesce_wakeups`).
         coalesced = "sockets.coalesced",
+        /// Large messages of clients that were read straight into the buffer in which they stay.
+        in_place = "sockets.read_in_place",
         /// Frames sent to other nodes.
         forwarded = "frames.forwarded",
         /// Frames dropped because a lane was full or absent, their node was lost, or a sibling shard was too far behind.

@@ -21,6 +21,7 @@ mod batches;
 mod commands;
 mod connect;
 mod input;
+mod large;
 mod moving;
 mod observing;
 mod output;
@@ -53,6 +54,7 @@ use slab::Slab;
 
 use super::Shared;
 use super::authentication::Authenticated;
+use super::bulk::Bulk;
 use super::coalescing::Coalescing;
 use super::conn::{Conn, FlushOutcome, Phase};
 use super::disconnects::{self, BadPacket};
@@ -62,6 +64,7 @@ use super::handshakes::{self, Handshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
 use super::output::{InputPause, StoredAfter};
+use super::partial::Partial;
 use super::pending::{Login, PendingConnection, Step};
 use super::rate_limit::{PublishQuota, RateLimiter};
 use super::renewal::Renewal;
@@ -111,8 +114,7 @@ pub struct Worker {
     handshakes: Option<Sender<Handshake>>,
     /// Connections that may have input.
     read_queue: Vec<u32>,
-    /// Connections with too much output to be flushed with the small ones, in order.
-    large_outputs: VecDeque<u32>,
+    bulk: Bulk,
     /// Connections that are not read for a while, with the time at which they go on. A heap, as there may be many.
     read_pauses: BinaryHeap<Reverse<(Now, u32)>>,
     last_sweep: Now,
@@ -182,14 +184,14 @@ impl Worker {
             sources: shared.access_control.sources(),
             stale_wills: acl::StaleWills::default(),
             shared,
-            read_buffer: vec![0; READ_BYTES],
+            read_buffer: vec![0; input::PREFIX_BYTES_MAX + large::BULK_READ_BYTES],
             received_frames: ReceivedFrames::default(),
             pending_conns: PendingConns::default(),
             coalescing: Coalescing::default(),
             ring,
             handshakes: None,
             read_queue: Vec::new(),
-            large_outputs: VecDeque::new(),
+            bulk: Bulk::default(),
             read_pauses: BinaryHeap::new(),
             last_sweep: Now(0),
             has_deadlines: false,
@@ -234,10 +236,7 @@ impl Worker {
 
     /// Returns the time until something is due; `None` if nothing is.
     fn poll_timeout(&self) -> Option<Duration> {
-        if !self.read_queue.is_empty()
-            || !self.pending_conns.readable.is_empty()
-            || self.effects.siblings_are_behind
-        {
+        if self.has_input() || !self.pending_conns.readable.is_empty() || self.effects.siblings_are_behind {
             return Some(RETRY);
         }
         let now = self.shared.clock.now();
@@ -266,6 +265,7 @@ impl Worker {
     fn turn(&mut self, events: &Events, now: Now) -> bool {
         self.effects.epoch = platform::Clock::epoch();
         self.effects.latency.begin_turn(self.shard.stats().messages_sent);
+        self.bulk.begin_turn(self.work_done());
         self.effects.interest = Some(self.shared.interest.load_full());
         self.receive_messages(now);
         self.handle_events(events);
@@ -274,6 +274,9 @@ impl Worker {
         let mut more = self.read_lanes(now);
         if self.effects.may_read() {
             more |= self.read_queued(now);
+            if !self.bulk.inputs.is_empty() {
+                self.read_bulk(now);
+            }
         }
         self.serve_pending_conns(now);
         if self.effects.lanes.has_orphans() {
@@ -298,10 +301,19 @@ impl Worker {
         self.effects.observers.end_turn();
         self.effects.interest = None;
         more || self.effects.observers.may_follow_up
-            || !self.large_outputs.is_empty()
+            || !self.bulk.outputs.is_empty()
             || !self.effects.unstored.is_empty()
             || self.has_pending_conns()
-            || (!self.read_queue.is_empty() && self.effects.may_read())
+            || (self.has_input() && self.effects.may_read())
+    }
+
+    fn has_input(&self) -> bool {
+        !self.read_queue.is_empty() || !self.bulk.inputs.is_empty()
+    }
+
+    fn work_done(&self) -> u64 {
+        let stats = self.shard.stats();
+        Bulk::work(stats.messages_received + stats.messages_sent, self.effects.traffic.bytes_received)
     }
 
     fn receive_messages(&mut self, now: Now) {

@@ -69,7 +69,8 @@ impl Worker {
         pending.begin(&mut stream, &listener, now);
         entry.insert(Conn {
             stream,
-            partial: bytes,
+            partial: Partial::new(None, bytes),
+            bulk_size: Default::default(),
             phase: Phase::Pending(pending),
             version: Version::V311,
             listener,

@@ -15,7 +15,7 @@ impl Worker {
             return false;
         };
         let is_paused = conn.input_deferred || output.pause != InputPause::None || output.paused_until > now;
-        conn.reads_little && conn.is_open() && !is_paused && conn.stream.plain().is_some()
+        conn.reads_little && !conn.is_bulk() && conn.is_open() && !is_paused && conn.stream.plain().is_some()
     }
 
     /// Reads from up to [`BATCH_MAX`] such connections, and handles their packets.
@@ -29,7 +29,8 @@ impl Worker {
         for ((&at, slot), count) in batch.iter().zip(buffer.chunks(SLOT_BYTES)).zip(counts) {
             if count > 0 {
                 self.effects.traffic.batched += 1;
-                self.has_read(at, &slot[..count], SLOT_BYTES, now);
+                self.note_read(at, count, SLOT_BYTES);
+                self.received(at, &slot[..count], now);
             } else if let Some(conn) = self.conns.get_mut(at as usize) {
                 conn.reads_little = false;
                 self.read_queue.push(at);

@@ -238,7 +238,7 @@ impl Worker {
     fn close_refused(&mut self, at: u32, reason: Reason, now: Now) {
         let conn = &mut self.conns[at as usize];
         self.effects.traffic.turned_away += u64::from(reason == Reason::ServerBusy);
-        conn.partial = Vec::new();
+        conn.partial = Partial::default();
         self.effects.refuse(ConnId(at), reason);
         conn.phase = Conn::closing(now.plus(LINGER_MS));
         self.has_deadlines = true;

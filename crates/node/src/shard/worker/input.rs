@@ -1,9 +1,10 @@
 //! Input of clients: read, cut into packets and handed to the machine, one connection after the other.
 
+use std::borrow::Cow;
 use std::collections::binary_heap::PeekMut;
 
 use mqtt::session::packet_bytes_max;
-use mqtt::{Frame, frame_of};
+use mqtt::{Frame, FrameError, frame_of};
 
 use super::super::ring::{BATCH_MAX, BATCH_MIN};
 use super::batches::SLOT_BYTES;
@@ -22,8 +23,11 @@ const FULL_PAUSE_MS: u64 = 50;
 /// Pause of a connection whose message meets a full lane. The fastest network needs longer to empty the lane.
 const FULL_LANE_PAUSE_MS: u64 = 10;
 
+/// The longest start of a packet that is copied into the read buffer.
+pub(super) const PREFIX_BYTES_MAX: usize = mqtt::message::IN_PLACE_BYTES_MIN;
+
 /// The next step with the input of a connection.
-enum Next<'a> {
+pub(super) enum Next<'a> {
     Handle(Accepted<'a>),
     /// The input waits: the packet is incomplete, or the connection is paused.
     Wait,
@@ -32,9 +36,9 @@ enum Next<'a> {
 }
 
 /// A packet that can be handled now.
-struct Accepted<'a> {
-    frame: Frame<'a>,
-    version: Version,
+pub(super) struct Accepted<'a> {
+    pub(super) frame: Frame<'a>,
+    pub(super) version: Version,
     /// The packet exceeds a rate limit: nothing more is read until then.
     paused_until: Option<Now>,
     /// Whether the machine must take this packet alone, and not those that follow it.
@@ -76,8 +80,8 @@ impl Worker {
                 .count();
             if batch > 0 {
                 self.read_batch(&rest[..batch], now);
-            } else if self.conns.get(first as usize).is_some_and(Conn::is_open) {
-                self.read(first, now);
+            } else if let Some(conn) = self.conns.get(first as usize).filter(|conn| conn.is_open()) {
+                if conn.is_bulk() { self.bulk.inputs.push_back(first) } else { self.read(first, now) }
             } else {
                 self.pending_conns.readable.push_back(first);
             }
@@ -93,22 +97,43 @@ impl Worker {
 
     /// Reads once from a connection and handles the packets that are complete.
     pub(super) fn read(&mut self, at: u32, now: Now) {
-        if !self.can_read(at, now) {
-            return;
+        if self.can_read(at, now) {
+            self.read_up_to(at, READ_BYTES, now);
         }
+    }
+
+    /// The start of a packet from the last read is copied before the new bytes, which costs less than copying those behind it.
+    pub(super) fn read_up_to(&mut self, at: u32, most: usize, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         let mut buffer = std::mem::take(&mut self.read_buffer);
-        let outcome = conn.stream.read(&mut buffer);
+        let kept = conn.partial.bytes().len();
+        let is_prefix = (1..=PREFIX_BYTES_MAX).contains(&kept) && conn.is_open() && !conn.partial.has_large();
+        let prefix = if is_prefix { kept } else { 0 };
+        let outcome = conn.stream.read(&mut buffer[prefix..prefix + most]);
+        self.effects.traffic.tls_handshakes += u64::from(conn.advance_handshake(now));
+        if is_prefix && matches!(outcome, Ok(1..)) {
+            buffer[..prefix].copy_from_slice(&conn.partial.take().1);
+        }
+        if let Some(count) = self.count_of_read(at, outcome, now) {
+            self.note_read(at, count, most);
+            self.received(at, &buffer[..prefix + count], now);
+        }
+        self.read_buffer = buffer;
+    }
+
+    /// Returns the number of bytes of a read that has brought some, and handles every other outcome.
+    #[inline]
+    pub(super) fn count_of_read(&mut self, at: u32, outcome: io::Result<usize>, now: Now) -> Option<usize> {
+        let conn = self.conns.get_mut(at as usize)?;
         // A read of TLS may have to send a part of the handshake, which small devices take in pieces.
         let has_unsent = conn.stream.has_unsent();
         conn.write_blocked |= has_unsent;
-        self.effects.traffic.tls_handshakes += u64::from(conn.advance_handshake(now));
-        match outcome {
+        match &outcome {
             Ok(0) => {
                 conn.in_read_queue = false;
                 self.connection_lost(at, now);
             }
-            Ok(count) => self.has_read(at, &buffer[..count], buffer.len(), now),
+            Ok(_) => {}
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => conn.in_read_queue = false,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {
                 conn.in_read_queue = true;
@@ -116,36 +141,32 @@ impl Worker {
             }
             Err(error) => {
                 conn.in_read_queue = false;
-                self.read_failed(at, &error, now);
+                self.read_failed(at, error, now);
             }
         }
-        self.read_buffer = buffer;
         if has_unsent {
             self.watch(at, now);
         }
+        outcome.ok().filter(|count| *count > 0)
     }
 
-    /// Handles the bytes of a read that had capacity for so many.
+    /// Counts a read that had capacity for so many bytes, and queues the connection again if it may have more.
     #[inline]
-    pub(super) fn has_read(&mut self, at: u32, bytes: &[u8], capacity: usize, now: Now) {
+    pub(super) fn note_read(&mut self, at: u32, count: usize, capacity: usize) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let may_have_more = bytes.len() == capacity || conn.stream.may_hold_more();
+        let may_have_more = count == capacity || conn.stream.may_hold_more();
         conn.all_input_read = conn.read_closed && !may_have_more;
         conn.in_read_queue = conn.read_closed || may_have_more;
         if conn.in_read_queue {
             self.read_queue.push(at);
         }
-        conn.reads_little = bytes.len() < SLOT_BYTES / 2;
-        if conn.is_open() {
-            self.coalescing.hear(&mut conn.activity, bytes[0]);
-        }
-        self.effects.traffic.bytes_received += bytes.len() as u64;
-        self.received(at, bytes, now);
+        conn.reads_little = count < SLOT_BYTES / 2;
+        self.effects.traffic.bytes_received += count as u64;
     }
 
     /// Returns whether a connection can be read now. Input that was deferred is handled first, and so are PROXY header and TLS
     /// handshake.
-    fn can_read(&mut self, at: u32, now: Now) -> bool {
+    pub(super) fn can_read(&mut self, at: u32, now: Now) -> bool {
         let Some(conn) = self.conns.get_mut(at as usize) else { return false };
         let pause = self.effects.output(ConnId(at)).pause;
         let is_held = self.effects.output(ConnId(at)).stored_after.is_earlier_turn();
@@ -214,7 +235,7 @@ impl Worker {
         conn.in_read_queue = false;
         conn.input_deferred = true;
         let capacity =
-            conn.pending_bytes_max().saturating_sub(conn.partial.len()).min(self.read_buffer.len());
+            conn.pending_bytes_max().saturating_sub(conn.partial.bytes().len()).min(self.read_buffer.len());
         if capacity == 0 {
             return;
         }
@@ -234,7 +255,7 @@ impl Worker {
     }
 
     /// Handles bytes that were read. Complete packets are decoded in place, the rest is kept.
-    fn received(&mut self, at: u32, bytes: &[u8], now: Now) {
+    pub(super) fn received(&mut self, at: u32, bytes: &[u8], now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
         if let Phase::Closing { bytes_left, .. } = &mut conn.phase {
             *bytes_left = bytes_left.saturating_sub(bytes.len() as u32);
@@ -243,18 +264,20 @@ impl Worker {
             }
             return;
         }
+        if conn.is_open() {
+            let first = bytes.first().filter(|_| conn.partial.is_empty());
+            self.coalescing.hear(&mut conn.activity, first.map_or(0, |first| *first));
+        }
         if !conn.partial.is_empty() {
             conn.keep(bytes);
             self.shard.hear(ConnId(at), now);
             self.process_partial(at, now);
             return;
         }
+        conn.bulk_size.note_read(bytes);
         let used = self.process(at, bytes, now);
-        if let Some(conn) = self.conns.get_mut(at as usize)
-            && used < bytes.len()
-            && !conn.is_closing()
-        {
-            conn.partial = bytes[used..].to_vec();
+        if used < bytes.len() {
+            self.keep_rest(at, bytes[used..].into());
             self.shard.hear(ConnId(at), now);
         }
     }
@@ -262,13 +285,27 @@ impl Worker {
     /// Handles the complete packets among the bytes that were kept.
     pub(super) fn process_partial(&mut self, at: u32, now: Now) {
         let Some(conn) = self.conns.get_mut(at as usize) else { return };
-        let partial = std::mem::take(&mut conn.partial);
-        let used = self.process(at, &partial, now);
-        if let Some(conn) = self.conns.get_mut(at as usize)
-            && used < partial.len()
-            && !conn.is_closing()
-        {
-            conn.partial = if used == 0 { partial } else { partial[used..].to_vec() };
+        if conn.partial.unfilled().is_some() {
+            return;
+        }
+        let (large, bytes) = conn.partial.take();
+        if let Some(waiting) = large.and_then(|large| self.process_in_place(at, large, now)) {
+            self.conns[at as usize].partial = Partial::new(Some(waiting), bytes);
+            return;
+        }
+        let used = self.process(at, &bytes, now);
+        if used < bytes.len() {
+            self.keep_rest(at, if used == 0 { bytes.into() } else { bytes[used..].into() });
+        }
+    }
+
+    /// Keeps the input that has not been handled.
+    #[inline(never)]
+    fn keep_rest(&mut self, at: u32, rest: Cow<'_, [u8]>) {
+        let large = self.begin_in_place(at, &rest);
+        if let Some(conn) = self.conns.get_mut(at as usize).filter(|conn| !conn.is_closing()) {
+            let bytes = if large.is_some() { Vec::new() } else { rest.into_owned() };
+            conn.partial = Partial::new(large, bytes);
         }
     }
 
@@ -282,7 +319,7 @@ impl Worker {
                 Phase::Closing { .. } => return bytes.len(),
                 Phase::Pending(_) => return self.read_pending(at, bytes, now),
                 Phase::Open => {
-                    let packet = match self.next_packet(at, &bytes[used..], now) {
+                    let packet = match self.next_packet(at, &bytes[used..], frame_of, now) {
                         Next::Handle(packet) => packet,
                         Next::Wait => return used,
                         Next::Ended => return bytes.len(),
@@ -299,7 +336,13 @@ impl Worker {
 
     /// Finds the first packet in `bytes` and checks whether it can be handled now.
     #[inline]
-    fn next_packet<'a>(&mut self, at: u32, bytes: &'a [u8], now: Now) -> Next<'a> {
+    pub(super) fn next_packet<'a>(
+        &mut self,
+        at: u32,
+        bytes: &'a [u8],
+        frame_of: impl FnOnce(Version, &'a [u8], usize) -> Result<Option<Frame<'a>>, FrameError>,
+        now: Now,
+    ) -> Next<'a> {
         let Some(conn) = self.conns.get_mut(at as usize) else { return Next::Ended };
         let output = self.effects.output(ConnId(at));
         if output.ended.is_some() {
@@ -376,7 +419,7 @@ impl Worker {
     /// Hands a packet to the machine, which may take some of the packets after it along. Returns the length of all that it took.
     #[inline]
     fn handle(&mut self, at: u32, packet: &Accepted<'_>, bytes: &[u8], now: Now) -> usize {
-        let Accepted { frame, version, paused_until, is_single } = packet;
+        let Accepted { frame, version, is_single, .. } = packet;
         let mut used = frame.length;
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[..used]);
@@ -397,6 +440,14 @@ impl Worker {
         if self.effects.observers.watch_input {
             self.report_received(at, *version, &bytes[frame.length..used]);
         }
+        self.end_packet(at, packet, awaited);
+        used
+    }
+
+    /// Makes a connection wait after a packet, for the disk or for its rate limit. `awaited` is the machine's count before it.
+    #[inline(always)]
+    pub(super) fn end_packet(&mut self, at: u32, packet: &Accepted<'_>, awaited: u64) {
+        let Accepted { frame, paused_until, .. } = packet;
         if self.storing.is_on {
             // Sessions of other shards may be stored too.
             let is_forwarded = frame.kind == kind::PUBLISH && frame.flags & 6 != 0;
@@ -408,7 +459,6 @@ impl Worker {
         if let Some(until) = paused_until {
             self.pause_reads(at, *until);
         }
-        used
     }
 
     /// Takes an AUTH of a client that has logged in by such packets.

@@ -54,15 +54,14 @@ impl Worker {
 
     /// Takes a connection out of this shard before its login, for another thread.
     fn release(&mut self, at: u32) -> Option<Box<Adopted>> {
-        let Conn { mut stream, listener, phase, watched, partial: bytes, .. } =
-            self.conns.remove(at as usize);
+        let Conn { mut stream, listener, phase, watched, mut partial, .. } = self.conns.remove(at as usize);
         self.write_blocked.remove(&at);
         if let Phase::Pending(pending) = phase
             && (watched.is_none()
                 || stream.socket().is_none_or(|socket| self.poll.registry().deregister(socket).is_ok()))
         {
             let PendingConnection { peer, names, .. } = *pending;
-            return Some(Box::new(Adopted { stream, listener, peer, names, bytes }));
+            return Some(Box::new(Adopted { stream, listener, peer, names, bytes: partial.take().1 }));
         }
         listener.release("poll_error");
         None

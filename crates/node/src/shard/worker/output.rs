@@ -6,33 +6,33 @@ use super::*;
 const SLOW_BYTES: usize = 512 << 10;
 /// Outputs up to this size are written first.
 pub(super) const SMALL_BYTES: usize = 8 << 10;
-/// Bytes of larger outputs that are written in one turn. The rest waits, so that new input is not delayed.
-const TURN_WRITE_BYTES: usize = 1 << 20;
 
 impl Worker {
     /// Writes the outputs of all connections and lanes, and closes the connections that have ended. Small outputs go first. Large
     /// ones follow up to the limit of a turn.
     pub(super) fn flush(&mut self, now: Now) {
         self.write_batches();
-        let mut left = TURN_WRITE_BYTES as u64;
+        let mut left = self.bulk.write_budget(self.work_done());
         loop {
             while let Some(at) = self.effects.dirty.pop() {
                 let output = self.effects.output(ConnId(at));
                 if output.out.len() > SMALL_BYTES {
                     // The output stays marked as dirty, so that it is queued only once.
-                    self.large_outputs.push_back(at);
+                    self.bulk.outputs.push_back(at);
                     continue;
                 }
                 output.dirty = false;
                 self.flush_conn(at, now);
             }
-            let Some(at) = self.large_outputs.pop_front_if(|_| left > 0) else { break };
+            let Some(at) = self.bulk.outputs.pop_front_if(|_| left > 0) else { break };
             self.effects.output(ConnId(at)).dirty = false;
             // This write, or the end of the connection, may have produced output for others. That is written before the next
             // large one.
             let before = self.effects.traffic.bytes_sent;
             self.flush_conn(at, now);
-            left = left.saturating_sub(self.effects.traffic.bytes_sent - before);
+            let written = (self.effects.traffic.bytes_sent - before) as usize;
+            self.bulk.has_written(written);
+            left = left.saturating_sub(written);
         }
         let mut lost = Vec::new();
         let at = self.cluster_now(now);
@@ -88,6 +88,7 @@ impl Worker {
                 self.effects.observers.output_reported(at, 0);
             }
             FlushOutcome::Broken => self.connection_lost(at, now),
+            FlushOutcome::Yielded => self.effects.writable_again(at),
             // Both sides have sent everything.
             FlushOutcome::Complete if ended && conn.all_input_read => self.remove(at, "closed"),
             FlushOutcome::Blocked | FlushOutcome::Complete if ended && conn.is_open() => {

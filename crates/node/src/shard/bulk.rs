@@ -1,0 +1,153 @@
+//! The share of a turn for bulk transfers: reads of large messages, and long outputs (ADR 0050). They go in short steps, so small
+//! messages pass between them, and a payload is written while it is still in the CPU cache.
+
+use std::collections::VecDeque;
+
+use mqtt::message::IN_PLACE_BYTES_MIN;
+use mqtt::session::LARGE_PAYLOAD_BYTES;
+
+/// Bytes after which a turn without other work begins no further read or write.
+const TURN_BYTES_MIN: usize = 64 << 10;
+/// Bytes whose transfer takes about as long as a small message. A turn gets so many more for each, up to the maximum.
+const BYTES_PER_MESSAGE: usize = 4 << 10;
+const TURN_BYTES_MAX: usize = 1 << 20;
+/// A connection counts as bulk from a read of this size on, if it has large payloads.
+const BULK_READ_BYTES: usize = 16 << 10;
+
+/// The connections that wait for a step, and the budget of this turn.
+#[derive(Default)]
+pub struct Bulk {
+    pub inputs: VecDeque<u32>,
+    pub outputs: VecDeque<u32>,
+    /// Bytes that the last reads have added to the outputs. They are written before the next read.
+    debt: usize,
+    /// The last turn has left out its reads.
+    has_yielded: bool,
+    /// The shard's work, without the part that has earned this turn a budget.
+    work: u64,
+    read_bytes: usize,
+}
+
+impl Bulk {
+    /// Returns all work of a shard so far, in small messages: from the messages in both directions, and the bytes of clients.
+    pub fn work(messages: u64, bytes_received: u64) -> u64 {
+        messages + bytes_received / BYTES_PER_MESSAGE as u64
+    }
+
+    pub fn begin_turn(&mut self, work: u64) {
+        (self.work, self.read_bytes) = (work, 0);
+    }
+
+    /// Returns the bytes to read in this turn. Small messages leave first, but never hold up two turns in a row.
+    pub fn read_budget(&mut self, work: u64) -> usize {
+        if self.outputs.is_empty() {
+            self.debt = 0;
+        }
+        self.has_yielded = self.debt > 0 || (work != self.work && !self.has_yielded);
+        if self.has_yielded { 0 } else { self.budget(work) }
+    }
+
+    /// Notes a step of reading, with its own work and the output that it has caused.
+    pub fn has_read(&mut self, bytes: usize, work: u64, output_bytes: usize) {
+        self.work += work;
+        self.read_bytes += bytes;
+        self.debt += bytes.max(output_bytes);
+    }
+
+    /// Returns the bytes to write in this turn.
+    pub fn write_budget(&self, work: u64) -> usize {
+        self.budget(work) - self.read_bytes.min(TURN_BYTES_MIN)
+    }
+
+    pub fn has_written(&mut self, bytes: usize) {
+        self.debt = self.debt.saturating_sub(bytes);
+    }
+
+    fn budget(&self, work: u64) -> usize {
+        let earned = work.saturating_sub(self.work) as usize * BYTES_PER_MESSAGE;
+        (TURN_BYTES_MIN + earned).min(TURN_BYTES_MAX)
+    }
+}
+
+/// The size of the packets that a connection sends in bulk, rounded down to a power of two.
+#[derive(Clone, Copy, Default)]
+pub struct BulkSize(u8);
+
+impl BulkSize {
+    pub fn of_packet(bytes: usize) -> BulkSize {
+        BulkSize(bytes.max(1).ilog2() as u8)
+    }
+
+    pub fn is_bulk(self) -> bool {
+        self.0 > 0
+    }
+
+    pub fn bytes(self) -> usize {
+        1 << self.0
+    }
+
+    /// Returns whether the next packet will probably be read in place.
+    pub fn is_for_in_place(self) -> bool {
+        self.bytes() >= IN_PLACE_BYTES_MIN
+    }
+
+    /// Notes a read that begins with a packet. A size that is only announced does not count.
+    #[inline]
+    pub fn note_read(&mut self, bytes: &[u8]) {
+        if (self.is_bulk() || bytes.len() >= BULK_READ_BYTES)
+            && let Some(first) = mqtt::codec::announced_bytes(bytes).filter(|first| *first <= bytes.len())
+        {
+            *self = if first < LARGE_PAYLOAD_BYTES { BulkSize(0) } else { BulkSize::of_packet(first) };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_copies_of_a_message_are_written_before_the_next_one_is_read() {
+        let mut bulk = Bulk::default();
+        assert_eq!(bulk.read_budget(0), TURN_BYTES_MIN);
+        bulk.has_read(100_000, 3, 200_000);
+        bulk.outputs.push_back(1);
+        assert_eq!(bulk.write_budget(3), 0, "small messages pass first");
+        for _ in 0..2 {
+            bulk.begin_turn(3);
+            assert_eq!((bulk.read_budget(3), bulk.write_budget(3)), (0, TURN_BYTES_MIN));
+            bulk.has_written(100_000);
+        }
+        assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN, "the outputs of others hold up no reader");
+    }
+
+    #[test]
+    fn subscribers_that_take_nothing_hold_up_no_reader() {
+        let mut bulk = Bulk::default();
+        bulk.has_read(100_000, 3, 200_000);
+        assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN);
+    }
+
+    #[test]
+    fn small_messages_go_first_but_starve_no_reader() {
+        let mut bulk = Bulk::default();
+        let budgets = [0, 1, 2, 3].map(|turn| {
+            bulk.begin_turn(turn * 1_000);
+            bulk.read_budget((turn + 1) * 1_000)
+        });
+        assert_eq!(budgets, [0, TURN_BYTES_MAX, 0, TURN_BYTES_MAX]);
+    }
+
+    #[test]
+    fn only_packets_that_have_arrived_change_the_size() {
+        let (mut size, mut read) = (BulkSize::default(), vec![0; BULK_READ_BYTES]);
+        read[..4].copy_from_slice(&[0x30, 0x80, 0x80, 0x40]);
+        size.note_read(&read);
+        assert!(!size.is_bulk());
+        read[2] = 0x20;
+        size.note_read(&read);
+        assert_eq!(size.bytes(), 4096);
+        size.note_read(&[0xC0, 0]);
+        assert!(!size.is_bulk());
+    }
+}
