@@ -497,6 +497,7 @@ fn run(m: &ArgMatches) -> Fallible<()> {
     let options = RunOptions {
         target,
         brokers,
+        dir: std::env::temp_dir(),
         measure: Duration::from_secs_f64(m.get_one::<f64>("secs").copied().unwrap_or(2.0)),
         payload: usize::try_from(number(m, "size"))?,
         window: number(m, "window").max(2),
@@ -505,11 +506,11 @@ fn run(m: &ArgMatches) -> Fallible<()> {
     };
     // Without names, scenarios are skipped that this target does not support.
     let fits = |scenario: &&Scenario| match scenario.needs {
-        Needs::Plain => true,
+        Needs::Plain | Needs::Memory => true,
         Needs::Tls => options.target.layers.tls.is_some(),
         Needs::WebSocket => options.target.layers.web_path.is_some(),
-        Needs::Cluster | Needs::Hosts => options.target.addresses.len() > 1,
-        Needs::Login | Needs::TwoCores => false,
+        Needs::TwoNodes | Needs::Cluster | Needs::Hosts => options.target.addresses.len() > 1,
+        Needs::Login | Needs::Quorum | Needs::TwoCores => false,
     };
     let all = names.is_empty();
     for scenario in chosen(&names)?.into_iter().filter(|scenario| !all || fits(scenario)) {

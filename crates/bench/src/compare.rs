@@ -260,7 +260,7 @@ pub fn ratios(series: &[Series], goal: Goal) -> Vec<Option<f64>> {
     let Some((last, others)) = series.split_last() else { return Vec::new() };
     let ratio = |other: &Series| {
         let ratio = if goal == Goal::Higher { last.over(other) } else { other.over(last) };
-        Some(ratio.spread().0).filter(|ratio| ratio.is_finite() && *ratio > 0.0)
+        Some(ratio.spread().0).filter(|ratio| goal != Goal::Neither && ratio.is_finite() && *ratio > 0.0)
     };
     others.iter().map(ratio).collect()
 }

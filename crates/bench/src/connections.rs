@@ -8,12 +8,11 @@ use std::time::{Duration, Instant};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
+use crate::read_buffer::{Input, LARGE_BYTES, ReadBuffers};
 use crate::socket_options;
 use crate::stream::{Layers, Stream};
 use crate::wire::{Packet, Version, split};
 
-/// Bytes that are read at a time. One buffer serves all connections.
-const READ_BYTES: usize = 256 << 10;
 /// Empty output buffers that are kept for reuse.
 const SPARE_BUFFERS: usize = 256;
 
@@ -31,7 +30,7 @@ pub trait Callbacks {
 struct Connection {
     stream: Stream,
     /// Start of an incomplete packet.
-    partial: Vec<u8>,
+    partial: Input,
     out: Vec<u8>,
     /// Bytes of `out` that are sent.
     written: usize,
@@ -76,7 +75,7 @@ pub struct Connections {
     spare: Vec<Vec<u8>>,
     /// Takes the output for connections that have ended.
     sink: Vec<u8>,
-    read_buffer: Vec<u8>,
+    read_buffers: ReadBuffers,
     dialed: usize,
     open: usize,
     start: Instant,
@@ -96,7 +95,7 @@ impl Connections {
             unread: Vec::new(),
             spare: Vec::new(),
             sink: Vec::new(),
-            read_buffer: vec![0; READ_BYTES],
+            read_buffers: ReadBuffers::default(),
             dialed: 0,
             open: 0,
             start: Instant::now(),
@@ -150,7 +149,7 @@ impl Connections {
         let id = self.free_ids.pop().unwrap_or(self.connections.len());
         self.poll.registry().register(&mut tcp, Token(id), Interest::READABLE | Interest::WRITABLE)?;
         let stream = Stream::new(tcp, address, &self.target.layers)?;
-        let (partial, out) = (Vec::new(), Vec::new());
+        let (partial, out) = (Input::default(), Vec::new());
         let connection =
             Connection { stream, partial, out, written: 0, state: State::Dialing, is_unflushed: false };
         if id == self.connections.len() {
@@ -176,6 +175,18 @@ impl Connections {
             connection.out.clear();
         }
         &mut connection.out
+    }
+
+    /// Sends a packet. A large one is written at once if no output waits, so that it need not be copied.
+    pub fn send(&mut self, id: usize, mut packet: &[u8]) {
+        if packet.len() >= LARGE_BYTES
+            && let Some(Some(connection)) = self.connections.get_mut(id)
+            && connection.out.is_empty()
+        {
+            // After an error the next flush fails too, and reports it.
+            packet = &packet[connection.stream.write(packet).unwrap_or(0)..];
+        }
+        self.out(id).extend_from_slice(packet);
     }
 
     /// Closes a connection once its output is sent. `closed` is not called for it.
@@ -282,10 +293,9 @@ impl Connections {
     }
 
     fn read(&mut self, id: usize, callbacks: &mut impl Callbacks) {
-        let mut buffer = std::mem::take(&mut self.read_buffer);
         let mut more = true;
         for _ in 0..4 {
-            more = self.read_once(id, &mut buffer, callbacks);
+            more = self.read_once(id, callbacks);
             if !more {
                 break;
             }
@@ -294,58 +304,47 @@ impl Connections {
             // The poll is edge-triggered and will not report the rest, so it is read in the next turn.
             self.unread.push(id);
         }
-        self.read_buffer = buffer;
     }
 
     /// Reads once and handles the packets. Returns true if there may be more input.
-    fn read_once(&mut self, id: usize, buffer: &mut Vec<u8>, callbacks: &mut impl Callbacks) -> bool {
+    fn read_once(&mut self, id: usize, callbacks: &mut impl Callbacks) -> bool {
         let version = self.target.version;
         let Some(Some(connection)) = self.connections.get_mut(id) else { return false };
         if connection.state == State::Dialing {
             return false;
         }
-        let kept = connection.partial.len();
-        if buffer.len() < kept + READ_BYTES {
-            buffer.resize(kept + READ_BYTES, 0);
-        }
-        buffer[..kept].copy_from_slice(&connection.partial);
-        let outcome = connection.stream.read(&mut buffer[kept..]);
+        let mut input = self.read_buffers.lend(&mut connection.partial);
+        let outcome = connection.stream.read(input.space());
         if !connection.is_unflushed && connection.written < connection.out.len() {
             // This read may have completed the TLS or WebSocket handshake, so that waiting output can be sent.
             connection.is_unflushed = true;
             self.unflushed.push(id);
         }
-        let read = match outcome {
-            Ok(0) => {
-                self.end(id, callbacks, "closed by the broker");
-                return false;
-            }
-            Ok(read) => read,
-            Err(e) if e.kind() == io::ErrorKind::WouldBlock => return false,
-            Err(e) => {
-                self.end(id, callbacks, &e.to_string());
-                return false;
-            }
+        let (more, mut failure) = match outcome {
+            Ok(0) => (false, Some("closed by the broker".to_owned())),
+            Ok(read) => (input.advance(read) || connection.stream.may_hold_more(), None),
+            Err(e) if e.kind() == io::ErrorKind::WouldBlock => (false, None),
+            Err(e) => (false, Some(e.to_string())),
         };
-        let more = connection.stream.may_hold_more() || kept + read == buffer.len();
-        connection.partial = Vec::new();
         self.read_at = self.now();
-        let mut bytes = &buffer[..kept + read];
-        loop {
-            match split(bytes, version) {
-                Ok(Some((packet, used))) => {
+        let mut used = 0;
+        while failure.is_none() {
+            match split(&input.bytes()[used..], version) {
+                Ok(Some((packet, length))) => {
                     callbacks.packet(self, id, packet);
-                    bytes = &bytes[used..];
+                    used += length;
                 }
                 Ok(None) => break,
-                Err(_) => {
-                    self.end(id, callbacks, "the broker sent something that is not MQTT");
-                    return false;
-                }
+                Err(_) => failure = Some("the broker sent something that is not MQTT".to_owned()),
             }
         }
+        let rest = self.read_buffers.take_back(input, used);
+        if let Some(why) = failure {
+            self.end(id, callbacks, &why);
+            return false;
+        }
         if let Some(Some(connection)) = self.connections.get_mut(id) {
-            connection.partial = bytes.to_vec();
+            connection.partial = rest;
         }
         more
     }

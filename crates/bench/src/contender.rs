@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use crate::disk::place_program;
 use crate::fleet::LOGIN;
 use crate::scenarios::{Needs, Scenario};
 use crate::{Fallible, process};
@@ -75,13 +76,10 @@ impl Contender {
     pub fn supports(&self, scenario: &Scenario) -> bool {
         match self.kind {
             Kind::Ours(_) => true,
-            Kind::Mosquitto(_) => !matches!(scenario.needs, Needs::Cluster | Needs::Hosts | Needs::TwoCores),
-            Kind::FlashMq(_) => !matches!(scenario.needs, Needs::Cluster | Needs::Hosts),
-            Kind::Relay => {
-                let in_rows = ["pairs-q0", "fan-out", "fan-in", "latency-q0", "latency-70"];
-                let singly = ["devices-q0", "devices-in-q0", "connects", "connects-three"];
-                in_rows.contains(&scenario.name) || singly.contains(&scenario.name)
-            }
+            Kind::Relay => scenario.suits_relay,
+            _ if scenario.needs.nodes() > 1 || scenario.needs == Needs::Quorum => false,
+            Kind::Mosquitto(_) => scenario.needs != Needs::TwoCores,
+            Kind::FlashMq(_) => true,
         }
     }
 
@@ -89,9 +87,10 @@ impl Contender {
     /// for nodes that stand for other hosts.
     pub fn start(&self, scenario: &Scenario, cores: &str, spare: &str) -> Fallible<Vec<Running>> {
         match scenario.needs {
-            Needs::Cluster => start_cluster(self, [cores; 3]),
+            Needs::Cluster => start_cluster(self, &[cores; 3]),
+            Needs::TwoNodes => start_cluster(self, &[cores; 2]),
             Needs::Hosts => {
-                let nodes = start_cluster(self, [cores, spare, spare])?;
+                let nodes = start_cluster(self, &[cores, spare, spare])?;
                 nodes[1..].iter().try_for_each(|node| process::run_all_when_idle(node.pid))?;
                 Ok(nodes)
             }
@@ -139,13 +138,13 @@ fn free_port() -> Fallible<(TcpListener, u16)> {
 }
 
 /// Copies program and configuration of a release, without data and logs.
-fn copy_release(from: &Path, to: &Path) -> std::io::Result<()> {
-    for part in ["bin", "etc"] {
-        copy_tree(&from.join(part), &to.join(part))?;
-    }
-    for part in ["data", "log"] {
+fn copy_release(from: &Path, to: &Path) -> Fallible<()> {
+    copy_tree(&from.join("etc"), &to.join("etc"))?;
+    for part in ["bin", "data", "log"] {
         fs::create_dir_all(to.join(part))?;
     }
+    place_program(&from.join("bin/emqx"), &to.join("bin/emqx"))?;
+    std::os::unix::fs::symlink("emqx", to.join("bin/emqx_ctl"))?;
     Ok(())
 }
 
@@ -228,7 +227,12 @@ fn our_settings(ports: Ports, home: &str, needs: Needs) -> String {
          zone.external.max_inflight = 100\n\
          zone.external.max_awaiting_rel = 1000\n\
          zone.external.max_mqueue_len = 0\n\
+         zone.external.enable_acl = on\n\
+         acl_file = etc/acl.conf\n\
+         acl_nomatch = allow\n\
+         mqtt.session_durability = {durability}\n\
          log.level = error\n",
+        durability = if needs == Needs::Memory { "memory" } else { "quorum" },
         name = node_name(ports),
         anonymous = needs != Needs::Login,
     )
@@ -267,12 +271,14 @@ fn flashmq_settings(ports: Ports, home: &str, threads: usize) -> String {
          port {plain}\n\
          inet4_bind_address 127.0.0.1\n\
          inet_protocol ip4\n\
+         tcp_nodelay true\n\
          }}\n\
          listen {{\n\
          protocol mqtt\n\
          port {tls}\n\
          inet4_bind_address 127.0.0.1\n\
          inet_protocol ip4\n\
+         tcp_nodelay true\n\
          fullchain {home}/cert.pem\n\
          privkey {home}/key.pem\n\
          }}\n\
@@ -281,6 +287,7 @@ fn flashmq_settings(ports: Ports, home: &str, threads: usize) -> String {
          port {web}\n\
          inet4_bind_address 127.0.0.1\n\
          inet_protocol ip4\n\
+         tcp_nodelay true\n\
          }}\n\
          mosquitto_password_file {home}/passwords\n\
          allow_anonymous true\n\
@@ -351,7 +358,7 @@ pub(crate) fn node_name(ports: Ports) -> String {
 }
 
 /// Starts a cluster of three nodes, or three independent relays.
-fn start_cluster(contender: &Contender, cores: [&str; 3]) -> Fallible<Vec<Running>> {
+fn start_cluster(contender: &Contender, cores: &[&str]) -> Fallible<Vec<Running>> {
     let mut nodes = Vec::new();
     for cores in cores {
         nodes.push(start(contender, cores, Needs::Cluster)?);

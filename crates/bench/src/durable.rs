@@ -4,7 +4,6 @@ mod backlog;
 mod clean;
 mod clients;
 mod cluster;
-mod disk;
 mod failover;
 mod options;
 mod rate;
@@ -12,7 +11,7 @@ mod restart;
 mod setup;
 mod size;
 
-use crate::{Fallible, report};
+use crate::{Fallible, disk, report};
 pub(crate) use clean::PUBLISHES;
 pub(crate) use clients::{await_packets, open};
 pub(crate) use cluster::{Cluster, retry};

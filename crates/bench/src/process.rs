@@ -11,22 +11,17 @@ fn invalid(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_owned())
 }
 
-/// Returns the CPU time of all threads of a process since its start, in user space and kernel. Uses the scheduler's count in
-/// nanoseconds if the kernel has one, and otherwise `utime + stime` in steps of 10 ms.
+/// Returns the CPU time of a process since its start, in user space and kernel. Threads that have ended count too.
+#[allow(unsafe_code, reason = "no safe library reads the clock of another process")]
 pub fn cpu(pid: u32) -> io::Result<Duration> {
-    match threads_cpu(pid) {
-        Some(cpu) => Ok(cpu),
-        None => ticks(pid),
-    }
-}
-
-fn threads_cpu(pid: u32) -> Option<Duration> {
-    let mut nanos = 0u64;
-    for task in fs::read_dir(format!("/proc/{pid}/task")).ok()? {
-        let line = fs::read_to_string(task.ok()?.path().join("schedstat")).ok()?;
-        nanos += line.split_whitespace().next()?.parse::<u64>().ok()?;
-    }
-    (nanos > 0).then_some(Duration::from_nanos(nanos))
+    let (mut clock, mut time) = (0, libc::timespec { tv_sec: 0, tv_nsec: 0 });
+    // SAFETY: both pointers are valid during the calls.
+    let is_read = unsafe {
+        libc::clock_getcpuclockid(pid as libc::pid_t, &mut clock) == 0
+            && libc::clock_gettime(clock, &mut time) == 0
+    };
+    let time = Duration::new(time.tv_sec as u64, time.tv_nsec as u32);
+    is_read.then_some(time).ok_or_else(|| invalid(&format!("there is no process {pid}")))
 }
 
 /// Returns the CPU time of the calling thread.
@@ -36,13 +31,50 @@ pub fn thread_cpu() -> io::Result<Duration> {
     nanos.map(Duration::from_nanos).ok_or_else(|| invalid("no schedstat"))
 }
 
-/// Returns `utime + stime` of `/proc/PID/stat`.
-pub fn ticks(pid: u32) -> io::Result<Duration> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The command's name may contain blanks and brackets, so fields are counted from the last bracket.
-    let fields = stat.rsplit_once(") ").map(|(_, rest)| rest).ok_or_else(|| invalid("no stat"))?;
-    let ticks: u64 = fields.split(' ').skip(11).take(2).filter_map(|f| f.parse::<u64>().ok()).sum();
-    Ok(Duration::from_millis(ticks * 1000 / TICKS_PER_SECOND))
+/// The resources that some processes have used together.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Usage {
+    /// See [`cpu`].
+    pub cpu: Duration,
+    /// Minor and major page faults.
+    pub page_faults: u64,
+    user_ticks: u64,
+    kernel_ticks: u64,
+}
+
+impl Usage {
+    /// Returns the usage since the start of the processes.
+    pub fn of(pids: &[u32]) -> io::Result<Usage> {
+        let mut sum = Usage::default();
+        for &pid in pids {
+            sum.cpu += cpu(pid)?;
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+            // The command's name may contain blanks and brackets, so fields are counted from the last bracket.
+            let (_, fields) = stat.rsplit_once(") ").ok_or_else(|| invalid("no stat"))?;
+            let numbers: Vec<u64> =
+                fields.split(' ').skip(7).take(6).filter_map(|f| f.parse().ok()).collect();
+            let [minor, _, major, _, user, kernel] = numbers[..] else { return Err(invalid("no stat")) };
+            sum.page_faults += minor + major;
+            sum.user_ticks += user;
+            sum.kernel_ticks += kernel;
+        }
+        Ok(sum)
+    }
+
+    /// Returns the growth since an earlier reading.
+    pub fn since(self, earlier: Usage) -> Usage {
+        Usage {
+            cpu: self.cpu.saturating_sub(earlier.cpu),
+            page_faults: self.page_faults.saturating_sub(earlier.page_faults),
+            user_ticks: self.user_ticks.saturating_sub(earlier.user_ticks),
+            kernel_ticks: self.kernel_ticks.saturating_sub(earlier.kernel_ticks),
+        }
+    }
+
+    /// Returns the kernel's share of the CPU time. It is sampled at timer ticks, so short runs give a rough value.
+    pub fn kernel_share(self) -> f64 {
+        self.kernel_ticks as f64 / (self.kernel_ticks + self.user_ticks).max(1) as f64
+    }
 }
 
 /// Returns the resident memory of a process, in bytes.
@@ -147,7 +179,8 @@ mod tests {
         while cpu(me).unwrap() < Duration::from_millis(30) {
             sum = (0..100_000u64).fold(sum, |a, b| a.wrapping_add(b * b));
         }
-        assert!(ticks(me).unwrap() >= Duration::from_millis(10));
+        let usage = Usage::of(&[me]).unwrap();
+        assert!(usage.user_ticks + usage.kernel_ticks > 0 && usage.page_faults > 0, "{usage:?}");
         assert!(resident(me).unwrap() > 100_000);
     }
 

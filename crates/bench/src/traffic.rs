@@ -8,7 +8,7 @@ use crate::Fallible;
 use crate::connections::{Callbacks, Connections};
 use crate::fleet::ClientSpec;
 use crate::histogram::Histogram;
-use crate::process;
+use crate::process::{self, Usage};
 use crate::verify::{Faults, Header, MemberOrder, Order, Payload, SequenceCheck};
 use crate::wire::{Ack, Packet, PublishTemplate, ack};
 
@@ -77,6 +77,10 @@ pub struct Measurement {
     pub time: Duration,
     /// CPU time of the broker during the measurement.
     pub broker_cpu: Duration,
+    /// The kernel's share of that time.
+    pub kernel_share: f64,
+    /// Page faults of the broker during the measurement.
+    pub page_faults: u64,
     /// CPU time of the load generator. If it is near `time`, the generator was the limit.
     pub own_cpu: Duration,
     /// Time from the moment when a message was due until it was read.
@@ -221,7 +225,6 @@ impl Traffic {
         length: RunLength,
     ) -> Fallible<Measurement> {
         let mut events = Events::with_capacity(1024);
-        let cpu = || brokers.iter().map(|&pid| process::cpu(pid)).sum::<std::io::Result<Duration>>();
         let own = || process::cpu(std::process::id());
         let (warm, measure) = match length {
             RunLength::Time { warm, measure } => (warm, measure),
@@ -241,19 +244,19 @@ impl Traffic {
         self.ready = (0..self.senders.len()).collect();
         let wait =
             if matches!(self.pace, Pace::Rate(_)) { Duration::ZERO } else { Duration::from_millis(50) };
-        let (delivered, time, broker_cpu, own_cpu) = loop {
+        let (delivered, time, usage, own_cpu) = loop {
             let now = Instant::now();
             if from.is_none() && now - start >= warm {
                 self.is_measuring = true;
-                from = Some((self.done(), now, cpu()?, own()?));
+                from = Some((self.done(), now, Usage::of(brokers)?, own()?));
             }
-            if let Some((before, since, cpu_then, own_then)) = from
+            if let Some((before, since, usage_then, own_then)) = from
                 && (now - since >= measure || self.all_done())
             {
                 break (
                     self.done() - before,
                     now - since,
-                    cpu()?.saturating_sub(cpu_then),
+                    Usage::of(brokers)?.since(usage_then),
                     own()?.saturating_sub(own_then),
                 );
             }
@@ -274,7 +277,17 @@ impl Traffic {
         self.is_measuring = false;
         let faults = self.drain(connections, &mut events)?;
         let latency = std::mem::take(&mut self.latency);
-        Ok(Measurement { delivered, time, broker_cpu, own_cpu, latency, faults, refused: self.refused })
+        Ok(Measurement {
+            delivered,
+            time,
+            broker_cpu: usage.cpu,
+            kernel_share: usage.kernel_share(),
+            page_faults: usage.page_faults,
+            own_cpu,
+            latency,
+            faults,
+            refused: self.refused,
+        })
     }
 
     fn done(&self) -> u64 {
@@ -330,8 +343,8 @@ impl Traffic {
     fn send(&mut self, connections: &mut Connections, at: usize, stamp: u64) {
         let sender = &mut self.senders[at];
         let header = Header { publisher: u32::try_from(at).unwrap_or(u32::MAX), number: sender.sent, stamp };
-        let payload = sender.template.write(connections.out(sender.id), sender.next_id);
-        Payload::seal(payload, header);
+        Payload::seal(sender.template.renumber(sender.next_id), header);
+        connections.send(sender.id, sender.template.bytes());
         sender.sent += 1;
         if self.qos > 0 {
             sender.in_flight += 1;

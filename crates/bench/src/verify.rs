@@ -15,9 +15,17 @@ pub struct Header {
     pub stamp: u64,
 }
 
-/// Returns a byte of the payload after the header. These bytes are the same in every payload, so one comparison verifies them.
+/// A payload consists of blocks. The first starts with the header, and each later one with a mark of its message and position.
+/// The marks reveal a broker that mixes up parts of large messages.
+const BLOCK_BYTES: usize = 2048;
+
+/// Returns a byte after the header or mark of a block. All blocks have the same, so the receiver compares them with cached bytes.
 fn fill_byte(at: usize) -> u8 {
-    (at.wrapping_mul(167) >> 1) as u8
+    (((at % BLOCK_BYTES) * 167) >> 1) as u8
+}
+
+fn mark(checksum: u32, block: u32) -> [u8; 4] {
+    checksum.wrapping_add(block).to_le_bytes()
 }
 
 fn checksum(header: Header, bytes: usize) -> u32 {
@@ -44,19 +52,31 @@ impl Payload {
         &self.template
     }
 
-    /// Writes the header of a payload that was made from [`Payload::blank`].
+    /// Writes the header and the marks of a payload that was made from [`Payload::blank`].
     pub fn seal(payload: &mut [u8], header: Header) {
         let checksum = checksum(header, payload.len());
         payload[..4].copy_from_slice(&header.publisher.to_le_bytes());
         payload[4..12].copy_from_slice(&header.number.to_le_bytes());
         payload[12..20].copy_from_slice(&header.stamp.to_le_bytes());
         payload[20..24].copy_from_slice(&checksum.to_le_bytes());
+        for (index, block) in (1..).zip(payload.chunks_mut(BLOCK_BYTES).skip(1)) {
+            if let Some(start) = block.first_chunk_mut() {
+                *start = mark(checksum, index);
+            }
+        }
     }
 
     /// Returns the header if every byte of the payload is correct.
     pub fn open(&self, payload: &[u8]) -> Option<Header> {
         let header = Payload::header(payload)?;
-        (payload.len() == self.template.len() && payload[HEADER_BYTES..] == self.template[HEADER_BYTES..])
+        let checksum = checksum(header, payload.len());
+        let is_filled = |block: &[u8], from: usize| block[from..] == self.template[from..block.len()];
+        let is_correct = |(index, block): (u32, &[u8])| match block.first_chunk() {
+            _ if index == 0 => is_filled(block, HEADER_BYTES),
+            Some(start) => *start == mark(checksum, index) && is_filled(block, start.len()),
+            None => is_filled(block, 0),
+        };
+        (payload.len() == self.template.len() && (0..).zip(payload.chunks(BLOCK_BYTES)).all(is_correct))
             .then_some(header)
     }
 
@@ -238,7 +258,7 @@ mod tests {
 
     #[test]
     fn a_changed_payload_is_rejected() {
-        let payload = Payload::new(100);
+        let payload = Payload::new(2 * BLOCK_BYTES + 3);
         let mut bytes = payload.blank().to_vec();
         Payload::seal(&mut bytes, header(3, 9));
         assert_eq!(payload.open(&bytes), Some(header(3, 9)));
@@ -249,6 +269,19 @@ mod tests {
         }
         assert_eq!(payload.open(&bytes[..99]), None);
         assert_eq!(payload.open(b""), None);
+    }
+
+    #[test]
+    fn a_block_of_another_message_or_position_is_rejected() {
+        let payload = Payload::new(3 * BLOCK_BYTES);
+        let [mut first, mut second] = [0, 1].map(|number| {
+            let mut bytes = payload.blank().to_vec();
+            Payload::seal(&mut bytes, header(0, number));
+            bytes
+        });
+        first[BLOCK_BYTES..].copy_from_slice(&second[BLOCK_BYTES..]);
+        second[BLOCK_BYTES..].rotate_left(BLOCK_BYTES);
+        assert_eq!((payload.open(&first), payload.open(&second)), (None, None));
     }
 
     #[test]

@@ -244,6 +244,19 @@ impl PublishTemplate {
         PublishTemplate { bytes, id_at, payload_at }
     }
 
+    /// Gives the template another packet id, and returns its payload for changes.
+    pub fn renumber(&mut self, id: u16) -> &mut [u8] {
+        if let Some(at) = self.id_at {
+            self.bytes[at..at + 2].copy_from_slice(&id.to_be_bytes());
+        }
+        &mut self.bytes[self.payload_at..]
+    }
+
+    /// The whole packet.
+    pub fn bytes(&self) -> &[u8] {
+        &self.bytes
+    }
+
     /// Appends a message, and returns its payload for changes.
     pub fn write<'o>(&self, out: &'o mut Vec<u8>, id: u16) -> &'o mut [u8] {
         let start = out.len();
@@ -255,24 +268,26 @@ impl PublishTemplate {
     }
 }
 
-/// Decodes the first packet of `bytes`, and returns it with its length. Returns `None` if it is incomplete.
-pub fn split(bytes: &[u8], version: Version) -> Result<Option<(Packet<'_>, usize)>, Malformed> {
-    let Some((&first, rest)) = bytes.split_first() else { return Ok(None) };
-    let mut length = 0usize;
-    let mut at = 0;
-    loop {
-        let Some(&byte) = rest.get(at) else { return Ok(None) };
+/// Returns the lengths of the fixed header and of the packet, or `None` if the header is incomplete.
+pub fn lengths(bytes: &[u8]) -> Option<(usize, usize)> {
+    let mut length = 0;
+    for (at, byte) in bytes.iter().skip(1).take(4).enumerate() {
         length |= usize::from(byte & 0x7f) << (7 * at);
-        at += 1;
         if byte & 0x80 == 0 {
-            break;
-        }
-        if at == 4 {
-            return Err(Malformed);
+            return Some((at + 2, at + 2 + length));
         }
     }
-    let Some(body) = rest.get(at..at + length) else { return Ok(None) };
-    Ok(Some((parse(first, body, version).ok_or(Malformed)?, 1 + at + length)))
+    None
+}
+
+/// Decodes the first packet of `bytes`, and returns it with its length. Returns `None` if it is incomplete.
+pub fn split(bytes: &[u8], version: Version) -> Result<Option<(Packet<'_>, usize)>, Malformed> {
+    let Some((header, total)) = lengths(bytes) else {
+        // The remaining length has at most four bytes.
+        return if bytes.len() > 4 { Err(Malformed) } else { Ok(None) };
+    };
+    let Some(body) = bytes.get(header..total) else { return Ok(None) };
+    Ok(Some((parse(bytes[0], body, version).ok_or(Malformed)?, total)))
 }
 
 fn number(body: &[u8], at: usize) -> Option<u16> {

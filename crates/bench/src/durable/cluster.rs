@@ -9,11 +9,12 @@ use std::{fs, io, thread};
 
 use serde_json::Value;
 
-use super::setup::{Kind, Setup, place_program};
+use super::setup::{Kind, Setup};
 use super::{Options, clients};
 use crate::chaos::is_ready;
 use crate::connections::{Connections, Target};
 use crate::contender::{Ports, node_name};
+use crate::disk::place_program;
 use crate::stream::Layers;
 use crate::wire::Version;
 use crate::{Fallible, guard};

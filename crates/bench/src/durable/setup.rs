@@ -7,6 +7,7 @@ use std::process::Command;
 use super::Options;
 use crate::Fallible;
 use crate::contender::{MOSQUITTO, Ports, node_name, version_of};
+use crate::disk::place_program;
 
 /// A broker with one choice of settings.
 pub(crate) struct Setup {
@@ -169,15 +170,6 @@ impl Setup {
     }
 }
 
-pub(super) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
-    // A copy would be written to the disk during the measurement.
-    if fs::hard_link(fs::canonicalize(original)?, program).is_err() {
-        fs::copy(original, program)?;
-        fs::File::open(program)?.sync_all()?;
-    }
-    Ok(())
-}
-
 fn mosquitto(port: u16, data: &str) -> String {
     format!(
         "listener {port} 127.0.0.1\n\
@@ -200,6 +192,7 @@ fn flashmq(port: u16, data: &str) -> String {
          port {port}\n\
          inet4_bind_address 127.0.0.1\n\
          inet_protocol ip4\n\
+         tcp_nodelay true\n\
          }}\n\
          allow_anonymous true\n\
          storage_dir {data}\n\

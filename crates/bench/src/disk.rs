@@ -1,4 +1,4 @@
-//! Sync time of a disk, and the bytes that a broker puts on it.
+//! The speed of a disk, and the bytes that a broker puts on it.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -9,11 +9,27 @@ use std::time::Instant;
 use crate::Fallible;
 use crate::histogram::Histogram;
 
-/// Appends pages to a file in the directory, and returns the times of their syncs.
-pub(super) fn sync_times(dir: &Path) -> io::Result<Histogram> {
+fn unnamed_file(dir: &Path) -> io::Result<File> {
     let path = dir.join(format!("emqx_bench-{}-sync", std::process::id()));
-    let mut file = File::create(&path)?;
+    let file = File::create(&path)?;
     fs::remove_file(path)?;
+    Ok(file)
+}
+
+/// Writes a new file and syncs it, as `dd bs=1M conv=fdatasync` does. Returns the bytes per second, and the file, which has no name.
+pub(crate) fn sequential_rate(dir: &Path, mebibytes: usize) -> io::Result<(f64, File)> {
+    let (mut file, block) = (unnamed_file(dir)?, vec![1; 1 << 20]);
+    let begun = Instant::now();
+    for _ in 0..mebibytes {
+        file.write_all(&block)?;
+    }
+    file.sync_data()?;
+    Ok(((mebibytes * block.len()) as f64 / begun.elapsed().as_secs_f64(), file))
+}
+
+/// Appends pages to a file in the directory, and returns the times of their syncs.
+pub(crate) fn sync_times(dir: &Path) -> io::Result<Histogram> {
+    let mut file = unnamed_file(dir)?;
     let mut times = Histogram::default();
     for _ in 0..200 {
         file.write_all(&[1; 4096])?;
@@ -25,7 +41,7 @@ pub(super) fn sync_times(dir: &Path) -> io::Result<Histogram> {
 }
 
 /// Returns the bytes of data in a file or a tree. Files that vanish meanwhile do not count.
-pub(super) fn stored(path: &Path) -> u64 {
+pub(crate) fn stored(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| stored(&entry.path())).sum(),
         Err(_) => data_length(path).unwrap_or(0),
@@ -33,7 +49,7 @@ pub(super) fn stored(path: &Path) -> u64 {
 }
 
 /// Returns the bytes of all blocks of a file or a tree.
-pub(super) fn allocated(path: &Path) -> u64 {
+pub(crate) fn allocated(path: &Path) -> u64 {
     match fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| allocated(&entry.path())).sum(),
         Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
@@ -49,16 +65,26 @@ fn data_length(path: &Path) -> io::Result<u64> {
 }
 
 /// Returns the bytes of page cache that a process has made dirty. The kernel counts whole folios, and again after each sync.
-pub(super) fn written(pid: u32) -> Fallible<u64> {
+pub(crate) fn written(pid: u32) -> Fallible<u64> {
     io_count(pid, "write_bytes: ")
 }
 
 /// Returns the bytes that a process has passed to `write` and its relatives. Some writes to sockets count too.
-pub(super) fn passed(pid: u32) -> Fallible<u64> {
+pub(crate) fn passed(pid: u32) -> Fallible<u64> {
     io_count(pid, "wchar: ")
 }
 
 fn io_count(pid: u32, key: &str) -> Fallible<u64> {
     let text = fs::read_to_string(format!("/proc/{pid}/io"))?;
     Ok(text.lines().find_map(|line| line.strip_prefix(key)).ok_or("the kernel counts no I/O")?.parse()?)
+}
+
+/// Puts a program into an installation.
+pub(crate) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
+    // A copy would be written to the disk during the measurement.
+    if fs::hard_link(fs::canonicalize(original)?, program).is_err() {
+        fs::copy(original, program)?;
+        fs::File::open(program)?.sync_all()?;
+    }
+    Ok(())
 }

@@ -1,0 +1,75 @@
+//! The values that loads measure.
+
+use std::time::Duration;
+
+use crate::traffic::Measurement;
+use crate::verify::Faults;
+
+/// Measured values, by name.
+pub type Metrics = Vec<(&'static str, f64)>;
+
+/// A value that the comparison of brokers shows.
+pub struct Metric {
+    /// Its name in [`Metrics`].
+    pub metric: &'static str,
+    /// Text for the report, with the unit.
+    pub words: &'static str,
+    /// Direction in which the value improves.
+    pub goal: Goal,
+}
+
+/// Direction in which a value improves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// For speed.
+    Higher,
+    /// For time and memory.
+    Lower,
+    /// For values that explain others. Brokers are not compared by them.
+    Neither,
+}
+
+pub(super) const fn higher(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Higher }
+}
+
+pub(super) const fn lower(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Lower }
+}
+
+pub(super) const fn noted(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Neither }
+}
+
+pub(super) fn faults(metrics: &mut Metrics, faults: Faults) {
+    metrics.extend([
+        ("lost", faults.lost as f64),
+        ("duplicated", faults.duplicated as f64),
+        ("reordered", faults.reordered as f64),
+        ("corrupt", faults.corrupt as f64),
+    ]);
+}
+
+pub(super) fn micros(time: Duration) -> f64 {
+    time.as_secs_f64() * 1e6
+}
+
+pub(super) fn throughput(measure: &Measurement) -> Metrics {
+    let seconds = measure.time.as_secs_f64();
+    let mut metrics = vec![
+        ("per_cpu_second", measure.per_cpu_second()),
+        ("cpu_seconds_per_million", measure.broker_cpu.as_secs_f64() * 1e6 / measure.delivered.max(1) as f64),
+        ("per_second", measure.delivered as f64 / seconds),
+        ("broker_cpu_share", measure.broker_cpu.as_secs_f64() / seconds),
+        ("generator_cpu_share", measure.own_cpu.as_secs_f64() / seconds),
+        ("p50_us", micros(measure.latency.quantile(0.5))),
+        ("p99_us", micros(measure.latency.quantile(0.99))),
+        ("p999_us", micros(measure.latency.quantile(0.999))),
+        ("cpu_us_per_message", micros(measure.broker_cpu) / measure.delivered.max(1) as f64),
+        ("page_faults", measure.page_faults as f64 / measure.delivered.max(1) as f64),
+        ("kernel_share", measure.kernel_share),
+        ("refused", measure.refused as f64),
+    ];
+    faults(&mut metrics, measure.faults);
+    metrics
+}

@@ -1,0 +1,63 @@
+//! The options of a load: the broker to measure, and the sizes.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::connections::{Connections, Target};
+use crate::traffic::RunLength;
+use crate::{Fallible, process};
+
+/// The broker, and the sizes of a scenario.
+#[derive(Clone)]
+pub struct RunOptions {
+    /// The broker, or the nodes of a cluster.
+    pub target: Target,
+    /// Processes of the broker, whose CPU time and memory are measured.
+    pub brokers: Vec<u32>,
+    /// Length of the measurement, in scenarios that run for a time.
+    pub measure: Duration,
+    /// Bytes of a payload.
+    pub payload: usize,
+    /// Outstanding messages that each publisher may have.
+    pub window: u64,
+    /// Filters of each client, in scenarios that count subscriptions.
+    pub filters: usize,
+    /// Factor for the number of clients, subscriptions and messages, in scenarios that have a fixed number of them.
+    pub scale: f64,
+    /// A directory on the disk of the broker.
+    pub dir: PathBuf,
+}
+
+impl RunOptions {
+    pub(super) fn count(&self, number: usize) -> usize {
+        ((number as f64 * self.scale) as usize).max(1)
+    }
+
+    /// The same with twice the clients.
+    pub(super) fn doubled(&self) -> RunOptions {
+        RunOptions { scale: 2.0 * self.scale, ..self.clone() }
+    }
+
+    pub(super) fn connections(&self) -> Fallible<Connections> {
+        let mut target = self.target.clone();
+        // A port cannot be used again for a minute, and each local address has ports of its own.
+        if target.sources.is_empty() && target.addresses.iter().all(|a| a.ip() == Ipv4Addr::LOCALHOST) {
+            target.sources = (1..9).map(|n| IpAddr::V4(Ipv4Addr::new(127, 0, 0, n))).collect();
+        }
+        Ok(Connections::new(target)?)
+    }
+
+    pub(super) fn cpu(&self) -> Fallible<Duration> {
+        Ok(self.brokers.iter().map(|&pid| process::cpu(pid)).sum::<std::io::Result<Duration>>()?)
+    }
+
+    pub(super) fn resident(&self) -> Fallible<f64> {
+        let bytes = self.brokers.iter().map(|&pid| process::resident(pid)).sum::<std::io::Result<u64>>()?;
+        Ok(bytes as f64)
+    }
+}
+
+pub(super) fn timed(options: &RunOptions) -> RunLength {
+    RunLength::Time { warm: options.measure / 4, measure: options.measure }
+}
