@@ -40,6 +40,7 @@ mod hostile;
 mod http_api;
 mod http_proxy;
 mod import;
+mod large_messages;
 mod limits;
 mod listeners;
 mod live;

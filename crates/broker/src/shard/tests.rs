@@ -7,6 +7,7 @@ mod evacuating;
 mod events;
 mod exclusive;
 mod harness;
+mod in_place;
 mod merging;
 mod sessions;
 mod sharing;
