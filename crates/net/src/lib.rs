@@ -5,6 +5,7 @@ pub mod fill_buffer;
 pub mod grpc;
 pub mod http;
 pub mod listen;
+mod pieces;
 pub mod pipe;
 mod proxy;
 pub mod socket;

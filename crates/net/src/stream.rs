@@ -113,7 +113,7 @@ impl Stream {
         Some(socket.as_fd())
     }
 
-    /// Returns the socket, for registration with a poll; `None` for a pipe, and after a failed WebSocket upgrade.
+    /// Returns the socket, for registration with a poll; `None` for a pipe.
     pub fn socket(&mut self) -> Option<&mut Socket> {
         match self {
             Stream::AwaitingProxy(waiting) => waiting.socket.as_mut(),
@@ -125,7 +125,7 @@ impl Stream {
         match self {
             Stream::AwaitingProxy(_) | Stream::Pipe(_) => None,
             Stream::Wire(wire) => Some(wire),
-            Stream::Web(web) => web.wire(),
+            Stream::Web(web) => Some(web.wire()),
         }
     }
 
@@ -156,9 +156,13 @@ impl Stream {
         }
     }
 
-    /// Returns whether TLS holds output that the socket did not take. A read can cause this. Only [`Stream::flush`] sends it.
-    pub fn has_unsent(&mut self) -> bool {
-        self.wire().is_some_and(|wire| wire.has_unsent())
+    /// Returns whether a layer holds output that the socket did not take. A read can cause this. Only [`Stream::flush`] sends it.
+    pub fn has_unsent(&self) -> bool {
+        match self {
+            Stream::AwaitingProxy(_) | Stream::Pipe(_) => false,
+            Stream::Wire(wire) => wire.has_unsent(),
+            Stream::Web(web) => web.has_unsent(),
+        }
     }
 
     /// Writes as much of the pieces as possible and returns the number of bytes.

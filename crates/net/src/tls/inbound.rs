@@ -6,20 +6,24 @@ mod by_rustls;
 mod hello;
 
 use std::cell::RefCell;
-use std::io::{self, IoSlice, Read, Write};
+use std::io::{self, IoSlice, Read};
+use std::ops::Range;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::Arc;
 
 use super::listener::StreamTls;
 use super::weak::Weaknesses;
+use crate::pieces;
 use crate::socket::Socket;
-use crate::wire::retry;
+use crate::wire::{invalid, retry, write_some};
 use by_openssl::OpensslEngine;
 use by_rustls::RustlsEngine;
 use hello::Hello;
 
 /// Maximum length of plain text in one record.
 const RECORD_BYTES: usize = 16 << 10;
+/// Maximum plain text of one write to the socket.
+const WRITE_BYTES: usize = 4 * RECORD_BYTES;
 /// Least and most bytes that one read asks of the socket.
 const READ_BYTES: (usize, usize) = (4 << 10, 64 << 10);
 /// Limit for a client that provokes alerts and does not read them. A flight of the handshake is shorter.
@@ -38,7 +42,7 @@ pub struct InboundTls {
     state: State,
     /// Plain text that did not fit into the buffer of the last read.
     unread: Vec<u8>,
-    /// Encrypted bytes that the socket has not taken: at most one record, or one flight of the handshake.
+    /// Encrypted bytes that the socket has not taken: at most the records of one write, or one flight of the handshake.
     unsent: Vec<u8>,
     /// The last read has taken all input of the socket, so an event announces any more.
     is_drained: bool,
@@ -188,22 +192,14 @@ impl InboundTls {
         if !self.push()? || self.is_handshaking() {
             return Err(io::ErrorKind::WouldBlock.into());
         }
-        RECORD.with_borrow_mut(|record| {
-            let mut taken = 0;
-            while !self.has_unsent() {
-                fill_record(pieces, taken, record);
-                if record.is_empty() {
-                    break;
-                }
-                let (encrypted, written) = self.transmit(|state, output| match state {
-                    State::Served(engine) => engine.send(record, output),
-                    State::Greeting { .. } => Err(io::ErrorKind::NotConnected.into()),
-                });
-                encrypted.and(written)?;
-                taken += record.len();
-            }
-            Ok(taken)
-        })
+        let (mut taken, length) = (0, pieces::length(pieces));
+        while taken < length && !self.has_unsent() {
+            let end = length.min(taken + WRITE_BYTES);
+            let (encrypted, written) = self.transmit(|state, output| state.send(pieces, taken..end, output));
+            encrypted.and(written)?;
+            taken = end;
+        }
+        Ok(taken)
     }
 
     pub fn finish(&mut self) {
@@ -235,6 +231,17 @@ impl InboundTls {
 }
 
 impl State {
+    /// Appends the records for a range of the pieces.
+    fn send(&mut self, pieces: &[IoSlice<'_>], range: Range<usize>, output: &mut Vec<u8>) -> io::Result<()> {
+        let State::Served(engine) = self else { return Err(io::ErrorKind::NotConnected.into()) };
+        RECORD.with_borrow_mut(|record| {
+            range.clone().step_by(RECORD_BYTES).try_for_each(|start| {
+                engine
+                    .send(pieces::joined(pieces, start..range.end.min(start + RECORD_BYTES), record), output)
+            })
+        })
+    }
+
     fn receive(
         &mut self,
         input: &mut [u8],
@@ -273,34 +280,6 @@ impl PlainText<'_> {
         self.count += fitting.len();
         self.overflow.extend_from_slice(rest);
     }
-}
-
-/// Fills `record` with the bytes of `pieces` after the first `skip`.
-fn fill_record(pieces: &[IoSlice<'_>], mut skip: usize, record: &mut Vec<u8>) {
-    record.clear();
-    for piece in pieces {
-        let rest = piece.get(skip..).unwrap_or_default();
-        skip = skip.saturating_sub(piece.len());
-        let space = RECORD_BYTES - record.len();
-        record.extend_from_slice(&rest[..rest.len().min(space)]);
-    }
-}
-
-/// Writes until the socket refuses more, and returns the number of bytes.
-fn write_some(socket: &mut Socket, bytes: &[u8]) -> io::Result<usize> {
-    let mut sent = 0;
-    while sent < bytes.len() {
-        match retry(|| socket.write(&bytes[sent..])) {
-            Ok(count) => sent += count,
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-            Err(error) => return Err(error),
-        }
-    }
-    Ok(sent)
-}
-
-fn invalid(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, cause)
 }
 
 impl AsRawFd for InboundTls {

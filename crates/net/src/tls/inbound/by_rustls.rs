@@ -27,6 +27,12 @@ impl RustlsEngine {
         Ok(RustlsEngine { tls, partial: Vec::new(), has_failed: false })
     }
 
+    /// Returns the number of bytes that the first record of `partial` lacks, if its header is there.
+    fn missing_bytes(&self) -> Option<usize> {
+        let [_, _, _, high, low, body @ ..] = &self.partial[..] else { return None };
+        usize::from(u16::from_be_bytes([*high, *low])).checked_sub(body.len())
+    }
+
     /// Processes all whole records. Returns the number of bytes that are used up; `None` after close_notify.
     fn process(
         &mut self,
@@ -96,6 +102,17 @@ impl Engine for RustlsEngine {
         text: &mut PlainText<'_>,
         output: &mut Vec<u8>,
     ) -> io::Result<bool> {
+        // Only the rest of an incomplete record is copied to its start. The records behind it are decrypted where they are.
+        let input = match self.missing_bytes() {
+            Some(missing) if missing < input.len() => {
+                let (rest, behind) = input.split_at_mut(missing);
+                if !self.receive(rest, text, output)? {
+                    return Ok(false);
+                }
+                behind
+            }
+            _ => input,
+        };
         let mut partial = std::mem::take(&mut self.partial);
         let is_continued = !partial.is_empty();
         let input = if is_continued {

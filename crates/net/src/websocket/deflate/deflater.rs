@@ -4,9 +4,6 @@ use std::cell::Cell;
 use std::io;
 
 use config::DeflateStrategy;
-use tungstenite::Message;
-use tungstenite::protocol::frame::Frame;
-use tungstenite::protocol::frame::coding::{Data, OpCode};
 use zlib_rs::{Deflate, DeflateConfig, DeflateFlush, Strategy};
 
 /// Shorter messages are sent as they are. So a client that only gets acknowledgements needs no compressor.
@@ -44,29 +41,22 @@ impl Deflater {
         Deflater { config, takeover: agreed.server.takeover, own: None }
     }
 
-    /// Returns the message for these bytes. It must be sent, as later messages may refer to it.
-    pub fn message(&mut self, plain: Vec<u8>) -> io::Result<Message> {
+    /// Returns the compressed payload, which must be sent, as later messages may refer to it. `None`: send the plain bytes.
+    pub fn compress(&mut self, plain: &[u8]) -> io::Result<Option<Vec<u8>>> {
         if plain.len() < MESSAGE_BYTES_MIN || self.config.level == 0 {
-            return Ok(Message::binary(plain));
+            return Ok(None);
         }
         let config = self.config;
         let create = || Deflate::new_with_config(config);
-        let payload = if self.takeover {
-            compress(self.own.get_or_insert_with(create), &plain)?
-        } else {
-            let shared = SHARED.take().filter(|(its, _)| *its == config);
-            let mut stream = shared.map_or_else(create, |(_, stream)| stream);
-            let payload = compress(&mut stream, &plain)?;
-            stream.reset();
-            SHARED.set(Some((config, stream)));
-            if payload.len() >= plain.len() {
-                return Ok(Message::binary(plain));
-            }
-            payload
-        };
-        let mut frame = Frame::message(payload, OpCode::Data(Data::Binary), true);
-        frame.header_mut().rsv1 = true;
-        Ok(Message::Frame(frame))
+        if self.takeover {
+            return compress(self.own.get_or_insert_with(create), plain).map(Some);
+        }
+        let shared = SHARED.take().filter(|(its, _)| *its == config);
+        let mut stream = shared.map_or_else(create, |(_, stream)| stream);
+        let payload = compress(&mut stream, plain)?;
+        stream.reset();
+        SHARED.set(Some((config, stream)));
+        Ok((payload.len() < plain.len()).then_some(payload))
     }
 }
 

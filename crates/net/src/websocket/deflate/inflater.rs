@@ -10,6 +10,8 @@ use config::DeflateWindow;
 use tungstenite::Bytes;
 use zlib_rs::{Inflate, InflateError, InflateFlush, Status};
 
+use crate::wire::invalid;
+
 /// Maximum input between two pauses. Blocks without data must not keep other clients waiting.
 const STEP_BYTES: usize = 16 << 10;
 /// The four bytes that the sender has removed, and an empty final block.
@@ -66,7 +68,7 @@ impl Inflater {
         Ok(None)
     }
 
-    fn has_message(&self) -> bool {
+    pub fn has_message(&self) -> bool {
         self.stream.is_some() || !self.input.is_empty()
     }
 
@@ -118,8 +120,4 @@ fn check_end(mut stream: Inflate) -> Result<(), InflateError> {
         Status::StreamEnd if stream.total_out() == written => Ok(()),
         _ => Err(InflateError::DataError),
     }
-}
-
-fn invalid(why: &'static str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, why)
 }

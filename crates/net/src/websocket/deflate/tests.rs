@@ -1,19 +1,13 @@
 //! Compression in a whole stream, with frames that the tests make. `tests/clients/compression.sh` has the clients of others.
 
 use std::hash::{DefaultHasher, Hasher};
-use std::io::{self, Cursor, ErrorKind, IoSlice, Read, Write};
-use std::sync::Arc;
+use std::io::ErrorKind;
 
 use config::{Deflate, DeflateStrategy, DeflateWindow};
-use mio::net::UnixStream;
-use tungstenite::protocol::frame::{Frame, FrameHeader};
 use zlib_rs::{DeflateFlush, Inflate, InflateFlush};
 
 use super::negotiate;
-use crate::socket::Socket;
-use crate::websocket::request::tests::{UPGRADE, rules};
-use crate::websocket::{WebRules, WebStream};
-use crate::wire::Wire;
+use crate::websocket::tests::{Pair, frame};
 
 const WINDOW: DeflateWindow = DeflateWindow { bits: 15, takeover: true };
 const USUAL: Deflate =
@@ -50,79 +44,6 @@ impl Random {
     fn window(&mut self) -> DeflateWindow {
         DeflateWindow { bits: 8 + self.below(8) as u8, takeover: self.below(2) == 0 }
     }
-}
-
-struct Pair {
-    server: WebStream,
-    client: UnixStream,
-    /// The capacity of each read of the server, and all that it has read.
-    capacity: usize,
-    received: Vec<u8>,
-}
-
-impl Pair {
-    /// Sends the upgrade request, and these bytes with it.
-    fn upgrade(compression: Option<Deflate>, behind: &[u8]) -> Pair {
-        let (server, client) = UnixStream::pair().unwrap();
-        let server =
-            WebStream::new(Wire::Plain(Socket::Unix(server)), Arc::new(WebRules { compression, ..rules() }));
-        let mut pair = Pair { server, client, capacity: 4096, received: Vec::new() };
-        let offer = "Sec-WebSocket-Extensions: other, permessage-deflate; client_max_window_bits";
-        let request = format!("GET /mqtt HTTP/1.1\r\n{UPGRADE}{offer}\r\n\r\n");
-        pair.send(&[request.as_bytes(), behind].concat()).unwrap();
-        assert_eq!(String::from_utf8(pair.output()).unwrap().contains("deflate"), compression.is_some());
-        pair
-    }
-
-    fn logged_in(options: Deflate) -> Pair {
-        let mut pair = Pair::upgrade(Some(options), &[]);
-        pair.server.logged_in();
-        pair
-    }
-
-    /// Lets the server read as a shard does: only while it says that there may be more. Returns the number of reads.
-    fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.client.write_all(bytes).unwrap();
-        let (mut buffer, mut reads) = (vec![0; self.capacity], 0);
-        loop {
-            reads += 1;
-            match self.server.read(&mut buffer) {
-                Ok(0) => return Err(ErrorKind::UnexpectedEof.into()),
-                Ok(count) => {
-                    self.received.extend_from_slice(&buffer[..count]);
-                    if count < buffer.len() && !self.server.may_hold_more() {
-                        return Ok(reads);
-                    }
-                }
-                Err(e) if e.kind() == ErrorKind::Interrupted => {}
-                Err(e) if e.kind() == ErrorKind::WouldBlock => return Ok(reads),
-                Err(e) => return Err(e),
-            }
-        }
-    }
-
-    fn output(&mut self) -> Vec<u8> {
-        let mut bytes = Vec::new();
-        assert_eq!(self.client.read_to_end(&mut bytes).unwrap_err().kind(), ErrorKind::WouldBlock);
-        bytes
-    }
-
-    /// Lets the server write. Returns whether its frame is compressed, and the payload.
-    fn deliver(&mut self, bytes: &[u8]) -> (bool, Vec<u8>) {
-        assert_eq!(self.server.write(&[IoSlice::new(bytes)]).unwrap(), bytes.len());
-        let mut output = Cursor::new(self.output());
-        let (header, _) = FrameHeader::parse(&mut output).unwrap().unwrap();
-        (header.rsv1, output.get_ref()[output.position() as usize..].to_vec())
-    }
-}
-
-/// Returns a masked frame with this first byte.
-fn frame(first: u8, payload: &[u8]) -> Vec<u8> {
-    let header = FrameHeader { mask: Some([0xc2, 0x42, 0x82, 7]), ..FrameHeader::default() };
-    let mut bytes = Vec::new();
-    Frame::from_payload(header, payload.to_vec().into()).format(&mut bytes).unwrap();
-    bytes[0] = first;
-    bytes
 }
 
 fn compress(stream: &mut zlib_rs::Deflate, plain: &[u8]) -> Vec<u8> {
