@@ -100,10 +100,10 @@ bench: ## the same load on FlockMQ and on its peers, with a report in target/ben
 	@tools/setup.sh bench
 	@tools/bench.sh
 
-bench-guard: ## instruction counts of the hot path against the table in the repository
+bench-guard: release ## instruction counts of the hot path against the table in the repository
 	@tools/setup.sh bench
 	$(CARGO) build --release --locked -p flockmq-bench
-	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard
+	@. tools/lib.sh && "$$(target_dir)/release/emqx_bench" guard --ours _rel/emqx
 
 sim: ## the simulated cluster: SEED=n repeats one run, SEEDS=n runs so many
 	$(CARGO) run --release --locked -q -p flockmq-sim --example simulate -- $(if $(SEED),--seed $(SEED)) $(if $(SEEDS),--seeds $(SEEDS))

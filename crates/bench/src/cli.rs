@@ -118,6 +118,7 @@ fn command() -> Command {
             Command::new("guard")
                 .about("Counts the hot path's instructions with callgrind and compares them with a table")
                 .arg(option("table", None, "crates/bench/instructions.tsv", "the table"))
+                .arg(option("ours", None, "", "the directory of a release, for the cases of a whole node"))
                 .arg(switch("write", None, "false", "renews the table"))
                 .arg(option("work", None, "", "the work of one case, for callgrind to look at").hide(true)),
         )
@@ -335,7 +336,11 @@ pub fn main() -> ExitCode {
         Some(("run", m)) => run(m),
         Some(("guard", m)) => match text(m, "work") {
             Some(name) => guard::work(name),
-            None => guard::run(Path::new(text(m, "table").unwrap_or_default()), flag(m, "write")),
+            None => guard::run(
+                Path::new(text(m, "table").unwrap_or_default()),
+                text(m, "ours").map(Path::new),
+                flag(m, "write"),
+            ),
         },
         Some(("tables", m)) => match text(m, "work") {
             Some(work) => tables::work(work),

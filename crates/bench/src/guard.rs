@@ -6,8 +6,8 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use crate::Fallible;
 use crate::hot::{CASES, Case, Cluster};
+use crate::{Fallible, transports};
 
 /// Largest accepted growth.
 const GROWTH_MAX: f64 = 0.05;
@@ -60,11 +60,15 @@ fn read(table: &str) -> Vec<(String, f64)> {
     table.lines().filter(|line| !line.starts_with('#')).filter_map(row).collect()
 }
 
-/// Counts all cases and compares them with the table in `file`. With `write` the counts replace the table.
+/// Counts all cases and compares them with the table in `file`. With `write` the counts replace the table. The cases of a
+/// whole node need a `release`.
 ///
 /// # Errors
 /// A case has grown by more than 5 %, or is not in the table.
-pub fn run(file: &Path, write: bool) -> Fallible<()> {
+pub fn run(file: &Path, release: Option<&Path>, write: bool) -> Fallible<()> {
+    if write && release.is_none() {
+        return Err("--write needs --ours, as the table also has the cases of a whole node".into());
+    }
     let before = match fs::read_to_string(file) {
         Ok(text) => read(&text),
         Err(_) if write => Vec::new(),
@@ -72,18 +76,25 @@ pub fn run(file: &Path, write: bool) -> Fallible<()> {
     };
     let mut table = String::from(
         "# Instructions in user space per delivery on the hot path (decode, session, routes, encode), without sockets.\n\
-         # Counted by callgrind in the release build: emqx_bench guard; emqx_bench guard --write renews this table.\n",
+         # The cases node-… count a whole node with its transport.\n\
+         # Counted by callgrind in the release build: emqx_bench guard --ours _rel/emqx; --write renews this table.\n",
     );
     let mut grown = Vec::new();
-    for case in CASES {
-        let count = count(case)?;
-        let old = before.iter().find(|(name, _)| name == case.name).map(|(_, count)| *count);
+    let mut compare = |name: &str, count: f64| {
+        let old = before.iter().find(|(other, _)| other == name).map(|(_, count)| *count);
         let change = old.map_or("new".to_owned(), |old| format!("{:+.1} %", (count / old - 1.0) * 100.0));
-        println!("{:18} {count:10.1}  {change}", case.name);
+        println!("{name:18} {count:10.1}  {change}");
         if old.is_none_or(|old| count > old * (1.0 + GROWTH_MAX)) {
-            grown.push(case.name);
+            grown.push(name.to_owned());
         }
-        let _ = writeln!(table, "{}\t{count:.1}", case.name);
+        let _ = writeln!(table, "{name}\t{count:.1}");
+    };
+    match release {
+        Some(release) => transports::count(&release.join("bin/emqx"), &mut compare)?,
+        None => println!("The cases of a whole node are left out, as they need --ours."),
+    }
+    for case in CASES {
+        compare(case.name, count(case)?);
     }
     if write {
         fs::write(file, table)?;

@@ -31,6 +31,7 @@ mod tables;
 mod tls;
 pub mod tool;
 pub mod traffic;
+mod transports;
 pub mod verify;
 pub mod wire;
 

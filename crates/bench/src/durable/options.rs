@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 /// The arguments of a measurement.
+#[derive(Default)]
 pub(crate) struct Options {
     /// The program `emqx`.
     pub ours: PathBuf,
