@@ -1,5 +1,5 @@
 //! Instruction counts of a whole node for messages over each transport. They include the loop of the shard, TLS and WebSocket,
-//! which the cases of `hot.rs` leave out. One client waits for each message, so every run has the same turns.
+//! which the cases of `hot.rs` leave out. The publisher waits for each round, so all runs have nearly the same turns.
 
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
@@ -11,13 +11,50 @@ use crate::stream::{Layers, Stream};
 use crate::wire::{self, Ack, Connect, Packet, PublishTemplate, Version};
 use crate::{Fallible, tls};
 
-/// The end of a case's name, the bytes of a payload, and the number of messages.
-const LOADS: [(&str, usize, usize); 2] = [("q1", 100, 20_000), ("60kB", 60_000, 2_000)];
+/// A client publishes to itself, and to other subscribers.
+struct Case {
+    name: &'static str,
+    transport: Transport,
+    payload_bytes: usize,
+    qos: u8,
+    /// Messages of a round, which leave in one write.
+    window: u16,
+    subscribers: usize,
+    rounds: usize,
+}
+
+#[derive(Clone, Copy)]
+enum Transport {
+    Tcp,
+    Tls,
+    Web,
+}
+
+const SINGLE: Case = Case {
+    name: "node-q1",
+    transport: Transport::Tcp,
+    payload_bytes: 100,
+    qos: 1,
+    window: 1,
+    subscribers: 1,
+    rounds: 10_000,
+};
+const LARGE: Case = Case { name: "node-256k", payload_bytes: 256 << 10, rounds: 2_000, ..SINGLE };
+const CASES: [Case; 8] = [
+    SINGLE,
+    Case { name: "node-tls-q1", transport: Transport::Tls, rounds: 5_000, ..SINGLE },
+    Case { name: "node-ws-q1", transport: Transport::Web, ..SINGLE },
+    Case { name: "node-4k", payload_bytes: 4 << 10, window: 16, rounds: 1_000, ..SINGLE },
+    Case { name: "node-fan-64k", payload_bytes: 64 << 10, qos: 0, subscribers: 100, rounds: 200, ..SINGLE },
+    LARGE,
+    Case { name: "node-tls-256k", transport: Transport::Tls, rounds: 30, ..LARGE },
+    Case { name: "node-ws-256k", transport: Transport::Web, rounds: 500, ..LARGE },
+];
 const TOPIC: &str = "bench/echo";
 /// Time for an answer. A handshake under callgrind is slow.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Reports the name of each case, and the instructions of this program for a message of QoS 1.
+/// Reports the name of each case, and the instructions of this program for a delivery.
 pub fn count(program: &Path, mut report: impl FnMut(&str, f64)) -> Fallible<()> {
     let ports = Ports::free()?;
     let settings = format!(
@@ -35,41 +72,57 @@ pub fn count(program: &Path, mut report: impl FnMut(&str, f64)) -> Fallible<()> 
     let cluster =
         Cluster::start(&options, &setup).map_err(|e| format!("{} under valgrind: {e}", program.display()))?;
     let node = &cluster.nodes[0];
-    let transports = [
-        ("tcp", node.address().port(), Layers::default()),
-        ("tls", ports.tls, Layers { tls: Some(tls::config(None, None, None)?), web_path: None }),
-        ("ws", ports.web, Layers { tls: None, web_path: Some("/mqtt".to_owned()) }),
-    ];
-    for (transport, port, layers) in transports {
-        let mut client = Echo::connect((Ipv4Addr::LOCALHOST, port).into(), &layers)?;
-        for (load, bytes, messages) in LOADS {
-            // The first messages fill caches and pools.
-            client.publish(bytes, messages / 10)?;
-            node.take_instructions()?;
-            client.publish(bytes, messages)?;
-            report(&format!("node-{transport}-{load}"), node.take_instructions()? / messages as f64);
-        }
+    for case in &CASES {
+        let (port, layers) = match case.transport {
+            Transport::Tcp => (node.address().port(), Layers::default()),
+            Transport::Tls => {
+                (ports.tls, Layers { tls: Some(tls::config(None, None, None)?), web_path: None })
+            }
+            Transport::Web => (ports.web, Layers { tls: None, web_path: Some("/mqtt".to_owned()) }),
+        };
+        let subscribe = |number| Client::subscribe((Ipv4Addr::LOCALHOST, port).into(), &layers, number);
+        let mut clients = (0..case.subscribers).map(subscribe).collect::<Fallible<Vec<_>>>()?;
+        // The first rounds fill caches and pools.
+        case.run(&mut clients, case.rounds / 10)?;
+        node.take_instructions()?;
+        case.run(&mut clients, case.rounds)?;
+        let deliveries = case.rounds * usize::from(case.window) * case.subscribers;
+        report(case.name, node.take_instructions()? / deliveries as f64);
     }
     Ok(())
 }
 
-/// A client on a blocking socket that subscribes to its own topic.
-struct Echo {
+impl Case {
+    fn run(&self, clients: &mut [Client], rounds: usize) -> Fallible<()> {
+        let message = PublishTemplate::new(Version::V4, TOPIC, self.qos, false, &vec![0; self.payload_bytes]);
+        let (publisher, others) = clients.split_first_mut().ok_or("a case needs a client")?;
+        (0..rounds).try_for_each(|_| {
+            for id in 1..=self.window {
+                message.write(&mut publisher.out, id);
+            }
+            publisher.exchange(self.window * u16::from(1 + self.qos))?;
+            others.iter_mut().try_for_each(|other| other.exchange(self.window))
+        })
+    }
+}
+
+/// A subscriber of [`TOPIC`] on a blocking socket.
+struct Client {
     stream: Stream,
     input: Vec<u8>,
     out: Vec<u8>,
 }
 
-impl Echo {
-    fn connect(address: SocketAddr, layers: &Layers) -> Fallible<Echo> {
+impl Client {
+    fn subscribe(address: SocketAddr, layers: &Layers, number: usize) -> Fallible<Client> {
         let tcp = TcpStream::connect(address)?;
         tcp.set_nodelay(true)?;
         tcp.set_read_timeout(Some(TIMEOUT))?;
         let stream = Stream::new(mio::net::TcpStream::from_std(tcp), address, layers)?;
-        let mut client = Echo { stream, input: vec![0; 128 << 10], out: Vec::new() };
+        let mut client = Client { stream, input: vec![0; 2 * LARGE.payload_bytes], out: Vec::new() };
         let connect = Connect {
             version: Version::V4,
-            client_id: "echo",
+            client_id: &format!("echo-{number}"),
             clean: true,
             keep_alive: 0,
             username: None,
@@ -79,30 +132,22 @@ impl Echo {
         };
         wire::connect(&mut client.out, &connect);
         wire::subscribe(&mut client.out, Version::V4, 1, &[TOPIC], 1);
-        client.exchange()?;
+        client.exchange(2)?;
         Ok(client)
     }
 
-    fn publish(&mut self, bytes: usize, messages: usize) -> Fallible<()> {
-        let message = PublishTemplate::new(Version::V4, TOPIC, 1, false, &vec![0; bytes]);
-        (0..messages).try_for_each(|_| {
-            message.write(&mut self.out, 1);
-            self.exchange()
-        })
-    }
-
-    /// Sends the output and waits for two packets. The PUBACK for a message leaves with the next output.
-    fn exchange(&mut self) -> Fallible<()> {
+    /// Sends the output and waits for so many packets. The PUBACK for a message leaves with the next output.
+    fn exchange(&mut self, awaited: u16) -> Fallible<()> {
         while !self.out.is_empty() {
             let written = self.stream.write(&self.out)?;
             self.out.drain(..written);
         }
         self.stream.flush()?;
         let (mut used, mut filled, mut packets) = (0, 0, 0);
-        while packets < 2 {
+        while packets < awaited {
             match wire::split(&self.input[used..filled], Version::V4).map_err(|_| "the answer is not MQTT")? {
                 Some((packet, length)) => {
-                    if let Packet::Publish { id, .. } = packet {
+                    if let Packet::Publish { qos: 1, id, .. } = packet {
                         wire::ack(&mut self.out, Ack::PubAck, id);
                     }
                     (used, packets) = (used + length, packets + 1);
