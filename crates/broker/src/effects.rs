@@ -136,6 +136,11 @@ pub trait Effects {
     /// payload need not be copied.
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]);
 
+    /// The same for the frame that consists of `head` and a large message, which the driver may keep instead of a copy.
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
+        self.forward(destination, [head, message.as_bytes()]);
+    }
+
     /// Reports messages that waited for a peer and are dropped.
     fn dropped_for(&mut self, _peer: Destination, _reason: DropReason, _count: u64) {}
 

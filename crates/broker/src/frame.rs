@@ -128,9 +128,15 @@ pub fn has_picks(bytes: &[u8]) -> bool {
 }
 
 /// True if the message of a frame goes to other members of its groups when its node is lost.
-pub fn is_regrouped(bytes: &[u8]) -> bool {
+/// The second piece is empty, or the whole message.
+pub fn is_regrouped([bytes, shared]: [&[u8]; 2]) -> bool {
     let is_qos1 = |message| mqtt::message::decode(message).is_ok_and(|m| m.qos == mqtt::QoS::AtLeastOnce);
-    parse(bytes).is_some_and(|frame| frame.has_picks() && is_qos1(frame.message))
+    parse(bytes).is_some_and(|frame| frame.has_picks() && (is_qos1(frame.message) || is_qos1(shared)))
+}
+
+/// The offset of the message in a frame that begins with these bytes. `None` if they are too few, and for a burst.
+pub fn message_offset(bytes: &[u8]) -> Option<usize> {
+    parse(bytes).filter(|frame| !frame.head.is_burst).map(|frame| bytes.len() - frame.message.len())
 }
 
 impl<'a> Frame<'a> {

@@ -60,7 +60,10 @@ pub use event::{
     Cause, ConnectRequest, Event, EventKind, Interception, NextHop, Profile, SentAs, SessionChange,
     SubscribedBy,
 };
-pub use frame::{has_picks as frame_has_picks, is_regrouped as frame_is_regrouped, message as frame_message};
+pub use frame::{
+    has_picks as frame_has_picks, is_regrouped as frame_is_regrouped, message as frame_message,
+    message_offset as frame_message_offset,
+};
 pub use migration::handoff_client_id;
 pub use parcel::Parcel;
 pub use pending_conn::{ConnInfo, acceptable, fill_mountpoint};

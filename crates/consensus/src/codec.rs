@@ -1,12 +1,21 @@
 //! The encoding of frames, records and entries: that of `postcard`, whose wire format is stable. Fields have no names there. So the
 //! order of fields and variants is part of the format, and new variants go to the end.
 
+use bytes::Bytes;
 use postcard::ser_flavors::Flavor;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// Bytes that are written in one piece, and borrowed when they are read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 pub struct Raw<'a>(pub &'a [u8]);
+
+impl Raw<'_> {
+    /// Keeps these bytes, which are a part of `frame`. They share its buffer if they are nearly all of it.
+    pub(crate) fn keep(self, frame: &Bytes) -> Bytes {
+        let is_most = frame.len() - self.0.len() <= frame.len() / 16;
+        if is_most { frame.slice_ref(self.0) } else { Bytes::copy_from_slice(self.0) }
+    }
+}
 
 impl Serialize for Raw<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use serde::{Deserialize, Serialize};
 
@@ -142,9 +143,15 @@ impl<'a> From<&'a Entry> for RaftEntry<'a> {
 }
 
 impl From<&RaftEntry<'_>> for Entry {
-    fn from(&RaftEntry { index, term, is_change, data }: &RaftEntry<'_>) -> Entry {
-        let (data, bare) = (bytes::Bytes::copy_from_slice(data.0), Entry { index, term, ..Entry::default() });
-        if is_change {
+    fn from(entry: &RaftEntry<'_>) -> Entry {
+        entry.with_data(Bytes::copy_from_slice(entry.data.0))
+    }
+}
+
+impl RaftEntry<'_> {
+    fn with_data(&self, data: Bytes) -> Entry {
+        let bare = Entry { index: self.index, term: self.term, ..Entry::default() };
+        if self.is_change {
             Entry { entry_type: EntryType::EntryConfChange, context: data, ..bare }
         } else {
             Entry { data, ..bare }
@@ -187,8 +194,8 @@ impl<'a> RaftMessage<'a> {
         })
     }
 
-    /// `None`: no replica sends such a message, and Raft might panic.
-    pub fn to_message(&self) -> Option<Message> {
+    /// `None`: no replica sends such a message, and Raft might panic. It was decoded from `frame`.
+    pub fn to_message(&self, frame: &Bytes) -> Option<Message> {
         let [from, to, term, log_term, index, commit, commit_term, reject_hint] = self.numbers;
         let is_in_range = term > 0 && self.numbers[2..].iter().all(|number| *number < u64::MAX / 2);
         if !is_in_range || !self.entries.iter().zip(index + 1..).all(|(entry, index)| entry.index == index) {
@@ -205,8 +212,8 @@ impl<'a> RaftMessage<'a> {
             commit_term,
             reject_hint,
             reject: self.reject,
-            context: bytes::Bytes::copy_from_slice(self.context.0),
-            entries: self.entries.iter().map(Entry::from).collect(),
+            context: Bytes::copy_from_slice(self.context.0),
+            entries: self.entries.iter().map(|entry| entry.with_data(entry.data.keep(frame))).collect(),
             ..Message::default()
         })
     }

@@ -252,7 +252,7 @@ impl<M: Machine, T> Group<M, T> {
     }
 
     /// Takes a frame of another node. Malformed ones are dropped.
-    pub fn receive(&mut self, from: NodeKey, bytes: &[u8], now: Now) {
+    pub fn receive(&mut self, from: NodeKey, bytes: &Bytes, now: Now) {
         let Some(frame) = codec::decode(bytes).filter(|_| self.peers.is_member(from)) else { return };
         match frame {
             Frame::Status(status) if status.replica.node() == from => {
@@ -275,10 +275,12 @@ impl<M: Machine, T> Group<M, T> {
                     engine.learn_commit(status.applied);
                 }
             }
-            Frame::Raft(group, message) if self.is_part_of(group, now) => self.step(from, &message, now),
+            Frame::Raft(group, message) if self.is_part_of(group, now) => {
+                self.step(from, &message, bytes, now)
+            }
             Frame::Propose(group, proposal) if self.is_part_of(group, now) && proposal.node == from => {
                 if let Some(leadership) = &mut self.leadership {
-                    leadership.queue(proposal.with(Bytes::copy_from_slice(proposal.bytes.0)));
+                    leadership.queue(proposal.with(proposal.bytes.keep(bytes)));
                 }
             }
             Frame::Snapshot { index, number, part } => self.receive_part(from, index, number, part, now),
@@ -289,8 +291,8 @@ impl<M: Machine, T> Group<M, T> {
         }
     }
 
-    fn step(&mut self, from: NodeKey, message: &RaftMessage<'_>, now: Now) {
-        let (Some(engine), Some(message)) = (&mut self.engine, message.to_message()) else { return };
+    fn step(&mut self, from: NodeKey, message: &RaftMessage<'_>, frame: &Bytes, now: Now) {
+        let (Some(engine), Some(message)) = (&mut self.engine, message.to_message(frame)) else { return };
         let is_addressed = ReplicaId(message.from).node() == from && message.to == self.replica.0;
         // Entries must not pile up in front of a disk that takes none.
         let has_capacity =

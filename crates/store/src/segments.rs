@@ -18,16 +18,20 @@ mod reader;
 pub(crate) mod record;
 #[cfg(test)]
 mod tests;
+mod unsynced;
 
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
+use bytes::Bytes;
+
 use catalog::Entry;
 pub use catalog::{Catalog, link};
 pub use checkpoint::NewCheckpoint;
 pub use record::HEADER_BYTES;
+use unsynced::Unsynced;
 
 const SEGMENT_BYTES: u64 = 8 << 20;
 const PAGE_BYTES: usize = 4 << 10;
@@ -41,7 +45,7 @@ pub struct Segments {
     /// The last file, unless it is complete. Each process begins a new one.
     open: Option<Open>,
     /// The records that are not synced, and the address behind the last one.
-    unsynced: Vec<u8>,
+    unsynced: Unsynced,
     pub end: u64,
     /// Bytes of them that are written. Linux treats pages as written after a failed sync, so all are written again then.
     written: usize,
@@ -66,32 +70,32 @@ impl Segments {
             let first = if last.salt.is_some() { last.start } else { last.end };
             (end, is_torn) = catalog.scan(first..last.end, |_, _| ())?;
         }
-        let (unsynced, has_new_names) = (Vec::new(), last.is_some());
+        let (unsynced, has_new_names) = (Unsynced::default(), last.is_some());
         Ok(Segments { catalog, salt, open: None, unsynced, end, written: 0, has_new_names, is_torn })
     }
 
     /// Adds a record to the next write. It comes in pieces, and is not empty. Only the first one of a process may leave a gap.
-    pub fn append(&mut self, address: u64, record: &[impl AsRef<[u8]>]) {
-        let before = self.unsynced.len();
-        record::encode(&mut self.unsynced, self.salt, address, record);
-        self.end = address + (self.unsynced.len() - before) as u64;
+    pub fn append(&mut self, address: u64, record: &[Bytes]) {
+        let before = self.unsynced.bytes();
+        self.unsynced.push(self.salt, address, record);
+        self.end = address + (self.unsynced.bytes() - before) as u64;
     }
 
     /// True if a sync should come before more records, which would make a file too large.
     pub fn is_full(&self) -> bool {
-        self.open.as_ref().map_or(self.unsynced.len() as u64, |open| self.end - open.entry.start)
+        self.open.as_ref().map_or(self.unsynced.bytes() as u64, |open| self.end - open.entry.start)
             >= SEGMENT_BYTES
     }
 
     /// Makes the records survive the end of the process. After an error it can be called again.
     pub fn write(&mut self) -> io::Result<()> {
-        if self.written == self.unsynced.len() {
+        if self.written == self.unsynced.bytes() {
             return Ok(());
         }
-        let records = self.unsynced.len();
-        record::encode(&mut self.unsynced, self.salt, self.end, &[[]]);
+        let records = self.unsynced.bytes();
+        self.unsynced.push(self.salt, self.end, &[]);
         let result = self.write_unwritten(self.end - records as u64);
-        self.unsynced.truncate(records);
+        self.unsynced.pop_end_mark();
         result?;
         self.written = records;
         Ok(())
@@ -102,11 +106,12 @@ impl Segments {
         self.has_new_names |= self.open.is_none();
         let create = || self.catalog.create(address, self.salt).map(|(file, entry)| Open { file, entry });
         let open = self.open.take().map_or_else(create, Ok)?;
-        let (offset, open, new) =
-            (address - open.entry.start, self.open.insert(open), &self.unsynced[self.written..]);
-        open.file.write_all_at(new, offset + self.written as u64)?;
-        let end = offset + self.unsynced.len() as u64;
-        if end > open.entry.bytes && new.len() < AHEAD_BYTES / 8 {
+        let (offset, open) = (address - open.entry.start, self.open.insert(open));
+        for (at, piece) in self.unsynced.pieces(self.written) {
+            open.file.write_all_at(piece, offset + at as u64)?;
+        }
+        let end = offset + self.unsynced.bytes() as u64;
+        if end > open.entry.bytes && self.unsynced.bytes() - self.written < AHEAD_BYTES / 8 {
             // A disk without space for the zeros may still have some for records.
             // One large write would make one large page of the cache, all of which counts as dirty after each small record.
             let mut pages = (end..end + AHEAD_BYTES as u64).step_by(PAGE_BYTES);
@@ -126,7 +131,6 @@ impl Segments {
             open.entry.end = self.end;
             self.catalog.push(open.entry);
             self.unsynced.clear();
-            self.unsynced.shrink_to(1 << 20);
         }
         if self.has_new_names {
             self.catalog.sync_names()?;
@@ -147,7 +151,7 @@ impl Segments {
     pub fn clear(&mut self) -> io::Result<()> {
         self.open.iter().for_each(|open| self.catalog.push(open.entry));
         self.close();
-        (self.unsynced, self.written) = (Vec::new(), 0);
+        (self.unsynced, self.written) = (Unsynced::default(), 0);
         self.catalog.clear()
     }
 }

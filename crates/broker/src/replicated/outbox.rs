@@ -147,6 +147,8 @@ pub(crate) struct Outbox {
     send_at: Option<Now>,
     /// The frame of the last message, until its publisher is known.
     staged: Vec<u8>,
+    /// A large message, whose payload is the rest of that frame.
+    staged_large: Option<Message>,
     /// Counts the messages that were staged.
     pub staged_count: u64,
     /// Sizes of the unconfirmed batches, and their sum.
@@ -326,17 +328,29 @@ impl Outbox {
         self.staged_count += 1;
     }
 
+    /// The same for the frame that consists of `head` and a large message.
+    pub fn stage_shared(&mut self, head: &[u8], message: &Message) {
+        let bytes = message.as_bytes();
+        self.stage([head, &bytes[..bytes.len() - message.payload().len()]]);
+        self.staged_large = Some(message.clone());
+    }
+
     /// Requests the staged message; without one, only that its packet identifier is noted. Returns false if the outbox is full.
     pub fn publish(&mut self, by: Publisher) -> bool {
         let has_capacity = self.admits_messages();
         if has_capacity {
-            codec::put(&mut self.batch.requests, &Request::Publish { by, frame: Raw(&self.staged) });
+            let out = &mut self.batch.requests;
+            match &self.staged_large {
+                Some(large) => run::put_messages(out, by, &self.staged, std::iter::once(large.payload())),
+                None => codec::put(out, &Request::Publish { by, frame: Raw(&self.staged) }),
+            }
             self.unstage();
         }
         has_capacity
     }
 
     pub fn unstage(&mut self) {
+        self.staged_large = None;
         self.staged.clear();
         self.staged.shrink_to(64 << 10);
     }
@@ -397,7 +411,8 @@ impl Outbox {
     }
 
     pub fn is_full(&self) -> bool {
-        self.held_bytes() + self.staged.len() > BYTES_MAX
+        let large = self.staged_large.as_ref().map_or(0, |large| large.payload().len());
+        self.held_bytes() + self.staged.len() + large > BYTES_MAX
     }
 
     fn held_bytes(&self) -> usize {

@@ -235,7 +235,7 @@ impl Replica {
     }
 
     /// Takes the frame of an [`Effect::Send`] of another node.
-    pub fn receive(&mut self, from: NodeKey, frame: &[u8], now: Now) {
+    pub fn receive(&mut self, from: NodeKey, frame: &Bytes, now: Now) {
         self.group.receive(from, frame, now);
     }
 

@@ -2,6 +2,7 @@
 //! frame each.
 
 use cluster::Stamp;
+use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::packet::Publish;
 use mqtt::session::EncodeCache;
 use mqtt::{MessageRef, QoS, Reason};
@@ -18,6 +19,9 @@ use crate::frame::{self, Head, Reach};
 use crate::groups::{GroupTargets, Pick, Publisher, choose};
 use crate::routes::Destination;
 use crate::targets::{RouteCache, Targets};
+
+/// Size from which a sibling shard gets a payload by reference. It would make a buffer for the message anyway.
+const SHARED_BYTES_MIN: usize = 2 << 10;
 
 /// Picks of group members at other destinations: the destination, the position of the group, and the member.
 pub(super) type RemotePicks = SmallVec<[(Destination, usize, Pick); 4]>;
@@ -166,10 +170,10 @@ impl Shard {
             picks.iter().for_each(|(to, ..)| report_forwarded(message, &[*to], NextHop::Peer, fx));
         }
         if absent.is_empty() || message.qos == QoS::AtMostOnce {
-            self.send_frames(message, head, destinations, groups, &picks, fx);
+            self.send_frames((message, cache), head, destinations, groups, &picks, fx);
         } else {
             let all: SmallVec<[Destination; 8]> = destinations.iter().chain(&*absent).copied().collect();
-            self.send_frames(message, head, &all, groups, &picks, fx);
+            self.send_frames((message, cache), head, &all, groups, &picks, fx);
             for destination in absent.iter().filter(|destination| !destination.is_log()) {
                 self.count_queued(*destination, message, fx);
             }
@@ -199,7 +203,7 @@ impl Shard {
     /// Sends one frame to each destination that has plain subscribers or picked members. Without picks all destinations get the same frame.
     pub(super) fn send_frames(
         &mut self,
-        message: &MessageRef<'_>,
+        (message, cache): (&MessageRef<'_>, &mut EncodeCache),
         head: Head,
         destinations: &[Destination],
         groups: &[GroupTargets],
@@ -210,7 +214,7 @@ impl Shard {
             return;
         }
         let mut bytes = std::mem::take(&mut self.buffers.frame);
-        if picks.is_empty() {
+        if picks.is_empty() && message.payload.len() < SHARED_BYTES_MIN {
             frame::begin(&mut bytes, head);
             message.encode_head(&mut bytes);
             for destination in destinations {
@@ -232,8 +236,16 @@ impl Shard {
             for (_, group, pick) in picks.iter().filter(|(p, ..)| *p == destination) {
                 frame::pick(&mut bytes, &groups[*group].name, &groups[*group].filter, *pick);
             }
-            message.encode_head(&mut bytes);
-            self.send_frame(destination, [&bytes, message.payload], fx);
+            let shared_bytes_min = if destination.is_peer() { IN_PLACE_BYTES_MIN } else { SHARED_BYTES_MIN };
+            if message.payload.len() < shared_bytes_min {
+                message.encode_head(&mut bytes);
+                self.send_frame(destination, [&bytes, message.payload], fx);
+            } else if destination == Destination::LOG {
+                self.outbox.stage_shared(&bytes, cache.shared_message(message));
+            } else {
+                fx.forward_shared(destination, &bytes, cache.shared_message(message));
+                self.stats.messages_forward += u64::from(destination.is_peer());
+            }
         }
         self.buffers.frame = bytes;
     }

@@ -3,7 +3,7 @@
 
 use mqtt::message::EncodedMessage;
 use mqtt::session::EncodeCache;
-use mqtt::{MessageRef, QoS};
+use mqtt::{Message, MessageRef, QoS};
 use smallvec::SmallVec;
 
 use super::Shard;
@@ -18,8 +18,32 @@ use crate::routes::Destination;
 impl Shard {
     /// Takes a frame that the destination `from` has sent.
     pub fn forwarded(&mut self, from: Destination, bytes: &[u8], fx: &mut impl Effects) {
-        let parsed = frame::parse(bytes)
-            .and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
+        self.take_frame(from, frame::parse(bytes), None, fx);
+    }
+
+    /// The same for the frame that consists of `head` and a message. Its subscribers get that buffer.
+    pub fn forwarded_shared(
+        &mut self,
+        from: Destination,
+        head: &[u8],
+        message: &Message,
+        fx: &mut impl Effects,
+    ) {
+        let mut frame = frame::parse(head);
+        frame.iter_mut().for_each(|frame| frame.message = message.as_bytes());
+        self.take_frame(from, frame, Some(message), fx);
+    }
+
+    #[inline(always)]
+    fn take_frame(
+        &mut self,
+        from: Destination,
+        frame: Option<Frame<'_>>,
+        shared: Option<&Message>,
+        fx: &mut impl Effects,
+    ) {
+        let parsed =
+            frame.and_then(|frame| EncodedMessage::check(frame.message).ok().map(|message| (frame, message)));
         let Some((frame, canonical)) = parsed else {
             self.stats.frames_bad += 1;
             return;
@@ -33,6 +57,9 @@ impl Shard {
             self.report_arrived(from, &message, fx);
         }
         let mut cache = self.take_cache();
+        if let Some(shared) = shared {
+            cache.set_message(shared.clone());
+        }
         let publication = frame.head.publication;
         self.publications.note(publication, fx.epoch().0 / 1000);
         let mut siblings: SmallVec<[Destination; 8]> = SmallVec::new();
@@ -100,7 +127,7 @@ impl Shard {
                 }
             }
         }
-        self.send_frames(message, frame.head, siblings, &groups, &picks, fx);
+        self.send_frames((message, cache), frame.head, siblings, &groups, &picks, fx);
     }
 
     /// The shard that has the member which another destination has picked, and the pick there. A sibling has picked within this shard

@@ -41,14 +41,14 @@ impl Shard {
         }
         let publication = self.publications.next();
         let head = Head { publication, reach: Reach::Picks(hops_left), retained: None, is_burst: false };
+        let mut cache = EncodeCache::with_message(message.clone());
         match candidate.own {
             Some(own) => {
-                let mut cache = EncodeCache::with_message(message.clone());
                 self.deliver_to_member(own, pick, &head, &view, &mut cache, fx);
             }
             None => {
                 let picks = RemotePicks::from_elem((candidate.destination, 0, pick), 1);
-                self.send_frames(&view, head, &[], &[group], &picks, fx);
+                self.send_frames((&view, &mut cache), head, &[], &[group], &picks, fx);
             }
         }
     }

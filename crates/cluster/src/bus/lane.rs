@@ -7,16 +7,20 @@
 //! number ([`ACK`]). Frames without an acknowledgement are kept and sent again on the next connection. While both ends
 //! run, a broken connection therefore neither loses nor duplicates frames, within the limits of the lane.
 //!
-//! All outgoing frames lie in one buffer: `[sent, not acknowledged …
-//! not sent …]`. The acknowledgement for the other direction has a buffer of its own and is sent between two frames. It
-//! is updated while it waits, so that a peer that sends but never reads cannot make it grow. No memory is allocated per
-//! frame.
+//! All outgoing frames lie in one queue: `[sent, not acknowledged … not sent …]`. The acknowledgement for the other
+//! direction has a buffer of its own and is sent between two frames. It is updated while it waits, so that a peer that
+//! sends but never reads cannot make it grow. No memory is allocated per small frame.
+
+mod frame_queue;
 
 use std::cmp::Ordering;
+
+use bytes::Bytes;
 
 use crate::id::Incarnation;
 use crate::now::Now;
 use crate::wire::Reader;
+use frame_queue::FrameQueue;
 
 /// The lowest frame kind that users of a lane may use.
 pub const KIND_MIN: u8 = 16;
@@ -25,8 +29,7 @@ const RESUME: u8 = 1;
 const START: u8 = 2;
 
 const HEADER: usize = 5;
-/// Capacity that an empty buffer keeps: the buffer of outgoing frames, and that of a partly received frame. Each shard
-/// has a lane to each peer, and any of them may have had a backlog once.
+/// Capacity that the empty buffer of a partly received frame keeps. Each shard has a lane from each peer.
 const CAPACITY_KEPT: usize = 256 * 1024;
 /// Received bytes after which an acknowledgement is sent at once.
 const ACK_AFTER_BYTES: usize = 32 * 1024;
@@ -69,6 +72,17 @@ pub struct Resumed {
     pub fresh: bool,
     /// Number of own frames dropped because the other end is new.
     pub lost: u64,
+}
+
+/// A numbered frame that has partly arrived.
+#[derive(Debug, Clone, Copy)]
+pub struct Begun<'a> {
+    /// Its kind.
+    pub kind: u8,
+    /// The length of its whole body.
+    pub length: usize,
+    /// The beginning of its body.
+    pub body: &'a [u8],
 }
 
 /// The receiver of incoming frames.
@@ -121,11 +135,11 @@ pub struct Lane {
     greeting_written: usize,
     /// Outgoing frames. Frames before `start` are acknowledged, and bytes before `written` have been written to the
     /// socket.
-    buffer: Vec<u8>,
-    start: usize,
-    written: usize,
+    buffer: FrameQueue,
+    start: u64,
+    written: u64,
     /// Start of the frame that `written` lies in, or `written` itself between two frames.
-    edge: usize,
+    edge: u64,
     /// The acknowledgement that waits or is being written.
     ack: Vec<u8>,
     ack_written: usize,
@@ -156,7 +170,7 @@ impl Lane {
             connection: Connection::Down,
             greeting: Vec::new(),
             greeting_written: 0,
-            buffer: Vec::new(),
+            buffer: FrameQueue::default(),
             start: 0,
             written: 0,
             edge: 0,
@@ -234,7 +248,7 @@ impl Lane {
 
     /// Size of the frames that are not acknowledged yet.
     pub fn backlog(&self) -> usize {
-        self.buffer.len() - self.start
+        (self.buffer.end() - self.start) as usize
     }
 
     /// Number of frames that are not acknowledged yet.
@@ -276,18 +290,36 @@ impl Lane {
         length: usize,
         write: impl FnOnce(&mut Vec<u8>),
     ) -> Result<(), Full> {
+        self.admit(kind, length)?;
+        let out = self.buffer.buffer_for(HEADER + length);
+        let at = out.len();
+        header(out, kind, 0);
+        write(out);
+        let written = u32::try_from(out.len() - at - 4).unwrap_or(u32::MAX);
+        debug_assert!(written as usize <= length + 1, "the body does not exceed the announced length");
+        out[at..at + 4].copy_from_slice(&written.to_be_bytes());
+        Ok(())
+    }
+
+    /// Like [`Self::push`], for a body whose `tail` is not copied. The lane holds it until the frame is acknowledged.
+    pub fn push_shared(&mut self, kind: u8, head: &[u8], tail: Bytes) -> Result<(), Full> {
+        let length = head.len() + tail.len();
+        self.admit(kind, length)?;
+        let out = self.buffer.buffer_for(HEADER + head.len());
+        header(out, kind, length as u32);
+        out.extend_from_slice(head);
+        self.buffer.close_chunk(tail);
+        Ok(())
+    }
+
+    /// Counts a frame that is about to be queued, or refuses it.
+    #[inline]
+    fn admit(&mut self, kind: u8, length: usize) -> Result<(), Full> {
         debug_assert!(kind >= KIND_MIN, "lower kinds are reserved for the lane");
         if !self.has_capacity_for(length) || length >= self.limits.frame_bytes_max {
             self.stats.refused += 1;
             return Err(Full);
         }
-        self.compact();
-        let at = self.buffer.len();
-        header(&mut self.buffer, kind, 0);
-        write(&mut self.buffer);
-        let written = u32::try_from(self.buffer.len() - at - 4).unwrap_or(u32::MAX);
-        debug_assert!(written as usize <= length + 1, "the body does not exceed the announced length");
-        self.buffer[at..at + 4].copy_from_slice(&written.to_be_bytes());
         self.next += 1;
         self.stats.pushed += 1;
         Ok(())
@@ -297,32 +329,45 @@ impl Lane {
     /// [`Stats::missed`] unless it has received it.
     pub fn drop_oldest(&mut self) -> Option<u8> {
         let (kind, _) = self.frames().next().filter(|_| self.connection == Connection::Down)?;
-        self.start = self.end_of(self.start);
+        self.start = self.buffer.end_of(self.start);
         self.first += 1;
+        self.buffer.drop_before(self.start);
         self.rewind();
         Some(kind)
     }
 
     /// Kind and body of the frames that are not acknowledged yet, the oldest first.
-    pub fn frames(&self) -> impl Iterator<Item = (u8, &[u8])> {
-        let mut reader = Reader(&self.buffer[self.start..]);
-        std::iter::from_fn(move || {
-            let length = reader.u32()?;
-            reader.take(length as usize)?.split_first().map(|(kind, body)| (*kind, body))
-        })
+    /// The second piece of a body is the tail of [`Self::push_shared`].
+    pub fn frames(&self) -> impl Iterator<Item = (u8, [&[u8]; 2])> {
+        self.buffer.frames(self.start)
     }
 
     /// The next bytes for the socket. The caller reports with [`Self::wrote`] how many were written, before any other
     /// call, and then asks again.
     pub fn to_write(&self) -> &[u8] {
-        match self.connection {
-            Connection::Down => &[],
-            _ if self.greeting_written < self.greeting.len() => &self.greeting[self.greeting_written..],
-            Connection::Resuming => &[],
-            Connection::Up if self.is_writing_ack() => &self.ack[self.ack_written..],
-            Connection::Up if !self.ack.is_empty() => &self.buffer[self.written..self.end_of(self.edge)],
-            Connection::Up => &self.buffer[self.written..],
-        }
+        self.pieces().next().unwrap_or_default()
+    }
+
+    /// Like [`Self::to_write`], with the pieces that may follow in the same write.
+    pub fn pieces(&self) -> impl Iterator<Item = &[u8]> {
+        let (own, end) = match self.connection {
+            Connection::Down => (None, 0),
+            _ if self.greeting_written < self.greeting.len() => {
+                (Some(&self.greeting[self.greeting_written..]), 0)
+            }
+            Connection::Resuming => (None, 0),
+            Connection::Up if self.is_writing_ack() => (Some(&self.ack[self.ack_written..]), 0),
+            Connection::Up if !self.ack.is_empty() => (None, self.buffer.end_of(self.edge)),
+            Connection::Up => (None, self.buffer.end()),
+        };
+        own.into_iter().chain(self.buffer.pieces(self.written..end))
+    }
+
+    /// Whether there are bytes for the socket.
+    #[inline]
+    pub fn has_output(&self) -> bool {
+        (self.is_up() && (self.written < self.buffer.end() || !self.ack.is_empty()))
+            || (self.connection != Connection::Down && self.greeting_written < self.greeting.len())
     }
 
     /// Whether the acknowledgement is to be written now: there is one, and no frame is partly written.
@@ -330,14 +375,25 @@ impl Lane {
         !self.ack.is_empty() && self.written == self.edge
     }
 
-    /// The end of the frame that begins at `at`.
-    fn end_of(&self, at: usize) -> usize {
-        Reader(&self.buffer[at..]).u32().map_or(self.buffer.len(), |length| at + 4 + length as usize)
-    }
-
     /// Number of bytes held of a partly received frame.
     pub fn unfinished(&self) -> usize {
         self.partial.len()
+    }
+
+    /// The partly received frame. The caller may read its rest into another buffer, and then call [`Self::complete_begun`].
+    pub fn begun(&self) -> Option<Begun<'_>> {
+        let (&[length @ .., kind], body) = self.partial.split_first_chunk::<HEADER>()?;
+        let length = (u32::from_be_bytes(length) as usize).checked_sub(1)?;
+        (kind >= KIND_MIN && self.is_up() && self.started).then_some(Begun { kind, length, body })
+    }
+
+    /// Counts the frame of [`Self::begun`] as received. `take` gets the beginning of its body. [`Self::receive`] has to follow,
+    /// with the bytes behind the frame.
+    pub fn complete_begun(&mut self, now: Now, take: impl FnOnce(&[u8])) {
+        let Some(Begun { length, body, .. }) = self.begun() else { return };
+        take(body);
+        self.partial.clear();
+        self.count_received(HEADER + length, now);
     }
 
     /// Reports that the socket has accepted this many bytes of [`Self::to_write`].
@@ -359,14 +415,14 @@ impl Lane {
             }
             return;
         }
-        self.written += bytes;
-        debug_assert!(self.written <= self.buffer.len());
-        if self.written == self.buffer.len() {
+        self.written += bytes as u64;
+        debug_assert!(self.written <= self.buffer.end());
+        if self.written == self.buffer.end() {
             // The common case, without a scan for the last frame boundary.
             self.edge = self.written;
         }
         while self.edge < self.written {
-            let end = self.end_of(self.edge);
+            let end = self.buffer.end_of(self.edge);
             if end > self.written {
                 break;
             }
@@ -479,12 +535,7 @@ impl Lane {
                 Ok(())
             }
             (KIND_MIN.., Connection::Up) if self.started => {
-                self.received += 1;
-                self.unacknowledged_bytes += frame.len();
-                self.stats.received += 1;
-                if self.ack_at.is_none() {
-                    self.ack_at = Some(now.at + ACK_AFTER);
-                }
+                self.count_received(frame.len(), now);
                 sink.frame(kind, body);
                 Ok(())
             }
@@ -492,6 +543,14 @@ impl Lane {
             (START..KIND_MIN, Connection::Up) if kind != START => Ok(()),
             _ => Err(LaneError::Malformed),
         }
+    }
+
+    #[inline]
+    fn count_received(&mut self, bytes: usize, now: Now) {
+        self.received += 1;
+        self.unacknowledged_bytes += bytes;
+        self.stats.received += 1;
+        self.ack_at.get_or_insert(now.at + ACK_AFTER);
     }
 
     fn resume(&mut self, body: &[u8], sink: &mut impl Sink) -> Result<(), LaneError> {
@@ -516,7 +575,7 @@ impl Lane {
                 self.epoch = self.epoch.wrapping_add(1);
                 return Err(LaneError::Malformed);
             }
-            self.edge = self.buffer.len();
+            self.edge = self.buffer.end();
             self.release(received);
         }
         self.written = self.start;
@@ -533,17 +592,9 @@ impl Lane {
     fn drop_frames(&mut self) -> u64 {
         let lost = self.next - self.first;
         self.stats.lost += lost;
-        self.clear();
-        self.first = self.next;
+        (self.written, self.edge) = (self.buffer.end(), self.buffer.end());
+        self.release(self.next);
         lost
-    }
-
-    fn clear(&mut self) {
-        self.buffer.clear();
-        self.buffer.shrink_to(CAPACITY_KEPT);
-        self.start = 0;
-        self.written = 0;
-        self.edge = 0;
     }
 
     fn start(&mut self, body: &[u8]) -> Result<(), LaneError> {
@@ -561,25 +612,15 @@ impl Lane {
 
     /// Drops the written frames with numbers below `count`.
     fn release(&mut self, count: u64) {
+        if count == self.next && self.edge == self.buffer.end() {
+            // The common case, without a scan of the frames.
+            (self.start, self.first) = (self.edge, count);
+        }
         while self.start < self.edge && self.first < count {
-            self.start = self.end_of(self.start);
+            self.start = self.buffer.end_of(self.start);
             self.first += 1;
         }
-        if self.start == self.buffer.len() {
-            self.clear();
-        }
-    }
-
-    /// Moves the kept bytes to the front once at least half of the buffer is dead. Each byte is thus moved at most once
-    /// per byte sent.
-    fn compact(&mut self) {
-        if self.start > 64 * 1024 && self.start >= self.buffer.len() / 2 {
-            self.buffer.drain(..self.start);
-            self.buffer.shrink_to(CAPACITY_KEPT.max(2 * self.buffer.len()));
-            self.written -= self.start;
-            self.edge -= self.start;
-            self.start = 0;
-        }
+        self.buffer.drop_before(self.start);
     }
 }
 

@@ -127,6 +127,11 @@ impl EncodeCache {
         self.message.get_or_insert_with(|| encoded.to_message())
     }
 
+    /// Gives the cache the buffer of its message.
+    pub fn set_message(&mut self, message: Message) {
+        self.message = Some(message);
+    }
+
     pub(super) fn message(&self) -> Option<&Message> {
         self.message.as_ref()
     }

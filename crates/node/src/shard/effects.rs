@@ -19,6 +19,7 @@ use platform::disk::Callback;
 use super::Shared;
 use super::denials::DenialTable;
 use super::disconnects::{self, BadPacket};
+use super::frame_batch::FrameBatch;
 use super::history::{History, PastEvent, What};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
@@ -68,10 +69,10 @@ pub struct ShardEffects {
     /// Empty buffers for outputs.
     spare_buffers: Vec<Vec<u8>>,
     pub(super) lanes: Lanes,
-    /// Frames for each sibling shard. Each frame has its length (u32) before it.
-    batches: Vec<Vec<u8>>,
+    /// Frames for each sibling shard.
+    batches: Vec<FrameBatch>,
     /// Buffers of batches that siblings have sent. Two shards that forward to each other pass the same few back and forth.
-    spare_batches: Vec<Vec<u8>>,
+    spare_batches: Vec<FrameBatch>,
     /// Whether more than [`SIBLING_BYTES_MANY`] wait for some sibling.
     pub(super) siblings_are_behind: bool,
     pub(super) notes: Vec<Note>,
@@ -96,7 +97,7 @@ impl ShardEffects {
         destination: Destination,
         lanes: Lanes,
     ) -> ShardEffects {
-        let batches = siblings.iter().map(|_| Vec::new()).collect();
+        let batches = siblings.iter().map(|_| FrameBatch::default()).collect();
         let denials = DenialTable::new(siblings.len());
         let history = History::new(siblings.len());
         ShardEffects {
@@ -213,12 +214,26 @@ impl ShardEffects {
         self.mark(ConnId(at));
     }
 
+    /// Returns the batch for the next frame to a sibling; `None` if that is too far behind.
+    #[inline]
+    fn batch_for(&mut self, sibling: Destination) -> Option<&mut FrameBatch> {
+        let shard = usize::from(sibling.number());
+        let (waiting, batch) = (self.siblings[shard].sender.bytes_waiting(), &mut self.batches[shard]);
+        self.siblings_are_behind |= waiting + batch.bytes() > SIBLING_BYTES_MANY;
+        if batch.capacity() == 0
+            && let Some(spare) = self.spare_batches.pop()
+        {
+            *batch = spare;
+        }
+        (waiting <= SIBLING_BYTES_MAX).then_some(batch)
+    }
+
     /// Drops a frame for a destination that is too far behind.
     #[cold]
-    fn drop_frame(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+    fn drop_frame(&mut self, destination: Destination, message: Option<MessageRef<'_>>) {
         self.traffic.dropped += 1;
         let peer = destination.is_peer().then(|| self.interest().node_key(destination));
-        self.dropped(broker::frame_message(frame).as_ref(), peer, DropReason::LaneFull);
+        self.dropped(message.as_ref(), peer, DropReason::LaneFull);
     }
 
     /// Counts and reports a message that the driver drops while the machine runs.
@@ -270,7 +285,7 @@ impl ShardEffects {
         for (shard, batch) in self.batches.iter_mut().enumerate() {
             if !batch.is_empty() {
                 let frames = std::mem::take(batch);
-                let bytes = frames.len();
+                let bytes = frames.bytes();
                 let read_at = self.latency.turn_began();
                 let message = ShardMessage::Forwards { from: self.destination, frames, read_at };
                 self.siblings[shard].sender.send_sized(message, bytes);
@@ -283,10 +298,9 @@ impl ShardEffects {
         (0..self.batches.len()).filter(|shard| !self.batches[*shard].is_empty()).collect()
     }
 
-    /// Keeps the buffer of a sibling's batch for later use.
-    pub(super) fn recycle_batch(&mut self, mut frames: Vec<u8>) {
+    /// Keeps the emptied batch of a sibling for later use.
+    pub(super) fn recycle_batch(&mut self, frames: FrameBatch) {
         if frames.capacity() <= SPARE_BATCH_BYTES_MAX && self.spare_batches.len() < SPARE_BATCHES_MAX {
-            frames.clear();
             self.spare_batches.push(frames);
         }
     }
@@ -403,30 +417,27 @@ impl Effects for ShardEffects {
     }
 
     fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
-        if destination.is_peer() {
+        let is_taken = if destination.is_peer() {
             self.traffic.forwarded += 1;
-            if !self.lanes.push(destination, frame) {
-                self.drop_frame(destination, frame);
-            }
-            return;
+            self.lanes.push(destination, frame)
+        } else {
+            self.batch_for(destination).map(|batch| batch.push(frame)).is_some()
+        };
+        if !is_taken {
+            self.drop_frame(destination, broker::frame_message(frame));
         }
-        let shard = usize::from(destination.number());
-        let waiting = self.siblings[shard].sender.bytes_waiting();
-        if waiting > SIBLING_BYTES_MAX {
-            self.drop_frame(destination, frame);
-            return;
+    }
+
+    fn forward_shared(&mut self, destination: Destination, head: &[u8], message: &Message) {
+        let is_taken = if destination.is_peer() {
+            self.traffic.forwarded += 1;
+            self.lanes.push_shared(destination, head, message)
+        } else {
+            self.batch_for(destination).map(|batch| batch.push_shared(head, message.clone())).is_some()
+        };
+        if !is_taken {
+            self.drop_frame(destination, Some(message.view()));
         }
-        let frames = &mut self.batches[shard];
-        self.siblings_are_behind |= waiting + frames.len() > SIBLING_BYTES_MANY;
-        if frames.capacity() == 0
-            && let Some(buffer) = self.spare_batches.pop()
-        {
-            *frames = buffer;
-        }
-        let length = frame[0].len() + frame[1].len();
-        frames.reserve(4 + length);
-        frames.extend_from_slice(&(length as u32).to_be_bytes());
-        frame.iter().for_each(|piece| frames.extend_from_slice(piece));
     }
 
     fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {

@@ -3,33 +3,33 @@
 
 mod absence;
 mod data_lane;
-
-use std::io::{self, Read};
+mod kinds;
+mod reader;
 
 use broker::routes::Destination;
-use cluster::bus::lane::{KIND_MIN, Lane, Limits, Sink};
+use cluster::bus::lane::{Full, Lane, Limits};
 use cluster::{Incarnation, NodeId};
+use consensus::Bytes;
 use mio::{Interest, Registry, Token};
+use mqtt::Message;
+use mqtt::message::IN_PLACE_BYTES_MIN;
 use net::wire::Wire;
 
+use super::frame_batch::FrameBatch;
 use absence::Dropped;
 use data_lane::DataLane;
+use kinds::{ALIVE, FORWARD, REPLICA};
+use reader::{Frames, LaneReader};
 
-/// Kind of a frame with a forwarded message.
-const FORWARD: u8 = KIND_MIN;
-/// Kind of an empty frame that only asks for an acknowledgement, as a sign of life.
-const ALIVE: u8 = KIND_MIN + 1;
-/// Kind of a frame between the replicas of the sessions.
-const REPLICA: u8 = KIND_MIN + 2;
 /// Maximum bytes that a lane keeps until its peer acknowledges them.
 const LIMITS: Limits = Limits { buffer_bytes_max: 32 << 20, frame_bytes_max: 64 << 20 };
 /// Publishers to a peer are paused while its connected lane has less capacity than this. A lane with this much capacity takes any message.
 const FREE_BYTES_MIN: usize = LIMITS.buffer_bytes_max / 4;
 /// Frames of the replica up to this size go into a lane that is half full too: heartbeats and votes are among them.
 const REPLICA_SMALL_BYTES: usize = 4 << 10;
-/// Maximum bytes read from a lane in one turn.
-const READ_BYTES: usize = 256 << 10;
-/// Maximum size of the buffer for received frames that is kept from turn to turn.
+/// Maximum bytes of one read from a lane.
+const READ_BYTES: usize = 272 << 10;
+/// Maximum size of the buffers for received frames that are kept from turn to turn.
 const RECEIVED_BUFFER_MAX: usize = 1 << 20;
 /// Maximum incoming lanes of one peer. A peer has one for each of its shards.
 const PEER_LANES_MAX: usize = 256;
@@ -50,7 +50,7 @@ pub struct Lanes {
     /// Bytes from and to other nodes since the start.
     bytes: LaneBytes,
     /// Frames for the replica that have come in this turn, with their senders.
-    replica_frames: Vec<(NodeId, Vec<u8>)>,
+    replica_frames: Vec<(NodeId, Bytes)>,
     /// Frames of this turn for members of shared groups on peers that are down.
     orphans: Vec<(Destination, Vec<u8>)>,
     dropped: Dropped,
@@ -94,46 +94,21 @@ impl LaneMetrics {
 /// Frames of peers that were read in a turn. They are handled after all lanes have been read.
 #[derive(Default)]
 pub struct ReceivedFrames {
-    /// The frames, each with its length (u32) before it.
-    bytes: Vec<u8>,
-    /// The sender and the end of each run of frames.
-    runs: Vec<(Destination, usize)>,
+    runs: Vec<(Destination, FrameBatch)>,
+    spare: Vec<FrameBatch>,
 }
 
 impl ReceivedFrames {
-    /// Returns the frames of each peer in turn.
-    pub fn runs(&self) -> impl Iterator<Item = (Destination, &[u8])> {
-        let mut start = 0;
-        self.runs
-            .iter()
-            .map(move |(peer, end)| (*peer, &self.bytes[std::mem::replace(&mut start, *end)..*end]))
-    }
-
-    /// Removes the frames. The buffer is kept unless it is very large.
-    pub fn clear(&mut self) {
-        self.runs.clear();
-        self.bytes.clear();
-        if self.bytes.capacity() > RECEIVED_BUFFER_MAX {
-            self.bytes = Vec::new();
-        }
-    }
-}
-
-/// Collects the frames of a lane.
-struct Frames<'a> {
-    forwarded: &'a mut Vec<u8>,
-    from: Option<NodeId>,
-    replica: &'a mut Vec<(NodeId, Vec<u8>)>,
-}
-
-impl Sink for Frames<'_> {
-    fn frame(&mut self, kind: u8, body: &[u8]) {
-        // Frames of a kind that only later versions know are skipped.
-        if kind == FORWARD {
-            self.forwarded.extend_from_slice(&(body.len() as u32).to_be_bytes());
-            self.forwarded.extend_from_slice(body);
-        } else if kind == REPLICA {
-            self.replica.extend(self.from.map(|from| (from, body.to_vec())));
+    /// Lets `handle` empty the batch of each lane in turn. A few buffers are kept.
+    #[inline]
+    pub fn drain(&mut self, mut handle: impl FnMut(Destination, &mut FrameBatch)) {
+        for (peer, mut frames) in self.runs.drain(..) {
+            handle(peer, &mut frames);
+            if self.spare.iter().chain([&frames]).map(FrameBatch::capacity).sum::<usize>()
+                <= RECEIVED_BUFFER_MAX
+            {
+                self.spare.push(frames);
+            }
         }
     }
 }
@@ -156,27 +131,46 @@ impl Lanes {
 
     /// Queues a frame for a peer. Returns false if there is no lane, or no capacity in it.
     pub fn push(&mut self, peer: Destination, frame: [&[u8]; 2]) -> bool {
+        self.push_by(peer, frame, |lane| lane.push_pieces(FORWARD, frame))
+    }
+
+    /// The same for the frame that consists of `head` and a message, which is written from its own buffer.
+    pub fn push_shared(&mut self, peer: Destination, head: &[u8], message: &Message) -> bool {
+        let tail = Bytes::from_owner(message.clone());
+        self.push_by(peer, [head, message.as_bytes()], |lane| lane.push_shared(FORWARD, head, tail))
+    }
+
+    #[inline]
+    fn push_by(
+        &mut self,
+        peer: Destination,
+        frame: [&[u8]; 2],
+        push: impl FnOnce(&mut Lane) -> Result<(), Full>,
+    ) -> bool {
         let Some(at) = self.outgoing(peer) else { return false };
-        let lane = &mut self.lanes[at];
-        if lane.wire.is_none() {
-            return self.push_unconnected(at, frame);
+        if self.lanes[at].wire.is_none() {
+            self.prepare_unconnected(at, frame);
         }
-        let is_taken = lane.lane.push_pieces(FORWARD, frame).is_ok();
+        let lane = &mut self.lanes[at];
+        let is_taken = push(&mut lane.lane).is_ok();
         self.is_full |= lane.is_full();
         is_taken
     }
 
     /// Queues a frame of the replica, which repeats what is lost. So it neither waits for a connection nor fills a slow one.
-    pub fn push_replica_frame(&mut self, peer: Destination, frame: &[u8]) {
+    pub fn push_replica_frame(&mut self, peer: Destination, frame: Vec<u8>) {
         let Some(lane) = self.outgoing(peer).map(|at| &mut self.lanes[at]) else { return };
         if lane.wire.is_some()
             && (frame.len() <= REPLICA_SMALL_BYTES || lane.lane.capacity() >= 2 * FREE_BYTES_MIN)
         {
-            let _ = lane.lane.push(REPLICA, frame);
+            let _ = match frame.len() {
+                ..IN_PLACE_BYTES_MIN => lane.lane.push(REPLICA, &frame),
+                _ => lane.lane.push_shared(REPLICA, &[], frame.into()),
+            };
         }
     }
 
-    pub fn take_replica_frames(&mut self) -> Vec<(NodeId, Vec<u8>)> {
+    pub fn take_replica_frames(&mut self) -> Vec<(NodeId, Bytes)> {
         std::mem::take(&mut self.replica_frames)
     }
 
@@ -254,7 +248,7 @@ impl Lanes {
         let at = self.outgoing_or_new(peer);
         // A peer sends only acknowledgements on this lane.
         !self.renew(at, made.incarnation)
-            || self.attach(at, made.wire, &made.rest, registry, now, &mut Vec::new())
+            || self.attach(at, made.wire, &made.rest, registry, now, &mut FrameBatch::default())
     }
 
     /// Attaches a new connection to a peer's lane. Frames that came with it are appended to `frames`.
@@ -263,7 +257,7 @@ impl Lanes {
         lane_in: super::message::LaneIn,
         registry: &Registry,
         now: cluster::Now,
-        frames: &mut Vec<u8>,
+        frames: &mut FrameBatch,
     ) {
         let super::message::LaneIn { peer, node, incarnation, lane, wire, rest } = lane_in;
         let known = self
@@ -298,6 +292,8 @@ impl Lanes {
             name: String::new(),
             absence: None,
             wire: None,
+            reader: LaneReader::default(),
+            has_ended: false,
             readable: false,
             writable: false,
             token,
@@ -314,7 +310,7 @@ impl Lanes {
         rest: &[u8],
         registry: &Registry,
         now: cluster::Now,
-        frames: &mut Vec<u8>,
+        frames: &mut FrameBatch,
     ) -> bool {
         let lane = &mut self.lanes[at];
         let interest = Interest::READABLE | Interest::WRITABLE;
@@ -324,7 +320,8 @@ impl Lanes {
         }
         lane.lane.disconnected();
         lane.lane.connected();
-        (lane.readable, lane.writable) = (true, true);
+        (lane.readable, lane.writable, lane.has_ended) = (true, true, false);
+        lane.reader = LaneReader::default();
         lane.wire = Some(wire);
         let mut sink = Frames { forwarded: frames, from: lane.sender(), replica: &mut self.replica_frames };
         if let Err(why) = lane.lane.receive(rest, now, &mut sink) {
@@ -357,6 +354,13 @@ impl Lanes {
         }
     }
 
+    /// Notes that the peer has closed a lane's socket. The end may come together with the last bytes, and no later event repeats it.
+    pub fn note_end(&mut self, token: usize) {
+        if let Some(lane) = self.lanes.get_mut(token - self.first_token) {
+            (lane.readable, lane.has_ended) = (true, true);
+        }
+    }
+
     /// Reads all lanes that have input. Without `with_frames` only acknowledgements are read. Returns whether there is more.
     pub fn read(
         &mut self,
@@ -366,40 +370,26 @@ impl Lanes {
         lost: &mut Vec<Destination>,
         alive: &mut Vec<Destination>,
     ) -> bool {
+        let has_input =
+            |lane: &DataLane| lane.readable && lane.wire.is_some() && (with_frames || lane.from.is_none());
+        if !self.is_full && !self.lanes.iter().any(|(_, lane)| has_input(lane)) {
+            return false;
+        }
         let mut more = false;
         self.buffer.resize(READ_BYTES, 0);
         let waiting = self.waiting();
-        for (at, lane) in &mut self.lanes {
-            if waiting.contains(&at) || (lane.from.is_some() && !with_frames) {
-                continue;
+        for (_, lane) in self.lanes.iter_mut().filter(|(at, lane)| has_input(lane) && !waiting.contains(at)) {
+            let (mut batch, before) = (received.spare.pop().unwrap_or_default(), self.bytes.received);
+            let mut frames =
+                Frames { forwarded: &mut batch, from: lane.sender(), replica: &mut self.replica_frames };
+            let outcome = lane.read(&mut self.buffer, now, &mut frames, &mut self.bytes.received);
+            if self.bytes.received > before && std::mem::take(&mut lane.is_alive_asked) {
+                alive.push(lane.peer);
             }
-            let Some(wire) = lane.wire.as_mut().filter(|_| lane.readable) else { continue };
-            let before = received.bytes.len();
-            let outcome = match wire.read(&mut self.buffer) {
-                Ok(0) => Err(io::ErrorKind::UnexpectedEof.into()),
-                Ok(count) => {
-                    self.bytes.received += count as u64;
-                    if std::mem::take(&mut lane.is_alive_asked) {
-                        alive.push(lane.peer);
-                    }
-                    let mut sink = Frames {
-                        forwarded: &mut received.bytes,
-                        from: lane.sender(),
-                        replica: &mut self.replica_frames,
-                    };
-                    lane.lane.receive(&self.buffer[..count], now, &mut sink).map_err(|why| {
-                        lane.log_protocol_error(why);
-                        io::ErrorKind::InvalidData.into()
-                    })
-                }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    lane.readable = false;
-                    Ok(())
-                }
-                Err(e) => Err(e),
-            };
-            if received.bytes.len() > before {
-                received.runs.push((lane.peer, received.bytes.len()));
+            if batch.is_empty() {
+                received.spare.push(batch);
+            } else {
+                received.runs.push((lane.peer, batch));
             }
             more |= lane.readable;
             if outcome.is_err() {
@@ -414,7 +404,7 @@ impl Lanes {
     /// Returns the lanes that must wait until another lane of the same peer has completed a large frame. So incomplete frames of
     /// one peer need little more memory than one frame.
     fn waiting(&self) -> Vec<usize> {
-        let unfinished = |l: &DataLane| if l.from.is_some() { l.lane.unfinished() } else { 0 };
+        let unfinished = |l: &DataLane| if l.from.is_some() { l.reader.unfinished(&l.lane) } else { 0 };
         if self.lanes.iter().map(|(_, l)| unfinished(l)).sum::<usize>() <= PEER_UNFINISHED_MAX {
             return Vec::new();
         }
@@ -436,7 +426,7 @@ impl Lanes {
                 continue;
             }
             lane.lane.expire(now);
-            if lane.write(&mut self.bytes.sent).is_err() {
+            if lane.has_output() && lane.write(&mut self.bytes.sent).is_err() {
                 lane.disconnected(lost);
             }
         }
@@ -506,7 +496,7 @@ mod tests {
         lane.receive(
             &said,
             cluster::Now::new(0, 0),
-            &mut Frames { forwarded: &mut Vec::new(), from: None, replica: &mut Vec::new() },
+            &mut Frames { forwarded: &mut FrameBatch::default(), from: None, replica: &mut Vec::new() },
         )
         .expect("sound");
         assert_eq!(lane.unfinished(), bytes);
@@ -561,7 +551,7 @@ mod tests {
         assert!(own.connected_out(peer, lane_out, poll.registry(), now));
         let lane_in =
             crate::shard::message::LaneIn { peer, node, incarnation, lane: 0, wire: there, rest: Vec::new() };
-        other.connected_in(lane_in, poll.registry(), now, &mut Vec::new());
+        other.connected_in(lane_in, poll.registry(), now, &mut FrameBatch::default());
         // Counts the frames that arrive while both sides have many turns.
         let mut frames = |with_frames: bool| {
             let mut received = ReceivedFrames::default();
@@ -573,7 +563,7 @@ mod tests {
                 }
                 own.push(peer, [b"fra", b"me"]);
             }
-            received.runs().count()
+            received.runs.len()
         };
         assert_eq!(frames(false), 0);
         assert!(frames(true) > 0);

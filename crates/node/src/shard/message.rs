@@ -24,6 +24,7 @@ use platform::histogram::Histogram;
 use platform::inbox::Sender;
 use tokio::sync::oneshot;
 
+use super::frame_batch::FrameBatch;
 use super::history::PastEvent;
 use super::lanes::{LaneBacklog, LaneMetrics};
 use super::observers::ObserverTask;
@@ -60,10 +61,10 @@ pub enum ShardMessage {
     PipeReady(u32),
     /// A connection is back from the thread for handshakes, with the outcome of [`Stream::shake_hands`] or `TimedOut`.
     HandshakeEnded(Box<Adopted>, std::io::Result<bool>),
-    /// Frames of a sibling shard: each has its length (u32) before it. The sibling has read their messages at `read_at`.
+    /// Frames of a sibling shard. The sibling has read their messages at `read_at`.
     Forwards {
         from: Destination,
-        frames: Vec<u8>,
+        frames: FrameBatch,
         read_at: Instant,
     },
     /// The connection of this shard's data lane to a peer.

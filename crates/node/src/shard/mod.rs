@@ -10,6 +10,7 @@ mod denials;
 mod disconnects;
 mod effects;
 pub mod flapping;
+mod frame_batch;
 mod handshakes;
 pub mod history;
 pub mod lanes;

@@ -60,6 +60,7 @@ use super::conn::{Conn, FlushOutcome, Phase};
 use super::disconnects::{self, BadPacket};
 use super::effects::ShardEffects;
 use super::flapping::{Flapping, FlappingPolicy};
+use super::frame_batch::FrameBatch;
 use super::handshakes::{self, Handshake};
 use super::lanes::{Lanes, ReceivedFrames};
 use super::message::{Adopted, Note, PeerChange, ShardHandle, ShardMessage};
@@ -337,9 +338,9 @@ impl Worker {
             }
             ShardMessage::PipeReady(at) => self.pipe_ready(at),
             ShardMessage::HandshakeEnded(conn, outcome) => self.handshake_ended(*conn, outcome, now),
-            ShardMessage::Forwards { from, frames, read_at } => {
+            ShardMessage::Forwards { from, mut frames, read_at } => {
                 let before = self.shard.stats().messages_sent;
-                self.handle_frames(from, &frames);
+                self.handle_frames(from, &mut frames);
                 self.effects.latency.sibling_sent(read_at, self.shard.stats().messages_sent - before);
                 self.effects.recycle_batch(frames);
             }
@@ -350,10 +351,10 @@ impl Worker {
                 }
             }
             ShardMessage::LaneIn(lane) => {
-                let (peer, mut frames) = (lane.peer, Vec::new());
+                let (peer, mut frames) = (lane.peer, FrameBatch::default());
                 let at = self.cluster_now(now);
                 self.effects.lanes.connected_in(*lane, self.poll.registry(), at, &mut frames);
-                self.handle_frames(peer, &frames);
+                self.handle_frames(peer, &mut frames);
             }
             ShardMessage::AskAlive { peer } => self.effects.lanes.ask_alive(peer),
             ShardMessage::AwaitFlush(query) => self.effects.lanes.await_flush(query),
@@ -420,15 +421,11 @@ impl Worker {
     }
 
     /// Handles the frames of another destination. The machine forwards those of a peer to the sibling shards that want them.
-    fn handle_frames(&mut self, from: Destination, frames: &[u8]) {
-        let mut rest = frames;
-        while let Some((length, after)) = rest.split_first_chunk::<4>() {
-            let Some((frame, after)) = after.split_at_checked(u32::from_be_bytes(*length) as usize) else {
-                return;
-            };
-            self.shard.forwarded(from, frame, &mut self.effects);
-            rest = after;
-        }
+    fn handle_frames(&mut self, from: Destination, frames: &mut FrameBatch) {
+        frames.drain(|bytes, shared| match shared {
+            None => self.shard.forwarded(from, bytes, &mut self.effects),
+            Some(message) => self.shard.forwarded_shared(from, bytes, &message, &mut self.effects),
+        });
     }
 
     fn handle_events(&mut self, events: &Events) {
@@ -437,6 +434,9 @@ impl Worker {
                 token if token == WAKE.0 => {}
                 token if token >= LANES => {
                     self.effects.lanes.ready(token, event.is_readable(), event.is_writable());
+                    if event.is_read_closed() || event.is_error() {
+                        self.effects.lanes.note_end(token);
+                    }
                 }
                 token if token >= LISTENERS => self.pending_conns.add_listener(token - LISTENERS),
                 token => {
@@ -490,10 +490,7 @@ impl Worker {
         let with_frames = !self.effects.siblings_are_behind;
         let more = self.effects.lanes.read(with_frames, at, &mut received, &mut lost, &mut alive);
         self.effects.notes.extend(alive.into_iter().map(|peer| Note::Alive { peer }));
-        for (peer, frames) in received.runs() {
-            self.handle_frames(peer, frames);
-        }
-        received.clear();
+        received.drain(|peer, frames| self.handle_frames(peer, frames));
         self.received_frames = received;
         self.report_lost_lanes(lost);
         more

@@ -181,7 +181,7 @@ impl World {
             }
             (Input::Connect(attempt, ..), _) => self.close(attempt),
             (Input::View, Some(process)) => process.replica.set_nodes(&view, now),
-            (Input::Frame(from, frame), Some(process)) => process.replica.receive(from, &frame, now),
+            (Input::Frame(from, frame), Some(process)) => process.replica.receive(from, &frame.into(), now),
             (Input::Synced(run, number), Some(process)) if run == host.run => {
                 let copied = host.disk.synced;
                 (host.disk.synced, host.disk.is_torn) =

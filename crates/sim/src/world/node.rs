@@ -65,7 +65,7 @@ impl World {
                 shard.peer_masked(peer, absence, now, fx);
                 let frames =
                     fx.io.lanes_out.get(&peer.number()).into_iter().flat_map(|out| out.lane.frames());
-                for frame in frames.map(|(_, body)| body.to_vec()).collect::<Vec<_>>() {
+                for frame in frames.map(|(_, body)| body.concat()).collect::<Vec<_>>() {
                     shard.frame_unacknowledged(peer, &frame, fx);
                 }
             }

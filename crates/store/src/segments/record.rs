@@ -1,7 +1,7 @@
 //! A record: a checksum (8 bytes), a number (8), its length (4) and its bytes; numbers are big endian. The checksum covers the rest and
 //! begins with the salt of the file, so that nobody can publish bytes that look like a record. One without bytes is an *end mark*.
 
-use xxhash_rust::xxh3::xxh3_64_with_seed;
+use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
 
 pub const HEADER_BYTES: usize = 20;
 
@@ -13,6 +13,16 @@ pub(crate) fn encode(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl A
     }
     let (sum, rest) = out[at..].split_at_mut(8);
     sum.copy_from_slice(&xxh3_64_with_seed(rest, salt).to_be_bytes());
+}
+
+/// The same without the bytes of the record, which have to follow.
+pub(super) fn encode_header(out: &mut Vec<u8>, salt: u64, number: u64, record: &[impl AsRef<[u8]>]) {
+    let (mut sum, pieces) = (Xxh3::with_seed(salt), record.iter().map(AsRef::as_ref));
+    let length = pieces.clone().map(<[u8]>::len).sum::<usize>() as u32;
+    let fields = [&number.to_be_bytes()[..], &length.to_be_bytes()].concat();
+    sum.update(&fields);
+    pieces.for_each(|piece| sum.update(piece));
+    out.extend(sum.digest().to_be_bytes().into_iter().chain(fields));
 }
 
 /// The number and the length that a header claims.

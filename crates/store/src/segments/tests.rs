@@ -13,7 +13,7 @@ fn open(dir: &Path) -> Segments {
 /// Appends a record whose bytes tell their addresses.
 fn append(segments: &mut Segments, bytes: u64) {
     let start = segments.end + HEADER_BYTES as u64;
-    segments.append(segments.end, &[expected(&(start..start + bytes))]);
+    segments.append(segments.end, &[expected(&(start..start + bytes)).into()]);
     segments.sync().unwrap();
 }
 
@@ -171,9 +171,29 @@ fn records_are_written_when_the_disk_takes_them_again() {
     let dir = parent.path().join("journal");
     let mut segments = open(&dir);
     fs::write(&dir, "in the way").unwrap();
-    segments.append(0, &[expected(&(20..50))]);
+    segments.append(0, &[expected(&(20..50)).into()]);
     assert!(segments.sync().is_err());
     fs::remove_file(&dir).unwrap();
     segments.sync().unwrap();
     assert!(has(&dir, &[part(0, 20..50)]));
+}
+
+#[test]
+fn records_with_large_pieces_have_the_same_bytes_on_disk_as_copied_ones() {
+    let (dir, mut copied) = (tempfile::tempdir().unwrap(), Vec::new());
+    let [small, large] = [0..9, 9..100_000].map(|range| Bytes::from(expected(&range)));
+    let mut segments = open(dir.path());
+    for (n, pieces) in
+        [[&small, &large], [&small, &small], [&large, &large], [&large, &small]].iter().enumerate()
+    {
+        record::encode(&mut copied, 7, segments.end, pieces);
+        segments.append(segments.end, &pieces.map(Bytes::clone));
+        if n % 2 == 0 {
+            segments.write().unwrap();
+        }
+    }
+    assert!(!large.is_unique(), "a failed sync needs it again");
+    segments.sync().unwrap();
+    record::encode(&mut copied, 7, segments.end, &[[]]);
+    assert!(large.is_unique() && fs::read(&paths(dir.path(), "log")[0]).unwrap() == copied);
 }

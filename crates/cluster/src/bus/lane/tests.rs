@@ -50,7 +50,8 @@ impl Pair {
         let now = Now::new(now, 0);
         self.a.expire(now);
         self.b.expire(now);
-        let ab = self.a.to_write().iter().take(most).copied().collect::<Vec<_>>();
+        let ab = self.a.pieces().flatten().take(most).copied().collect::<Vec<_>>();
+        assert_eq!(self.a.has_output(), !self.a.to_write().is_empty());
         self.a.wrote(ab.len());
         self.b.receive(&ab, now, &mut self.at_b).expect("sound");
         let ba = self.b.to_write().iter().take(most).copied().collect::<Vec<_>>();
@@ -124,9 +125,14 @@ fn broken_connections_neither_lose_nor_duplicate_frames() {
                     up = true;
                 }
                 3..20 => {
-                    let body = vec![rng.random::<u8>(); rng.random_range(0..200)];
+                    let body: Vec<u8> =
+                        (0..=255).cycle().skip(now as usize).take(rng.random_range(0..200)).collect();
                     let kind = rng.random_range(16..=255);
-                    if pair.a.push(kind, &body).is_ok() {
+                    let pushed = match body.split_at_checked(rng.random_range(0..300)) {
+                        Some((head, tail)) => pair.a.push_shared(kind, head, Bytes::copy_from_slice(tail)),
+                        None => pair.a.push(kind, &body),
+                    };
+                    if pushed.is_ok() {
                         sent_a.push((kind, body.clone()));
                     }
                     if rng.random_bool(0.3) && pair.b.push(kind, &body).is_ok() {
@@ -325,7 +331,7 @@ fn a_lane_can_be_renewed_after_any_number_of_bytes() {
         let mut pair = Pair::new(Limits { buffer_bytes_max: 1 << 20, frame_bytes_max: 1 << 17 });
         pair.connect();
         pair.settle();
-        // Enough acknowledged bytes for `compact` to move the buffer.
+        // The later frames are not at the beginning of the queue.
         pair.a.push(16, &vec![1; 100_000]).expect("capacity");
         pair.settle();
         for _ in 0..20 {
@@ -354,10 +360,31 @@ fn a_lane_without_a_connection_can_drop_its_oldest_frames_and_resumes_behind_the
         pair.disconnect();
         (2..5).for_each(|n| pair.a.push(KIND_MIN, &[n]).expect("room in the lane"));
         (0..dropped).for_each(|_| assert_eq!(pair.a.drop_oldest(), Some(KIND_MIN)));
-        assert_eq!(pair.a.frames().map(|(_, body)| body[0]).collect::<Vec<_>>(), Vec::from_iter(dropped..5));
+        assert_eq!(
+            pair.a.frames().map(|(_, [body, _])| body[0]).collect::<Vec<_>>(),
+            Vec::from_iter(dropped..5)
+        );
         pair.connect();
         while pair.step(100, 0) {}
         let received: Vec<u8> = pair.at_b.frames.iter().map(|(_, body)| body[0]).collect();
         assert_eq!((received, pair.b.stats().missed), (expected, missed));
     }
+}
+
+#[test]
+fn a_shared_tail_is_written_from_its_buffer_and_held_until_it_is_acknowledged() {
+    let (mut pair, tail) = (Pair::new(Limits::default()), Bytes::from(vec![7; 1_000]));
+    pair.connect();
+    pair.settle();
+    pair.a.push(16, b"before").expect("capacity");
+    pair.a.push_shared(17, b"head", tail.clone()).expect("capacity");
+    pair.a.push(18, b"behind").expect("capacity");
+    assert!(pair.a.pieces().any(|piece| std::ptr::eq(piece, &*tail)));
+    while pair.step(100, 0) {}
+    let kept: [(u8, [&[u8]; 2]); 3] =
+        [(16, [b"before", b""]), (17, [b"head", &tail]), (18, [b"behind", b""])];
+    assert!(pair.a.frames().eq(kept) && !tail.is_unique());
+    pair.settle();
+    assert_eq!(pair.at_b.frames, kept.map(|(kind, body)| (kind, body.concat())));
+    assert!(tail.is_unique());
 }

@@ -7,8 +7,9 @@ use broker::routes::Destination;
 use broker::{DropReason, Drops, frame_has_picks, frame_is_regrouped};
 use cluster::Incarnation;
 
+use super::Lanes;
 use super::data_lane::DataLane;
-use super::{FORWARD, Lanes};
+use super::kinds::FORWARD;
 
 /// Messages for peers that were dropped after they had waited.
 #[derive(Default)]
@@ -33,14 +34,14 @@ impl Lanes {
         if lane.absence.is_none() {
             lane.absence = Some(absence);
             let of_groups =
-                lane.lane.frames().filter(|(kind, body)| *kind == FORWARD && frame_has_picks(body));
-            self.orphans.extend(of_groups.map(|(_, body)| (peer, body.to_vec())));
+                lane.lane.frames().filter(|(kind, body)| *kind == FORWARD && frame_has_picks(body[0]));
+            self.orphans.extend(of_groups.map(|(_, body)| (peer, body.concat())));
         }
     }
 
-    /// Queues a frame in a lane without a connection, if need be in place of the oldest ones.
+    /// Prepares a lane without a connection for a frame, which may displace the oldest ones.
     #[cold]
-    pub(super) fn push_unconnected(&mut self, at: usize, frame: [&[u8]; 2]) -> bool {
+    pub(super) fn prepare_unconnected(&mut self, at: usize, frame: [&[u8]; 2]) {
         let lane = &mut self.lanes[at];
         let (peer, mut dropped) = (lane.peer, 0);
         // A shard hears that a peer is down a moment before its routes say so. The picks are in the first piece.
@@ -52,9 +53,7 @@ impl Lanes {
         {
             dropped += u64::from(kind == FORWARD);
         }
-        let is_taken = lane.lane.push_pieces(FORWARD, frame).is_ok();
         self.count_dropped(peer, DropReason::NodeQueueFull, dropped);
-        is_taken
     }
 
     /// Notes the process in which the peer of a lane runs; frames for an earlier one are dropped. Returns false if that process has
@@ -109,6 +108,7 @@ impl DataLane {
         if self.absence != Some(Absence::OutOfReach) {
             return 0;
         }
-        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(body)).count() as u64
+        self.lane.frames().filter(|(kind, body)| *kind == FORWARD && !frame_is_regrouped(*body)).count()
+            as u64
     }
 }

@@ -1,6 +1,6 @@
 //! One data lane with its connection.
 
-use std::io::{self, Write};
+use std::io::{self, IoSlice, Write};
 
 use broker::registry::Absence;
 use broker::routes::Destination;
@@ -10,6 +10,10 @@ use mio::Token;
 use net::wire::Wire;
 
 use super::FREE_BYTES_MIN;
+use super::reader::{Frames, LaneReader};
+
+/// Maximum pieces of one write.
+const PIECES_MAX: usize = 16;
 
 /// A data lane and its connection.
 pub(super) struct DataLane {
@@ -22,6 +26,9 @@ pub(super) struct DataLane {
     /// Present while the peer of an outgoing lane counts as down.
     pub absence: Option<Absence>,
     pub wire: Option<Wire>,
+    pub reader: LaneReader,
+    /// The peer has closed the connection.
+    pub has_ended: bool,
     pub readable: bool,
     pub writable: bool,
     pub token: Token,
@@ -45,18 +52,56 @@ impl DataLane {
         waiting.map_or(0, |(_, since)| now.at.saturating_sub(since.at))
     }
 
+    /// Reads until at least half as many bytes have come as `buffer` has, and adds their number to `received`.
+    pub fn read(
+        &mut self,
+        buffer: &mut [u8],
+        now: cluster::Now,
+        frames: &mut Frames<'_>,
+        received: &mut u64,
+    ) -> io::Result<()> {
+        let enough = *received + buffer.len() as u64 / 2;
+        while let Some(wire) = self.wire.as_mut().filter(|_| self.readable && *received < enough) {
+            match self.reader.read(wire, buffer) {
+                Ok(read) if read.bytes == 0 => return Err(io::ErrorKind::UnexpectedEof.into()),
+                Ok(read) => {
+                    *received += read.bytes as u64;
+                    self.readable = !read.is_short || self.has_ended || wire.may_hold_more();
+                    if let Err(why) =
+                        self.reader.receive(&mut self.lane, &buffer[..read.buffered], now, frames)
+                    {
+                        self.log_protocol_error(why);
+                        return Err(io::ErrorKind::InvalidData.into());
+                    }
+                }
+                Err(e) if e.kind() == io::ErrorKind::WouldBlock => self.readable = false,
+                Err(e) => return Err(e),
+            }
+        }
+        Ok(())
+    }
+
+    #[inline]
+    pub fn has_output(&self) -> bool {
+        self.lane.has_output() || self.wire.as_ref().is_some_and(Wire::has_unsent)
+    }
+
     /// Writes what the socket takes, and adds the number of bytes to `sent`.
     pub fn write(&mut self, sent: &mut u64) -> io::Result<()> {
         let Some(wire) = &mut self.wire else { return Ok(()) };
         while self.writable {
-            let bytes = self.lane.to_write();
-            if bytes.is_empty() {
+            if !self.lane.has_output() {
                 if wire.is_tls() && !wire.push()? {
                     self.writable = false;
                 }
                 break;
             }
-            match wire.write(bytes) {
+            let (mut pieces, mut used) = ([IoSlice::new(&[]); PIECES_MAX], 0);
+            for piece in self.lane.pieces().take(PIECES_MAX) {
+                pieces[used] = IoSlice::new(piece);
+                used += 1;
+            }
+            match wire.write_vectored(&pieces[..used]) {
                 Ok(count) => {
                     *sent += count as u64;
                     self.lane.wrote(count);
@@ -96,6 +141,7 @@ impl DataLane {
 
     pub fn disconnected(&mut self, lost: &mut Vec<Destination>) {
         self.wire = None;
+        self.reader = LaneReader::default();
         self.lane.disconnected();
         if self.from.is_none() {
             lost.push(self.peer);

@@ -129,7 +129,7 @@ impl Worker {
                     if let Some(destination) =
                         others.find(|other| other.key == node).and_then(|other| other.destination)
                     {
-                        self.effects.lanes.push_replica_frame(destination, &frame);
+                        self.effects.lanes.push_replica_frame(destination, frame);
                     }
                 }
                 Effect::Event(event) => host.report(event, &self.shared.control),
