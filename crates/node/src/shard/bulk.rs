@@ -26,6 +26,7 @@ pub struct Bulk {
     /// The shard's work, without the part that has earned this turn a budget.
     work: u64,
     read_bytes: usize,
+    frame_bytes: usize,
 }
 
 impl Bulk {
@@ -35,7 +36,7 @@ impl Bulk {
     }
 
     pub fn begin_turn(&mut self, work: u64) {
-        (self.work, self.read_bytes) = (work, 0);
+        (self.work, self.read_bytes, self.frame_bytes) = (work, 0, 0);
     }
 
     /// Returns the bytes to read in this turn. Small messages leave first, but never hold up two turns in a row.
@@ -54,9 +55,14 @@ impl Bulk {
         self.debt += bytes.max(output_bytes);
     }
 
+    /// Notes frames of a sibling or a peer. The turn may write as many bytes, so that the outputs keep up with them.
+    pub fn has_frames(&mut self, bytes: usize) {
+        self.frame_bytes += bytes;
+    }
+
     /// Returns the bytes to write in this turn.
     pub fn write_budget(&self, work: u64) -> usize {
-        self.budget(work) - self.read_bytes.min(TURN_BYTES_MIN)
+        self.budget(work).max(self.frame_bytes.min(TURN_BYTES_MAX)) - self.read_bytes.min(TURN_BYTES_MIN)
     }
 
     pub fn has_written(&mut self, bytes: usize) {

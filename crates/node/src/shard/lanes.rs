@@ -31,6 +31,10 @@ const REPLICA_SMALL_BYTES: usize = 4 << 10;
 const READ_BYTES: usize = 272 << 10;
 /// Maximum size of the buffers for received frames that are kept from turn to turn.
 const RECEIVED_BUFFER_MAX: usize = 1 << 20;
+/// Bytes that the kernel holds of a lane beside those in flight. A new frame waits for all of them.
+const UNSENT_BYTES_MAX: u32 = 256 << 10;
+/// Milliseconds after which a socket that takes nothing counts as stalled.
+const STALLED_MS: u64 = 100;
 /// Maximum incoming lanes of one peer. A peer has one for each of its shards.
 const PEER_LANES_MAX: usize = 256;
 /// Maximum bytes of incomplete frames of one peer. Above it only the lane with most of them is read.
@@ -47,6 +51,8 @@ pub struct Lanes {
     flush_queries: Vec<(u64, Vec<(usize, u64)>)>,
     /// Some lane has less capacity than [`FREE_BYTES_MIN`].
     is_full: bool,
+    /// The last peer that has got a message while its socket took no more.
+    blocked: Option<Destination>,
     /// Bytes from and to other nodes since the start.
     bytes: LaneBytes,
     /// Frames for the replica that have come in this turn, with their senders.
@@ -122,6 +128,7 @@ impl Lanes {
             buffer: Vec::new(),
             flush_queries: Vec::new(),
             is_full: false,
+            blocked: None,
             bytes: LaneBytes::default(),
             replica_frames: Vec::new(),
             orphans: Vec::new(),
@@ -154,6 +161,9 @@ impl Lanes {
         let lane = &mut self.lanes[at];
         let is_taken = push(&mut lane.lane).is_ok();
         self.is_full |= lane.is_full();
+        if !lane.writable {
+            self.blocked = Some(peer);
+        }
         is_taken
     }
 
@@ -213,6 +223,17 @@ impl Lanes {
         destination.is_peer() && self.outgoing(destination).is_some_and(|at| self.lanes[at].is_full())
     }
 
+    /// Takes the last peer that has got a message while its socket took no more.
+    pub fn take_blocked(&mut self) -> Option<Destination> {
+        self.blocked.take()
+    }
+
+    /// Returns whether frames wait for the link to a peer. A stalled link does not count: the lane is its buffer.
+    pub fn is_congested(&self, peer: Destination, now: u64) -> bool {
+        let lane = self.outgoing(peer).map(|at| &self.lanes[at]);
+        lane.is_some_and(|lane| lane.wire.is_some() && !lane.writable && now < lane.written_at + STALLED_MS)
+    }
+
     /// The peer serves in this process. Frames wait for a connection from now on.
     pub fn peer_up(&mut self, peer: Destination, run: Incarnation) {
         let at = self.outgoing_or_new(peer);
@@ -241,11 +262,12 @@ impl Lanes {
     pub fn connected_out(
         &mut self,
         peer: Destination,
-        made: super::message::LaneOut,
+        mut made: super::message::LaneOut,
         registry: &Registry,
         now: cluster::Now,
     ) -> bool {
         let at = self.outgoing_or_new(peer);
+        let _ = socket2::SockRef::from(&*made.wire.socket()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
         // A peer sends only acknowledgements on this lane.
         !self.renew(at, made.incarnation)
             || self.attach(at, made.wire, &made.rest, registry, now, &mut FrameBatch::default())
@@ -296,6 +318,7 @@ impl Lanes {
             has_ended: false,
             readable: false,
             writable: false,
+            written_at: 0,
             token,
             is_alive_asked: false,
             mark: None,
@@ -426,7 +449,7 @@ impl Lanes {
                 continue;
             }
             lane.lane.expire(now);
-            if lane.has_output() && lane.write(&mut self.bytes.sent).is_err() {
+            if lane.has_output() && lane.write(now, &mut self.bytes.sent).is_err() {
                 lane.disconnected(lost);
             }
         }
@@ -474,98 +497,4 @@ impl Lanes {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Adds an incoming lane whose peer has sent that many bytes of a large frame.
-    fn begun(lanes: &mut Lanes, peer: u16, number: u16, bytes: usize) -> usize {
-        let node = NodeId([peer as u8; 16]);
-        let at = lanes.insert(Destination::peer(peer), Some((node, 1, number)));
-        let lane = &mut lanes.lanes[at].lane;
-        lane.connected();
-        let mut said = Vec::new();
-        let mut frame = |kind: u8, body: &[u8]| {
-            said.extend_from_slice(&(body.len() as u32 + 1).to_be_bytes());
-            said.push(kind);
-            said.extend_from_slice(body);
-        };
-        frame(1, &[7; 24]);
-        frame(2, &[0; 8]);
-        said.extend_from_slice(&(60u32 << 20).to_be_bytes());
-        said.resize(said.len() + bytes - 4, FORWARD);
-        lane.receive(
-            &said,
-            cluster::Now::new(0, 0),
-            &mut Frames { forwarded: &mut FrameBatch::default(), from: None, replica: &mut Vec::new() },
-        )
-        .expect("sound");
-        assert_eq!(lane.unfinished(), bytes);
-        at
-    }
-
-    #[test]
-    fn a_peer_must_complete_one_large_frame_before_its_others_are_read() {
-        let mut lanes = Lanes::new(0);
-        let first = begun(&mut lanes, 0, 0, 40 << 20);
-        let other = begun(&mut lanes, 1, 0, 1 << 20);
-        assert!(lanes.waiting().is_empty(), "one is no more than it may be");
-        let second = begun(&mut lanes, 0, 1, 30 << 20);
-        let idle = begun(&mut lanes, 0, 2, 4);
-        assert_eq!(lanes.waiting(), [second, idle]);
-        lanes.lanes.remove(first);
-        assert!(lanes.waiting().is_empty());
-        assert!(lanes.lanes.contains(other));
-    }
-
-    #[test]
-    fn the_lag_is_the_time_for_which_a_frame_waits() {
-        let (mut lanes, peer, now) = (Lanes::new(0), Destination::peer(0), |at| cluster::Now::new(at, at));
-        lanes.peer_up(peer, 1);
-        lanes.flush(now(1_000), &mut Vec::new());
-        assert_eq!(lanes.metrics(now(5_000)).lag_ms, 0);
-        lanes.push(peer, [b"fra", b"me"]);
-        lanes.flush(now(6_000), &mut Vec::new());
-        lanes.push(peer, [b"fra", b"me"]);
-        lanes.flush(now(7_000), &mut Vec::new());
-        let metrics = lanes.metrics(now(8_000));
-        assert_eq!((metrics.lag_ms, metrics.bytes_waiting), (2_000, 20));
-        // The peer starts anew, and the frames for its old process are dropped.
-        lanes.peer_up(peer, 2);
-        assert_eq!(lanes.metrics(now(9_000)).lag_ms, 0);
-    }
-
-    #[test]
-    fn frames_of_peers_are_read_only_while_there_is_capacity() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-        let here = std::net::TcpStream::connect(listener.local_addr().expect("a port")).expect("connects");
-        let (there, _) = listener.accept().expect("accepts");
-        let [here, there] = [here, there].map(|tcp| {
-            tcp.set_nonblocking(true).expect("a socket");
-            Wire::plain(mio::net::TcpStream::from_std(tcp))
-        });
-        let poll = mio::Poll::new().expect("a poll");
-        let (peer, node, incarnation, now) =
-            (Destination::peer(0), NodeId([1; 16]), 1, cluster::Now::new(1, 1));
-        let (mut own, mut other) = (Lanes::new(0), Lanes::new(0));
-        let lane_out = crate::shard::message::LaneOut { incarnation, wire: here, rest: Vec::new() };
-        assert!(own.connected_out(peer, lane_out, poll.registry(), now));
-        let lane_in =
-            crate::shard::message::LaneIn { peer, node, incarnation, lane: 0, wire: there, rest: Vec::new() };
-        other.connected_in(lane_in, poll.registry(), now, &mut FrameBatch::default());
-        // Counts the frames that arrive while both sides have many turns.
-        let mut frames = |with_frames: bool| {
-            let mut received = ReceivedFrames::default();
-            for _ in 0..1_000 {
-                for (lanes, with_frames) in [(&mut own, true), (&mut other, with_frames)] {
-                    lanes.flush(now, &mut Vec::new());
-                    lanes.ready(0, true, true);
-                    lanes.read(with_frames, now, &mut received, &mut Vec::new(), &mut Vec::new());
-                }
-                own.push(peer, [b"fra", b"me"]);
-            }
-            received.runs.len()
-        };
-        assert_eq!(frames(false), 0);
-        assert!(frames(true) > 0);
-    }
-}
+mod tests;

@@ -25,6 +25,7 @@ mod large;
 mod moving;
 mod observing;
 mod output;
+mod pacing;
 mod pending_conns;
 mod receipts;
 mod recording;
@@ -116,6 +117,7 @@ pub struct Worker {
     /// Connections that may have input.
     read_queue: Vec<u32>,
     bulk: Bulk,
+    link_queues: BTreeMap<Destination, pacing::LinkQueue>,
     /// Connections that are not read for a while, with the time at which they go on. A heap, as there may be many.
     read_pauses: BinaryHeap<Reverse<(Now, u32)>>,
     last_sweep: Now,
@@ -193,6 +195,7 @@ impl Worker {
             handshakes: None,
             read_queue: Vec::new(),
             bulk: Bulk::default(),
+            link_queues: BTreeMap::new(),
             read_pauses: BinaryHeap::new(),
             last_sweep: Now(0),
             has_deadlines: false,
@@ -296,6 +299,9 @@ impl Worker {
         self.store_sessions(now);
         self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
         self.flush(now);
+        if !self.link_queues.is_empty() {
+            self.resume_paced(now);
+        }
         self.write_session_log();
         self.effects.latency.end_turn(self.shard.stats().messages_sent);
         self.effects.send_all(now);
@@ -422,6 +428,7 @@ impl Worker {
 
     /// Handles the frames of another destination. The machine forwards those of a peer to the sibling shards that want them.
     fn handle_frames(&mut self, from: Destination, frames: &mut FrameBatch) {
+        self.bulk.has_frames(frames.bytes());
         frames.drain(|bytes, shared| match shared {
             None => self.shard.forwarded(from, bytes, &mut self.effects),
             Some(message) => self.shard.forwarded_shared(from, bytes, &message, &mut self.effects),

@@ -31,6 +31,8 @@ pub(super) struct DataLane {
     pub has_ended: bool,
     pub readable: bool,
     pub writable: bool,
+    /// The last time at which the socket was writable and got bytes.
+    pub written_at: u64,
     pub token: Token,
     /// The control thread wants to know whether the peer is alive.
     pub is_alive_asked: bool,
@@ -87,9 +89,10 @@ impl DataLane {
     }
 
     /// Writes what the socket takes, and adds the number of bytes to `sent`.
-    pub fn write(&mut self, sent: &mut u64) -> io::Result<()> {
+    pub fn write(&mut self, now: cluster::Now, sent: &mut u64) -> io::Result<()> {
         let Some(wire) = &mut self.wire else { return Ok(()) };
         while self.writable {
+            self.written_at = now.at;
             if !self.lane.has_output() {
                 if wire.is_tls() && !wire.push()? {
                     self.writable = false;

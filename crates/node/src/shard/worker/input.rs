@@ -485,7 +485,7 @@ impl Worker {
     }
 
     /// Stops reading from a connection until the given time.
-    fn pause_reads(&mut self, at: u32, until: Now) {
+    pub(super) fn pause_reads(&mut self, at: u32, until: Now) {
         if self.conns.contains(at as usize) {
             self.effects.output(ConnId(at)).paused_until = until;
             self.read_pauses.push(Reverse((until, at)));

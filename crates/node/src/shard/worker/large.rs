@@ -31,7 +31,11 @@ impl Worker {
                 continue;
             }
             let (work, sent) = (self.work_done(), self.shard.stats().messages_sent);
+            self.effects.lanes.take_blocked();
             let bytes = self.read_step(at, now);
+            if let Some(peer) = self.effects.lanes.take_blocked() {
+                self.await_link(at, peer, now);
+            }
             let size = self.conns.get(at as usize).map_or(0, |conn| conn.bulk_size.bytes());
             // The size is rounded down by up to a half.
             let output_bytes = (self.shard.stats().messages_sent - sent) as usize * 2 * size;
