@@ -88,3 +88,18 @@ pub(crate) fn place_program(original: &Path, program: &Path) -> Fallible<()> {
     }
     Ok(())
 }
+
+/// Copies a directory, and follows symbolic links.
+pub(crate) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let target = to.join(entry.file_name());
+        if entry.path().is_dir() {
+            copy_tree(&entry.path(), &target)?;
+        } else {
+            fs::copy(entry.path(), &target)?;
+        }
+    }
+    Ok(())
+}

@@ -77,6 +77,19 @@ impl Usage {
     }
 }
 
+/// Waits up to a second until the processes use less than a fifth of a core.
+pub fn await_quiet(pids: &[u32]) -> io::Result<()> {
+    const STEP: Duration = Duration::from_millis(10);
+    for _ in 0..100 {
+        let before = Usage::of(pids)?;
+        std::thread::sleep(STEP);
+        if Usage::of(pids)?.since(before).cpu < STEP / 5 {
+            break;
+        }
+    }
+    Ok(())
+}
+
 /// Returns the resident memory of a process, in bytes.
 pub fn resident(pid: u32) -> io::Result<u64> {
     memory(pid, "VmRSS:")
@@ -87,8 +100,22 @@ pub fn resident_peak(pid: u32) -> io::Result<u64> {
     memory(pid, "VmHWM:")
 }
 
+/// Returns the resident memory of a process without mapped files, in bytes.
+pub fn anonymous(pid: u32) -> io::Result<u64> {
+    memory(pid, "RssAnon:")
+}
+
+/// Returns the bytes of the kernel's objects on this host: sockets, their files and epoll entries, and much else.
+pub fn kernel_objects() -> io::Result<u64> {
+    bytes_in("/proc/meminfo", "Slab:")
+}
+
 fn memory(pid: u32, key: &str) -> io::Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    bytes_in(&format!("/proc/{pid}/status"), key)
+}
+
+fn bytes_in(file: &str, key: &str) -> io::Result<u64> {
+    let status = fs::read_to_string(file)?;
     let line = status.lines().find_map(|line| line.strip_prefix(key));
     let kib = line.and_then(|line| line.split_whitespace().next()).and_then(|kib| kib.parse::<u64>().ok());
     Ok(kib.ok_or_else(|| invalid("no resident memory"))? * 1024)

@@ -73,6 +73,8 @@ enum Role {
 pub struct Measurement {
     /// Deliveries during the measurement; acknowledged messages if there are no receivers.
     pub delivered: u64,
+    /// With [`Pace::Rate`], the deliveries as a share of those that were due.
+    pub rate_share: Option<f64>,
     /// Length of the measurement.
     pub time: Duration,
     /// CPU time of the broker during the measurement.
@@ -112,6 +114,8 @@ pub struct Traffic {
     roles: Vec<Role>,
     /// Senders whose window has capacity.
     ready: Vec<usize>,
+    /// The next sender of [`Pace::Rate`]. A run goes on where the last one has ended.
+    turn: usize,
     received: u64,
     acknowledged: u64,
     refused: u64,
@@ -136,6 +140,7 @@ impl Traffic {
             group: None,
             roles: Vec::new(),
             ready: Vec::new(),
+            turn: 0,
             received: 0,
             acknowledged: 0,
             refused: 0,
@@ -277,7 +282,14 @@ impl Traffic {
         self.is_measuring = false;
         let faults = self.drain(connections, &mut events)?;
         let latency = std::mem::take(&mut self.latency);
+        let rate_share = match self.pace {
+            Pace::Rate(rate) => {
+                Some(delivered as f64 / (rate * time.as_secs_f64() * self.fan_out.max(1) as f64))
+            }
+            Pace::Window(_) => None,
+        };
         Ok(Measurement {
+            rate_share,
             delivered,
             time,
             broker_cpu: usage.cpu,
@@ -332,7 +344,8 @@ impl Traffic {
                 let due = (elapsed.as_secs_f64() * rate) as u64 + 1;
                 let base = connections.now().saturating_sub(elapsed.as_nanos() as u64);
                 while *paced < due {
-                    let at = usize::try_from(*paced).unwrap_or(0) % self.senders.len();
+                    let at = self.turn;
+                    self.turn = (at + 1) % self.senders.len();
                     self.send(connections, at, base + (*paced as f64 / rate * 1e9) as u64);
                     *paced += 1;
                 }

@@ -5,8 +5,8 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::contender::Ports;
 use crate::durable::{Cluster, Kind, Options, Setup};
+use crate::ports::Ports;
 use crate::stream::{Layers, Stream};
 use crate::wire::{self, Ack, Connect, Packet, PublishTemplate, Version};
 use crate::{Fallible, tls};

@@ -1,6 +1,5 @@
 //! The running nodes of a setup. They can be killed and started again with their data.
 
-use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -13,8 +12,8 @@ use super::setup::{Kind, Setup};
 use super::{Options, clients};
 use crate::chaos::is_ready;
 use crate::connections::{Connections, Target};
-use crate::contender::{Ports, node_name};
 use crate::disk::place_program;
+use crate::ports::{Ports, node_name};
 use crate::stream::Layers;
 use crate::wire::Version;
 use crate::{Fallible, guard};
@@ -29,7 +28,7 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts the nodes, and waits until each accepts a persistent session.
     pub fn start(options: &Options, setup: &Setup) -> Fallible<Cluster> {
-        let all = distinct_ports(setup.nodes)?;
+        let all = (0..setup.nodes).map(|_| Ports::free()).collect::<Fallible<Vec<_>>>()?;
         let mut cluster = Cluster { nodes: Vec::new() };
         for &ports in &all {
             cluster.nodes.push(Node::spawn(options, setup, ports, &all)?);
@@ -55,9 +54,7 @@ impl Cluster {
 
     /// Starts one more node, which joins.
     pub fn grow(&mut self, options: &Options, setup: &Setup) -> Fallible<()> {
-        let is_new = |ports: &Ports| self.nodes.iter().all(|node| node_name(node.ports) != node_name(*ports));
-        let ports = distinct_ports(self.nodes.len() + 1)?.into_iter().find(is_new).ok_or("no free ports")?;
-        let node = Node::spawn(options, setup, ports, &[])?;
+        let node = Node::spawn(options, setup, Ports::free()?, &[])?;
         retry(|| node.control(&["cluster", "join", &node_name(self.nodes[0].ports)]))?;
         self.nodes.push(node);
         Ok(())
@@ -94,20 +91,6 @@ impl Cluster {
             sources: (1..200).map(|n| Ipv4Addr::new(127, 0, 0, n).into()).collect(),
         })
     }
-}
-
-/// Finds ports for all nodes. None of them listens yet, so the kernel may offer a port twice.
-fn distinct_ports(nodes: usize) -> Fallible<Vec<Ports>> {
-    let (mut all, mut taken, mut names) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-    while all.len() < nodes {
-        let ports = Ports::free()?;
-        if [ports.plain, ports.tls, ports.web].into_iter().all(|port| taken.insert(port))
-            && names.insert(node_name(ports))
-        {
-            all.push(ports);
-        }
-    }
-    Ok(all)
 }
 
 pub(crate) fn retry<T>(attempt: impl Fn() -> Fallible<T>) -> Fallible<T> {

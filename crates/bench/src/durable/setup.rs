@@ -6,8 +6,9 @@ use std::process::Command;
 
 use super::Options;
 use crate::Fallible;
-use crate::contender::{MOSQUITTO, Ports, node_name, version_of};
+use crate::contender::{MOSQUITTO, version_of};
 use crate::disk::place_program;
+use crate::ports::{Ports, node_name};
 
 /// A broker with one choice of settings.
 pub(crate) struct Setup {

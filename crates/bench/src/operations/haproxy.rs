@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 use crate::Fallible;
-use crate::contender::Ports;
 use crate::durable::{Cluster, retry};
+use crate::ports::Ports;
 
 pub(super) struct HaProxy {
     pub address: SocketAddr,

@@ -7,7 +7,7 @@ use std::process::{Child, Command};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::Fallible;
-use crate::contender::Ports;
+use crate::ports::Ports;
 
 pub(super) struct Nginx {
     pub port: u16,

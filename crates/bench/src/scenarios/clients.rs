@@ -1,8 +1,9 @@
 //! Names and connects the clients of a load.
 
+use super::options::RunOptions;
 use crate::Fallible;
 use crate::connections::Connections;
-use crate::fleet::{ClientSpec, Subscriptions, connect_all};
+use crate::fleet::{ClientSpec, Subscriptions, connect_all, connect_and_disconnect};
 
 /// Clients that connect at the same time.
 pub(super) const AT_ONCE: usize = 100;
@@ -24,4 +25,10 @@ pub(super) fn spread(what: &str, count: usize) -> Vec<ClientSpec> {
 
 pub(super) fn one_filter_each(ids: &[usize], filter: impl Fn(usize) -> String) -> Vec<Subscriptions> {
     ids.iter().enumerate().map(|(n, &id)| Subscriptions { id, filters: vec![filter(n)] }).collect()
+}
+
+/// Deletes the persistent sessions of clients, by connecting them with clean ones.
+pub(super) fn delete_sessions(options: &RunOptions, what: &str, count: usize) -> Fallible<()> {
+    let clean: Vec<ClientSpec> = names(what, count).into_iter().map(ClientSpec::clean).collect();
+    connect_and_disconnect(&mut options.connections()?, &clean, AT_ONCE)
 }

@@ -1,12 +1,13 @@
 //! A few clients that send messages in a row: as fast as the broker takes them, or at a rate.
 
-use super::clients::{AT_ONCE, connect_clean, names, one_filter_each};
+use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each};
 use super::metrics::{Metrics, faults, micros, throughput};
 use super::options::{RunOptions, timed};
 use super::probe::Probe;
+use super::rounds::repeat;
 use crate::connections::Connections;
-use crate::fleet::{ClientSpec, connect_all, connect_and_disconnect, subscribe_all};
-use crate::traffic::{Measurement, Pace, Traffic};
+use crate::fleet::{ClientSpec, connect_all, subscribe_all};
+use crate::traffic::{Pace, Traffic};
 use crate::{Fallible, disk};
 
 pub(super) const PAIRS_256K: Flow = Flow::new(Shape::Pairs(8), 1).large(256 << 10, 4);
@@ -58,7 +59,10 @@ impl Flow {
 
     /// Runs with all clients on the first node.
     pub fn run(self, options: &RunOptions) -> Fallible<Metrics> {
-        Ok(throughput(&self.measure(options)?))
+        let (mut connections, mut traffic) = self.connect(options)?;
+        repeat(options, || {
+            Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
+        })
     }
 
     /// Runs with the subscribers on the second node.
@@ -70,7 +74,9 @@ impl Flow {
         let (mut connections, mut traffic) = flow.connect(options)?;
         // The other nodes learn the routes shortly after the SUBACK.
         Probe::connect(options, |spec| spec, 1)?.await_route()?;
-        Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
+        repeat(options, || {
+            Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
+        })
     }
 
     /// Runs with persistent subscribers, and with QoS 1, as QoS 0 does not wait for the disk. Compares the published bytes with
@@ -78,10 +84,12 @@ impl Flow {
     pub fn durable(self, options: &RunOptions) -> Fallible<Metrics> {
         // The file stays until the end, because the disk would free its blocks during the load.
         let (disk_rate, _file) = disk::sequential_rate(&options.dir, options.count(256))?;
-        let run = Flow { qos: 1, subscriber: ClientSpec::persistent, ..self }.measure(options)?;
-        // Connecting with a clean session deletes the persistent one.
-        let clean: Vec<_> = names("s", self.clients().1).into_iter().map(ClientSpec::clean).collect();
-        connect_and_disconnect(&mut options.connections()?, &clean, AT_ONCE)?;
+        let (mut connections, mut traffic) =
+            Flow { qos: 1, subscriber: ClientSpec::persistent, ..self }.connect(options)?;
+        // A short round would leave out the checkpoints.
+        let length = timed(&RunOptions { measure: 4 * options.measure, ..options.clone() });
+        let run = traffic.run(&mut connections, &options.brokers, length)?;
+        delete_sessions(options, "s", self.clients().1)?;
         let published = run.delivered as f64 / self.fan_out() as f64;
         let rate = published * self.payload.unwrap_or(options.payload) as f64 / run.time.as_secs_f64();
         let mut metrics = throughput(&run);
@@ -97,24 +105,21 @@ impl Flow {
     pub fn noticed(self, options: &RunOptions) -> Fallible<Metrics> {
         let mut probe = Probe::connect(options, |spec| spec, 0)?;
         let (mut connections, mut traffic) = self.connect(options)?;
-        let quiet = micros(probe.quiet(options.measure)?.quantile(0.99));
-        let (times, run) =
-            probe.beside(|| traffic.run(&mut connections, &options.brokers, timed(options)))?;
-        let beside = micros(times.quantile(0.99));
-        let mut metrics = vec![
-            ("quiet_p99_us", quiet),
-            ("beside_p50_us", micros(times.quantile(0.5))),
-            ("beside_p99_us", beside),
-            ("p99_growth", beside / quiet),
-            ("per_second", run.delivered as f64 / run.time.as_secs_f64()),
-        ];
-        faults(&mut metrics, run.faults);
-        Ok(metrics)
-    }
-
-    fn measure(self, options: &RunOptions) -> Fallible<Measurement> {
-        let (mut connections, mut traffic) = self.connect(options)?;
-        traffic.run(&mut connections, &options.brokers, timed(options))
+        repeat(options, || {
+            let quiet = micros(probe.quiet(options.measure)?.quantile(0.99));
+            let (times, run) =
+                probe.beside(|| traffic.run(&mut connections, &options.brokers, timed(options)))?;
+            let beside = micros(times.quantile(0.99));
+            let mut metrics = vec![
+                ("quiet_p99_us", quiet),
+                ("beside_p50_us", micros(times.quantile(0.5))),
+                ("beside_p99_us", beside),
+                ("p99_growth", beside / quiet),
+                ("per_second", run.delivered as f64 / run.time.as_secs_f64()),
+            ];
+            faults(&mut metrics, run.faults);
+            Ok(metrics)
+        })
     }
 
     /// Returns the numbers of publishers and of subscribers.
@@ -185,6 +190,7 @@ mod tests {
             filters: 1,
             scale: 1.0,
             dir: Default::default(),
+            is_on_demand: false,
         };
         let uneven = Flow::new(Shape::FanIn(3), 1).large(100_001, 8);
         for (flow, count) in

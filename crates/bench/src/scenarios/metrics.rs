@@ -8,6 +8,14 @@ use crate::verify::Faults;
 /// Measured values, by name.
 pub type Metrics = Vec<(&'static str, f64)>;
 
+/// The names of the numbers of faulty deliveries.
+pub const FAULTS: [&str; 4] = ["lost", "duplicated", "reordered", "corrupt"];
+
+/// Returns the values as a JSON object.
+pub fn figures(metrics: &Metrics) -> serde_json::Value {
+    metrics.iter().copied().collect()
+}
+
 /// A value that the comparison of brokers shows.
 pub struct Metric {
     /// Its name in [`Metrics`].
@@ -25,6 +33,8 @@ pub enum Goal {
     Higher,
     /// For time and memory.
     Lower,
+    /// For a ratio within one run. It must settle like those between brokers.
+    Ratio,
     /// For values that explain others. Brokers are not compared by them.
     Neither,
 }
@@ -37,17 +47,17 @@ pub(super) const fn lower(metric: &'static str, words: &'static str) -> Metric {
     Metric { metric, words, goal: Goal::Lower }
 }
 
+pub(super) const fn ratio(metric: &'static str, words: &'static str) -> Metric {
+    Metric { metric, words, goal: Goal::Ratio }
+}
+
 pub(super) const fn noted(metric: &'static str, words: &'static str) -> Metric {
     Metric { metric, words, goal: Goal::Neither }
 }
 
 pub(super) fn faults(metrics: &mut Metrics, faults: Faults) {
-    metrics.extend([
-        ("lost", faults.lost as f64),
-        ("duplicated", faults.duplicated as f64),
-        ("reordered", faults.reordered as f64),
-        ("corrupt", faults.corrupt as f64),
-    ]);
+    let counts = [faults.lost, faults.duplicated, faults.reordered, faults.corrupt];
+    metrics.extend(FAULTS.into_iter().zip(counts.map(|count| count as f64)));
 }
 
 pub(super) fn micros(time: Duration) -> f64 {
@@ -70,6 +80,7 @@ pub(super) fn throughput(measure: &Measurement) -> Metrics {
         ("kernel_share", measure.kernel_share),
         ("refused", measure.refused as f64),
     ];
+    metrics.extend(measure.rate_share.map(|share| ("rate_share", share)));
     faults(&mut metrics, measure.faults);
     metrics
 }

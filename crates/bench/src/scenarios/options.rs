@@ -27,6 +27,8 @@ pub struct RunOptions {
     pub scale: f64,
     /// A directory on the disk of the broker.
     pub dir: PathBuf,
+    /// Each line of standard input requests a round.
+    pub is_on_demand: bool,
 }
 
 impl RunOptions {
@@ -53,8 +55,20 @@ impl RunOptions {
     }
 
     pub(super) fn resident(&self) -> Fallible<f64> {
-        let bytes = self.brokers.iter().map(|&pid| process::resident(pid)).sum::<std::io::Result<u64>>()?;
-        Ok(bytes as f64)
+        self.memory(process::resident)
+    }
+
+    /// Returns the resident bytes without mapped files.
+    pub(super) fn data(&self) -> Fallible<f64> {
+        self.memory(process::anonymous)
+    }
+
+    pub(super) fn peak(&self) -> Fallible<f64> {
+        self.memory(process::resident_peak)
+    }
+
+    fn memory(&self, of: fn(u32) -> std::io::Result<u64>) -> Fallible<f64> {
+        Ok(self.brokers.iter().map(|&pid| of(pid)).sum::<std::io::Result<u64>>()? as f64)
     }
 }
 

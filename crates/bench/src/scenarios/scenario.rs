@@ -18,6 +18,10 @@ pub struct Scenario {
     pub baseline: Option<&'static str>,
     /// The relay knows enough MQTT for it.
     pub suits_relay: bool,
+    /// Peers may get larger buffers for it.
+    pub has_large_messages: bool,
+    /// It may wait for a minute, so the comparison runs it once, and only with FlockMQ.
+    pub is_long: bool,
     /// Runs it.
     pub run: fn(&RunOptions) -> Fallible<Metrics>,
 }
@@ -58,7 +62,58 @@ impl Needs {
     }
 }
 
+/// A section of the report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Topic {
+    /// Small messages in a row.
+    Throughput,
+    /// Large messages in a row.
+    Large,
+    /// Single messages of many devices.
+    Single,
+    /// Delays of messages.
+    Latency,
+    /// Clients that connect.
+    Connections,
+    /// State that a broker holds.
+    Memory,
+}
+
+impl Topic {
+    /// All topics, with their titles.
+    pub const ALL: [(Topic, &str); 6] = [
+        (Topic::Throughput, "Throughput"),
+        (Topic::Large, "Large messages"),
+        (Topic::Single, "Single messages"),
+        (Topic::Latency, "Latency"),
+        (Topic::Connections, "Connections"),
+        (Topic::Memory, "Memory"),
+    ];
+}
+
 impl Scenario {
+    /// Returns the topic, which follows from the name.
+    pub fn topic(&self) -> Topic {
+        match self.name.split_once('-').unwrap_or((self.name, "")) {
+            ("devices", _) => Topic::Single,
+            ("latency" | "beside", _) => Topic::Latency,
+            ("connects" | "storm", _) => Topic::Connections,
+            ("idle" | "subs" | "retained" | "queue" | "return", _) => Topic::Memory,
+            (_, size) if size.ends_with('k') => Topic::Large,
+            _ => Topic::Throughput,
+        }
+    }
+
+    pub(super) const fn with_large_messages(mut self) -> Scenario {
+        self.has_large_messages = true;
+        self
+    }
+
+    pub(super) const fn long(mut self) -> Scenario {
+        self.is_long = true;
+        self
+    }
+
     pub(super) const fn with_relay(mut self) -> Scenario {
         self.suits_relay = true;
         self
@@ -81,5 +136,15 @@ pub(super) const fn load(
     metrics: &'static [Metric],
     run: fn(&RunOptions) -> Fallible<Metrics>,
 ) -> Scenario {
-    Scenario { name, about, needs: Needs::Plain, metrics, baseline: None, suits_relay: false, run }
+    Scenario {
+        name,
+        about,
+        needs: Needs::Plain,
+        metrics,
+        baseline: None,
+        suits_relay: false,
+        has_large_messages: false,
+        is_long: false,
+        run,
+    }
 }

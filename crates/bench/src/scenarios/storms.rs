@@ -1,7 +1,15 @@
 //! A fleet that connects: the cost of a connect, and the delay for a client that is connected already.
 
+use std::time::{Duration, Instant};
+
+use super::clients::{AT_ONCE, spread};
+use super::metrics::{Metrics, micros};
+use super::options::RunOptions;
 use super::probe::Probe;
-use super::*;
+use super::rounds::repeat;
+use crate::Fallible;
+use crate::connections::Connections;
+use crate::fleet::{ClientSpec, connect_all, connect_and_disconnect};
 
 /// So many clients connect and disconnect, each as `kind` changes it.
 pub(super) fn connects(
@@ -11,19 +19,24 @@ pub(super) fn connects(
 ) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
     let count = options.count(count);
-    let [warm, specs] =
-        [("w", 100), ("c", count)].map(|(what, count)| spread(what, count).into_iter().map(kind));
-    connect_and_disconnect(&mut connections, &warm.collect::<Vec<_>>(), AT_ONCE)?;
-    let before = options.cpu()?;
-    connect_and_disconnect(&mut connections, &specs.collect::<Vec<_>>(), AT_ONCE)?;
-    let cpu = (options.cpu()? - before).as_secs_f64();
-    Ok(vec![("per_cpu_second", count as f64 / cpu.max(1e-9)), ("cpu_us_each", cpu * 1e6 / count as f64)])
+    let mut round = 0;
+    repeat(options, || {
+        // Known client ids would resume their sessions.
+        round += 1;
+        let specs: Vec<_> = spread(&format!("c{round}"), AT_ONCE + count).into_iter().map(kind).collect();
+        let (warm, measured) = specs.split_at(AT_ONCE);
+        connect_and_disconnect(&mut connections, warm, AT_ONCE)?;
+        let before = options.cpu()?;
+        connect_and_disconnect(&mut connections, measured, AT_ONCE)?;
+        let cpu = (options.cpu()? - before).as_secs_f64();
+        Ok(vec![("per_cpu_second", count as f64 / cpu.max(1e-9)), ("cpu_us_each", cpu * 1e6 / count as f64)])
+    })
 }
 
 /// A client publishes to another: first they are alone, then 2,000 clients connect at once.
 pub(super) fn noticed(options: &RunOptions, kind: fn(ClientSpec) -> ClientSpec) -> Fallible<Metrics> {
     let mut probe = Probe::connect(options, kind, 0)?;
-    let quiet = probe.quiet(options.measure / 2)?;
+    let quiet = probe.quiet(options.measure)?;
     let specs: Vec<ClientSpec> = spread("c", options.count(2_000)).into_iter().map(kind).collect();
     let storm = || -> Fallible<(Connections, Duration)> {
         let (mut connections, begun) = (options.connections()?, Instant::now());

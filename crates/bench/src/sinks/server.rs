@@ -8,8 +8,8 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, geteuid, kill_process};
 
 use crate::Fallible;
-use crate::contender::Ports;
 use crate::durable::retry;
+use crate::ports::Ports;
 
 const LOG: &str = "output.txt";
 const TABLE: &str = "CREATE TABLE readings (id SERIAL, clientid TEXT, temp REAL, hum REAL, payload TEXT)";
