@@ -4,6 +4,7 @@
 
 mod crowd;
 mod latency;
+mod peaks;
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};

@@ -30,7 +30,7 @@ pub(crate) struct Client {
     pub(crate) stamp: Stamp,
     pub(crate) zone: Arc<Zone>,
     pub(crate) state: State,
-    pub(crate) info: Box<Info>,
+    pub(crate) info: Info,
     /// Seconds that the session outlives its connection; [`NEVER`]: it does not expire.
     pub(crate) expiry: u32,
     pub(crate) will: Option<Box<Will>>,
@@ -326,7 +326,7 @@ impl Client {
             stamp,
             zone,
             state,
-            info: Box::new(info),
+            info,
             expiry: 0,
             will: None,
             names: None,
@@ -486,8 +486,7 @@ mod tests {
 
     /// A million clients are a million of these: see docs/performance.md.
     #[test]
-    fn a_client_takes_at_most_160_bytes_and_its_info_96() {
-        assert!(size_of::<Client>() <= 160, "{}", size_of::<Client>());
-        assert!(size_of::<Info>() <= 96, "{}", size_of::<Info>());
+    fn a_client_takes_at_most_256_bytes_with_its_info() {
+        assert!(size_of::<Client>() <= 256, "{}", size_of::<Client>());
     }
 }

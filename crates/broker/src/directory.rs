@@ -9,6 +9,7 @@ use mqtt::Now;
 use slab::Slab;
 
 use crate::client::{Client, ConnId, State};
+use crate::shrink::{Shrink, remove_and_shrink};
 use crate::split_table::SplitTable;
 use crate::timers::{self, Timers};
 
@@ -17,7 +18,8 @@ const NOBODY: u32 = u32::MAX;
 
 /// The clients of one shard.
 pub(crate) struct Directory {
-    clients: Slab<Client>,
+    /// Boxed, so that a free slot takes little memory. Pages would cost each message more instructions.
+    clients: Slab<Box<Client>>,
     slot_end: u32,
     /// Slots by client id.
     ids: SplitTable<u32>,
@@ -68,20 +70,23 @@ impl Directory {
         }
     }
 
-    pub(crate) fn reserve(&mut self, clients: usize) {
-        self.clients.reserve(clients);
-        self.conns.reserve(clients);
-        self.timers.reserve(clients);
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.clients.shrink();
+        self.conns.truncate(self.conns.iter().rposition(|slot| *slot != NOBODY).map_or(0, |last| last + 1));
+        self.conns.shrink();
+        self.tidy_timers();
+        self.timers.shrink();
     }
 
     #[inline]
     pub(crate) fn get(&self, slot: u32) -> Option<&Client> {
-        self.clients.get(slot as usize)
+        self.clients.get(slot as usize).map(Box::as_ref)
     }
 
     #[inline]
     pub(crate) fn get_mut(&mut self, slot: u32) -> Option<&mut Client> {
-        self.clients.get_mut(slot as usize)
+        self.clients.get_mut(slot as usize).map(Box::as_mut)
     }
 
     /// No client has this slot or a higher one.
@@ -99,11 +104,11 @@ impl Directory {
 
     /// All clients, in an order that only their history decides.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (u32, &Client)> {
-        self.clients.iter().map(|(slot, client)| (slot as u32, client))
+        self.clients.iter().map(|(slot, client)| (slot as u32, &**client))
     }
 
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Client> {
-        self.clients.iter_mut().map(|(_, client)| client)
+        self.clients.iter_mut().map(|(_, client)| &mut **client)
     }
 
     /// The slots of all clients, for loops that change the directory.
@@ -119,7 +124,7 @@ impl Directory {
 
     pub(crate) fn add(&mut self, client: Client) -> u32 {
         let hash = self.hasher.hash_one(&*client.id);
-        let slot = self.clients.insert(client) as u32;
+        let slot = self.clients.insert(Box::new(client)) as u32;
         self.slot_end = self.slot_end.max(slot + 1);
         let (clients, hasher) = (&self.clients, &self.hasher);
         self.ids.part_mut(hash).insert_unique(hash, slot, |&s| hasher.hash_one(&*clients[s as usize].id));
@@ -128,10 +133,9 @@ impl Directory {
 
     pub(crate) fn remove(&mut self, slot: u32) -> Client {
         let hash = self.hasher.hash_one(&*self[slot].id);
-        if let Ok(found) = self.ids.part_mut(hash).find_entry(hash, |&s| s == slot) {
-            found.remove();
-        }
-        let client = self.clients.remove(slot as usize);
+        let rehash = |&s: &u32| self.hasher.hash_one(&*self.clients[s as usize].id);
+        remove_and_shrink(self.ids.part_mut(hash), hash, |&s| s == slot, rehash);
+        let client = *self.clients.remove(slot as usize);
         if client.is_stored {
             self.changed.push(slot);
             self.awaited_changes += 1;
@@ -213,6 +217,11 @@ impl Directory {
         if let Some(client) = self.clients.get_mut(slot as usize) {
             self.timers.arm(slot, client.wake_at(), &mut client.armed);
         }
+        self.tidy_timers();
+    }
+
+    #[inline]
+    fn tidy_timers(&mut self) {
         let clients = &self.clients;
         self.timers.tidy(clients.len(), |slot, at| clients.get(slot as usize).is_some_and(|c| c.armed == at));
     }

@@ -8,11 +8,12 @@ use std::hash::BuildHasher;
 use config::SharedStrategy;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::routes::{Destination, GroupCount};
 use crate::settings::Settings;
+use crate::shrink::remove_and_shrink;
+use crate::slots::Slots;
 use crate::subscription::Target;
 
 /// Publishers whose member a group remembers (`sticky`).
@@ -21,7 +22,7 @@ const STICKY_MAX: usize = 4096;
 /// The groups that have members on this shard.
 pub(crate) struct Groups {
     hasher: FixedState,
-    groups: Slab<Group>,
+    groups: Slots<Group, 64>,
     /// Numbers by name and filter. A client may join any number of groups with the same filter, so they are not searched one by
     /// one.
     numbers: HashTable<u32>,
@@ -71,7 +72,7 @@ pub(crate) struct Group {
 impl Groups {
     /// No groups; `seed` decides how their names are hashed.
     pub(crate) fn new(seed: u64) -> Groups {
-        Groups { hasher: FixedState::with_seed(seed), groups: Slab::new(), numbers: HashTable::new() }
+        Groups { hasher: FixedState::with_seed(seed), groups: Slots::default(), numbers: HashTable::new() }
     }
 
     /// The number of a group that has members here.
@@ -93,11 +94,7 @@ impl Groups {
             replicated: Vec::new(),
         };
         let number = self.groups.insert(group) as u32;
-        let (groups, hasher) = (&self.groups, &self.hasher);
-        let rehash = |number: &u32| {
-            let group = &groups[*number as usize];
-            hasher.hash_one((&*group.name, &*group.filter))
-        };
+        let (hasher, rehash) = (&self.hasher, Self::rehash(&self.hasher, &self.groups));
         self.numbers.insert_unique(hasher.hash_one((name, filter)), number, rehash);
         number
     }
@@ -113,13 +110,23 @@ impl Groups {
     pub(crate) fn remove(&mut self, number: u32) {
         let Some(group) = self.groups.try_remove(number as usize) else { return };
         let hash = self.hasher.hash_one((&*group.name, &*group.filter));
-        if let Ok(found) = self.numbers.find_entry(hash, |it| *it == number) {
-            found.remove();
-        }
+        remove_and_shrink(
+            &mut self.numbers,
+            hash,
+            |it| *it == number,
+            Self::rehash(&self.hasher, &self.groups),
+        );
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Group> {
         self.groups.iter().map(|(_, group)| group)
+    }
+
+    fn rehash(hasher: &FixedState, groups: &Slots<Group, 64>) -> impl Fn(&u32) -> u64 {
+        move |number| {
+            let group = &groups[*number as usize];
+            hasher.hash_one((&*group.name, &*group.filter))
+        }
     }
 }
 

@@ -39,6 +39,8 @@ mod selection;
 mod session_log;
 pub mod settings;
 mod shard;
+pub mod shrink;
+pub mod slots;
 pub mod sorted;
 mod split_table;
 pub mod stats;

@@ -8,6 +8,7 @@ use mqtt::packet::RetainHandling;
 
 use crate::client::SessionRequest;
 use crate::effects::Ticket;
+use crate::shrink::Shrink;
 use crate::subscription::Options;
 
 /// The next step after an answer of the driver. `serial` is the connection's, see [`crate::client::Client::serial`]: the
@@ -114,6 +115,12 @@ impl PendingAnswers {
     /// an earlier SUBACK.
     pub(crate) fn delays_suback(&self, serial: u64) -> bool {
         self.routes > 0 || self.has_suback(serial)
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.pending.shrink();
+        self.subacks.shrink();
     }
 }
 

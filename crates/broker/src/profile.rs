@@ -104,7 +104,7 @@ impl OwnedProfile {
         OwnedProfile::of_parts(
             client.id.clone(),
             client.zone.clone(),
-            (*client.info).clone(),
+            client.info.clone(),
             client.names.clone(),
         )
     }

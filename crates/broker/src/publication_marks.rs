@@ -9,6 +9,7 @@ use mqtt::Now;
 
 use crate::frame::Publication;
 use crate::mailbox::QueuedMessage;
+use crate::shrink::Shrink;
 
 /// Publications of one shard are numbered from a random start. Numbers further apart than this are of two shards.
 const APART: u64 = 1 << 40;
@@ -262,6 +263,12 @@ impl MigrationDedup {
         receipts.latest = publication;
         self.receipts += usize::from(receipts.add(publication, self.receipts));
         true
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.sessions.shrink();
+        self.ends.shrink();
     }
 }
 

@@ -9,6 +9,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use crate::routes::Destination;
+use crate::shrink::remove_and_shrink;
 use crate::split_table::SplitTable;
 
 /// Client ids in [`Registry::end_older_later`]. Beyond that older sessions live until they expire.
@@ -78,12 +79,9 @@ impl Registry {
     /// The peer has released the client id. Returns the stamp of its claim.
     pub fn release(&mut self, destination: Destination, client: &str) -> Option<Stamp> {
         let hash = self.hasher.hash_one(client);
-        let found = self
-            .claims
-            .part_mut(hash)
-            .find_entry(hash, |e| e.destination == destination && *e.client == *client)
-            .ok()?;
-        Some(found.remove().0.stamp)
+        let is_it = |e: &Entry| e.destination == destination && *e.client == *client;
+        let rehash = |e: &Entry| self.hasher.hash_one(&*e.client);
+        Some(remove_and_shrink(self.claims.part_mut(hash), hash, is_it, rehash)?.stamp)
     }
 
     /// The peer does not serve: its claims do not count.
@@ -114,7 +112,7 @@ impl Registry {
 
     /// The peer has left the cluster: its claims are removed.
     pub fn forget(&mut self, destination: Destination) {
-        self.claims.retain(|e| e.destination != destination);
+        self.claims.retain(|e| e.destination != destination, |e| self.hasher.hash_one(&*e.client));
         self.masked.retain(|p| *p != destination);
         self.out_of_reach.retain(|p| *p != destination);
     }
@@ -170,6 +168,7 @@ impl Registry {
     /// Every node can be reached again, and has been told of sessions that have ended.
     pub(crate) fn forget_ended(&mut self) {
         self.ended.clear();
+        self.ended.shrink_to_fit();
     }
 
     /// The peers out of reach whose claims of the client id are older than `stamp`.

@@ -19,6 +19,7 @@ use smallvec::SmallVec;
 
 use crate::client::{Client, State};
 use crate::mailbox::QueuedMessage;
+use crate::shrink::Shrink;
 use crate::subscription::Subscription;
 use crate::subscriptions::Subscriptions;
 use record::Writer;
@@ -274,6 +275,13 @@ impl SessionLog {
         let mut messages = Messages { slot, known: &mut known.messages, grown: 0, writer };
         messages.write(client);
         self.live = self.live.saturating_add_signed(messages.grown);
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.known.shrink();
+        self.whole.shrink();
+        self.sizes.shrink();
     }
 }
 

@@ -85,6 +85,7 @@ use crate::replicated::outbox::Outbox;
 use crate::routes::Destination;
 use crate::session_log::SessionLog;
 use crate::settings::Settings;
+use crate::shrink::Shrink;
 use crate::stats::{Gauges, Stats};
 use crate::subscription::Target;
 use crate::subscriptions::Subscriptions;
@@ -202,10 +203,16 @@ impl Shard {
         }
     }
 
-    /// Allocates the lists for so many clients and twice as many filters, so that they are not copied while a fleet connects.
-    pub fn reserve(&mut self, clients: usize) {
-        self.clients.reserve(clients);
-        self.subscriptions.index.reserve(2 * clients);
+    /// Gives up the capacity that lists and tables have kept from a peak. The indexes of filters and client ids shrink by themselves.
+    pub fn shrink(&mut self) {
+        self.clients.shrink();
+        self.subscriptions.shrink();
+        self.dedup.shrink();
+        self.pending.shrink();
+        self.tickets.shrink();
+        self.searching.shrink();
+        self.session_log.shrink();
+        self.outbox.shrink();
     }
 
     /// Applies new settings from now on.

@@ -4,6 +4,8 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use crate::shrink::Shrink;
+
 /// Items of a full run. Inserting into a run of this size takes about as long as finding the run.
 const RUN_MAX: usize = 128;
 
@@ -77,6 +79,7 @@ impl<T: Keyed> Sorted<T> {
                 self.join_next(before);
             }
         }
+        self.runs.shrink();
         Some(taken)
     }
 

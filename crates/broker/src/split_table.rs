@@ -3,6 +3,8 @@
 
 use hashbrown::HashTable;
 
+use crate::shrink::shrink_table;
+
 const PARTS: usize = 256;
 
 pub(crate) struct SplitTable<T>(Box<[HashTable<T>; PARTS]>);
@@ -26,8 +28,11 @@ impl<T> SplitTable<T> {
         self.0.iter().flatten()
     }
 
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(&T) -> bool) {
-        self.0.iter_mut().for_each(|part| part.retain(|entry| is_kept(entry)));
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(&T) -> bool, rehash: impl Fn(&T) -> u64) {
+        for part in self.0.iter_mut() {
+            part.retain(|entry| is_kept(entry));
+            shrink_table(part, &rehash);
+        }
     }
 }
 
@@ -53,7 +58,7 @@ mod tests {
             table.part_mut(hash).insert_unique(hash, name, |name| hasher.hash_one(name));
         }
         assert!(table.0.iter().all(|part| part.len() < 2 * 100_000 / PARTS));
-        table.retain(|name| name.ends_with('7'));
+        table.retain(|name| name.ends_with('7'), |name| hasher.hash_one(name));
         assert_eq!(table.iter().count(), 10_000);
     }
 }

@@ -13,6 +13,7 @@ use crate::groups::{Group, GroupRules, Groups, shared_key};
 use crate::holders::{Holder, HolderChange, Lifetime};
 use crate::routes::{Destination, FilterId, GroupCount, Member, Set, Table};
 use crate::selection::Selection;
+use crate::shrink::Shrink;
 use crate::subscription::{Options, Subscription, Target};
 
 /// The subscriptions of one shard.
@@ -328,6 +329,11 @@ impl Subscriptions {
         let plain = self.index.iter().filter(|(_, _, targets)| has_plain(targets)).map(|(_, f, _)| f);
         let groups = self.groups.iter().map(|g| (g.key(), g.count(self.rules.connected_first)));
         (plain.collect(), groups.collect())
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.persistent.shrink();
     }
 }
 

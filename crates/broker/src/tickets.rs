@@ -9,6 +9,7 @@ use mqtt::session::{AckTicket, Session};
 use slab::Slab;
 
 use crate::effects::Ticket;
+use crate::shrink::Shrink;
 
 /// The acknowledgement that a ticket delays.
 #[derive(Clone, Copy)]
@@ -100,6 +101,11 @@ impl Tickets {
     #[inline]
     fn entry(&mut self, ticket: Ticket) -> Option<&mut Entry> {
         self.open.get_mut(key(ticket)).filter(|entry| entry.number as u32 == (ticket.0 >> 32) as u32)
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(crate) fn shrink(&mut self) {
+        self.open.shrink();
     }
 }
 

@@ -6,6 +6,8 @@ use std::collections::BinaryHeap;
 
 use mqtt::Now;
 
+use crate::shrink::Shrink;
+
 /// The time of a timer that is not set.
 pub(crate) const NEVER: Now = Now(u64::MAX);
 
@@ -16,8 +18,8 @@ pub(crate) struct Timers {
 }
 
 impl Timers {
-    pub(crate) fn reserve(&mut self, timers: usize) {
-        self.heap.reserve(timers);
+    pub(crate) fn shrink(&mut self) {
+        self.heap.shrink();
     }
 
     /// Sets the timer of `key` to `at`, unless an earlier one is set. `armed` is the owner's note of the earliest timer.

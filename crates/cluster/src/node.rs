@@ -368,6 +368,11 @@ impl Node {
         self.owner.sequence()
     }
 
+    /// Gives up the memory that a peak of changes has left.
+    pub fn shrink(&mut self) {
+        self.owner.shrink(self.peers.values().map(|peer| &peer.feed));
+    }
+
     /// The sequence number up to which this node holds the tables of that node; `None` while its copy is incomplete.
     pub fn held_sequence(&self, id: NodeId) -> Option<u64> {
         self.peers.get(&id)?.copy.sequence()

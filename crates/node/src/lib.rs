@@ -16,6 +16,7 @@ pub mod listener;
 pub mod listeners;
 pub mod pressure;
 pub mod ready;
+pub mod reclaim;
 mod reconfigure;
 pub mod replica;
 pub mod retained;

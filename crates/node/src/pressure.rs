@@ -191,13 +191,18 @@ impl Gauge {
         (before, now)
     }
 
+    /// Returns whether at least half of a limit is used.
+    pub(crate) fn is_near_limit(&self) -> bool {
+        self.meters.load().iter().any(|meter| meter.used() >= meter.limit / 2)
+    }
+
     /// Returns the time until the next check. Clients can fill a byte per nanosecond, and must not pass over a step in between.
     fn pause(&self) -> Duration {
         let meters = self.meters.load();
-        let is_near = meters.iter().any(|meter| meter.used() >= meter.limit / 2);
         let capacity = |meter: &Meter| meter.first_step().saturating_sub(meter.used()).max(meter.limit / 20);
         let capacity = meters.iter().map(capacity).min().unwrap_or(u64::MAX);
-        Duration::from_nanos(capacity).clamp(CHECK_MIN, if is_near { CHECK_OFTEN } else { CHECK_SELDOM })
+        Duration::from_nanos(capacity)
+            .clamp(CHECK_MIN, if self.is_near_limit() { CHECK_OFTEN } else { CHECK_SELDOM })
     }
 }
 

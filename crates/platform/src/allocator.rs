@@ -5,6 +5,7 @@
 //! create such a page. The plain functions align every block to 8 bytes anyway.
 
 use std::alloc::{GlobalAlloc, Layout};
+use std::time::Duration;
 
 use libmimalloc_sys::{
     mi_collect, mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc,
@@ -50,6 +51,26 @@ unsafe impl GlobalAlloc for Allocator {
 #[allow(unsafe_code, reason = "a function of the allocator, which may be called at any time")]
 pub fn release_free_memory() {
     unsafe { mi_collect(true) }
+}
+
+/// Interval at which a thread returns its freed memory. Only the thread that has allocated a block can return it.
+pub const RELEASE_EVERY: Duration = Duration::from_secs(5);
+
+/// Returns the freed memory of the thread that polls it, again and again.
+pub async fn release_periodically() {
+    loop {
+        tokio::time::sleep(RELEASE_EVERY).await;
+        release_free_memory();
+    }
+}
+
+/// Returns the memory that libraries in C have freed, on any thread. They use the allocator of libc, for example for the keys of TLS.
+#[allow(unsafe_code, reason = "a function of the allocator, which may be called at any time")]
+pub fn release_free_memory_of_libc() {
+    #[cfg(target_env = "gnu")]
+    unsafe {
+        libc::malloc_trim(0);
+    }
 }
 
 #[cfg(test)]

@@ -75,6 +75,14 @@ impl<T, C> DoubleBuffer<T, C> {
         self.published += 1;
         true
     }
+
+    /// Brings the hidden copy up to date unless a reader still uses it, so that it frees what the last changes have removed.
+    pub fn shrink(&mut self) {
+        if let Some(hidden) = Arc::get_mut(&mut self.hidden) {
+            std::mem::take(&mut self.behind).iter().for_each(|change| (self.apply)(hidden, change));
+            self.waiting.shrink_to_fit();
+        }
+    }
 }
 
 #[cfg(test)]
@@ -106,5 +114,21 @@ mod tests {
         sum.change(1000);
         assert!(sum.publish());
         assert_eq!(**reader.load(), 1113);
+    }
+
+    #[test]
+    fn shrinking_applies_each_change_once_and_publishes_none() {
+        let mut sum: DoubleBuffer<u64, u64> = DoubleBuffer::new(0, 0, |sum, change| *sum += change);
+        let held = sum.reader().load_full();
+        sum.change(1);
+        assert!(sum.publish());
+        sum.change(10);
+        sum.shrink();
+        assert_eq!(*held, 0);
+        drop(held);
+        sum.shrink();
+        assert_eq!((*sum.hidden, **sum.reader().load()), (1, 1));
+        assert!(sum.publish());
+        assert_eq!(**sum.reader().load(), 11);
     }
 }

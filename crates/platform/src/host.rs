@@ -14,11 +14,21 @@ pub fn load() -> [String; 3] {
 
 /// Resident and virtual bytes of this process.
 pub fn memory() -> (u64, u64) {
+    let [virtual_size, resident, _] = sizes();
+    (resident, virtual_size)
+}
+
+/// Resident bytes of this process without the mapped files, such as the program.
+pub fn data_bytes() -> u64 {
+    let [_, resident, of_files] = sizes();
+    resident.saturating_sub(of_files)
+}
+
+/// The first fields of `/proc/self/statm`, in bytes.
+fn sizes() -> [u64; 3] {
     let text = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
     let mut pages = text.split_whitespace().filter_map(|word| word.parse::<u64>().ok());
-    let page = rustix::param::page_size() as u64;
-    let (virtual_size, resident) = (pages.next().unwrap_or(0), pages.next().unwrap_or(0));
-    (resident * page, virtual_size * page)
+    std::array::from_fn(|_| pages.next().unwrap_or(0) * rustix::param::page_size() as u64)
 }
 
 /// Gives up the memory of code and constants that this process has used, such as those of its start. The system maps the program's

@@ -9,6 +9,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
 
+/// A list that a peak has made larger than this is not used again.
+const LIST_BYTES_KEPT: usize = 64 << 10;
+
 /// Wakes the thread that owns an inbox.
 pub trait Wake: Send + Sync {
     /// Ends the owner's wait, or its next wait if it is not waiting now.
@@ -112,6 +115,9 @@ impl<T> Inbox<T> {
     /// Moves all items into `into`, which must be empty. Its capacity is reused.
     pub fn take(&self, into: &mut Vec<T>) {
         debug_assert!(into.is_empty(), "the caller has processed the items of the last call");
+        if into.capacity() * size_of::<T>() > LIST_BYTES_KEPT {
+            *into = Vec::new();
+        }
         // Clear this before reading the list: an item that is added after the read must wake the owner.
         self.0.is_awake.store(false, Ordering::Release);
         let mut items = self.0.items.lock();

@@ -271,6 +271,10 @@ impl RunningNode {
             clock: clock.clone(),
         };
         self.background.push(spawn_local(keeper.run(self.node.live_settings())));
+        self.background.push(spawn_local(node::reclaim::run(
+            self.node.shared.memory.clone(),
+            self.node.control.clone(),
+        )));
         self.admin.create_configured_applications();
         self.node.set_phase(Phase::Running);
         announce::announce(settings, listeners, &status);

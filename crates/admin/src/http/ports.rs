@@ -69,6 +69,7 @@ impl HttpPorts {
     /// Starts the thread, without ports.
     pub fn new(control: ControlHandle) -> io::Result<HttpPorts> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(platform::allocator::release_periodically());
         let (thread, stop) = (runtime.handle().clone(), Arc::new(Notify::new()));
         let ports = HttpPorts { control, thread, served: Mutex::default(), stop: stop.clone() };
         thread::Builder::new().name("http".into()).spawn(move || runtime.block_on(stop.notified()))?;

@@ -30,6 +30,7 @@ impl BackEndThread {
         let runtime =
             Builder::new_current_thread().enable_all().on_thread_unpark(background::woke_up).build();
         let runtime = runtime.map_err(|error| format!("the thread for logins: {error}"))?;
+        runtime.spawn(platform::allocator::release_periodically());
         let handle = runtime.handle().clone();
         let run = move || {
             // A fleet that logs in at once must not delay the messages of connected clients.

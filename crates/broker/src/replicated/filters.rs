@@ -10,6 +10,7 @@ use super::request::Subscription;
 use super::session::Session;
 use crate::Options;
 use crate::routes::{Destination, GroupCount, Table, shared};
+use crate::slots::Slots;
 use crate::subscription::Target;
 
 /// A change of the routes to the Raft log.
@@ -101,7 +102,7 @@ pub(super) type Subscribed<'a> = Option<(Subscriber, &'a Subscription)>;
 pub(super) struct Filters {
     pub plain: Table<Target>,
     /// By the id of the filter.
-    demands: Vec<Demand>,
+    demands: Slots<Demand>,
     /// The number of plain filters that a connection has.
     attached: usize,
     /// By `$share/<group>/<filter>` or `$queue/<filter>`.
@@ -115,7 +116,7 @@ impl Filters {
     pub fn new(seed: u64) -> Filters {
         Filters {
             plain: Table::new(seed),
-            demands: Vec::new(),
+            demands: Slots::default(),
             attached: 0,
             groups: BTreeMap::new(),
             changes: None,
@@ -176,8 +177,8 @@ impl Filters {
                 id
             }
         };
-        if self.demands.len() <= id.0 as usize {
-            self.demands.resize(id.0 as usize + 1, Demand::default());
+        if !self.demands.contains(id.0 as usize) {
+            self.demands.replace(id.0 as usize, Demand::default());
         }
         let [less, more] = [was, is].map(|side| side.map(|(by, s)| by.demand(s.options)).unwrap_or_default());
         let demand = &mut self.demands[id.0 as usize];
@@ -187,11 +188,11 @@ impl Filters {
         demand.attached = demand.attached + more.attached - less.attached;
         self.attached += usize::from(demand.attached > 0);
         demand.all = demand.all + more.all - less.all;
-        (demand.destination() != was).then(|| Route::Plain {
-            filter: Arc::clone(filter),
-            was,
-            is: demand.destination(),
-        })
+        let is = demand.destination();
+        if self.plain.members(id).is_empty() {
+            self.demands.remove(id.0 as usize);
+        }
+        (is != was).then(|| Route::Plain { filter: Arc::clone(filter), was, is })
     }
 
     fn change_member(&mut self, slot: u32, key: &Arc<str>, is: Subscribed<'_>) -> Route {

@@ -23,6 +23,8 @@ use crate::client::{Client, SessionRequest};
 use crate::drops::{DropReason, Drops};
 use crate::effects::Ticket;
 use crate::routes::Table;
+use crate::shrink::Shrink;
+use crate::slots::Slots;
 use crate::subscription::Target;
 
 /// Unconfirmed bytes above which clients that wait are not read, and messages of QoS 0 are dropped.
@@ -134,7 +136,7 @@ pub(crate) struct Outbox {
     /// Slots whose [`Feed`] has to go on.
     pub touched: Vec<u32>,
     /// By the slot of the client.
-    attachments: Vec<Option<Attachment>>,
+    attachments: Slots<Attachment, 64>,
     /// By the serial number of the [`Address`].
     pub unopened: BTreeMap<u64, Unopened>,
     batch: Batch,
@@ -193,15 +195,15 @@ impl Outbox {
     }
 
     pub fn attachment(&mut self, slot: u32) -> Option<&mut Attachment> {
-        self.attachments.get_mut(slot as usize)?.as_mut()
+        self.attachments.get_mut(slot as usize)
     }
 
     /// Returns the former one.
     pub fn set_attachment(&mut self, slot: u32, attachment: Option<Attachment>) -> Option<Attachment> {
-        if self.attachments.len() <= slot as usize {
-            self.attachments.resize_with(slot as usize + 1, || None);
-        }
-        let former = std::mem::replace(&mut self.attachments[slot as usize], attachment);
+        let former = match attachment {
+            Some(attachment) => self.attachments.replace(slot as usize, attachment),
+            None => self.attachments.try_remove(slot as usize),
+        };
         former.inspect(|former| former.feed.iter().for_each(|_| self.fetches.end_feed()))
     }
 
@@ -210,7 +212,7 @@ impl Outbox {
     }
 
     pub fn open_feed(&mut self, slot: u32) -> Option<&mut Feed> {
-        let feed = &mut self.attachments.get_mut(slot as usize)?.as_mut()?.feed;
+        let feed = &mut self.attachments.get_mut(slot as usize)?.feed;
         self.fetches.feeds += usize::from(feed.is_none());
         Some(feed.get_or_insert_default())
     }
@@ -507,5 +509,15 @@ impl Outbox {
         let sweeps =
             adopts || !self.waits.is_empty() || !self.open_wills.is_empty() || self.has_wills_to_send();
         sweeps.then_some(self.sweep_at).into_iter().chain(self.send_at).min()
+    }
+
+    /// Gives up the capacity of a peak.
+    pub fn shrink(&mut self) {
+        self.touched.shrink();
+        self.closed.shrink();
+        self.sizes.shrink();
+        self.waits.shrink();
+        self.unrouted.shrink();
+        self.open_wills.shrink();
     }
 }

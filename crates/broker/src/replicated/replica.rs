@@ -18,6 +18,7 @@ use super::route_feed::{self, RouteFeed, Source};
 use super::session::Presence;
 use super::sessions::Sessions;
 use crate::routes::Change;
+use crate::shrink::Shrink;
 
 /// Milliseconds without a leader after which a node that starts serves by what it knows.
 const START_MS: u64 = 3_000;
@@ -563,5 +564,13 @@ impl Replica {
             self.group.machine_mut().tell(done.shard, Notice::Routed(done.batch));
         }
         imported
+    }
+
+    /// Gives up the capacity of a peak.
+    pub fn shrink(&mut self) {
+        let sessions = self.group.machine_mut();
+        sessions.filters.changes.iter_mut().for_each(Shrink::shrink);
+        sessions.notices.iter_mut().for_each(Shrink::shrink);
+        self.unrouted.shrink();
     }
 }

@@ -9,6 +9,7 @@ use hashbrown::HashTable;
 
 use super::id_filter::IdFilterWriter;
 use super::session::Session;
+use crate::shrink::remove_and_shrink;
 
 /// With its two counters a page just fits into 5 KiB, a size that the allocator has.
 const PAGE_SLOTS: usize = 31;
@@ -43,6 +44,8 @@ pub(super) struct SessionTable {
     /// The free slots below `used`.
     free: BTreeSet<u32>,
     used: u32,
+    /// Stands in for all pages whose sessions have ended.
+    empty_page: Arc<[Option<Session>; PAGE_SLOTS]>,
 }
 
 impl Index<u32> for SessionTable {
@@ -61,8 +64,15 @@ impl IndexMut<u32> for SessionTable {
 
 impl SessionTable {
     pub fn new(seed: u64) -> SessionTable {
-        let (pages, ids, free) = Default::default();
-        SessionTable { pages, ids, known: IdFilterWriter::new(FixedState::with_seed(seed), 0), free, used: 0 }
+        let (pages, ids, free, empty_page) = Default::default();
+        SessionTable {
+            pages,
+            ids,
+            known: IdFilterWriter::new(FixedState::with_seed(seed), 0),
+            free,
+            used: 0,
+            empty_page,
+        }
     }
 
     pub fn len(&self) -> usize {
@@ -94,8 +104,11 @@ impl SessionTable {
 
     pub fn remove(&mut self, slot: u32) -> Session {
         let session = self.pages.entry(slot).take().expect("the slot has a session");
-        if let Ok(found) = self.ids.find_entry(widen(self.hash(&session.id)), |(other, _)| *other == slot) {
-            found.remove();
+        let hash = widen(self.hash(&session.id));
+        remove_and_shrink(&mut self.ids, hash, |(other, _)| *other == slot, |(_, hash)| widen(*hash));
+        let page = &mut self.pages.0[slot as usize / PAGE_SLOTS];
+        if page.iter().all(Option::is_none) {
+            *page = Arc::clone(&self.empty_page);
         }
         self.free.insert(slot);
         session

@@ -8,11 +8,12 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use slab::Slab;
 
 use super::set::Member;
 use super::table::{FilterId, Table};
 use super::{Destination, shared};
+use crate::shrink::remove_and_shrink;
+use crate::slots::Slots;
 
 /// A change of an [`Interest`]. The same changes in the same order make the same table.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,7 +128,7 @@ impl Interest {
     pub fn new(seed: u64) -> Interest {
         let groups = Groups {
             hasher: FixedState::with_seed(seed),
-            groups: Slab::new(),
+            groups: Slots::default(),
             numbers: HashTable::new(),
             destinations: 0,
         };
@@ -346,7 +347,7 @@ impl Interest {
 /// searched one by one.
 struct Groups {
     hasher: FixedState,
-    groups: Slab<Group>,
+    groups: Slots<Group, 128>,
     numbers: HashTable<NonZeroU32>,
     /// The number of destinations with members, added up over all groups.
     destinations: usize,
@@ -400,12 +401,15 @@ impl Groups {
     fn insert(&mut self, name: &str, filter: FilterId) {
         let number = self.next();
         self.groups.insert(Group { name: name.into(), filter, destinations: Vec::new() });
-        let (groups, hasher) = (&self.groups, &self.hasher);
-        let rehash = |number: &NonZeroU32| {
+        let (hasher, rehash) = (&self.hasher, Self::rehash(&self.hasher, &self.groups));
+        self.numbers.insert_unique(hasher.hash_one((name, filter)), number, rehash);
+    }
+
+    fn rehash(hasher: &FixedState, groups: &Slots<Group, 128>) -> impl Fn(&NonZeroU32) -> u64 {
+        move |number| {
             let group = &groups[number.get() as usize - 1];
             hasher.hash_one((&*group.name, group.filter))
-        };
-        self.numbers.insert_unique(hasher.hash_one((name, filter)), number, rehash);
+        }
     }
 
     fn set(&mut self, number: NonZeroU32, destination: Destination, count: GroupCount) {
@@ -429,10 +433,9 @@ impl Groups {
             return None;
         }
         let Group { name, filter, .. } = self.groups.remove(number.get() as usize - 1);
-        if let Ok(found) = self.numbers.find_entry(self.hasher.hash_one((&*name, filter)), |it| *it == number)
-        {
-            found.remove();
-        }
+        let (hash, rehash) =
+            (self.hasher.hash_one((&*name, filter)), Self::rehash(&self.hasher, &self.groups));
+        remove_and_shrink(&mut self.numbers, hash, |it| *it == number, rehash);
         Some(filter)
     }
 }

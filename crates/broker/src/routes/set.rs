@@ -6,6 +6,8 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
+use crate::shrink::{Shrink, remove_and_shrink};
+
 /// A small item of a [`Set`], identified by a key.
 pub trait Member: Copy {
     /// The key, which is unique in a set.
@@ -83,6 +85,7 @@ impl<T: Member> Set<T> {
             Set::Few(items) => {
                 let Some(at) = items.iter().position(|i| i.key() == key) else { return Ok(None) };
                 let gone = items.swap_remove(at);
+                items.shrink();
                 match items.as_slice() {
                     [] => return Err(gone),
                     [one] => *self = Set::One(*one),
@@ -135,8 +138,10 @@ impl<T: Member> Indexed<T> {
 
     fn remove(&mut self, key: u64) -> Option<T> {
         let items = &mut self.items;
-        let found = self.positions.find_entry(hash(key), |&i| items[i as usize].key() == key).ok()?;
-        let (at, _) = found.remove();
+        let key_at = |&i: &u32| items[i as usize].key();
+        let at =
+            remove_and_shrink(&mut self.positions, hash(key), |i| key_at(i) == key, |i| hash(key_at(i)))?;
+        items.shrink();
         let last = items.len() as u32 - 1;
         if at != last {
             let moved = items[last as usize].key();

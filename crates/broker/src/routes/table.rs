@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use foldhash::fast::FixedState;
 use mqtt::topic::has_wildcard;
-use slab::Slab;
 
 use super::set::{Member, Set};
 use super::trie::Trie;
+use crate::shrink::remove_and_shrink;
+use crate::slots::Slots;
 use crate::split_table::SplitTable;
 
 /// Identifies a filter of one table, as long as it has members.
@@ -19,7 +20,7 @@ pub struct FilterId(pub u32);
 /// The members of each filter. With members of 8 bytes an exact filter takes about 50 bytes beyond its text.
 pub struct Table<T> {
     hasher: FixedState,
-    entries: Slab<Entry<T>>,
+    entries: Slots<Entry<T>>,
     numbers: SplitTable<u32>,
     trie: Trie,
     members: usize,
@@ -47,16 +48,12 @@ impl<T: Member> Table<T> {
     pub fn new(seed: u64) -> Table<T> {
         Table {
             hasher: FixedState::with_seed(seed),
-            entries: Slab::new(),
+            entries: Slots::default(),
             numbers: SplitTable::new(),
             trie: Trie::new(seed),
             members: 0,
             version: 0,
         }
-    }
-
-    pub(crate) fn reserve(&mut self, filters: usize) {
-        self.entries.reserve(filters);
     }
 
     /// Adds a member to a filter, or replaces the one with the same key.
@@ -154,7 +151,7 @@ impl<T: Member> Table<T> {
         ids: std::ops::Range<usize>,
         test: impl Fn(&T) -> bool,
     ) -> (Vec<Arc<str>>, bool) {
-        let has_more = ids.end < self.entries.capacity();
+        let has_more = ids.end < self.entries.end();
         let entries =
             ids.filter_map(|id| self.entries.get(id)).filter(|e| e.members.as_slice().iter().any(&test));
         (entries.map(|e| e.filter.clone()).collect(), has_more)
@@ -183,9 +180,8 @@ impl<T: Member> Table<T> {
     fn forget(&mut self, id: FilterId) {
         let entry = self.entries.remove(id.0 as usize);
         let hash = self.hasher.hash_one(&*entry.filter);
-        if let Ok(found) = self.numbers.part_mut(hash).find_entry(hash, |&n| n == id.0) {
-            found.remove();
-        }
+        let rehash = |&n: &u32| self.hasher.hash_one(&*self.entries[n as usize].filter);
+        remove_and_shrink(self.numbers.part_mut(hash), hash, |&n| n == id.0, rehash);
         if has_wildcard(&entry.filter) {
             self.trie.remove(&entry.filter);
         }

@@ -6,8 +6,10 @@ use std::hash::BuildHasher;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
-use slab::Slab;
 use smallvec::SmallVec;
+
+use crate::shrink::remove_and_shrink;
+use crate::slots::Slots;
 
 /// No node, level or filter.
 const NONE: u32 = u32::MAX;
@@ -16,7 +18,7 @@ const ROOT: u32 = 0;
 /// A set of wildcard filters with a number for each.
 pub(super) struct Trie {
     hasher: FixedState,
-    nodes: Slab<Node>,
+    nodes: Slots<Node>,
     /// Nodes by parent and level, without those for `+`.
     edges: HashTable<u32>,
     levels: Levels,
@@ -45,7 +47,7 @@ impl Node {
 
 impl Trie {
     pub(super) fn new(seed: u64) -> Trie {
-        let mut nodes = Slab::new();
+        let mut nodes = Slots::default();
         nodes.insert(Node::new(NONE, NONE));
         let hasher = FixedState::with_seed(seed);
         Trie { hasher, nodes, edges: HashTable::new(), levels: Levels::new(seed), filters: 0 }
@@ -132,6 +134,13 @@ impl Trie {
         hasher.hash_one((u64::from(parent) << 32) | u64::from(level))
     }
 
+    fn rehash_edge(hasher: &FixedState, nodes: &Slots<Node>) -> impl Fn(&u32) -> u64 {
+        move |&n| {
+            let node = &nodes[n as usize];
+            Self::edge_hash(hasher, node.parent, node.level)
+        }
+    }
+
     fn child(&self, parent: u32, level: u32) -> u32 {
         let hash = Self::edge_hash(&self.hasher, parent, level);
         let same = |&n: &u32| {
@@ -150,12 +159,8 @@ impl Trie {
         }
         let new = self.nodes.insert(Node::new(parent, level)) as u32;
         self.nodes[parent as usize].children += 1;
-        let (nodes, hasher) = (&self.nodes, &self.hasher);
-        let rehash = |&n: &u32| {
-            let node = &nodes[n as usize];
-            Self::edge_hash(hasher, node.parent, node.level)
-        };
-        self.edges.insert_unique(Self::edge_hash(hasher, parent, level), new, rehash);
+        let hash = Self::edge_hash(&self.hasher, parent, level);
+        self.edges.insert_unique(hash, new, Self::rehash_edge(&self.hasher, &self.nodes));
         new
     }
 
@@ -171,9 +176,8 @@ impl Trie {
                 self.nodes[parent as usize].plus = NONE;
             } else {
                 let hash = Self::edge_hash(&self.hasher, parent, level);
-                if let Ok(edge) = self.edges.find_entry(hash, |&n| n == at) {
-                    edge.remove();
-                }
+                let rehash = Self::rehash_edge(&self.hasher, &self.nodes);
+                remove_and_shrink(&mut self.edges, hash, |&n| n == at, rehash);
                 self.levels.release(level);
             }
             self.nodes.remove(at as usize);
@@ -190,13 +194,13 @@ fn ends_with_hash(filter: &str) -> bool {
 /// The texts of levels, each with the number of nodes that use it.
 struct Levels {
     hasher: FixedState,
-    texts: Slab<(Box<str>, u32)>,
+    texts: Slots<(Box<str>, u32)>,
     numbers: HashTable<u32>,
 }
 
 impl Levels {
     fn new(seed: u64) -> Levels {
-        Levels { hasher: FixedState::with_seed(seed), texts: Slab::new(), numbers: HashTable::new() }
+        Levels { hasher: FixedState::with_seed(seed), texts: Slots::default(), numbers: HashTable::new() }
     }
 
     fn find(&self, text: &str) -> Option<u32> {
@@ -222,9 +226,8 @@ impl Levels {
             return;
         }
         let hash = self.hasher.hash_one(&*entry.0);
-        if let Ok(found) = self.numbers.find_entry(hash, |&m| m == n) {
-            found.remove();
-        }
+        let rehash = |&m: &u32| self.hasher.hash_one(&*self.texts[m as usize].0);
+        remove_and_shrink(&mut self.numbers, hash, |&m| m == n, rehash);
         self.texts.remove(n as usize);
     }
 }

@@ -85,7 +85,7 @@ impl Shard {
         fx.pause(pending.conn);
         self.clients.bind(pending.conn, slot);
         let client = &mut self.clients[slot];
-        (*client.info, client.zone) = (pending.info(fx.epoch()), Arc::clone(&pending.info.zone));
+        (client.info, client.zone) = (pending.info(fx.epoch()), Arc::clone(&pending.info.zone));
         (client.names, client.expiry) = (pending.names().map(Box::new), pending.expiry_secs());
         client.will = pending.will(client.mount(), fx.epoch()).map(Box::new);
         let probe = if fx.pressure() >= Pressure::Admission { Probe::Queue } else { Probe::Session };

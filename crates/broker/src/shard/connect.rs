@@ -173,9 +173,9 @@ impl Shard {
     ) {
         let client = &mut self.clients[slot];
         let new = pending.info(fx.epoch());
-        let session = if inflight.is_some() { &*client.info } else { &new };
+        let session = if inflight.is_some() { &client.info } else { &new };
         let (created_at, discards_older) = (session.created_at, session.discards_older);
-        *client.info = Info { created_at, discards_older, ..new };
+        client.info = Info { created_at, discards_older, ..new };
         let session = pending.open_session(inflight.unwrap_or_default(), now);
         client.state = State::Connected { conn: pending.conn, session };
         client.zone = Arc::clone(&pending.info.zone);

@@ -10,6 +10,8 @@ use crate::wire::{Reader, put_bytes};
 
 /// Maximum size of the log. It is trimmed to half of this, and a peer that is further behind gets a snapshot.
 const LOG_BYTES_MAX: usize = 8 * 1024 * 1024;
+/// Bytes of the log that stay when all peers have been sent them. A peer whose link breaks may need them again.
+const LOG_BYTES_KEPT: usize = 128 * 1024;
 /// Approximate size of a frame of changes or of a snapshot.
 pub(crate) const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -104,20 +106,30 @@ impl Owner {
         put_bytes(&mut self.log, is.unwrap_or_default());
         let length = u32::try_from(self.log.len() - at - 4).unwrap_or(u32::MAX);
         self.log[at..at + 4].copy_from_slice(&length.to_be_bytes());
-        self.trim();
+        if self.log.len() - self.start > LOG_BYTES_MAX {
+            self.trim(LOG_BYTES_MAX / 2);
+        }
     }
 
-    fn trim(&mut self) {
-        if self.log.len() - self.start > LOG_BYTES_MAX {
-            while self.log.len() - self.start > LOG_BYTES_MAX / 2 {
-                let length =
-                    Reader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
-                self.start += 4 + length as usize;
-                self.first += 1;
-            }
-            self.log.drain(..self.start);
-            self.dropped += self.start as u64;
-            self.start = 0;
+    /// Drops the oldest changes until at most `bytes` are left.
+    fn trim(&mut self, bytes: usize) {
+        while self.log.len() - self.start > bytes {
+            let length =
+                Reader(&self.log[self.start..]).u32().expect("each change is preceded by its length");
+            self.start += 4 + length as usize;
+            self.first += 1;
+        }
+        self.log.drain(..self.start);
+        self.dropped += self.start as u64;
+        self.start = 0;
+    }
+
+    /// Frees most of the log if all peers have been sent all changes.
+    pub fn shrink<'a>(&mut self, mut feeds: impl Iterator<Item = &'a Feed>) {
+        if self.log.capacity() > 4 * LOG_BYTES_KEPT && feeds.all(|feed| self.synced_sequence(feed).is_some())
+        {
+            self.trim(LOG_BYTES_KEPT);
+            self.log.shrink_to_fit();
         }
     }
 
@@ -256,5 +268,26 @@ impl Snapshot {
         }
         self.after = last;
         Some(frame::SNAPSHOT_CHUNK)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_log_shrinks_only_when_no_peer_needs_it() {
+        let mut owner = Owner::new(1, &[TableId(0)]);
+        (0..50_000_u64).for_each(|key| owner.changed(TableId(0), &key.to_be_bytes(), None, Some(&[]), true));
+        let resumes =
+            |owner: &Owner, seq| matches!(owner.resume(1, seq, true), Feed::Live { snapshot: None, .. });
+        let current = owner.resume(1, 50_000, true);
+        for other in [Feed::Unknown, owner.resume(1, 7, true)] {
+            owner.shrink([&current, &other].into_iter());
+            assert!(resumes(&owner, 0));
+        }
+        owner.shrink([&current].into_iter());
+        assert!(owner.log.capacity() <= LOG_BYTES_KEPT);
+        assert!(resumes(&owner, 49_000) && !resumes(&owner, 0));
     }
 }

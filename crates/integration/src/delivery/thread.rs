@@ -29,6 +29,7 @@ impl SinksThread {
         let runtime =
             Builder::new_current_thread().enable_all().thread_name("sinks-io").on_thread_park(pause).build();
         let runtime = runtime.expect("the node keeps file descriptors in reserve");
+        runtime.spawn(platform::allocator::release_periodically());
         let (handle, (stop, stopped)) = (runtime.handle().clone(), oneshot::channel());
         let thread = std::thread::Builder::new().name("sinks".into()).spawn(move || {
             let _ = runtime.block_on(stopped);

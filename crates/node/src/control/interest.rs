@@ -2,6 +2,7 @@
 
 use broker::Ticket;
 use broker::routes::{Change, Interest};
+use broker::shrink::Shrink;
 use platform::double_buffer::DoubleBuffer;
 
 use crate::shard::message::{ShardHandle, ShardMessage};
@@ -51,5 +52,11 @@ impl InterestWriter {
     /// True if a ticket waits, or if a shard uses an earlier edition.
     pub(super) fn is_behind(&mut self) -> bool {
         !self.waiting.is_empty() || self.buffer.seen() < self.buffer.latest()
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(super) fn shrink(&mut self) {
+        self.buffer.shrink();
+        self.waiting.shrink();
     }
 }

@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use crate::alarms::Alarm;
 use crate::availability::Stance;
 use crate::shard::lanes::LaneBacklog;
-use crate::shard::message::{LaneOut, Note, Reply};
+use crate::shard::message::{LaneOut, Note, Pools, Reply};
 use crate::status::{ClusterEvent, ClusterStatus, Link};
 
 /// A message to the control thread.
@@ -41,6 +41,8 @@ pub enum ControlMessage {
     LaneOut { node: NodeId, shard: usize, made: Option<Box<LaneOut>> },
     /// An attempt to connect a data lane of a peer, which cannot connect itself, has ended. `made` hands the connection over.
     PeerLaneDialled { node: NodeId, lane: u16, made: Option<Box<ControlMessage>> },
+    /// This thread and then the shards give up the capacity of a peak.
+    Shrink(Pools),
     /// A command of another thread or task of this node.
     Command(ControlCommand),
 }

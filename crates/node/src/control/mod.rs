@@ -28,6 +28,7 @@ mod probe;
 mod recent_events;
 mod records;
 mod replica_view;
+mod shrinking;
 mod stances;
 mod state_file;
 mod sync;
@@ -259,6 +260,7 @@ impl Control {
                 self.fx.lane_out(node, shard, made, is_running);
             }
             ControlMessage::PeerLaneDialled { node, lane, made } => self.peer_lane_dialled(node, lane, made),
+            ControlMessage::Shrink(pools) => self.shrink(pools),
             ControlMessage::Command(command) => self.execute(command),
         }
     }

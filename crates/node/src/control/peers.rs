@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use broker::routes::{Change, Destination};
+use broker::shrink::Shrink;
 use cluster::{NodeId, NodeName, TableId};
 use mqtt::Now;
 use slab::Slab;
@@ -104,6 +105,11 @@ impl Peers {
     /// Tells the shards whether any peer is up. To be called after each change of that.
     pub(super) fn note_up(&self) {
         self.has_peers.store(self.up().next().is_some(), Ordering::Relaxed);
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(super) fn shrink(&mut self) {
+        self.by_id.values_mut().flat_map(|peer| peer.tables.keys.values_mut()).for_each(Shrink::shrink);
     }
 }
 

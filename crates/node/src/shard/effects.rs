@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use broker::holders::HolderChange;
 use broker::retained::Search;
 use broker::routes::{Destination, Interest};
+use broker::shrink::Shrink;
 use broker::{
     Cause, ConnId, DropReason, Drops, Effects, Event, Extent, InterestChange, Passing, Pressure, Stamp,
     Ticket, Wait,
@@ -23,9 +24,9 @@ use super::frame_batch::FrameBatch;
 use super::history::{History, PastEvent, What};
 use super::lanes::Lanes;
 use super::latency::LatencyMeter;
-use super::message::{Note, ShardCommand, ShardHandle, ShardMessage};
+use super::message::{Note, Pools, ShardCommand, ShardHandle, ShardMessage};
 use super::observers::Observers;
-use super::output::{InputPause, Output, StoredAfter};
+use super::output::{InputPause, Output, Outputs, StoredAfter};
 use super::reviews::Reviews;
 use crate::shard::traffic::Traffic;
 
@@ -61,7 +62,7 @@ pub struct ShardEffects {
     /// The interest snapshot of this turn. It is dropped between turns, so that its writer need not wait for this shard.
     pub(super) interest: Option<Arc<Interest>>,
     /// Output, by connection.
-    pub(super) outs: Vec<Output>,
+    pub(super) outs: Outputs,
     /// Connections whose output may have grown.
     pub(super) dirty: Vec<u32>,
     /// Connections whose output waits until the changes of this turn are on disk.
@@ -106,7 +107,7 @@ impl ShardEffects {
             destination,
             epoch: Clock::epoch(),
             interest: None,
-            outs: Vec::new(),
+            outs: Outputs::default(),
             dirty: Vec::new(),
             unstored: Vec::new(),
             spare_buffers: Vec::new(),
@@ -135,11 +136,7 @@ impl ShardEffects {
 
     /// Resets the output of a new connection.
     pub(super) fn open(&mut self, conn: ConnId) {
-        let at = conn.0 as usize;
-        if self.outs.len() <= at {
-            self.outs.resize_with(at + 1, Output::default);
-        }
-        self.outs[at] = Output::default();
+        *self.output(conn) = Output::default();
     }
 
     pub(super) fn output(&mut self, conn: ConnId) -> &mut Output {
@@ -169,7 +166,7 @@ impl ShardEffects {
         }
         let conn = ConnId(ticket.0 as u32);
         let hold = (ticket.0 >> 32) as u32 & HOLDS_MAX;
-        if self.outs.get(conn.0 as usize).is_some_and(|output| output.hold == hold) {
+        if self.outs[conn.0 as usize].hold == hold {
             self.mark(conn).hold = 0;
         }
         true
@@ -324,6 +321,16 @@ impl ShardEffects {
             let notes = std::mem::replace(&mut self.notes, next);
             let shard = usize::from(self.destination.number());
             self.shared.control.sender.send(crate::control::message::ControlMessage::Notes { shard, notes });
+        }
+    }
+
+    /// Gives up the capacity of a peak.
+    pub(super) fn shrink(&mut self, pools: Pools) {
+        self.dirty.shrink();
+        self.notes.shrink();
+        if pools == Pools::Free {
+            self.spare_buffers.clear();
+            self.spare_batches.clear();
         }
     }
 }

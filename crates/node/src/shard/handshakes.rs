@@ -5,8 +5,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use broker::shrink::Shrink;
 use mio::{Events, Interest, Poll, Token, Waker};
 use mqtt::Now;
+use platform::allocator::{RELEASE_EVERY, release_free_memory};
 use platform::inbox::{Inbox, Sender, inbox};
 use platform::{Clock, background};
 use slab::Slab;
@@ -46,11 +48,16 @@ impl Handshakes {
         background::enter();
         let (mut events, mut arrived, mut swept_at) = (Events::with_capacity(256), Vec::new(), Now(0));
         loop {
-            let wait = (!self.under_way.is_empty()).then_some(Duration::from_millis(SWEEP_MS));
-            if let Err(error) = self.poll.poll(&mut events, wait) {
+            let is_idle = self.under_way.is_empty();
+            let wait = if is_idle { RELEASE_EVERY } else { Duration::from_millis(SWEEP_MS) };
+            if let Err(error) = self.poll.poll(&mut events, Some(wait)) {
                 assert!(error.kind() == io::ErrorKind::Interrupted, "the poll is valid: {error}");
             }
             background::woke_up();
+            if is_idle && events.is_empty() {
+                self.under_way.shrink();
+                release_free_memory();
+            }
             events.iter().for_each(|event| self.advance(event.token().0));
             self.inbox.take(&mut arrived);
             arrived.drain(..).for_each(|handshake| self.begin(handshake));

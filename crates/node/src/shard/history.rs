@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::hash::{BuildHasher, RandomState};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use broker::Cause;
 use mqtt::Reason;
@@ -42,7 +42,18 @@ pub struct History {
 #[derive(Clone, Default)]
 struct List {
     marks: VecDeque<u32>,
-    events: VecDeque<PastEvent>,
+    events: VecDeque<PackedEvent>,
+    /// The addresses of the events that have no IPv4 address, in their order.
+    ipv6: VecDeque<Ipv6Addr>,
+}
+
+/// A [`PastEvent`] in less than half of its bytes.
+#[derive(Clone, Copy)]
+struct PackedEvent {
+    /// The low bytes of the time, which last for 8,900 years.
+    at: [u8; 6],
+    what: What,
+    ipv4: Option<Ipv4Addr>,
 }
 
 impl History {
@@ -53,7 +64,7 @@ impl History {
 
     pub fn note(&mut self, client: &str, event: PastEvent) {
         let (list, mark) = self.locate(client);
-        let List { marks, events } = &mut self.lists[list];
+        let List { marks, events, ipv6 } = &mut self.lists[list];
         // A client that connects again and again pushes out only its own events.
         let forgotten = if marks.iter().filter(|other| **other == mark).count() == OF_CLIENT_MAX {
             marks.iter().position(|other| *other == mark)
@@ -62,19 +73,34 @@ impl History {
         };
         if let Some(at) = forgotten {
             marks.remove(at);
-            events.remove(at);
+            if events.remove(at).is_some_and(|event| event.ipv4.is_none()) {
+                ipv6.remove(events.range(..at).filter(|earlier| earlier.ipv4.is_none()).count());
+            }
         }
         marks.reserve_exact(OF_LIST_MAX - marks.len());
         events.reserve_exact(OF_LIST_MAX - events.len());
         marks.push_back(mark);
-        events.push_back(event);
+        let [_, _, at @ ..] = event.at.to_be_bytes();
+        let ipv4 = match event.address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(address) => {
+                ipv6.push_back(address);
+                None
+            }
+        };
+        events.push_back(PackedEvent { at, what: event.what, ipv4 });
     }
 
     /// Returns the events of a client id, the oldest first.
     pub fn of(&self, client: &str) -> Vec<PastEvent> {
         let (list, mark) = self.locate(client);
-        let List { marks, events } = &self.lists[list];
-        marks.iter().zip(events).filter(|(other, _)| **other == mark).map(|(_, event)| *event).collect()
+        let List { marks, events, ipv6 } = &self.lists[list];
+        let mut ipv6 = ipv6.iter().copied().map(IpAddr::V6);
+        let events = events.iter().map_while(|&PackedEvent { at, what, ipv4 }| {
+            let at = at.into_iter().fold(0, |time, byte| time << 8 | u64::from(byte));
+            Some(PastEvent { at, what, address: ipv4.map(IpAddr::V4).or_else(|| ipv6.next())? })
+        });
+        marks.iter().zip(events).filter(|(other, _)| **other == mark).map(|(_, event)| event).collect()
     }
 
     /// Returns the list and the mark of a client id. One look-up in 60 million finds an event of another client.
@@ -89,7 +115,8 @@ mod tests {
     use super::*;
 
     fn event(at: u64) -> PastEvent {
-        PastEvent { at, what: What::Disconnected(Cause::KeepAlive), address: [127, 0, 0, 1].into() }
+        let address = if at.is_multiple_of(3) { [at as u16; 8].into() } else { [at as u8; 4].into() };
+        PastEvent { at: 1_800_000_000_000 + at, what: What::Disconnected(Cause::KeepAlive), address }
     }
 
     #[test]
@@ -97,8 +124,7 @@ mod tests {
         let mut history = History::new(OF_NODE_MAX);
         history.note("b", event(0));
         (0..500).for_each(|at| history.note("a", event(at)));
-        let times: Vec<u64> = history.of("a").iter().map(|event| event.at).collect();
-        assert_eq!(times, (480..500).collect::<Vec<_>>());
+        assert_eq!(history.of("a"), (480..500).map(event).collect::<Vec<_>>());
         assert_eq!((history.of("b"), history.of("c")), (vec![event(0)], vec![]));
     }
 

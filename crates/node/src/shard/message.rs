@@ -215,6 +215,13 @@ pub enum ClientCommand {
     Congested(Reply<Vec<CongestedClient>>),
 }
 
+/// Whether a shard keeps its empty buffers for the next messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pools {
+    Keep,
+    Free,
+}
+
 /// A command to a shard as a whole.
 pub enum ShardCommand {
     /// The messages that were dropped or refused since the last such command.
@@ -278,6 +285,8 @@ pub enum ShardCommand {
     Barrier(Reply<()>),
     /// Returns freed memory to the operating system.
     ReleaseMemory,
+    /// The same after the shard has given up the capacity of a peak.
+    Shrink(Pools),
     /// Records that were made outside the shards.
     LogRecords(broker::replicated::Records),
 }

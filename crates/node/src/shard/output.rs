@@ -1,5 +1,8 @@
 //! The output of one connection, and the reasons for which its input or output waits.
 
+use std::ops::{Index, IndexMut};
+
+use broker::shrink::Shrink;
 use broker::{Cause, Passing};
 use mqtt::Now;
 use mqtt::packet::kind;
@@ -72,5 +75,95 @@ impl Output {
     /// Returns whether the output must not leave yet. The end of the hold marks it as dirty again.
     pub(super) fn is_held(&self) -> bool {
         (self.hold > 0 && self.ended.is_none()) || self.stored_after != StoredAfter::NOTHING
+    }
+
+    /// Returns whether a new output would act the same.
+    fn is_idle(&self, now: Now) -> bool {
+        let Output {
+            out,
+            dirty: false,
+            ended: None,
+            pause: InputPause::None,
+            paused_until,
+            hold: 0,
+            stored_after: StoredAfter::NOTHING,
+            quota: None,
+        } = self
+        else {
+            return false;
+        };
+        out.is_empty() && out.closing().is_none() && *paused_until <= now
+    }
+}
+
+/// The outputs of a shard, by connection. An output is allocated when it is first changed, and an idle connection has none.
+#[derive(Default)]
+pub struct Outputs {
+    all: Vec<Option<Box<Output>>>,
+    /// Readers see this for a connection without an output.
+    idle: Output,
+}
+
+impl Outputs {
+    /// Frees the outputs of connections that are idle or have gone.
+    pub(super) fn shrink(&mut self, now: Now, has_connection: impl Fn(usize) -> bool) {
+        for (at, output) in self.all.iter_mut().enumerate() {
+            output.take_if(|output| output.is_idle(now) || !has_connection(at));
+        }
+        self.all.truncate(self.all.iter().rposition(Option::is_some).map_or(0, |last| last + 1));
+        self.all.shrink();
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn allocate(&mut self, at: usize) -> &mut Output {
+        if self.all.len() <= at {
+            self.all.resize_with(at + 1, || None);
+        }
+        self.all[at].insert(Box::default())
+    }
+}
+
+impl Index<usize> for Outputs {
+    type Output = Output;
+
+    #[inline]
+    fn index(&self, at: usize) -> &Output {
+        self.all.get(at).and_then(Option::as_deref).unwrap_or(&self.idle)
+    }
+}
+
+impl IndexMut<usize> for Outputs {
+    #[inline]
+    fn index_mut(&mut self, at: usize) -> &mut Output {
+        if self.all.get(at).is_none_or(Option::is_none) {
+            return self.allocate(at);
+        }
+        self.all[at].as_mut().expect("the output exists")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_outputs_without_any_state_are_freed() {
+        let changes: [fn(&mut Output); 7] = [
+            |output| output.out.packet(|bytes| bytes.push(1)),
+            |output| output.dirty = true,
+            |output| output.ended = Some(Cause::Kicked),
+            |output| output.pause = InputPause::Review,
+            |output| output.paused_until = Now(11),
+            |output| output.hold = 1,
+            |output| output.stored_after = StoredAfter(1),
+        ];
+        let mut outputs = Outputs::default();
+        changes.iter().enumerate().for_each(|(at, change)| change(&mut outputs[at]));
+        outputs[7].paused_until = Now(10);
+        outputs[8].ended = Some(Cause::Normal);
+        outputs.shrink(Now(10), |at| at != 8);
+        assert_eq!(outputs.all.len(), 7);
+        assert!((0..9).all(|at| outputs[at].is_idle(Now(10)) == (at >= 7)));
     }
 }

@@ -32,6 +32,7 @@ mod recording;
 mod renewing;
 mod replicating;
 mod reviewing;
+mod shrinking;
 mod storing;
 
 use std::cmp::Reverse;
@@ -43,6 +44,7 @@ use std::time::Duration;
 
 use auth::{Ban, Kind};
 use broker::routes::Destination;
+use broker::slots::{Slots, page_slots};
 use broker::{Cause, ConnId, Effects as _, Input, Pressure, Shard, ShardConfig};
 use mio::{Events, Interest, Poll, Token};
 use mqtt::packet::{Packet, kind};
@@ -81,9 +83,6 @@ use storing::Storing;
 pub(super) const WAKE: Token = Token(usize::MAX);
 const LISTENERS: usize = 1 << 48;
 const LANES: usize = 1 << 49;
-/// Clients for which the lists of a shard have capacity from the start, as copying a list delays all others. Unused capacity takes addresses,
-/// and no memory.
-const RESERVED_CLIENTS: usize = 1 << 16;
 /// Maximum bytes read from one connection in one turn.
 const READ_BYTES: usize = 64 << 10;
 /// Time after which publishers or peers that wait for a sibling shard are tried again.
@@ -101,7 +100,7 @@ pub struct Worker {
     poll: Poll,
     inbox: Inbox<ShardMessage>,
     messages: Vec<ShardMessage>,
-    conns: Slab<Conn>,
+    conns: Slots<Conn, { page_slots::<Conn>() }>,
     listeners: Slab<OpenListener>,
     shard: Shard,
     effects: ShardEffects,
@@ -165,11 +164,8 @@ impl Worker {
     ) -> Worker {
         let lanes = Lanes::new(LANES);
         let storing = Storing::new(shared.stores_sessions);
-        let mut effects =
-            ShardEffects::new(shared.clone(), siblings, Destination::shard(number as u16), lanes);
-        let mut shard = Shard::new(config);
-        effects.outs.reserve(RESERVED_CLIENTS);
-        shard.reserve(RESERVED_CLIENTS);
+        let effects = ShardEffects::new(shared.clone(), siblings, Destination::shard(number as u16), lanes);
+        let shard = Shard::new(config);
         let ring = shared.tries_io_uring.then(Ring::open).transpose().unwrap_or_else(|error| {
             tracing::info!(shard = number, %error, "io_uring is not available, so each read and write is a system call");
             None
@@ -180,7 +176,7 @@ impl Worker {
             poll,
             inbox,
             messages: Vec::new(),
-            conns: Slab::with_capacity(RESERVED_CLIENTS),
+            conns: Slots::default(),
             listeners: Slab::new(),
             shard,
             effects,

@@ -24,6 +24,7 @@ pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tel
                         next.is_some()
                     });
                     has_failed &= result.is_err();
+                    platform::allocator::release_free_memory();
                 }
                 if let Err(error) = result
                     && !gives_up_ballast(data_dir, &error)

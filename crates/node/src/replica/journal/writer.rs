@@ -8,6 +8,7 @@ use std::{fs, io, thread};
 
 use consensus::{Bytes, Capacity, Effect};
 use parking_lot::Mutex;
+use platform::allocator::{RELEASE_EVERY, release_free_memory};
 use store::segments::Segments;
 
 use super::{DIR, DiskState, Job, checkpoints, reader, spawn, stamp};
@@ -84,14 +85,19 @@ impl Writer {
 
     fn run(mut self, inbox: &Receiver<Vec<Job>>, others: &Others) {
         let mut look_at = Instant::now();
+        let mut worked_at: Option<Instant> = None;
         loop {
             match inbox.recv_timeout(LOOK_EVERY) {
                 Ok(mut jobs) => {
                     jobs.extend(inbox.try_iter().flatten());
                     self.work(jobs, others);
+                    worked_at = Some(look_at);
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {
-                    self.persist(|segments| segments.catalog.remove_spare_files())
+                    self.persist(|segments| segments.catalog.remove_spare_files());
+                    if worked_at.take_if(|at| at.elapsed() >= RELEASE_EVERY).is_some() {
+                        release_free_memory();
+                    }
                 }
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }

@@ -63,11 +63,9 @@ impl Worker {
 
     pub(super) fn insert(&mut self, adopted: Adopted, now: Now) -> u32 {
         let Adopted { mut stream, listener, peer, names, bytes } = adopted;
-        let entry = self.conns.vacant_entry();
-        let at = entry.key() as u32;
         let mut pending = Box::new(PendingConnection { step: Step::Connect, deadline: now, peer, names });
         pending.begin(&mut stream, &listener, now);
-        entry.insert(Conn {
+        let at = self.conns.insert(Conn {
             stream,
             partial: Partial::new(None, bytes),
             bulk_size: Default::default(),
@@ -84,7 +82,7 @@ impl Worker {
             activity: Default::default(),
             reads_little: true,
             rate_limiter: None,
-        });
+        }) as u32;
         self.has_deadlines = true;
         self.effects.open(ConnId(at));
         self.pending_conns.readable.push_back(at);

@@ -113,6 +113,7 @@ impl Worker {
             }
             ShardCommand::Barrier(reply) => answer(reply, ()),
             ShardCommand::LogRecords(mut records) => self.shard.log_records(&mut records),
+            ShardCommand::Shrink(pools) => self.shrink(pools, now),
             ShardCommand::ReleaseMemory => release_free_memory(),
         }
     }

@@ -4,6 +4,8 @@
 
 use std::time::Instant;
 
+use broker::shrink::Shrink;
+
 use super::*;
 
 /// Milliseconds after a message in which the next one is expected.
@@ -53,6 +55,13 @@ impl PendingConns {
             }
             None => Some(Duration::ZERO),
         }
+    }
+
+    /// Gives up the capacity of a peak.
+    pub fn shrink(&mut self) {
+        self.readable.shrink();
+        self.logins.shrink();
+        self.answered.shrink();
     }
 }
 

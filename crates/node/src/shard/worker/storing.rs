@@ -92,10 +92,7 @@ impl Worker {
 
     /// The connections of a turn that still wait for it. The others have ended, and may be other ones by now.
     fn waiting_for<'a>(&'a self, turn: &'a WaitingTurn) -> impl Iterator<Item = u32> + 'a {
-        let waits = |at: &u32| {
-            let output = self.effects.outs.get(*at as usize);
-            output.is_some_and(|output| output.stored_after == StoredAfter(turn.number))
-        };
+        let waits = |at: &u32| self.effects.outs[*at as usize].stored_after == StoredAfter(turn.number);
         turn.connections.iter().copied().filter(waits)
     }
 

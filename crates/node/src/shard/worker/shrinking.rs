@@ -1,0 +1,28 @@
+//! A shard gives up the memory of a peak. [`crate::reclaim`] decides when.
+
+use broker::shrink::Shrink;
+use mqtt::Now;
+use platform::allocator::release_free_memory;
+
+use super::Worker;
+use crate::shard::message::Pools;
+
+impl Worker {
+    pub(super) fn shrink(&mut self, pools: Pools, now: Now) {
+        self.shard.shrink();
+        if let Some(replica) = self.replica_mut() {
+            replica.shrink();
+        }
+        self.effects.shrink(pools);
+        self.effects.outs.shrink(now, |at| self.conns.contains(at));
+        self.pending_conns.shrink();
+        self.read_queue.shrink();
+        self.read_pauses.shrink();
+        self.asked_clients.shrink();
+        self.authenticated.shrink();
+        if pools == Pools::Free {
+            self.received_frames = Default::default();
+        }
+        release_free_memory();
+    }
+}
