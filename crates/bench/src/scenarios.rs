@@ -5,6 +5,7 @@ mod devices;
 mod flow;
 mod metrics;
 mod options;
+mod peaks;
 mod probe;
 mod retained;
 mod rounds;
@@ -247,6 +248,21 @@ pub const SCENARIOS: &[Scenario] = &[
         state::queue,
     )
     .with_needs(Needs::Memory),
+    load("return-clients", "15,000 clients have gone", peaks::METRICS, peaks::clients).long(),
+    load("return-clients-tls", "15,000 TLS clients have gone", peaks::METRICS, peaks::clients)
+        .with_needs(Needs::Tls)
+        .long(),
+    load("return-clients-ws", "15,000 WebSocket clients have gone", peaks::METRICS, peaks::clients)
+        .with_needs(Needs::WebSocket)
+        .long(),
+    load("return-subscriptions", "1,000,000 subscriptions have gone", peaks::METRICS, |s| {
+        peaks::subscriptions(s, "state")
+    })
+    .long(),
+    load("return-wildcards", "1,000,000 wildcard subscriptions have gone", peaks::METRICS, |s| {
+        peaks::subscriptions(s, "+")
+    })
+    .long(),
 ];
 
 /// Returns the scenario with this name.

@@ -47,23 +47,28 @@ fn measure(
     count: usize,
     arrive: impl Fn(&mut Connections, &str, usize) -> Fallible<Vec<usize>>,
 ) -> Fallible<Metrics> {
+    if options.brokers.is_empty() {
+        return Err("this one needs the process of the broker: name it with --pid".into());
+    }
     let mut connections = options.connections()?;
     wait_idle(&mut connections, SETTLE)?;
-    let sum = |of: fn(u32) -> std::io::Result<u64>| {
-        options.brokers.iter().map(|&pid| of(pid)).sum::<Result<u64, _>>().map(|bytes| bytes.max(1) as f64)
-    };
-    let (before, data_before) = (sum(process::resident)?, sum(process::anonymous)?);
+    let (before, data_before) = (options.resident()?, options.data()?);
     let crowd = arrive(&mut connections, "peak", count)?;
     arrive(&mut connections, "late", LATE_CLIENTS)?;
-    let peak = sum(process::resident)? / before;
+    let peak = options.resident()? / before;
     disconnect_all(&mut connections, &crowd)?;
     let gone_at = Instant::now();
     loop {
         wait_idle(&mut connections, Duration::from_millis(500))?;
-        let (after, data) = (sum(process::resident)? / before, sum(process::anonymous)? / data_before);
+        let (after, data) = (options.resident()? / before, options.data()? / data_before);
         let time = gone_at.elapsed();
         if time >= PATIENCE || (after <= RETURNED && (data <= RETURNED || time >= DATA_PATIENCE)) {
-            return Ok(vec![("after", after), ("data_after", data), ("peak", peak), ("seconds", time.as_secs_f64())]);
+            return Ok(vec![
+                ("after", after),
+                ("data_after", data),
+                ("peak", peak),
+                ("seconds", time.as_secs_f64()),
+            ]);
         }
     }
 }
