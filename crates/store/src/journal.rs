@@ -110,7 +110,7 @@ pub fn scan(
 }
 
 /// Appends a range, merged with the previous one if they are adjacent.
-fn push(ranges: &mut Vec<Range<u64>>, next: Range<u64>) {
+pub fn push(ranges: &mut Vec<Range<u64>>, next: Range<u64>) {
     match ranges.last_mut() {
         Some(last) if last.end == next.start => last.end = next.end,
         _ => ranges.push(next),

@@ -3,6 +3,7 @@
 //! LSM tree with one journal for all spaces.
 #![forbid(unsafe_code)]
 
+mod change_log;
 mod files;
 mod journal;
 mod names;
@@ -23,6 +24,7 @@ use fjall::config::{FilterPolicy, PartitioningPolicy, PinningPolicy};
 use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
 use parking_lot::Mutex;
 
+pub use change_log::ChangeLog;
 use repair::CheckScope;
 pub use repair::Damage;
 

@@ -30,7 +30,7 @@ pub enum CheckScope {
 /// Damage that was found in a store and repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The damaged files, relative to the store.
+    /// The damaged files. Those of the engine are relative to the store.
     pub files: Vec<PathBuf>,
     /// The names of the spaces that may lack records; `None` if any may.
     pub spaces: Option<Vec<String>>,
@@ -98,7 +98,7 @@ pub fn repair(path: &Path, scope: CheckScope) -> Result<Option<Damage>, StoreErr
 }
 
 /// The path of a new folder for damaged parts: in `backup`, next to the store.
-fn new_backup_path(store: &Path) -> PathBuf {
+pub fn new_backup_path(store: &Path) -> PathBuf {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
     store.with_file_name("backup").join(format!("{now}-store"))
 }
@@ -180,7 +180,7 @@ fn repair_journals(store: &Path, scope: CheckScope, findings: &mut Findings) -> 
 }
 
 /// Copies the damaged parts of a journal to the backup, in files named by their position.
-fn back_up(journal: &Path, scan: &journal::JournalScan, backup: &Path) -> io::Result<()> {
+pub fn back_up(journal: &Path, scan: &journal::JournalScan, backup: &Path) -> io::Result<()> {
     create_backup(backup)?;
     let name = journal.file_name().unwrap_or_default().to_string_lossy();
     for part in &scan.damaged {

@@ -26,7 +26,7 @@ pub(super) fn encode_header(out: &mut Vec<u8>, salt: u64, number: u64, record: &
 }
 
 /// The number and the length that a header claims.
-pub(super) fn header(bytes: &[u8]) -> Option<(u64, usize)> {
+pub(crate) fn header(bytes: &[u8]) -> Option<(u64, usize)> {
     let (number, rest) = bytes.get(8..)?.split_first_chunk()?;
     Some((u64::from_be_bytes(*number), u32::from_be_bytes(*rest.first_chunk()?) as usize))
 }
