@@ -9,7 +9,11 @@ use crate::node::{Node, cluster, until};
 
 const PAGE: u64 = 4096;
 
-pub fn journal(node: &Node) -> PathBuf {
+pub fn retained_log(node: &Node) -> PathBuf {
+    fs::read_dir(node.root.join("data/retained")).unwrap().map(|file| file.unwrap().path()).max().unwrap()
+}
+
+fn journal(node: &Node) -> PathBuf {
     let files = fs::read_dir(node.root.join("data/store")).unwrap().map(|file| file.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|extension| extension == "jnl")).max().unwrap()
 }
@@ -55,8 +59,8 @@ fn a_node_starts_after_a_power_cut_has_damaged_a_write() {
     client.retain("torn", &big);
     client.retain("after", "here too");
     node.kill();
-    let journal = journal(&node);
-    lose_page(&journal, offsets(&journal, &big.as_bytes()[40_000..40_064])[0]);
+    let log = retained_log(&node);
+    lose_page(&log, offsets(&log, &big.as_bytes()[40_000..40_064])[0]);
     node.start();
     assert_eq!(node.retained(), ["after", "before"]);
     until("the alarm is raised", || alarms(&node) == ["store_damaged"]);
@@ -83,15 +87,16 @@ fn a_node_gets_records_that_its_disk_has_lost_from_its_peers() {
         (status["digests"]["cluster"]["retained"].clone(), status["digests"]["cluster"]["access"].clone())
     };
     let [first, second] = &mut nodes[..] else { panic!("two nodes") };
-    for loss in ["journal", "names", "all"] {
+    for loss in ["log", "journal", "names", "all"] {
         second.kill();
         first.client("p").retain("kept", loss);
         first.client("p").retain("deleted", "");
         let store = second.root.join("data/store");
         match loss {
+            "log" => fs::remove_file(retained_log(second)).unwrap(),
             "journal" => OpenOptions::new().write(true).open(journal(second)).unwrap().set_len(0).unwrap(),
             "names" => fs::remove_dir_all(store.join("keyspaces/0")).unwrap(),
-            _ => fs::remove_dir_all(&store).unwrap(),
+            _ => [store, second.root.join("data/retained")].iter().try_for_each(fs::remove_dir_all).unwrap(),
         }
         second.start();
         second.sees(&[first, second], &[]);
@@ -124,7 +129,7 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     until("the alarm is raised", || alarms(&node) == ["disk_sync_failed"]);
     fs::remove_file(&switch).unwrap();
     let part = &lost.as_bytes()[10_000..10_064];
-    until("it is written again", || offsets(&journal(&node), part).len() > 1);
+    until("it is written again", || offsets(&retained_log(&node), part).len() > 1);
     node.client("p").retain("after", "here");
     // A sync that succeeds does not prove that the disk is intact.
     assert_eq!(alarms(&node), ["disk_sync_failed"]);
@@ -132,8 +137,8 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     assert!(alarms(&node).is_empty());
     // The pages of the first attempt are not on the disk.
     node.kill();
-    let journal = journal(&node);
-    lose_page(&journal, offsets(&journal, part)[0]);
+    let log = retained_log(&node);
+    lose_page(&log, offsets(&log, part)[0]);
     node.start();
     assert_eq!(node.retained(), ["after", "before", "lost"]);
 }

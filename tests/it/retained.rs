@@ -1,7 +1,7 @@
 //! Tests of retained messages, which every node has in memory and on disk.
 
 use crate::client::Client;
-use crate::disk::{journal, offsets};
+use crate::disk::{offsets, retained_log};
 use crate::node::{Node, cluster, until};
 
 /// Returns the retained messages that a new subscriber of `filter` gets, sorted.
@@ -116,7 +116,7 @@ fn retained_messages_survive_a_stop_of_all_nodes_and_a_start_in_any_order() {
     }
     all_have(&nodes, &["r/0", "r/1", "r/2"]);
     // A node lists the message of a peer before it has written it.
-    for path in nodes.iter().map(journal) {
+    for path in nodes.iter().map(retained_log) {
         until("all are on disk", || {
             [b"r/0", b"r/1", b"r/2"].iter().all(|topic| !offsets(&path, *topic).is_empty())
         });

@@ -32,7 +32,7 @@ impl std::fmt::Display for Refused {
     }
 }
 
-use crate::sorted::{Keyed, Sorted};
+use crate::sorted::{Keyed, Position, Sorted};
 pub use removed::Removed;
 
 /// The message of each topic. A message of 100 bytes takes some 200.
@@ -40,6 +40,8 @@ pub use removed::Removed;
 pub struct Retained {
     /// Ordered by the bytes of their topics, which is also the order of the texts.
     entries: Sorted<Entry>,
+    /// The size of their messages.
+    bytes: usize,
     removed: Removed,
     /// Topics by the time at which their message expires, in milliseconds since 1970.
     expiries: BTreeSet<(u64, Box<str>)>,
@@ -95,23 +97,36 @@ impl Retained {
         Ok(())
     }
 
+    /// Writes the message of a client of this node, if it is admitted. Returns its stamp: `now`, or a later one if the clock is
+    /// behind the last write of the topic.
+    pub fn write(&mut self, message: &Message, now: Stamp) -> Result<Stamp, Refused> {
+        let view = message.view();
+        self.admits(&view)?;
+        let (position, known) = self.look_up(view.topic);
+        let stamp = now.after(known.unwrap_or_default());
+        self.replace(position, view.topic, stamp, Some((message, &view)));
+        Ok(stamp)
+    }
+
     /// Writes a message or, with an empty payload, the deletion of its topic. Returns false if a later write of the topic is
     /// known.
     pub fn put(&mut self, message: &Message, stamp: Stamp) -> bool {
         let view = message.view();
-        if self.stamp(view.topic).is_some_and(|known| known >= stamp) {
+        let (position, known) = self.look_up(view.topic);
+        if known >= Some(stamp) {
             return false;
         }
-        self.replace(view.topic, stamp, (!view.payload.is_empty()).then(|| message.clone()));
+        self.replace(position, view.topic, stamp, Some((message, &view)));
         true
     }
 
     /// Deletes the message of a topic. Returns false if a later write of the topic is known.
     pub fn delete(&mut self, topic: &str, stamp: Stamp) -> bool {
-        if self.stamp(topic).is_some_and(|known| known >= stamp) {
+        let (position, known) = self.look_up(topic);
+        if known >= Some(stamp) {
             return false;
         }
-        self.replace(topic, stamp, None);
+        self.replace(position, topic, stamp, None);
         true
     }
 
@@ -128,8 +143,12 @@ impl Retained {
 
     /// The stamp of the last write or deletion of a topic.
     pub fn stamp(&self, topic: &str) -> Option<Stamp> {
-        let live = self.entries.get(topic.as_bytes()).map(|e| e.stamp);
-        live.or_else(|| self.removed.get(topic))
+        self.look_up(topic).1
+    }
+
+    fn look_up(&self, topic: &str) -> (Position, Option<Stamp>) {
+        let position = self.entries.find(topic.as_bytes());
+        (position, self.entries.at(position).map(|e| e.stamp).or_else(|| self.removed.get(topic)))
     }
 
     /// Continues a search: adds messages with matching topics in the order of topics, without those that have expired at
@@ -217,14 +236,29 @@ impl Retained {
         self.entries.len() == 0
     }
 
-    /// Replaces the message or tombstone of a topic.
-    fn replace(&mut self, topic: &str, stamp: Stamp, message: Option<Message>) {
-        let goes_at = message.as_ref().and_then(|message| self.expires_at(&message.view(), stamp));
+    /// The size of all messages in their encoding.
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Replaces the message or tombstone of a topic. A message without a payload leaves a tombstone.
+    fn replace(
+        &mut self,
+        position: Position,
+        topic: &str,
+        stamp: Stamp,
+        message: Option<(&Message, &MessageRef<'_>)>,
+    ) {
+        let message = message.filter(|(_, view)| !view.payload.is_empty());
+        let goes_at = message.and_then(|(_, view)| self.expires_at(view, stamp));
         let old = match message {
-            Some(message) => {
-                self.removed.remove(topic);
+            Some((message, _)) => {
+                if position.is_err() {
+                    self.removed.remove(topic);
+                }
+                self.bytes += message.as_bytes().len();
                 self.buckets.add(topic.as_bytes(), stamp);
-                self.entries.replace(Entry { message, stamp })
+                self.entries.replace_at(position, Entry { message: message.clone(), stamp })
             }
             None => {
                 self.removed.insert(topic, stamp);
@@ -233,7 +267,10 @@ impl Retained {
         };
         if let Some(old) = old {
             self.buckets.remove(topic.as_bytes(), old.stamp);
-            if let Some(at) = self.expires_at(&old.message.view(), old.stamp) {
+            self.bytes -= old.message.as_bytes().len();
+            if !self.expiries.is_empty()
+                && let Some(at) = self.expires_at(&old.message.view(), old.stamp)
+            {
                 self.expiries.remove(&(at, topic.into()));
             }
         }
@@ -260,8 +297,9 @@ impl Records for Retained {
         let Ok(topic) = std::str::from_utf8(key) else { return };
         // A malformed value counts as a deletion, as its stamp must not be lost.
         let message = value.and_then(|bytes| Message::from_bytes(bytes).ok());
-        let message = message.filter(|m| m.topic_bytes() == key && !m.payload().is_empty());
-        self.replace(topic, stamp, message);
+        let message = message.filter(|m| m.topic_bytes() == key);
+        let view = message.as_ref().map(Message::view);
+        self.replace(self.entries.find(key), topic, stamp, message.as_ref().zip(view.as_ref()));
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
@@ -439,6 +477,7 @@ mod tests {
                 1..5 => Records::purge(&mut store, topic.as_bytes()),
                 5..15 => drop(store.delete(&topic, stamp)),
                 15..25 => store.apply(topic.as_bytes(), stamp, None, Origin::Peer),
+                25..30 => drop(store.write(&message(&topic, "longer", None), stamp)),
                 _ => drop(store.put(&message(&topic, "x", None), stamp)),
             }
             let mut held = Buckets::default();
@@ -449,6 +488,10 @@ mod tests {
                 true
             });
             assert_eq!(store.buckets().digest(), held.digest());
+            assert_eq!(
+                store.bytes(),
+                store.iter().map(|(message, _)| message.as_bytes().len()).sum::<usize>()
+            );
         }
     }
 

@@ -36,6 +36,9 @@ pub struct Sorted<T> {
     recent: usize,
 }
 
+/// The run and position of a key, or those where it belongs. It is valid until the set changes.
+pub(crate) type Position = Result<(usize, usize), (usize, usize)>;
+
 impl<T> Default for Sorted<T> {
     fn default() -> Sorted<T> {
         Sorted { runs: Vec::new(), len: 0, recent: 0 }
@@ -49,14 +52,27 @@ impl<T: Keyed> Sorted<T> {
 
     /// The item with this key.
     pub fn get(&self, key: &[u8]) -> Option<&T> {
-        let (run, at) = self.find(key).ok()?;
+        self.at(self.find(key))
+    }
+
+    /// The item that [`Sorted::find`] has found.
+    pub(crate) fn at(&self, position: Position) -> Option<&T> {
+        let (run, at) = position.ok()?;
         Some(&self.runs[run][at])
     }
 
     /// Inserts an item. Returns the one that had the same key.
     pub fn replace(&mut self, item: T) -> Option<T> {
-        match self.find(item.key()) {
-            Ok((run, at)) => Some(std::mem::replace(&mut self.runs[run][at], item)),
+        self.replace_at(self.find(item.key()), item)
+    }
+
+    /// The same with the position of its key.
+    pub(crate) fn replace_at(&mut self, position: Position, item: T) -> Option<T> {
+        match position {
+            Ok((run, at)) => {
+                self.recent = run;
+                Some(std::mem::replace(&mut self.runs[run][at], item))
+            }
             Err((run, at)) => {
                 (self.len, self.recent) = (self.len + 1, run);
                 self.insert(run, at, item);
@@ -107,8 +123,8 @@ impl<T: Keyed> Sorted<T> {
         self.runs[first..].iter().flatten().skip(left)
     }
 
-    /// The run and position of a key, or those where it belongs.
-    fn find(&self, key: &[u8]) -> Result<(usize, usize), (usize, usize)> {
+    /// Searches for a key.
+    pub(crate) fn find(&self, key: &[u8]) -> Position {
         let begins_before = |run: &Vec<T>| run[0].key() <= key;
         let is_recent = self.runs.get(self.recent).is_some_and(begins_before)
             && !self.runs.get(self.recent + 1).is_some_and(begins_before);

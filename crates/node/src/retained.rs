@@ -1,5 +1,6 @@
-//! The retained messages of the node: the broker's store in memory, with each write on disk as well.
+//! The retained messages of the node: the broker's store in memory, with each write on disk as well (ADR 0053).
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,11 +10,16 @@ use cluster::replica::{Buckets, Origin};
 use cluster::{Records, VisitRecords};
 use config::Retainer;
 use mqtt::{Epoch, Message};
+use parking_lot::RwLock;
 use platform::Clock;
-use platform::disk::{Callback, Change, Disk, Write};
-use store::{Space, Store, StoreError};
+use platform::disk::{Change, Disk, InMemory, RetainedChange, RetainedLog, Write};
+use store::{ChangeLog, Space, Store, StoreError};
 
-/// Retained messages in memory and on disk.
+/// The name of the space in the record store, and of the folder of the log.
+const NAME: &str = "retained";
+
+/// Retained messages in memory and on disk. A change only queues its record: the writer calls [`Disk::commit_retained`] or
+/// [`Disk::when_written`] after its last one.
 pub struct RetainedStore {
     retained: Retained,
     /// Number of messages, for readers that must not wait for a writer.
@@ -26,27 +32,51 @@ pub struct RetainedStore {
 impl RetainedStore {
     /// Opens the messages on disk. `seen` is called with each stamp.
     pub fn open(
+        data_dir: &Path,
         store: &Store,
         disk: Disk,
         clock: Arc<Clock>,
         rules: Retainer,
         mut seen: impl FnMut(Stamp),
-    ) -> Result<RetainedStore, StoreError> {
-        let space = store.space("retained")?;
-        let mut this =
-            RetainedStore { retained: Retained::new(rules), count: Arc::default(), disk, space, clock };
-        for record in store.scan(&this.space)? {
+    ) -> Result<Arc<RwLock<RetainedStore>>, StoreError> {
+        let (space, retained) = (store.space(NAME)?, Retained::new(rules));
+        let mut this = RetainedStore {
+            retained,
+            count: Arc::default(),
+            disk: disk.clone(),
+            space: space.clone(),
+            clock,
+        };
+        for record in store.scan(&space)? {
             let (key, value) = record?;
-            let Some((stamp, body)) = value.split_at_checked(16) else { continue };
-            let Some(stamp) = Stamp::decode(stamp) else { continue };
-            let message = (!body.is_empty()).then_some(body);
-            this.purge_tombstones();
-            Records::apply(&mut this.retained, &key, stamp, message, Origin::Local);
-            this.clock.observe(stamp, Clock::epoch());
-            seen(stamp);
+            this.restore(&key, &value);
         }
+        let (salt, mut oldest) = (u64::from_be_bytes(platform::random::bytes()), None);
+        let files = ChangeLog::open(&data_dir.join(NAME), store, &space, salt, |key, value| {
+            oldest = this.restore(key, value).into_iter().chain(oldest).min();
+        })?;
+        let epoch = Clock::epoch();
+        this.scan(None, &mut |_, stamp, _| {
+            this.clock.observe(stamp, epoch);
+            seen(stamp);
+            true
+        });
         this.update_count();
+        let this = Arc::new(RwLock::new(this));
+        disk.attach(RetainedLog::new(files, oldest, space, this.clone()));
         Ok(this)
+    }
+
+    /// Applies a record from the disk, unless a later one is there. Returns its stamp. A tombstone has nothing behind the stamp.
+    fn restore(&mut self, key: &[u8], value: &[u8]) -> Option<Stamp> {
+        let (stamp, body) = value.split_at_checked(16)?;
+        let stamp = Stamp::decode(stamp)?;
+        self.purge_tombstones();
+        match Message::from_bytes(body) {
+            Ok(message) if message.topic_bytes() == key => self.retained.put(&message, stamp),
+            _ => self.retained.delete(std::str::from_utf8(key).ok()?, stamp),
+        };
+        Some(stamp)
     }
 
     /// Replaces the settings.
@@ -61,49 +91,30 @@ impl RetainedStore {
         }
     }
 
-    /// Writes a client's message. Returns its stamp, which is later than the present one even if the clock was set back. `then`
-    /// is called when the message is on disk.
-    pub fn write(&mut self, message: &Message, then: Option<Callback>) -> Result<Stamp, Refused> {
-        let view = message.view();
-        if !view.payload.is_empty() {
-            self.retained.admits(&view)?;
-        }
-        let stamp = self.next_stamp(view.topic);
-        self.put(message, stamp, then);
+    /// Writes a client's message. Returns its stamp, which is later than the present one even if the clock was set back.
+    pub fn write(&mut self, message: &Message) -> Result<Stamp, Refused> {
+        self.purge_tombstones();
+        let stamp = self.retained.write(message, self.clock.stamp())?;
+        self.write_to_disk(stamp, change_of(message));
         Ok(stamp)
     }
 
     /// Applies a write of another node that has arrived with the message to clients of this node.
     pub fn apply_forwarded(&mut self, message: &Message, stamp: Stamp) {
         self.clock.observe(stamp, Clock::epoch());
-        self.put(message, stamp, None);
-    }
-
-    /// Writes a message in memory and on disk, unless a later one is there.
-    fn put(&mut self, message: &Message, stamp: Stamp, then: Option<Callback>) {
         self.purge_tombstones();
         if self.retained.put(message, stamp) {
-            let view = message.view();
-            let change = if view.payload.is_empty() {
-                tombstone(view.topic, stamp)
-            } else {
-                Change::Message { stamp, message: message.clone() }
-            };
-            self.write_to_disk(change, then);
+            self.write_to_disk(stamp, change_of(message));
         }
-    }
-
-    fn next_stamp(&self, topic: &str) -> Stamp {
-        self.clock.stamp().after(self.retained.stamp(topic).unwrap_or_default())
     }
 
     /// Deletes the message of a topic. Returns the stamp of the deletion; `None` if there is no message.
     pub fn delete(&mut self, topic: &str) -> Option<Stamp> {
         self.retained.find(topic)?;
-        let stamp = self.next_stamp(topic);
+        let stamp = self.clock.stamp().after(self.retained.stamp(topic)?);
         self.purge_tombstones();
         self.retained.delete(topic, stamp);
-        self.write_to_disk(tombstone(topic, stamp), None);
+        self.write_to_disk(stamp, RetainedChange::Tombstone(topic.into()));
         Some(stamp)
     }
 
@@ -119,7 +130,7 @@ impl RetainedStore {
         for (topic, stamp) in &expired {
             self.purge_tombstones();
             self.retained.delete(topic, *stamp);
-            self.write_to_disk(tombstone(topic, *stamp), None);
+            self.write_to_disk(*stamp, RetainedChange::Tombstone(topic.as_str().into()));
         }
         expired
     }
@@ -170,28 +181,39 @@ impl RetainedStore {
 
     /// Deletes all messages and tombstones, on disk too. The caller has made a backup.
     pub fn wipe(&mut self) {
-        let mut keys = Vec::new();
-        Records::scan(&self.retained, None, &mut |key, _, _| {
-            keys.push(Box::from(key));
+        self.scan(None, &mut |key, _, _| {
+            self.remove_record(key);
             true
         });
-        for key in keys {
-            self.write_to_disk(Change::Remove { key }, None);
-        }
+        self.disk.clear_retained_log();
         self.retained.wipe();
         self.update_count();
     }
 
     /// Writes a change that was made in memory before.
-    fn write_to_disk(&self, change: Change, then: Option<Callback>) {
+    fn write_to_disk(&self, stamp: Stamp, change: RetainedChange) {
         self.update_count();
-        self.disk.write(Write { space: self.space.clone(), change, done: then });
+        self.disk.queue_retained(stamp, change);
+    }
+
+    /// Removes a record from the record store. A tombstone that is still in the log returns after a crash, and is purged again.
+    fn remove_record(&self, key: &[u8]) {
+        let change = Change::Remove { key: key.into() };
+        self.disk.write(Write { space: self.space.clone(), change, done: None });
     }
 }
 
-/// Returns the record of a deleted message: its stamp, without a message.
-fn tombstone(topic: &str, stamp: Stamp) -> Change {
-    Change::Put { key: topic.as_bytes().into(), value: stamp.encode().into() }
+fn change_of(message: &Message) -> RetainedChange {
+    match message.payload() {
+        [] => RetainedChange::Tombstone(message.view().topic.into()),
+        _ => RetainedChange::Message(message.clone()),
+    }
+}
+
+impl InMemory for RetainedStore {
+    fn bytes(&self) -> usize {
+        self.retained.bytes()
+    }
 }
 
 impl Records for RetainedStore {
@@ -205,10 +227,10 @@ impl Records for RetainedStore {
         self.retained.apply(key, stamp, value, origin);
         let Ok(topic) = std::str::from_utf8(key) else { return };
         let change = match self.retained.find(topic) {
-            Some(message) => Change::Message { stamp, message: message.clone() },
-            None => tombstone(topic, stamp),
+            Some(message) => RetainedChange::Message(message.clone()),
+            None => RetainedChange::Tombstone(topic.into()),
         };
-        self.write_to_disk(change, None);
+        self.write_to_disk(stamp, change);
     }
 
     fn read(&self, key: &[u8], visit: &mut dyn FnMut(Stamp, Option<&[u8]>)) {
@@ -221,7 +243,7 @@ impl Records for RetainedStore {
 
     fn purge(&mut self, key: &[u8]) {
         self.retained.purge(key);
-        self.write_to_disk(Change::Remove { key: key.into() }, None);
+        self.remove_record(key);
     }
 
     fn buckets(&self) -> &Buckets {
@@ -230,65 +252,4 @@ impl Records for RetainedStore {
 }
 
 #[cfg(test)]
-mod tests {
-    use mqtt::{MessageRef, Properties, QoS};
-
-    use super::*;
-
-    fn message(payload: &str, expiry: Option<u32>) -> Message {
-        let view = MessageRef {
-            topic: "t",
-            payload: payload.as_bytes(),
-            properties: Properties::NONE,
-            qos: QoS::AtLeastOnce,
-            retain: true,
-            created: Clock::epoch(),
-            expiry,
-            publisher: b"p",
-        };
-        view.to_message()
-    }
-
-    #[test]
-    fn a_write_has_a_later_stamp_than_the_present_message_even_if_the_clock_was_set_back() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let store = Store::open(dir.path()).expect("opens");
-        let thread = platform::disk::start(store.clone()).expect("starts");
-        let clock = Arc::new(Clock::new(cluster::NodeId([1; 16])));
-        let mut held = RetainedStore::open(&store, thread.disk(), clock.clone(), Retainer::default(), |_| {})
-            .expect("opens");
-        // The stamp of a clock that was hours ahead.
-        let ahead = Stamp { time: clock.stamp().time + (10_000_000 << 16), node: 7 };
-        held.apply(b"t", ahead, Some(message("old", None).as_bytes()), Origin::Local);
-        let stamp = held.write(&message("new", None), None).expect("taken");
-        assert!(stamp > ahead);
-        assert_eq!(held.retained.find("t").map(Message::payload), Some(&b"new"[..]));
-        // A write of a peer arrives twice: with the message to clients of this node, and by replication.
-        let theirs = Stamp { time: stamp.time + 1, node: 7 };
-        held.apply_forwarded(&message("theirs", None), theirs);
-        held.apply_forwarded(&message("late", None), stamp);
-        assert_eq!(held.retained.find("t").map(Message::payload), Some(&b"theirs"[..]));
-        assert_eq!(Records::stamp(&held, b"t"), Some(theirs));
-        assert!(held.delete("t").is_some_and(|deleted| deleted > theirs) && held.is_empty());
-        thread.stop();
-    }
-
-    #[test]
-    fn the_deletion_of_an_expired_message_loses_to_any_later_write() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let store = Store::open(dir.path()).expect("opens");
-        let thread = platform::disk::start(store.clone()).expect("starts");
-        let clock = Arc::new(Clock::new(cluster::NodeId([1; 16])));
-        let mut held =
-            RetainedStore::open(&store, thread.disk(), clock, Retainer::default(), |_| {}).expect("opens");
-        let written = held.write(&message("short", Some(1)), None).expect("taken");
-        let later = Epoch(Clock::epoch().0 + 2_000);
-        let expired = held.expire(later, 10);
-        assert_eq!(expired, [("t".to_owned(), Stamp { time: written.time + 1, node: written.node })]);
-        // Another node has written a message in the meantime.
-        let elsewhere = Stamp { time: written.time + 2, node: 0 };
-        held.apply(b"t", elsewhere, Some(message("new", None).as_bytes()), Origin::Local);
-        assert_eq!(held.retained.find("t").map(Message::payload), Some(&b"new"[..]));
-        thread.stop();
-    }
-}
+mod tests;

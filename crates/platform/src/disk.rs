@@ -1,20 +1,22 @@
 //! The disk thread: commits the records of the shards and the control thread in batches, then calls back. One commit serves
 //! many messages.
 
-use std::collections::HashSet;
+mod retained_log;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use cluster::Stamp;
-use mqtt::Message;
 use parking_lot::{Condvar, Mutex};
 use store::{Durability, Space, Store, StoreError};
 
 use crate::allocator::release_free_memory;
 use crate::histogram::Histogram;
 use crate::inbox::{self, Inbox, Sender, Wake};
+pub use retained_log::{InMemory, RetainedChange, RetainedLog};
+use retained_log::{Queue, keep_last};
 
 /// Interval between two syncs: a power cut can lose the writes of that time, unless the caller has asked for a sync.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
@@ -26,6 +28,8 @@ const RETRY_AFTER: Duration = Duration::from_millis(500);
 const UNSYNCED_BYTES_MAX: usize = 8 << 20;
 /// Longest pause between syncs of a failing disk. Each attempt writes the same records again.
 const SYNC_PAUSE_MAX: Duration = Duration::from_secs(60);
+/// Time for the last checkpoint if the caller sets no deadline.
+const LAST_CHECKPOINT_MAX: Duration = Duration::from_secs(60);
 
 /// Function that the disk thread calls when a record is committed: it then survives the end of this process.
 pub type Callback = Box<dyn FnOnce() + Send>;
@@ -42,9 +46,6 @@ pub struct Write {
 pub enum Change {
     /// Creates or replaces the record.
     Put { key: Box<[u8]>, value: Box<[u8]> },
-    /// Creates or replaces the record of a topic: its stamp and a message. While it waits for the disk, the message shares its
-    /// buffer with the copies in memory, so that no extra memory is used.
-    Message { stamp: Stamp, message: Message },
     /// Removes the record.
     Remove { key: Box<[u8]> },
 }
@@ -53,14 +54,12 @@ impl Change {
     fn key(&self) -> Box<[u8]> {
         match self {
             Change::Put { key, .. } | Change::Remove { key } => key.clone(),
-            Change::Message { message, .. } => message.topic_bytes().into(),
         }
     }
 
     fn bytes(&self) -> usize {
         match self {
             Change::Put { key, value } => key.len() + value.len(),
-            Change::Message { message, .. } => message.as_bytes().len(),
             Change::Remove { key } => key.len(),
         }
     }
@@ -70,7 +69,8 @@ enum Job {
     Write(Write),
     Written(Callback),
     Sync(Callback),
-    Stop,
+    Attach(Box<RetainedLog>),
+    Stop(Instant),
 }
 
 /// Handle for threads that write; cheap to clone.
@@ -104,8 +104,13 @@ impl DiskThread {
 
     /// Commits the remaining records, syncs them and ends the thread. If the disk fails now, they are lost.
     pub fn stop(self) {
+        self.stop_by(Instant::now() + LAST_CHECKPOINT_MAX);
+    }
+
+    /// The same, with a deadline for the last checkpoint of retained messages. The next start repeats an incomplete one.
+    pub fn stop_by(self, deadline: Instant) {
         self.disk.status.is_stopping.store(true, Ordering::Relaxed);
-        self.disk.jobs.send(Job::Stop);
+        self.disk.jobs.send(Job::Stop(deadline));
         let _ = self.thread.join();
     }
 }
@@ -115,6 +120,29 @@ impl Disk {
     pub fn write(&self, write: Write) {
         let bytes = write.change.bytes();
         self.jobs.send_sized(Job::Write(write), bytes);
+    }
+
+    /// Hands the log of retained messages to the thread, before their first change.
+    pub fn attach(&self, log: RetainedLog) {
+        self.jobs.send(Job::Attach(Box::new(log)));
+    }
+
+    /// Queues a change of a retained message without waking the thread. It is committed with the next job.
+    pub fn queue_retained(&self, stamp: Stamp, change: RetainedChange) {
+        self.status.retained.push(stamp, change);
+    }
+
+    /// Wakes the thread if changes of retained messages wait.
+    pub fn commit_retained(&self) {
+        if self.status.retained.bytes() > 0 {
+            self.status.wake();
+        }
+    }
+
+    /// Empties the log of retained messages. The caller removes those in the record store.
+    pub fn clear_retained_log(&self) {
+        self.status.retained.clear_log();
+        self.status.wake();
     }
 
     /// Calls `done` when all changes that this thread has queued before are committed.
@@ -135,7 +163,8 @@ impl Disk {
     /// Returns the bytes that wait for the disk.
     pub fn bytes_waiting(&self) -> usize {
         let (stuck, unsynced) = (&self.status.bytes_stuck, &self.status.bytes_unsynced);
-        self.jobs.bytes_waiting() + stuck.load(Ordering::Relaxed) + unsynced.load(Ordering::Relaxed)
+        let queued = self.jobs.bytes_waiting() + self.status.retained.bytes();
+        queued + stuck.load(Ordering::Relaxed) + unsynced.load(Ordering::Relaxed)
     }
 
     /// Returns how long the syncs have taken, failed ones included.
@@ -162,13 +191,19 @@ struct Batch {
     on_written: Vec<Callback>,
     /// Called when the changes are synced.
     on_synced: Vec<Callback>,
-    /// The thread ends after this batch.
-    stop: bool,
+    /// The thread ends after this batch and a checkpoint, which has this deadline.
+    stop: Option<Instant>,
 }
 
 impl Batch {
     /// Adds all queued jobs.
-    fn take(&mut self, inbox: &Inbox<Job>, jobs: &mut Vec<Job>) {
+    fn take(
+        &mut self,
+        inbox: &Inbox<Job>,
+        jobs: &mut Vec<Job>,
+        log: &mut Option<RetainedLog>,
+        status: &Status,
+    ) {
         inbox.take(jobs);
         for job in jobs.drain(..) {
             match job {
@@ -178,8 +213,13 @@ impl Batch {
                 }
                 Job::Written(done) => self.on_written.push(done),
                 Job::Sync(done) => self.on_synced.push(done),
-                Job::Stop => self.stop = true,
+                Job::Attach(new) => *log = Some(*new),
+                Job::Stop(deadline) => self.stop = Some(deadline),
             }
+        }
+        // After the jobs, so that no callback is taken without the retained messages that it waits for.
+        if let Some(log) = log {
+            log.take(&status.retained);
         }
         if self.writes.len() > COMMIT_MAX {
             self.compact();
@@ -195,10 +235,7 @@ impl Batch {
 /// Keeps only the last change of each record, and returns the remaining bytes. Otherwise changes of the same record would pile
 /// up while the disk fails or is too slow.
 fn compact(writes: &mut Vec<Write>) -> usize {
-    let mut last = HashSet::new();
-    let mut is_last: Vec<bool> =
-        writes.iter().rev().map(|write| last.insert((write.space.clone(), write.change.key()))).collect();
-    writes.retain(|_| is_last.pop().unwrap_or(true));
+    keep_last(writes, |write| (write.space.clone(), write.change.key()));
     writes.iter().map(|write| write.change.bytes()).sum()
 }
 
@@ -215,6 +252,8 @@ struct Unsynced {
     may_be_lost: bool,
     /// Number of syncs that have failed since the last success.
     failures: u32,
+    /// It keeps track of its own changes.
+    log: Option<RetainedLog>,
 }
 
 impl Unsynced {
@@ -223,9 +262,17 @@ impl Unsynced {
         self.writes.extend(writes);
     }
 
+    fn is_empty(&self) -> bool {
+        self.writes.is_empty() && !self.log.as_ref().is_some_and(RetainedLog::needs_sync)
+    }
+
+    fn all_bytes(&self) -> usize {
+        self.bytes + self.log.as_ref().map_or(0, RetainedLog::unsynced_bytes)
+    }
+
     /// Returns the time from the last sync to the next.
     fn sync_interval(&self) -> Duration {
-        if self.failures == 0 && self.bytes >= UNSYNCED_BYTES_MAX {
+        if self.failures == 0 && self.all_bytes() >= UNSYNCED_BYTES_MAX {
             return Duration::ZERO;
         }
         (SYNC_EVERY * 2u32.saturating_pow(self.failures)).min(SYNC_PAUSE_MAX)
@@ -234,10 +281,14 @@ impl Unsynced {
     /// Syncs all committed changes.
     fn sync(&mut self, store: &Store, status: &Status) -> Result<(), StoreError> {
         let began = Instant::now();
-        let synced = self.commit_again(store).and_then(|()| store.sync());
+        let logged = self.log.as_mut().map_or(Ok(()), RetainedLog::sync);
+        let synced = self.commit_again(store).and_then(|()| store.sync()).and(logged);
         status.sync_times.lock().observe(began.elapsed(), 1);
         match &synced {
-            Ok(()) => *self = Unsynced::default(),
+            Ok(()) => {
+                *self = Unsynced { log: self.log.take(), ..Unsynced::default() };
+                self.log.iter_mut().for_each(RetainedLog::end_checkpoint);
+            }
             Err(error) => {
                 self.may_be_lost = true;
                 self.failures += 1;
@@ -246,7 +297,7 @@ impl Unsynced {
             }
         }
         // These bytes count as waiting only after a failed sync: a working disk must not delay publishers.
-        status.bytes_unsynced.store(self.bytes, Ordering::Relaxed);
+        status.bytes_unsynced.store(self.all_bytes(), Ordering::Relaxed);
         synced
     }
 
@@ -260,6 +311,42 @@ impl Unsynced {
         self.may_be_lost = false;
         Ok(())
     }
+
+    /// Returns whether a checkpoint can go on. It waits while syncs fail, because its records would pile up here.
+    fn is_copying(&self) -> bool {
+        self.failures == 0 && self.log.as_ref().is_some_and(RetainedLog::is_copying)
+    }
+
+    /// Commits the next records of a checkpoint.
+    fn copy(&mut self, store: &Store) {
+        let Some(mut log) = self.log.take() else { return };
+        log.copy(|space, records| {
+            let put =
+                |(key, value)| Write { space: space.clone(), change: Change::Put { key, value }, done: None };
+            let writes: Vec<Write> = records.into_iter().map(put).collect();
+            try_commit(store, &writes).inspect_err(|_| self.may_be_lost = true)?;
+            self.add(writes);
+            Ok(())
+        });
+        self.log = Some(log);
+    }
+
+    /// Moves all retained messages to the record store, where earlier releases find them too. Their log is synced.
+    fn last_checkpoint(&mut self, store: &Store, status: &Status, deadline: Instant) {
+        self.log.iter_mut().for_each(RetainedLog::begin_checkpoint);
+        while self.is_copying() {
+            self.copy(store);
+            let is_due = !self.is_copying() || self.sync_interval().is_zero();
+            if (is_due && self.sync(store, status).is_err()) || Instant::now() >= deadline {
+                break;
+            }
+        }
+        if self.log.as_ref().is_some_and(|log| !log.is_empty()) {
+            tracing::warn!(
+                "retained messages stay in data/retained for the next start. Releases before 0.3 do not read them there"
+            );
+        }
+    }
 }
 
 fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
@@ -269,20 +356,22 @@ fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
     let mut store_has_caches = false;
     let mut on_synced: Vec<Callback> = Vec::new();
     loop {
-        status.wait(SYNC_EVERY);
+        if !unsynced.is_copying() {
+            status.wait(SYNC_EVERY);
+        }
         let mut batch = Batch::default();
-        batch.take(inbox, &mut jobs);
-        let is_idle = batch.writes.is_empty();
+        batch.take(inbox, &mut jobs, &mut unsynced.log, status);
+        let is_idle = batch.writes.is_empty() && !unsynced.log.as_ref().is_some_and(RetainedLog::has_taken);
         if is_idle || commit(store, &mut batch, &mut unsynced, inbox, status) {
             store_has_caches |= !is_idle;
             unsynced.add(batch.writes);
-            batch.on_written.into_iter().for_each(|done| done());
+            inbox::wake_once(|| batch.on_written.into_iter().for_each(|done| done()));
         }
-        let stop = batch.stop;
+        let stop = batch.stop.is_some();
         on_synced.append(&mut batch.on_synced);
         let is_wanted = !on_synced.is_empty() && unsynced.failures == 0;
         let is_due = stop || is_wanted || synced_at.elapsed() >= unsynced.sync_interval();
-        if !(unsynced.writes.is_empty() && on_synced.is_empty()) && is_due {
+        if !(unsynced.is_empty() && on_synced.is_empty()) && is_due {
             let mut synced = unsynced.sync(store, status);
             if stop && synced.is_err() {
                 // Retry at once: the node stops, so there is no later attempt.
@@ -291,16 +380,26 @@ fn run(store: &Store, inbox: &Inbox<Job>, status: &Status) {
             match synced {
                 Ok(()) => on_synced.drain(..).for_each(|done| done()),
                 Err(error) => {
-                    let records = unsynced.writes.len();
-                    tracing::error!(%error, records, "records are not on the disk: a power cut now would lose them");
+                    let bytes = unsynced.all_bytes();
+                    tracing::error!(%error, bytes, "records are not on the disk: a power cut now would lose them");
                 }
             }
             synced_at = Instant::now();
         }
-        if stop {
+        if let Some(deadline) = batch.stop {
+            if unsynced.failures == 0 {
+                unsynced.last_checkpoint(store, status, deadline);
+            }
             return;
         }
-        if is_idle && unsynced.writes.is_empty() && store_has_caches {
+        // Removals of records bypass the log. A checkpoint begins, copies and ends in different rounds, so that those that were
+        // queued before each of these steps are committed before the next.
+        if unsynced.is_copying() {
+            unsynced.copy(store);
+            store_has_caches = true;
+        } else if let Some(log) = unsynced.log.as_mut().filter(|log| log.is_checkpoint_due()) {
+            log.begin_checkpoint();
+        } else if is_idle && unsynced.is_empty() && store_has_caches {
             store_has_caches = !store.flush_when_idle().unwrap_or_else(|error| {
                 tracing::error!(%error, "the store cannot write its memory to disk");
                 true
@@ -320,10 +419,14 @@ fn commit(
     inbox: &Inbox<Job>,
     status: &Status,
 ) -> bool {
-    // Commit in parts: a disk that was full may have space for some of the records.
-    while let Err(error) = batch.writes.chunks(COMMIT_MAX).try_for_each(|some| try_commit(store, some)) {
-        unsynced.may_be_lost = true;
-        let records = batch.writes.len();
+    let attempt = |batch: &Batch, unsynced: &mut Unsynced| {
+        unsynced.log.as_mut().map_or(Ok(()), RetainedLog::append)?;
+        // Commit in parts: a disk that was full may have space for some of the records.
+        let committed = batch.writes.chunks(COMMIT_MAX).try_for_each(|some| try_commit(store, some));
+        committed.inspect_err(|_| unsynced.may_be_lost = true)
+    };
+    while let Err(error) = attempt(batch, unsynced) {
+        let records = batch.writes.len() + unsynced.log.as_ref().map_or(0, RetainedLog::taken);
         if status.is_stopping.load(Ordering::Relaxed) {
             tracing::error!(%error, records, "records are lost: the disk failed until the node stopped. None of them was acknowledged");
             return false;
@@ -333,8 +436,9 @@ fn commit(
         }
         *status.write_error.lock() = Some(error.to_string());
         status.sleep(RETRY_AFTER);
-        batch.take(inbox, &mut Vec::new());
-        status.bytes_stuck.store(batch.compact(), Ordering::Relaxed);
+        batch.take(inbox, &mut Vec::new(), &mut unsynced.log, status);
+        let retained = unsynced.log.as_mut().map_or(0, RetainedLog::compact);
+        status.bytes_stuck.store(batch.compact() + retained, Ordering::Relaxed);
     }
     status.bytes_stuck.store(0, Ordering::Relaxed);
     if status.is_stuck.swap(false, Ordering::Relaxed) {
@@ -345,17 +449,10 @@ fn commit(
 }
 
 fn try_commit(store: &Store, writes: &[Write]) -> Result<(), StoreError> {
-    let mut buffer = Vec::new();
     store.write(Durability::System, |batch| {
         for Write { space, change, .. } in writes {
             match change {
                 Change::Put { key, value } => batch.put(space, key, value),
-                Change::Message { stamp, message } => {
-                    buffer.clear();
-                    buffer.extend_from_slice(&stamp.encode());
-                    buffer.extend_from_slice(message.as_bytes());
-                    batch.put(space, message.topic_bytes(), &buffer);
-                }
                 Change::Remove { key } => batch.delete(space, key),
             }
         }
@@ -367,6 +464,7 @@ fn try_commit(store: &Store, writes: &[Write]) -> Result<(), StoreError> {
 struct Status {
     has_jobs: Mutex<bool>,
     job_sent: Condvar,
+    retained: Queue,
     /// The thread is about to end, so failed commits are not retried.
     is_stopping: AtomicBool,
     /// The last commit failed.
@@ -444,7 +542,7 @@ mod tests {
             jobs.send(Job::Write(Write { space: space.clone(), change, done }));
         }
         let mut batch = Batch::default();
-        batch.take(&inbox, &mut Vec::new());
+        batch.take(&inbox, &mut Vec::new(), &mut None, &Status::default());
         assert_eq!((batch.writes.len(), batch.on_written.len()), (7, 3 * COMMIT_MAX / 2));
     }
 

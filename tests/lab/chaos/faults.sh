@@ -70,6 +70,7 @@ fault_flipped_bits() {
 	kill_nodes "$victim"
 	flip_bit "$victim" 'replica/*'
 	while coin; do flip_bit "$victim" 'replica/*'; done
+	flip_bit "$victim" 'retained/*'
 	flip_bit "$victim" 'store/*.jnl'
 	while coin; do flip_bit "$victim" 'store/*'; done
 	start_and_rejoin

@@ -311,6 +311,7 @@ impl Control {
         }
         // Other tasks of this thread use the retained messages between two turns.
         self.fx.data.release_lock();
+        self.fx.data.disk.commit_retained();
     }
 
     /// Brings the rank of this node's cluster up to date, which decides about the direction of a join.

@@ -70,7 +70,7 @@ impl Control {
 
     /// Writes a retained message in the whole cluster. Returns `false` if the retainer does not take it.
     fn write_retained(&mut self, message: &Message) -> bool {
-        let written = self.fx.data.retained.write().write(message, None);
+        let written = self.fx.data.retained.write().write(message);
         if let Ok(stamp) = written {
             self.node.written(RETAINED, message.topic_bytes(), stamp, &mut self.fx);
             self.fx.data.release_lock();

@@ -27,6 +27,7 @@ use super::latency::LatencyMeter;
 use super::message::{Note, Pools, ShardCommand, ShardHandle, ShardMessage};
 use super::observers::Observers;
 use super::output::{InputPause, Output, Outputs, StoredAfter};
+use super::retaining::Retaining;
 use super::reviews::Reviews;
 use crate::shard::traffic::Traffic;
 
@@ -78,6 +79,7 @@ pub struct ShardEffects {
     pub(super) siblings_are_behind: bool,
     pub(super) notes: Vec<Note>,
     notes_sent_at: Now,
+    retaining: Retaining,
     pub(super) observers: Observers,
     pub(super) reviews: Reviews,
     holds: u32,
@@ -117,6 +119,7 @@ impl ShardEffects {
             siblings_are_behind: false,
             notes: Vec::new(),
             notes_sent_at: Now(0),
+            retaining: Retaining::default(),
             observers: Observers::default(),
             reviews: Reviews::default(),
             holds: 0,
@@ -271,9 +274,10 @@ impl ShardEffects {
         }
     }
 
-    /// Returns when the notes that wait for more of their kind are due.
-    pub(super) fn notes_due_at(&self) -> Option<Now> {
-        (!self.notes.is_empty()).then(|| self.notes_sent_at.plus(NOTES_WAIT_MS))
+    /// Returns when the notes or retained messages that wait for more of their kind are due.
+    pub(super) fn send_due_at(&self) -> Option<Now> {
+        let notes = (!self.notes.is_empty()).then(|| self.notes_sent_at.plus(NOTES_WAIT_MS));
+        notes.into_iter().chain(self.retaining.due_at()).min()
     }
 
     /// Sends the collected frames to the sibling shards. This happens before acknowledgements leave: otherwise a client that has
@@ -302,9 +306,15 @@ impl ShardEffects {
         }
     }
 
-    /// Sends the collected frames to the siblings and the notes to the control thread, with one wake-up for each.
+    /// Sends the collected frames to the siblings, retained messages to the disk and the notes to the control thread, with one
+    /// wake-up for each.
     pub(super) fn send_all(&mut self, now: Now) {
         self.send_frames();
+        self.retaining.end_turn(
+            &self.shared.disk,
+            &self.siblings[usize::from(self.destination.number())],
+            now,
+        );
         if self.notes.is_empty() {
             return;
         }
@@ -508,15 +518,18 @@ impl Effects for ShardEffects {
     }
 
     fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
-        // A publisher of QoS 0 expects no answer.
-        let then = (message.view().qos > QoS::AtMostOnce).then(|| self.when_stored(ticket));
-        let wait = if then.is_some() { Wait::Later } else { Wait::Over };
-        let topic = message.view().topic;
-        let written = self.shared.retained.write().write(message, then);
+        let MessageRef { topic, qos, .. } = message.view();
+        let written = self.shared.retained.write().write(message);
         match written {
             Ok(stamp) => {
-                self.notes.push(Note::Retained { topic: topic.into(), stamp });
-                (wait, Some(stamp))
+                // A peer that comes up later gets the message by the comparison of digests.
+                if self.shared.has_peers.load(Ordering::Relaxed) {
+                    self.notes.push(Note::Retained { topic: topic.into(), stamp });
+                }
+                // A publisher of QoS 0 expects no answer.
+                let waits = qos > QoS::AtMostOnce;
+                self.retaining.add(waits.then_some(ticket));
+                (if waits { Wait::Later } else { Wait::Over }, Some(stamp))
             }
             Err(refused) => {
                 tracing::warn!(topic, reason = %refused, "a message was not retained");
@@ -531,6 +544,7 @@ impl Effects for ShardEffects {
 
     fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
         self.shared.retained.write().apply_forwarded(message, stamp);
+        self.retaining.add(None);
     }
 
     fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
@@ -656,7 +670,8 @@ mod tests {
         let store = Store::open(dir.path()).expect("opens");
         let thread = platform::disk::start(store.clone()).expect("starts");
         let (disk, clock) = (thread.disk(), Arc::new(Clock::new(cluster::NodeId([1; 16]))));
-        let retained = RetainedStore::open(&store, disk.clone(), clock.clone(), Retainer::default(), |_| {});
+        let retained =
+            RetainedStore::open(dir.path(), &store, disk.clone(), clock.clone(), Retainer::default(), |_| {});
         let access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).expect("opens");
         let release = concat!(env!("CARGO_MANIFEST_DIR"), "/../../release");
         let settings =
@@ -669,7 +684,7 @@ mod tests {
             tries_io_uring: false,
             interest: DoubleBuffer::<_, Change>::new(Interest::new(1), Interest::new(1), Interest::apply)
                 .reader(),
-            retained: Arc::new(parking_lot::RwLock::new(retained.expect("opens"))),
+            retained: retained.expect("opens"),
             delayed: Arc::new(Delayed::open(&store, disk.clone(), None).expect("opens")),
             access_control: Arc::new(
                 AccessControl::open(&settings, &access, Vec::new()).expect("the shipped rules"),

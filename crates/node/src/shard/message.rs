@@ -101,6 +101,8 @@ pub enum ShardMessage {
     },
     /// Ends a hold on a ticket of this shard, see [`broker::Shard::release`].
     Release(Ticket, Reason),
+    /// Ends the holds of retained messages that are committed.
+    Retained(Vec<Ticket>),
     /// Asks for [`ShardMessage::Release`] once the effects of all earlier frames on sessions are on disk.
     AwaitStoring {
         from: usize,

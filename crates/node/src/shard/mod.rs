@@ -22,6 +22,7 @@ mod partial;
 mod pending;
 pub mod rate_limit;
 mod renewal;
+mod retaining;
 pub(crate) mod reviews;
 mod ring;
 mod start;

@@ -243,12 +243,12 @@ impl Worker {
         let machine = self.shard.wake_at().map(|at| at.0);
         let lanes = self.effects.lanes.wake_at();
         let sweep = self.needs_sweep().then_some(self.last_sweep.0 + SWEEP_MS);
-        let notes = self.effects.notes_due_at().map(|at| at.0);
+        let sends = self.effects.send_due_at().map(|at| at.0);
         let resumes = self.read_pauses.peek().map(|Reverse((until, _))| until.0);
         let replica = self.host.as_ref().and_then(|host| host.wake_at);
         // `flatten` over an array of these takes 1,300 instructions a turn if LLVM vectorises it.
         let earlier = |a: u64, b: Option<u64>| b.map_or(a, |b| a.min(b));
-        let own = earlier(earlier(earlier(u64::MAX, sweep), notes), resumes);
+        let own = earlier(earlier(earlier(u64::MAX, sweep), sends), resumes);
         let at = Some(earlier(earlier(earlier(own, machine), replica), lanes)).filter(|at| *at < u64::MAX)?;
         // The clock counts whole milliseconds, so one more makes sure that the time has come.
         Some(Duration::from_millis(at.saturating_sub(now.0) + u64::from(at > now.0)))
@@ -385,6 +385,12 @@ impl Worker {
                 self.shard.release(ticket, reason, now, &mut self.effects);
                 self.end_stored_turns();
                 self.release_receipts(ticket, reason);
+            }
+            ShardMessage::Retained(tickets) => {
+                for ticket in tickets {
+                    self.shard.release(ticket, Reason::Success, now, &mut self.effects);
+                }
+                self.confirm_receipts();
             }
             ShardMessage::AwaitStoring { from, ticket } => self.storing.siblings.push((from, ticket)),
             ShardMessage::ChangesStored(changes) => self.changes_stored(changes),

@@ -21,7 +21,8 @@ pub(super) fn with_advice(why: String, data_dir: &Path, log: &config::Log) -> St
         return why;
     }
     // A repair or a flush of the record store writes a copy of its records.
-    let needed = format::size(START_BYTES + bytes_of(&data_dir.join("store")));
+    let needed =
+        format::size(START_BYTES + bytes_of(&data_dir.join("store")) + bytes_of(&data_dir.join("retained")));
     let mut text = format!(
         "{why}\nThe disk of {} is full. The node needs {needed} of free space and 100 free inodes there to start.\n",
         data_dir.display()

@@ -103,7 +103,9 @@ fn store_all(settings: &Settings, dir: &Path, data: &Data) -> Result<Stored, Str
     let disk = thread.disk();
     let mut access = AccessStore::open(&store, disk.clone(), clock.clone(), |_| {}).map_err(text)?;
     let retainer = settings.retainer.clone();
-    let mut retained = RetainedStore::open(&store, disk.clone(), clock, retainer, |_| {}).map_err(text)?;
+    let retained =
+        RetainedStore::open(&settings.node.data_dir, &store, disk.clone(), clock, retainer, |_| {})
+            .map_err(text)?;
     let delayed = Delayed::open(&store, disk.clone(), settings.modules.max_delayed_messages).map_err(text)?;
     let delayed = Arc::new(delayed);
 
@@ -122,7 +124,8 @@ fn store_all(settings: &Settings, dir: &Path, data: &Data) -> Result<Stored, Str
     }
     for message in &data.retained {
         let created = message.view().created.0;
-        stored.retained_messages += put(&mut retained, message.topic_bytes(), created, message.as_bytes());
+        stored.retained_messages +=
+            put(&mut *retained.write(), message.topic_bytes(), created, message.as_bytes());
     }
     let now = Clock::epoch();
     for message in &data.delayed {

@@ -97,7 +97,7 @@ impl RunningNode {
                 tracing::error!("a shard's thread has panicked");
             }
         }
-        self.disk.stop();
+        self.disk.stop_by(send_until.into_std());
         progress.end(loss);
         tracing::warn!(target: NOTICE, "the node has stopped");
     }

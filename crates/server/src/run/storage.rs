@@ -34,13 +34,15 @@ impl Storage {
         import::check(settings).map_err(StartError)?;
         let unreadable = |e: store::StoreError| StartError(e.to_string());
         let clock = Arc::new(Clock::new(NodeId::default()));
-        let store = Store::open(&settings.node.data_dir.join("store")).map_err(unreadable)?;
+        let data_dir = &settings.node.data_dir;
+        let store = Store::open(&data_dir.join("store")).map_err(unreadable)?;
         let disk = disk::start(store.clone()).map_err(|e| StartError(format!("The disk thread: {e}")))?;
         let mut stamps = Vec::new();
         let retainer = settings.retainer.clone();
-        let retained =
-            RetainedStore::open(&store, disk.disk(), clock.clone(), retainer, |stamp| stamps.push(stamp));
-        let retained = Arc::new(RwLock::new(retained.map_err(unreadable)?));
+        let retained = RetainedStore::open(data_dir, &store, disk.disk(), clock.clone(), retainer, |stamp| {
+            stamps.push(stamp)
+        });
+        let retained = retained.map_err(unreadable)?;
         let delayed = Delayed::open(&store, disk.disk(), settings.modules.max_delayed_messages);
         let mut delayed = delayed.map_err(unreadable)?;
         delayed.has_copies = node::replica::is_wanted(settings);

@@ -1,0 +1,312 @@
+//! Retained messages on their way to the record store (ADR 0053). The disk thread appends each change to a log. A *checkpoint*
+//! copies the changed records from memory to the record store, and then deletes their part of the log.
+//!
+//! There is no list of changed records. The oldest stamp of the changes stands for them: all records from that stamp on count as
+//! changed.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
+
+use cluster::{Records, Stamp};
+use mqtt::Message;
+use parking_lot::{Mutex, RwLock};
+use store::{ChangeLog, Record, Space, StoreError};
+
+/// A checkpoint begins when the log has this size, and twice that of the messages in memory. So it writes at most half as many bytes
+/// of messages as the log has taken.
+const LOG_BYTES: u64 = 64 << 20;
+/// Bytes of records that are visited under one lock.
+const STEP_BYTES: usize = 64 << 10;
+/// Pause of a checkpoint after an error.
+const RETRY_AFTER: Duration = Duration::from_secs(60);
+
+/// The retained messages in memory. A change is made there before it is queued, under the same lock.
+pub trait InMemory: Records + Send + Sync {
+    /// Returns the size of all messages.
+    fn bytes(&self) -> usize;
+}
+
+/// The new state of a topic.
+pub enum RetainedChange {
+    /// It shares its buffer with the message in memory.
+    Message(Message),
+    /// The topic of a deleted message.
+    Tombstone(Box<str>),
+}
+
+impl RetainedChange {
+    /// Returns the key of the record, and the part of its value behind the stamp.
+    fn record(&self) -> (&[u8], &[u8]) {
+        match self {
+            RetainedChange::Message(message) => (message.topic_bytes(), message.as_bytes()),
+            RetainedChange::Tombstone(topic) => (topic.as_bytes(), &[]),
+        }
+    }
+
+    /// Returns its memory in a queue.
+    fn bytes(&self) -> usize {
+        let (key, body) = self.record();
+        size_of::<(Stamp, RetainedChange)>() + key.len().max(body.len())
+    }
+}
+
+/// Changes that are not in the log yet.
+#[derive(Default)]
+struct Pending {
+    /// The log is emptied before these changes.
+    clears: bool,
+    changes: Vec<(Stamp, RetainedChange)>,
+    bytes: usize,
+}
+
+/// The changes that the disk thread has not taken yet.
+#[derive(Default)]
+pub(super) struct Queue {
+    pending: Mutex<Pending>,
+    /// A copy that needs no lock.
+    bytes: AtomicUsize,
+}
+
+impl Queue {
+    pub(super) fn push(&self, stamp: Stamp, change: RetainedChange) {
+        let mut pending = self.pending.lock();
+        pending.bytes += change.bytes();
+        pending.changes.push((stamp, change));
+        self.bytes.store(pending.bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn clear_log(&self) {
+        *self.pending.lock() = Pending { clears: true, ..Pending::default() };
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+/// The log of retained messages, and its checkpoints.
+pub struct RetainedLog {
+    files: ChangeLog,
+    space: Space,
+    memory: Arc<RwLock<dyn InMemory>>,
+    taken: Pending,
+    /// The oldest stamp, and the bytes, of the changes since the last successful sync.
+    unsynced_since: Option<Stamp>,
+    unsynced_bytes: usize,
+    /// The last sync has failed.
+    may_be_lost: bool,
+    /// The oldest stamp in the file that grows.
+    unsealed_since: Option<Stamp>,
+    checkpoint: Option<Walk>,
+    /// Bytes appended since the last step of the checkpoint. The next step is that much longer, so the log cannot outrun it.
+    appended_bytes: usize,
+    paused_until: Instant,
+}
+
+/// A visit of the records from a stamp on, in the order of their keys.
+#[derive(Clone)]
+struct Walk {
+    since: Stamp,
+    after: Option<Box<[u8]>>,
+    is_complete: bool,
+}
+
+impl RetainedLog {
+    /// `memory` has the records of `space` and of `files`. `oldest` is the oldest stamp in `files`.
+    pub fn new(
+        files: ChangeLog,
+        oldest: Option<Stamp>,
+        space: Space,
+        memory: Arc<RwLock<dyn InMemory>>,
+    ) -> RetainedLog {
+        RetainedLog {
+            // Sealed files are those of an interrupted checkpoint.
+            checkpoint: files.has_sealed().then(|| Walk::since(oldest.unwrap_or_default())),
+            unsealed_since: oldest.filter(|_| files.bytes() > 0),
+            // The process may have been killed before a sync.
+            unsynced_since: oldest,
+            files,
+            space,
+            memory,
+            taken: Pending::default(),
+            unsynced_bytes: 0,
+            may_be_lost: false,
+            appended_bytes: 0,
+            paused_until: Instant::now(),
+        }
+    }
+
+    /// Takes the queued changes for [`RetainedLog::append`].
+    pub(super) fn take(&mut self, queue: &Queue) {
+        let mut pending = queue.pending.lock();
+        if pending.clears || !self.has_taken() {
+            std::mem::swap(&mut self.taken, &mut *pending);
+        } else {
+            self.taken.changes.append(&mut pending.changes);
+            self.taken.bytes += pending.bytes;
+        }
+        pending.reset();
+        queue.bytes.store(0, Ordering::Relaxed);
+    }
+
+    pub(super) fn has_taken(&self) -> bool {
+        self.taken.clears || !self.taken.changes.is_empty()
+    }
+
+    /// Returns the number of changes that wait for [`RetainedLog::append`].
+    pub(super) fn taken(&self) -> usize {
+        self.taken.changes.len()
+    }
+
+    /// Keeps only the last change of each topic while the disk fails. Returns the remaining bytes.
+    pub(super) fn compact(&mut self) -> usize {
+        keep_last(&mut self.taken.changes, |(_, change)| change.record().0.to_vec());
+        self.taken.bytes = self.taken.changes.iter().map(|(_, change)| change.bytes()).sum();
+        self.taken.bytes
+    }
+
+    /// Appends the changes that were taken. After an error they wait for the next call.
+    pub(super) fn append(&mut self) -> Result<(), StoreError> {
+        if self.taken.clears {
+            self.files.clear()?;
+            (self.checkpoint, self.unsealed_since) = (None, None);
+            self.unsynced_since = Some(Stamp::default());
+        }
+        self.files.append(self.taken.changes.iter().map(|(stamp, change)| {
+            let (key, body) = change.record();
+            (key, stamp.encode(), body)
+        }))?;
+        let oldest = self.taken.changes.iter().map(|(stamp, _)| *stamp).min();
+        self.unsynced_since = older(self.unsynced_since, oldest);
+        self.unsealed_since = older(self.unsealed_since, oldest);
+        self.unsynced_bytes += self.taken.bytes;
+        self.appended_bytes += self.taken.bytes;
+        self.taken.reset();
+        Ok(())
+    }
+
+    pub(super) fn unsynced_bytes(&self) -> usize {
+        self.unsynced_bytes
+    }
+
+    pub(super) fn needs_sync(&self) -> bool {
+        self.unsynced_since.is_some() || self.checkpoint.as_ref().is_some_and(|walk| walk.is_complete)
+    }
+
+    /// Syncs the log. A failed sync may have lost pages, so the next one appends their records again.
+    pub(super) fn sync(&mut self) -> Result<(), StoreError> {
+        let Some(since) = self.unsynced_since else { return Ok(()) };
+        if std::mem::replace(&mut self.may_be_lost, true) {
+            let mut walk = Walk::since(since);
+            self.unsealed_since = older(self.unsealed_since, Some(since));
+            while !walk.is_complete {
+                let records = walk.step(&*self.memory.read());
+                self.files.append(records.iter().map(|(key, value)| (&**key, [], &**value)))?;
+            }
+        }
+        self.files.sync()?;
+        (self.unsynced_since, self.unsynced_bytes, self.may_be_lost) = (None, 0, false);
+        Ok(())
+    }
+
+    pub(super) fn is_checkpoint_due(&self) -> bool {
+        let is_long = |excess: u64| excess >= 2 * self.memory.read().bytes() as u64;
+        self.checkpoint.is_none()
+            && self.unsynced_since.is_none()
+            && self.files.bytes().checked_sub(LOG_BYTES).is_some_and(is_long)
+            && self.paused_until <= Instant::now()
+    }
+
+    /// Begins a checkpoint of the whole log, which is synced.
+    pub(super) fn begin_checkpoint(&mut self) {
+        self.paused_until = Instant::now();
+        if self.unsealed_since.is_none() {
+            return;
+        }
+        if let Err(error) = self.files.seal() {
+            return self.pause(&error);
+        }
+        let since = older(self.unsealed_since.take(), self.checkpoint.as_ref().map(|walk| walk.since));
+        (self.checkpoint, self.appended_bytes) = (since.map(Walk::since), 0);
+    }
+
+    /// Returns whether a checkpoint has records to copy now.
+    pub(super) fn is_copying(&self) -> bool {
+        self.checkpoint.as_ref().is_some_and(|walk| !walk.is_complete) && self.paused_until <= Instant::now()
+    }
+
+    /// Hands the next records of the checkpoint to `commit`.
+    pub(super) fn copy(&mut self, mut commit: impl FnMut(&Space, Vec<Record>) -> Result<(), StoreError>) {
+        for _ in 0..=std::mem::take(&mut self.appended_bytes).min(LOG_BYTES as usize) / STEP_BYTES {
+            let Some(mut walk) = self.checkpoint.clone().filter(|walk| !walk.is_complete) else { return };
+            let records = walk.step(&*self.memory.read());
+            if let Err(error) = commit(&self.space, records) {
+                return self.pause(&error);
+            }
+            self.checkpoint = Some(walk);
+        }
+    }
+
+    /// Ends a checkpoint that has copied all its records. The record store is synced.
+    pub(super) fn end_checkpoint(&mut self) {
+        if self.checkpoint.take_if(|walk| walk.is_complete).is_some()
+            && let Err(error) = self.files.remove_sealed()
+        {
+            self.pause(&error);
+        }
+    }
+
+    /// Returns whether the record store has all records.
+    pub(super) fn is_empty(&self) -> bool {
+        self.unsealed_since.is_none() && self.checkpoint.is_none()
+    }
+
+    fn pause(&mut self, error: &StoreError) {
+        tracing::warn!(%error, "the log of retained messages cannot be shortened now");
+        self.paused_until = Instant::now() + RETRY_AFTER;
+    }
+}
+
+impl Pending {
+    /// The capacity of a peak is not kept.
+    fn reset(&mut self) {
+        self.changes.clear();
+        self.changes.shrink_to(1024);
+        (self.clears, self.bytes) = (false, 0);
+    }
+}
+
+impl Walk {
+    fn since(since: Stamp) -> Walk {
+        Walk { since, after: None, is_complete: false }
+    }
+
+    /// Returns the next records, as the record store has them.
+    fn step(&mut self, memory: &dyn InMemory) -> Vec<Record> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        memory.scan(self.after.take().as_deref(), &mut |key, stamp, body| {
+            let body = body.unwrap_or_default();
+            if stamp >= self.since {
+                records.push((key.into(), [&stamp.encode()[..], body].concat().into()));
+            }
+            bytes += key.len() + size_of::<Stamp>() + body.len();
+            self.after = (bytes >= STEP_BYTES).then(|| key.into());
+            self.after.is_none()
+        });
+        self.is_complete = self.after.is_none();
+        records
+    }
+}
+
+fn older(one: Option<Stamp>, other: Option<Stamp>) -> Option<Stamp> {
+    one.into_iter().chain(other).min()
+}
+
+/// Keeps only the last item of each key.
+pub(super) fn keep_last<T, K: std::hash::Hash + Eq>(items: &mut Vec<T>, key: impl Fn(&T) -> K) {
+    let mut seen = HashSet::new();
+    let mut is_last: Vec<bool> = items.iter().rev().map(|item| seen.insert(key(item))).collect();
+    items.retain(|_| is_last.pop().unwrap_or(true));
+}
