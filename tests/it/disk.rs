@@ -4,6 +4,7 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use crate::node::{Node, cluster, until};
 
@@ -141,4 +142,28 @@ fn records_that_a_failed_sync_has_lost_are_written_again() {
     lose_page(&log, offsets(&log, part)[0]);
     node.start();
     assert_eq!(node.retained(), ["after", "before", "lost"]);
+}
+
+#[test]
+fn records_of_sessions_are_written_again_after_a_failed_sync_too() {
+    let mut node = Node::new();
+    node.set("mqtt.session_durability", "local");
+    node.set("mqtt.session_quorum_wait", "10m");
+    let switch = with_failing_syncs(&mut node);
+    node.start();
+    let mut subscriber = node.connect("s").expiry(600).open();
+    subscriber.subscribe("t", 1);
+    let mut publisher = node.client("p");
+    // If another write meets the failure first, the message is written only afterwards, and once.
+    let is_repeated = |seed| {
+        let lost = unique(seed, 64);
+        fs::write(&switch, "").unwrap();
+        publisher.send_publish("t", lost.as_bytes(), 1, false, vec![]);
+        until("the alarm is raised", || alarms(&node).contains(&"disk_sync_failed".to_owned()));
+        fs::remove_file(&switch).unwrap();
+        assert!(publisher.packet_within(Duration::from_secs(120)).is_some());
+        node.ctl(&["alarms", "deactivate", "disk_sync_failed"]).ok();
+        offsets(&journal(&node), lost.as_bytes()).len() > 1
+    };
+    assert!((3..9).any(is_repeated));
 }
