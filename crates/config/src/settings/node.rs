@@ -28,7 +28,7 @@ settings! {
         /// Maximum memory of the node: a size, or off for no limit. Without this line: 80 % of the memory of the host or its
         /// control group.
         max_memory: MemoryLimit = memory_limit, ["node.max_memory": ByteSizeOr["off"] @ AtOnce];
-        /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.2 ms between its turns. That saves processor
+        /// A thread that hears from more than 8,000 clients in a second sleeps for up to 0.4 ms between its turns. That saves processor
         /// time, and delays messages by as much. Choose `off` if such a delay matters.
         coalesce_wakeups: bool = flag, ["node.coalesce_wakeups": Flag = "on" @ AtOnce];
         /// Reads from and writes to many clients in one system call, by io_uring, where the system allows it. Choose `off` if a filter of
