@@ -28,6 +28,7 @@ mod ring;
 mod start;
 pub mod traffic;
 pub(crate) mod view;
+mod wake_timer;
 mod worker;
 
 use std::sync::Arc;

@@ -73,6 +73,7 @@ use super::pending::{Login, PendingConnection, Step};
 use super::rate_limit::{PublishQuota, RateLimiter};
 use super::renewal::Renewal;
 use super::ring::Ring;
+use super::wake_timer::WakeTimer;
 use crate::listener::Listener;
 use crate::replica::Host;
 use acl::AskedClient;
@@ -212,9 +213,12 @@ impl Worker {
     pub(super) fn run(mut self) {
         let mut events = Events::with_capacity(1024);
         let mut has_more = false;
+        // Without the timer each poll has a timeout.
+        let mut timer = WakeTimer::open(self.poll.registry(), WAKE).ok();
         while !self.stopping {
             let wait =
                 if has_more || !self.inbox.may_sleep() { Some(Duration::ZERO) } else { self.poll_timeout() };
+            let wait = wait.filter(|wait| !timer.as_mut().is_some_and(|timer| timer.wakes_within(*wait)));
             if let Err(error) = self.poll.poll(&mut events, wait)
                 && error.kind() != io::ErrorKind::Interrupted
             {

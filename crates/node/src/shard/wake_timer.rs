@@ -1,0 +1,82 @@
+//! The timer that ends a long wait of a shard (ADR 0052). With a timeout, the kernel starts and cancels a timer for each poll.
+//! This one runs on while messages wake the shard.
+#![allow(unsafe_code, reason = "the standard library has no timerfd")]
+
+use std::io;
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
+use std::time::{Duration, Instant};
+
+use mio::unix::SourceFd;
+use mio::{Interest, Registry, Token};
+
+/// A shorter wait is a timeout of the poll, as few polls would share the timer.
+const WAIT_MIN: Duration = Duration::from_millis(10);
+
+/// A timer that wakes a poll. It is never cancelled, so it may cause a turn without work.
+pub struct WakeTimer {
+    timer: OwnedFd,
+    /// Before this time the timer runs, and has not expired.
+    runs_until: Instant,
+}
+
+impl WakeTimer {
+    pub fn open(registry: &Registry, token: Token) -> io::Result<WakeTimer> {
+        // SAFETY: the call takes no pointer.
+        let timer = match unsafe { libc::timerfd_create(libc::CLOCK_MONOTONIC, libc::TFD_CLOEXEC) } {
+            ..0 => return Err(io::Error::last_os_error()),
+            // SAFETY: the descriptor is new, and has no other owner.
+            raw => unsafe { OwnedFd::from_raw_fd(raw) },
+        };
+        // The poll is edge-triggered, so the timer need not be read.
+        registry.register(&mut SourceFd(&timer.as_raw_fd()), token, Interest::READABLE)?;
+        Ok(WakeTimer { timer, runs_until: Instant::now() })
+    }
+
+    /// Returns true if the timer ends the next poll within `wait`. Otherwise the poll needs a timeout.
+    pub fn wakes_within(&mut self, wait: Duration) -> bool {
+        if wait < WAIT_MIN {
+            return false;
+        }
+        let now = Instant::now();
+        let Some(due) = now.checked_add(wait) else { return false };
+        if self.runs_until <= now || due < self.runs_until {
+            self.runs_until = if self.start(wait) { due } else { now };
+        }
+        self.runs_until > now
+    }
+
+    fn start(&self, wait: Duration) -> bool {
+        let Ok(tv_sec) = wait.as_secs().try_into() else { return false };
+        let once = libc::itimerspec {
+            it_interval: libc::timespec { tv_sec: 0, tv_nsec: 0 },
+            it_value: libc::timespec { tv_sec, tv_nsec: wait.subsec_nanos() as _ },
+        };
+        // SAFETY: the kernel reads `once` during the call, and accepts null for the old value.
+        unsafe {
+            libc::timerfd_settime(self.timer.as_raw_fd(), 0, &raw const once, std::ptr::null_mut()) == 0
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use mio::{Events, Poll};
+
+    use super::*;
+
+    #[test]
+    fn only_an_earlier_time_or_its_expiry_starts_the_timer_again() {
+        let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(1));
+        let mut timer = WakeTimer::open(poll.registry(), Token(0)).unwrap();
+        let hour = Duration::from_secs(3600);
+        assert!(timer.wakes_within(hour));
+        let first = timer.runs_until;
+        assert!(timer.wakes_within(2 * hour) && !timer.wakes_within(Duration::ZERO));
+        assert_eq!(timer.runs_until, first);
+        for _ in 0..2 {
+            assert!(timer.wakes_within(WAIT_MIN));
+            while poll.poll(&mut events, Some(Duration::from_secs(60))).is_err() {}
+            assert!(!events.is_empty() && timer.runs_until <= Instant::now());
+        }
+    }
+}
