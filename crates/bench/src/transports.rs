@@ -42,7 +42,7 @@ const SINGLE: Case = Case {
 const LARGE: Case = Case { name: "node-256k", payload_bytes: 256 << 10, rounds: 2_000, ..SINGLE };
 const CASES: [Case; 8] = [
     SINGLE,
-    Case { name: "node-tls-q1", transport: Transport::Tls, rounds: 5_000, ..SINGLE },
+    Case { name: "node-tls-q1", transport: Transport::Tls, ..SINGLE },
     Case { name: "node-ws-q1", transport: Transport::Web, ..SINGLE },
     Case { name: "node-4k", payload_bytes: 4 << 10, window: 16, rounds: 1_000, ..SINGLE },
     Case { name: "node-fan-64k", payload_bytes: 64 << 10, qos: 0, subscribers: 100, rounds: 200, ..SINGLE },
