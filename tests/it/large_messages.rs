@@ -157,3 +157,28 @@ fn an_announced_length_reserves_no_memory() {
     let _clients: Vec<_> = (0..100).map(announce).collect();
     assert!(address_space_gib() < before + 5, "they have announced 19 GiB");
 }
+
+#[test]
+fn those_of_many_publishers_cross_shards_and_links_with_and_without_tls() {
+    for protocol in ["inet_tcp", "inet_tls"] {
+        let nodes = cluster_with(2, |node| {
+            let etc = node.root.join("etc");
+            let own = Authority::new(&etc, "root").issue("node", &["localhost"]);
+            let server = format!("{{certfile, {:?}}}, {{keyfile, {:?}}}", own.cert(), own.key());
+            std::fs::write(etc.join("link.conf"), format!("[{{server, [{server}]}}, {{client, []}}].")).unwrap();
+            node.set("node.ssl_dist_optfile", "etc/link.conf");
+            node.set("cluster.proto_dist", protocol);
+            node.set("node.shards", "3");
+        });
+        std::thread::scope(|scope| {
+            for (seed, to) in (0..).zip([0, 0, 1, 1, 1, 1]) {
+                let topic = format!("t{seed}");
+                let mut subscriber = Wire::v3(nodes[to].mqtt(), &format!("subscriber-{seed}"));
+                subscriber.send(&format!("82 * 0001 '{topic}' 01")).gets("90 03 0001 01");
+                nodes[0].routes(&topic, &nodes[to]);
+                let mut publisher = Wire::v3(nodes[0].mqtt(), &format!("publisher-{seed}"));
+                scope.spawn(move || exchange(&mut publisher, &mut subscriber, &topic, seed));
+            }
+        });
+    }
+}
