@@ -123,6 +123,11 @@ impl Engine {
         )
     }
 
+    /// Bytes of the entries that are not applied yet.
+    pub fn bytes_under_way(&self) -> usize {
+        self.log().since(self.applied).map(|entry| entry.data.len()).sum()
+    }
+
     pub fn has_work(&self) -> bool {
         self.raw.has_ready()
     }

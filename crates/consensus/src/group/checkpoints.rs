@@ -14,6 +14,9 @@ const LOG_FACTOR_MAX: u64 = 16;
 const IDLE_MS: u64 = 2_000;
 /// Milliseconds before another attempt.
 const RETRY_MS: u64 = 1_000;
+/// A checkpoint has a copy of the entries that are not applied. It waits so many milliseconds for these to be few.
+const WAIT_MS: u64 = 100;
+const FEW_BYTES: usize = 1 << 20;
 
 pub(super) struct Checkpoints<I> {
     writing: Option<Writing<I>>,
@@ -22,6 +25,8 @@ pub(super) struct Checkpoints<I> {
     /// The time since which the checkpoint on disk does not fit the replica any more. Raft rests until another one is there.
     required_since: Option<u64>,
     retry_at: u64,
+    /// A checkpoint is due, and waits until then at most.
+    waits_until: Option<u64>,
     /// The replicas have changed. A start with a damaged log takes them from the checkpoint.
     pub is_wanted: bool,
     /// Of the last one: its address, the address before which only its blobs were kept, and their bytes.
@@ -55,6 +60,7 @@ impl<I> Checkpoints<I> {
             step,
             required_since,
             retry_at,
+            waits_until: None,
             address,
             is_wanted: false,
             collected: 0,
@@ -70,6 +76,10 @@ impl<I> Checkpoints<I> {
 
     pub fn is_required(&self) -> bool {
         self.required_since.is_some()
+    }
+
+    pub fn is_waiting(&self, now: Now) -> bool {
+        self.waits_until.is_some_and(|until| now.at < until)
     }
 
     pub fn is_overdue(&self, now: Now) -> bool {
@@ -124,7 +134,14 @@ impl<M: Machine, T> Group<M, T> {
 
     fn begin_checkpoint(&mut self, now: Now) -> Option<Checkpoint> {
         let engine = self.engine.as_ref().filter(|_| now.at >= self.checkpoints.retry_at)?;
-        (self.checkpoints.is_required() || self.is_checkpoint_due(now)).then_some(())?;
+        let until = self.checkpoints.waits_until.take().unwrap_or(now.at + WAIT_MS);
+        if !self.checkpoints.is_required() {
+            self.is_checkpoint_due(now).then_some(())?;
+            if now.at < until && engine.bytes_under_way() > FEW_BYTES {
+                self.checkpoints.waits_until = Some(until);
+                return None;
+            }
+        }
         let (address, kept) = (self.journal.sync(now.at, &mut self.out), self.first_needed());
         let opening = Opening::new(address, engine.head(&self.ledger), self.replica, engine.log());
         let opening = Opening { lineage: self.lineage.clone(), notes: self.notes(now), ..opening }.encode();

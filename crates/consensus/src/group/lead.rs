@@ -17,8 +17,8 @@ use crate::{Effect, Event, Machine, NodeKey, Now, Standing, codec};
 
 /// Entries that are under way at a time. Proposals queue up meanwhile, so entries grow with the load.
 const UNDER_WAY_MAX: u64 = 2;
-/// The same for full entries, which gain nothing by waiting. One sync then serves several.
-const FULL_UNDER_WAY_MAX: u64 = 8;
+/// Full entries gain nothing by waiting. They follow up to so many bytes, so that the disk has the next ones when a sync ends.
+const UNDER_WAY_BYTES: usize = 4 << 20;
 /// An entry takes no further proposal once it has so many bytes.
 const ENTRY_BYTES: usize = 256 << 10;
 /// Bytes of proposals that wait for an entry. Further ones are dropped, and their nodes repeat them.
@@ -93,8 +93,12 @@ impl<M: Machine, T> Group<M, T> {
     pub(super) fn append_entry(&mut self, now: Now) {
         let (Some(engine), Some(leadership)) = (&mut self.engine, &mut self.leadership) else { return };
         let under_way = engine.last().1 - engine.applied;
-        let most = if leadership.queue_bytes < ENTRY_BYTES { UNDER_WAY_MAX } else { FULL_UNDER_WAY_MAX };
-        if !engine.may_propose() || under_way >= most {
+        let may_follow = || {
+            leadership.queue_bytes >= ENTRY_BYTES
+                && engine.bytes_under_way() < UNDER_WAY_BYTES
+                && !self.checkpoints.is_waiting(now)
+        };
+        if !engine.may_propose() || (under_way >= UNDER_WAY_MAX && !may_follow()) {
             return;
         }
         let ahead = leadership.ahead.get_or_insert_with(|| self.ledger.clone());

@@ -1,4 +1,4 @@
-//! The thread that appends to the journal, and watches the capacity on its disk. One sync serves all records that are queued.
+//! The thread that appends to the journal, and watches the capacity on its disk. One sync serves many records.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,6 +20,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(200);
 const STAMP_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of records after which the free space is looked at sooner.
 const LOOK_BYTES: usize = 1 << 20;
+/// Bytes of records that one sync serves at least, if so many are queued.
+const SYNC_BYTES_MIN: usize = 1 << 20;
 /// See [`Capacity::disk_reserve`]. It is a tenth of a small disk.
 const RESERVE_BYTES: u64 = 128 << 20;
 /// A file of this size is deleted when other programs have filled the disk, so that consumers can still take their messages.
@@ -84,12 +86,18 @@ impl Writer {
     }
 
     fn run(mut self, inbox: &Receiver<Vec<Job>>, others: &Others) {
-        let mut look_at = Instant::now();
+        let (mut look_at, mut later) = (Instant::now(), Vec::new());
         let mut worked_at: Option<Instant> = None;
         loop {
-            match inbox.recv_timeout(LOOK_EVERY) {
+            let next = if later.is_empty() {
+                inbox.recv_timeout(LOOK_EVERY)
+            } else {
+                Ok(std::mem::take(&mut later))
+            };
+            match next {
                 Ok(mut jobs) => {
                     jobs.extend(inbox.try_iter().flatten());
+                    later = jobs.split_off(jobs_of_next_sync(&jobs));
                     self.work(jobs, others);
                     worked_at = Some(look_at);
                 }
@@ -192,8 +200,38 @@ impl Writer {
     }
 }
 
+/// Returns the number of jobs that are done together. Of many bytes they have only half: the shards then deliver these messages while
+/// the disk writes the others. With one sync for all, processor and disk would wait for each other.
+fn jobs_of_next_sync(jobs: &[Job]) -> usize {
+    let bytes = |job: &Job| match job {
+        Job::Effect(Effect::Append(_, record)) => record.iter().map(Bytes::len).sum(),
+        _ => 0,
+    };
+    let mut left = (jobs.iter().map(bytes).sum::<usize>() / 2).max(SYNC_BYTES_MIN);
+    let is_last = |job: &Job| {
+        left = left.saturating_sub(bytes(job));
+        left == 0 && matches!(job, Job::Effect(Effect::Sync(_)))
+    };
+    jobs.iter().position(is_last).map_or(jobs.len(), |last| last + 1)
+}
+
 /// Returns true if the disk was full, and has some capacity now.
 pub(super) fn gives_up_ballast(data_dir: &Path, error: &io::Error) -> bool {
     let is_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
     is_full && fs::remove_file(data_dir.join(BALLAST)).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_sync_serves_all_of_few_bytes_and_half_of_many() {
+        for (records, bytes, served) in
+            [(100, 100, 100), (6, 256 << 10, 4), (16, 256 << 10, 8), (1, 4 << 20, 1)]
+        {
+            let turn = |_| [Effect::Append(0, vec![vec![0; bytes].into()]), Effect::Sync(0)].map(Job::Effect);
+            assert_eq!(jobs_of_next_sync(&(0..records).flat_map(turn).collect::<Vec<_>>()), 2 * served);
+        }
+    }
 }
