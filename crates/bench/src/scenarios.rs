@@ -71,6 +71,7 @@ const IDLE: &[Metric] = &[
     noted("kernel_bytes", "bytes of a socket in the kernel"),
     noted("empty_mb", "resident set before, MB"),
 ];
+const STORED: &[Metric] = &[higher("stored_per_cpu_second", "stored per CPU-second")];
 const SUBSCRIPTIONS: &[Metric] = &[
     lower("bytes_per_subscription", "bytes per subscription"),
     higher("subscribes_per_cpu_second", "subscribes per CPU-second, ten filters a packet"),
@@ -229,14 +230,24 @@ pub const SCENARIOS: &[Scenario] = &[
     load("subs-ten", "each filter of ten clients", SUBSCRIPTIONS, |s| state::subscriptions(s, 10)),
     load(
         "retained",
-        "retained messages",
+        "20,000 retained messages",
         &[
             lower("bytes_per_message", "bytes each"),
+            lower("data_per_message", "the same without mapped files"),
             higher("fetched_per_cpu_second", "fetched per CPU-second"),
             higher("stored_per_cpu_second", "stored per CPU-second"),
         ],
         retained,
     ),
+    load("retained-q0", "retained messages replaced, QoS 0", STORED, |s| {
+        retained::store(s, 100_000, 1, 0, 500)
+    }),
+    load("retained-many", "retained messages replaced, 50 publishers, QoS 1, 8 in flight", STORED, |s| {
+        retained::store(s, 60_000, 50, 1, 8)
+    }),
+    load("retained-single", "retained messages, QoS 1, one at a time", STORED, |s| {
+        retained::store(s, 3_000, 1, 1, 1)
+    }),
     load(
         "queue",
         "offline queue in memory, QoS 1",

@@ -21,6 +21,8 @@ struct Case {
     window: u16,
     subscribers: usize,
     rounds: usize,
+    /// The messages are retained under so many topics in turn, and nobody receives them.
+    retained_topics: Option<usize>,
 }
 
 #[derive(Clone, Copy)]
@@ -38,9 +40,10 @@ const SINGLE: Case = Case {
     window: 1,
     subscribers: 1,
     rounds: 10_000,
+    retained_topics: None,
 };
 const LARGE: Case = Case { name: "node-256k", payload_bytes: 256 << 10, rounds: 2_000, ..SINGLE };
-const CASES: [Case; 8] = [
+const CASES: [Case; 9] = [
     SINGLE,
     Case { name: "node-tls-q1", transport: Transport::Tls, ..SINGLE },
     Case { name: "node-ws-q1", transport: Transport::Web, ..SINGLE },
@@ -49,6 +52,7 @@ const CASES: [Case; 8] = [
     LARGE,
     Case { name: "node-tls-256k", transport: Transport::Tls, rounds: 30, ..LARGE },
     Case { name: "node-ws-256k", transport: Transport::Web, rounds: 500, ..LARGE },
+    Case { name: "node-retained", window: 64, rounds: 600, retained_topics: Some(20_000), ..SINGLE },
 ];
 const TOPIC: &str = "bench/echo";
 /// Time for an answer. A handshake under callgrind is slow.
@@ -94,13 +98,19 @@ pub fn count(program: &Path, mut report: impl FnMut(&str, f64)) -> Fallible<()> 
 
 impl Case {
     fn run(&self, clients: &mut [Client], rounds: usize) -> Fallible<()> {
-        let message = PublishTemplate::new(Version::V4, TOPIC, self.qos, false, &vec![0; self.payload_bytes]);
+        let (payload, retain) = (vec![0; self.payload_bytes], self.retained_topics.is_some());
+        let message = |topic: &str| PublishTemplate::new(Version::V4, topic, self.qos, retain, &payload);
+        let messages = match self.retained_topics {
+            Some(count) => (0..count).map(|n| message(&format!("kept/{n}"))).collect(),
+            None => vec![message(TOPIC)],
+        };
+        let mut messages = messages.iter().cycle();
         let (publisher, others) = clients.split_first_mut().ok_or("a case needs a client")?;
         (0..rounds).try_for_each(|_| {
-            for id in 1..=self.window {
+            for (id, message) in (1..=self.window).zip(&mut messages) {
                 message.write(&mut publisher.out, id);
             }
-            publisher.exchange(self.window * u16::from(1 + self.qos))?;
+            publisher.exchange(self.window * (u16::from(!retain) + u16::from(self.qos)))?;
             others.iter_mut().try_for_each(|other| other.exchange(self.window))
         })
     }

@@ -1,26 +1,67 @@
-//! The load with retained messages.
+//! The loads with retained messages.
 
 use super::*;
 
-/// Publishes one message to each of many topics, with QoS 1 and a window.
+const TOPICS: usize = 20_000;
+const WAIT: Duration = Duration::from_millis(20);
+
+/// Publishes to each topic in turn, with a window for each publisher. With QoS 0 a PINGRESP confirms a window.
 struct Storing {
     templates: Vec<PublishTemplate>,
-    next: usize,
-    acknowledged: usize,
+    qos: u8,
+    window: usize,
+    /// Messages of the run.
+    count: usize,
+    sent: usize,
+    answers_missing: usize,
     refused: usize,
     failed: Option<String>,
 }
 
 impl Storing {
-    fn send(&mut self, connections: &mut Connections, id: usize) {
-        if let Some(template) = self.templates.get(self.next) {
-            let number = self.next as u64;
-            let packet_id = u16::try_from(self.next % 60_000 + 1).unwrap_or(1);
-            Payload::seal(
-                template.write(connections.out(id), packet_id),
-                Header { publisher: 0, number, stamp: 0 },
-            );
-            self.next += 1;
+    /// An empty payload deletes the messages.
+    fn new(connections: &Connections, topics: usize, payload: &[u8], qos: u8, window: usize) -> Storing {
+        let template = |n: usize| {
+            let (topic, mut payload) = (format!("kept/{}/{}", n / 1000, n % 1000), payload.to_vec());
+            if !payload.is_empty() {
+                Payload::seal(&mut payload, Header { publisher: 0, number: n as u64, stamp: 0 });
+            }
+            PublishTemplate::new(connections.version(), &topic, qos, true, &payload)
+        };
+        let templates = (0..topics).map(template).collect();
+        Storing { templates, qos, window, count: 0, sent: 0, answers_missing: 0, refused: 0, failed: None }
+    }
+
+    /// Publishes so many messages, and waits for all answers.
+    fn run(&mut self, connections: &mut Connections, ids: &[usize], count: usize) -> Fallible<()> {
+        (self.count, self.sent) = (count, 0);
+        ids.iter().for_each(|id| self.send(connections, *id, self.window));
+        let (mut events, mut heard_at) = (Events::with_capacity(64), Instant::now());
+        while self.answers_missing > 0 {
+            if connections.turn(&mut events, WAIT, self)? > 0 {
+                heard_at = Instant::now();
+            } else if heard_at.elapsed() > Duration::from_secs(30) {
+                return Err(format!("{} of {count} sent, then silence", self.sent).into());
+            }
+            if let Some(why) = self.failed.take() {
+                return Err(why.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn send(&mut self, connections: &mut Connections, id: usize, most: usize) {
+        let numbers = self.sent..self.count.min(self.sent + most);
+        self.sent = numbers.end;
+        for n in numbers.clone() {
+            let packet_id = u16::try_from(n % 60_000 + 1).unwrap_or(1);
+            self.templates[n % self.templates.len()].write(connections.out(id), packet_id);
+        }
+        if self.qos > 0 {
+            self.answers_missing += numbers.len();
+        } else if !numbers.is_empty() {
+            crate::wire::ping(connections.out(id));
+            self.answers_missing += 1;
         }
     }
 }
@@ -28,11 +69,16 @@ impl Storing {
 impl Callbacks for Storing {
     fn opened(&mut self, _: &mut Connections, _: usize) {}
     fn packet(&mut self, connections: &mut Connections, id: usize, packet: Packet<'_>) {
-        if let Packet::Ack { kind: Ack::PubAck, reason, .. } = packet {
-            self.acknowledged += 1;
-            self.refused += usize::from(reason >= 0x80);
-            self.send(connections, id);
-        }
+        let confirmed = match packet {
+            Packet::Ack { kind: Ack::PubAck, reason, .. } => {
+                self.refused += usize::from(reason >= 0x80);
+                1
+            }
+            Packet::PingResp if self.qos == 0 => self.window,
+            _ => return,
+        };
+        self.answers_missing = self.answers_missing.saturating_sub(1);
+        self.send(connections, id, confirmed);
     }
     fn closed(&mut self, _: &mut Connections, _: usize, why: &str) {
         self.failed.get_or_insert(format!("a connection ended in the middle of the run: {why}"));
@@ -68,37 +114,19 @@ impl Callbacks for Fetching {
 /// Measures the storing, the fetching and the memory of retained messages.
 pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let mut connections = options.connections()?;
-    let count = options.count(50_000);
+    let count = options.count(TOPICS);
     let payload = Payload::new(options.payload);
     let ids = connect_clean(&mut connections, "r", 4)?;
     let mut events = Events::with_capacity(64);
-    let wait = Duration::from_millis(20);
-    let template = |n: usize| {
-        let topic = format!("kept/{}/{}", n / 1000, n % 1000);
-        PublishTemplate::new(connections.version(), &topic, 1, true, payload.blank())
-    };
-    let templates = (0..count).map(template).collect();
-    let mut storing = Storing { templates, next: 0, acknowledged: 0, refused: 0, failed: None };
+    let mut storing = Storing::new(&connections, count, payload.blank(), 1, options.window as usize);
     wait_idle(&mut connections, SETTLE)?;
-    let (memory, cpu) = (options.resident()?, options.cpu()?);
-    for _ in 0..options.window {
-        storing.send(&mut connections, ids[0]);
-    }
-    let (mut progress, mut progress_at) = (0, Instant::now());
-    while storing.acknowledged < count {
-        connections.turn(&mut events, wait, &mut storing)?;
-        if storing.acknowledged > progress {
-            (progress, progress_at) = (storing.acknowledged, Instant::now());
-        } else if progress_at.elapsed() > Duration::from_secs(5) {
-            return Err(format!("{progress} of {count} acknowledged, then silence").into());
-        }
-        if let Some(why) = storing.failed {
-            return Err(why.into());
-        }
-    }
+    let (memory, data, cpu) = (options.resident()?, options.data()?, options.cpu()?);
+    storing.run(&mut connections, &ids[..1], count)?;
+    let at_once = options.resident()? - memory;
+    // The CPU time includes the sync that follows the last PUBACK.
+    wait_idle(&mut connections, SETTLE)?;
     let stored = (options.cpu()? - cpu).as_secs_f64();
-    wait_idle(&mut connections, SETTLE)?;
-    let bytes = options.resident()? - memory;
+    let (bytes, data) = (at_once.max(options.resident()? - memory), options.data()? - data);
     let mut sum = Faults::default();
     let before = options.cpu()?;
     for &id in &ids[1..] {
@@ -108,7 +136,7 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
         subscribe(connections.out(id), version, 1, &["kept/#"], 0);
         let mut silent = 0;
         while fetching.received < count && silent < 100 {
-            silent = if connections.turn(&mut events, wait, &mut fetching)? == 0 { silent + 1 } else { 0 };
+            silent = if connections.turn(&mut events, WAIT, &mut fetching)? == 0 { silent + 1 } else { 0 };
         }
         if let Some(why) = fetching.failed {
             return Err(why.into());
@@ -118,20 +146,36 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let fetched = (count * (ids.len() - 1)) as f64 / (options.cpu()? - before).as_secs_f64().max(1e-9);
     let mut metrics = vec![
         ("bytes_per_message", bytes / count as f64),
+        ("data_per_message", data / count as f64),
         ("fetched_per_cpu_second", fetched),
         ("stored_per_cpu_second", count as f64 / stored.max(1e-9)),
         ("refused", storing.refused as f64),
     ];
     faults(&mut metrics, sum);
-    // The retained messages are deleted, so that the next round starts with an empty store.
-    let templates = (0..count).map(|n| {
-        let topic = format!("kept/{}/{}", n / 1000, n % 1000);
-        PublishTemplate::new(connections.version(), &topic, 0, true, &[])
-    });
-    let templates: Vec<PublishTemplate> = templates.collect();
-    for template in &templates {
-        template.write(connections.out(ids[0]), 0);
-    }
-    wait_idle(&mut connections, SETTLE)?;
+    delete(&mut connections, ids[0], count)?;
     Ok(metrics)
+}
+
+/// Measures the storing of so many messages, which replace earlier ones after the first 20,000.
+pub(super) fn store(
+    options: &RunOptions,
+    messages: usize,
+    publishers: usize,
+    qos: u8,
+    window: usize,
+) -> Fallible<Metrics> {
+    let mut connections = options.connections()?;
+    let (topics, messages) = (options.count(TOPICS.min(messages)), options.count(messages));
+    let ids = connect_clean(&mut connections, "r", publishers)?;
+    let mut storing = Storing::new(&connections, topics, Payload::new(options.payload).blank(), qos, window);
+    let before = options.cpu()?;
+    storing.run(&mut connections, &ids, messages)?;
+    let stored = messages as f64 / (options.cpu()? - before).as_secs_f64().max(1e-9);
+    delete(&mut connections, ids[0], topics)?;
+    Ok(vec![("stored_per_cpu_second", stored), ("refused", storing.refused as f64)])
+}
+
+/// Deletes the messages, so that the next round starts without any.
+fn delete(connections: &mut Connections, id: usize, topics: usize) -> Fallible<()> {
+    Storing::new(connections, topics, &[], 0, 1_000).run(connections, &[id], topics)
 }
