@@ -2,9 +2,11 @@
 # Runs the same loads on FlockMQ, on Debian's mosquitto and, if it is installed, on FlashMQ, in turn on this host. Arguments are
 # passed to `emqx_bench compare`. ONLY=durable runs `emqx_bench durable` instead, also with NATS if it is installed. ONLY=rules
 # and ONLY=sinks run the commands of these names, which a full run includes. ONLY=operations runs that command, which it does not.
+# ONLY=compare runs all loads and nothing else. EMQX44=DIR adds an installation of EMQ X 4.4.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
+[[ -z ${EMQX44:-} || -f $EMQX44/releases/emqx_vars ]] || die "EMQX44=$EMQX44 is no installation of EMQ X: it lacks releases/emqx_vars"
 tools/release.sh
 $CARGO build --release --locked -p flockmq-bench ${JOBS:+-j "$JOBS"}
 if [[ ${ONLY:-} == durable ]]; then
@@ -28,6 +30,7 @@ if [[ ${ONLY:-sinks} == sinks ]]; then
 		${BACKLOG_MB:+--backlog "$BACKLOG_MB"}
 	[[ -z ${ONLY:-} ]] || exit 0
 fi
+[[ ${ONLY:-} != compare ]] || ONLY=
 # docs/performance.md takes its figures from this report.
 exec "$(target_dir)/release/emqx_bench" compare --ours _rel/emqx --peer mosquitto $(command -v flashmq >/dev/null && echo --peer flashmq) --peer relay ${ONLY:+--only "$ONLY"} ${ROUNDS:+--rounds "$ROUNDS"} \
-	--out "$(target_dir)/bench/report.md" "$@"
+	${EMQX44:+--peer "emqx44=$EMQX44"} ${LIMIT:+--limit "$LIMIT"} --out "$(target_dir)/bench/report.md" "$@"

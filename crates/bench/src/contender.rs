@@ -125,7 +125,7 @@ impl Contender {
     fn install(&self, home: &Home, scenario: &Scenario, cookie: &str) -> Fallible<Command> {
         let (program, settings) = match &self.kind {
             Kind::Mosquitto(program) => (program, settings::mosquitto(home, scenario.needs)),
-            Kind::FlashMq(program) => (program, settings::flashmq(home)),
+            Kind::FlashMq(program) => (program, settings::flashmq(home, scenario)),
             Kind::Ours(release) => return ours::install(release, home, scenario.needs, cookie),
             Kind::Emqx44(installation) => return installation.install(home, scenario, cookie),
             Kind::Relay => {

@@ -36,6 +36,9 @@ pub use scenario::{Needs, Scenario, Topic};
 /// Time after which a broker has no more background work, so that its memory can be measured.
 const SETTLE: Duration = Duration::from_millis(1500);
 
+/// Shortest measurement of a p99, which needs more samples than a mean.
+const PERCENTILE_MS: u64 = 300;
+
 const DELIVERIES: Metric = higher("per_cpu_second", "deliveries per CPU-second");
 const KERNEL: Metric = noted("kernel_share", "kernel's share of CPU time");
 const PAGE_FAULTS: Metric = noted("page_faults", "page faults per delivery");
@@ -97,8 +100,7 @@ pub const SCENARIOS: &[Scenario] = &[
         .with_needs(Needs::Cluster)
         .with_baseline("pairs-q1"),
     load("quorum-q1", "1→1, 50 pairs, QoS 1, `quorum`", DURABLE, |s| Flow::pairs(1).durable(s))
-        .with_needs(Needs::Quorum)
-        .with_baseline("pairs-q1"),
+        .with_needs(Needs::Quorum),
     load("across-q1", "1→1 across three nodes, QoS 1", THROUGHPUT, |s| Flow::pairs(1).across(s))
         .with_needs(Needs::Cluster)
         .with_baseline("pairs-q1"),
@@ -116,29 +118,26 @@ pub const SCENARIOS: &[Scenario] = &[
         .with_needs(Needs::TwoNodes)
         .with_baseline("pairs-256k"),
     load("quorum-256k", "8 pairs, 256 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_256K.durable(s))
-        .with_needs(Needs::Quorum)
-        .with_baseline("pairs-256k"),
+        .with_needs(Needs::Quorum),
     load("pairs-4k", "50 pairs, 4 KiB, QoS 1", LARGE, |s| PAIRS_4K.run(s)).with_large_messages().with_relay(),
     load("across-4k", "50 pairs, 4 KiB, QoS 1, across two nodes", LARGE, |s| PAIRS_4K.across(s))
         .with_needs(Needs::TwoNodes)
         .with_baseline("pairs-4k"),
     load("quorum-4k", "50 pairs, 4 KiB, QoS 1, `quorum`", DURABLE, |s| PAIRS_4K.durable(s))
-        .with_needs(Needs::Quorum)
-        .with_baseline("pairs-4k"),
+        .with_needs(Needs::Quorum),
     load("fan-64k", "1→100, 64 KiB, QoS 0", LARGE, |s| FAN_64K.run(s)).with_large_messages().with_relay(),
     load("across-64k", "1→100, 64 KiB, QoS 0, across two nodes", LARGE, |s| FAN_64K.across(s))
         .with_needs(Needs::TwoNodes)
         .with_baseline("fan-64k"),
     load("quorum-64k", "1→100, 64 KiB, QoS 1, `quorum`", DURABLE, |s| FAN_64K.durable(s))
-        .with_needs(Needs::Quorum)
-        .with_baseline("fan-64k"),
+        .with_needs(Needs::Quorum),
     load("beside-256k", "small messages beside 400/s of 256 KiB", BESIDE, |s| {
-        PAIRS_256K.at_rate(400.0).noticed(s)
+        PAIRS_256K.at_rate(400.0).noticed(&s.at_least(PERCENTILE_MS))
     })
     .with_large_messages()
     .with_relay(),
     load("beside-full", "small messages beside 256 KiB at full speed", BESIDE_FULL, |s| {
-        PAIRS_256K.noticed(s)
+        PAIRS_256K.noticed(&s.at_least(PERCENTILE_MS))
     })
     .with_large_messages()
     .with_relay(),
@@ -185,12 +184,16 @@ pub const SCENARIOS: &[Scenario] = &[
         devices::pairs(s, 1, 5_000.0)
     })
     .with_needs(Needs::WebSocket),
-    load("latency-q0", "5,000/s over 50 pairs, QoS 0", LATENCY, |s| Flow::pairs(0).at_rate(5_000.0).run(s))
-        .with_relay(),
-    load("latency-q1", "5,000/s over 50 pairs, QoS 1", LATENCY, |s| Flow::pairs(1).at_rate(5_000.0).run(s))
-        .with_relay(),
+    load("latency-q0", "5,000/s over 50 pairs, QoS 0", LATENCY, |s| {
+        Flow::pairs(0).at_rate(5_000.0).run(&s.at_least(PERCENTILE_MS))
+    })
+    .with_relay(),
+    load("latency-q1", "5,000/s over 50 pairs, QoS 1", LATENCY, |s| {
+        Flow::pairs(1).at_rate(5_000.0).run(&s.at_least(PERCENTILE_MS))
+    })
+    .with_relay(),
     load("latency-busy", "20,000/s over 50 pairs, QoS 0", LATENCY, |s| {
-        Flow::pairs(0).at_rate(20_000.0).run(s)
+        Flow::pairs(0).at_rate(20_000.0).run(&s.at_least(PERCENTILE_MS))
     })
     .with_relay(),
     load("connects", "connects", CONNECTS, |s| storms::connects(s, 2_500, identity)).with_relay(),
@@ -278,6 +281,8 @@ pub const SCENARIOS: &[Scenario] = &[
 
 /// Returns the scenario with this name.
 pub fn named(name: &str) -> Fallible<&'static Scenario> {
+    // Scripts may use the name that this load had in release 0.2.
+    let name = if name == "latency-70" { "latency-busy" } else { name };
     let found = SCENARIOS.iter().find(|scenario| scenario.name == name);
     found.ok_or_else(|| format!("no scenario {name}; `emqx_bench run list` names them").into())
 }

@@ -170,7 +170,9 @@ impl Web {
         let uri: Uri = format!("{scheme}://{address}{path}").parse().map_err(io::Error::other)?;
         let request = ClientRequestBuilder::new(uri).with_sub_protocol("mqtt").into_client_request();
         let request = request.map_err(into_io)?;
-        let handshake = ClientHandshake::start(transport, request, None).map_err(into_io)?;
+        // The default buffer has 128 KiB for each connection, and each read fills it with zeros.
+        let config = tungstenite::protocol::WebSocketConfig::default().read_buffer_size(4 << 10);
+        let handshake = ClientHandshake::start(transport, request, Some(config)).map_err(into_io)?;
         Ok(Web { state: State::Handshake(Some(handshake)), rest: Bytes::new() })
     }
 

@@ -54,7 +54,10 @@ impl ServerCertVerifier for AcceptAnyCertificate {
 /// # Errors
 /// A file cannot be read or is not PEM.
 pub fn config(ca: Option<&str>, cert: Option<&str>, key: Option<&str>) -> Fallible<Arc<ClientConfig>> {
-    let provider = Arc::new(aws_lc_rs::default_provider());
+    let mut provider = aws_lc_rs::default_provider();
+    // All brokers get the same key exchange. With the default order, those with OpenSSL 3.0 fall back to its slow P-384.
+    provider.kx_groups.sort_by_key(|group| group.name() != rustls::NamedGroup::X25519);
+    let provider = Arc::new(provider);
     let builder =
         ClientConfig::builder_with_provider(provider.clone()).with_safe_default_protocol_versions()?;
     let builder = match ca {

@@ -314,7 +314,7 @@ fn compare_command() -> Command {
                 .requires("out"),
         )
         .args(size_options())
-        .mut_arg("secs", |arg| arg.default_value("0.5"))
+        .mut_arg("secs", |arg| arg.default_value("0.15"))
 }
 
 fn size_options() -> Vec<Arg> {

@@ -98,6 +98,8 @@ impl Installation {
             "node.data_dir = data\n\
              node.crash_dump = log/crash.dump\n\
              log.dir = log\n\
+             acl_file = etc/acl.conf\n\
+             listener.ssl.external.ciphers = TLS_AES_256_GCM_SHA384,TLS_AES_128_GCM_SHA256,ECDHE-ECDSA-AES128-GCM-SHA256\n\
              plugins.etc_dir = etc/plugins/\n\
              plugins.loaded_file = data/loaded_plugins\n\
              modules.loaded_file = data/loaded_modules\n\

@@ -3,7 +3,7 @@
 use super::home::Home;
 use crate::fleet::LOGIN;
 use crate::ports::{Ports, node_name};
-use crate::scenarios::Needs;
+use crate::scenarios::{Needs, Scenario};
 
 /// Returns the part of `emqx.conf` that FlockMQ and EMQ X have in common.
 pub(super) fn emqx(home: &Home, needs: Needs, cookie: &str) -> String {
@@ -65,7 +65,9 @@ pub(super) fn mosquitto(home: &Home, needs: Needs) -> String {
 }
 
 /// The window of FlashMQ also limits the queue of a client, so it is as long as the longest queue.
-pub(super) fn flashmq(home: &Home) -> String {
+pub(super) fn flashmq(home: &Home, scenario: &Scenario) -> String {
+    // Its manual advises buffers of the size that clients send at once. They would cost memory in the other loads.
+    let buffers = if scenario.has_large_messages { "client_initial_buffer_size 1048576\n" } else { "" };
     let threads = home.cores.split(',').count();
     let (Ports { plain, tls, web }, home) = (home.ports, home.path.display());
     format!(
@@ -98,6 +100,7 @@ pub(super) fn flashmq(home: &Home) -> String {
          max_qos_msg_pending_per_client 65535\n\
          max_qos_bytes_pending_per_client 1000000000\n\
          client_max_write_buffer_size 1073741824\n\
+         {buffers}\
          quiet true\n\
          log_level error\n"
     )

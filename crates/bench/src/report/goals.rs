@@ -76,7 +76,10 @@ impl Figure {
             Lead(name, peers) => {
                 let metric = metric(name)?;
                 let lead = |peer| results.lead(load.name, peer, metric);
-                let medians = peers.iter().filter_map(|&peer| Some((peer, lead(peer).median()?)));
+                let medians = results
+                    .peers()
+                    .filter(|peer| peers.contains(peer))
+                    .filter_map(|peer| Some((peer, lead(peer).median()?)));
                 let (best, _) = medians.min_by(|a, b| a.1.total_cmp(&b.1))?;
                 (format!("{}, × {best}", metric.words), lead(best))
             }

@@ -87,8 +87,7 @@ impl Flow {
         let (mut connections, mut traffic) =
             Flow { qos: 1, subscriber: ClientSpec::persistent, ..self }.connect(options)?;
         // A short round would leave out the checkpoints.
-        let length = timed(&RunOptions { measure: 4 * options.measure, ..options.clone() });
-        let run = traffic.run(&mut connections, &options.brokers, length)?;
+        let run = traffic.run(&mut connections, &options.brokers, timed(&options.at_least(1000)))?;
         delete_sessions(options, "s", self.clients().1)?;
         let published = run.delivered as f64 / self.fan_out() as f64;
         let rate = published * self.payload.unwrap_or(options.payload) as f64 / run.time.as_secs_f64();

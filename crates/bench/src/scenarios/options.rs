@@ -36,6 +36,11 @@ impl RunOptions {
         ((number as f64 * self.scale) as usize).max(1)
     }
 
+    /// The same with a measurement of at least so many milliseconds.
+    pub(super) fn at_least(&self, millis: u64) -> RunOptions {
+        RunOptions { measure: self.measure.max(Duration::from_millis(millis)), ..self.clone() }
+    }
+
     /// The same with twice the clients.
     pub(super) fn doubled(&self) -> RunOptions {
         RunOptions { scale: 2.0 * self.scale, ..self.clone() }
