@@ -32,7 +32,7 @@ impl std::fmt::Display for Refused {
     }
 }
 
-use crate::sorted::{Keyed, Position, Sorted};
+use crate::sorted::{Code, Keyed, Position, Sorted};
 pub use removed::Removed;
 
 /// The message of each topic. A message of 100 bytes takes some 200.
@@ -52,6 +52,7 @@ pub struct Retained {
 struct Entry {
     message: Message,
     stamp: Stamp,
+    code: Code,
 }
 
 /// A search for messages whose topics match a filter. It can be interrupted and resumed.
@@ -258,7 +259,8 @@ impl Retained {
                 }
                 self.bytes += message.as_bytes().len();
                 self.buckets.add(topic.as_bytes(), stamp);
-                self.entries.replace_at(position, Entry { message: message.clone(), stamp })
+                self.entries
+                    .replace_at(position, Entry { message: message.clone(), stamp, code: Code::default() })
             }
             None => {
                 self.removed.insert(topic, stamp);
@@ -351,6 +353,14 @@ fn next_gone<'a>(gone: &mut impl Iterator<Item = (&'a str, Stamp)>, visit: &mut 
 impl Keyed for Entry {
     fn key(&self) -> &[u8] {
         self.message.topic_bytes()
+    }
+
+    fn code(&self) -> Option<Code> {
+        Some(self.code)
+    }
+
+    fn set_code(&mut self, code: Code) {
+        self.code = code;
     }
 }
 

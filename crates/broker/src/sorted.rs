@@ -13,6 +13,28 @@ const RUN_MAX: usize = 128;
 pub trait Keyed {
     /// The bytes by which it is sorted.
     fn key(&self) -> &[u8];
+
+    /// The code that was set last, if items of this type have a place for one. A search then reads few of their keys.
+    fn code(&self) -> Option<Code> {
+        None
+    }
+
+    /// Stores the code of the key.
+    fn set_code(&mut self, _: Code) {}
+}
+
+/// An offset-value code: where a key differs from the first key of its run, and its next six bytes. Different codes are in the order
+/// of their keys. They save a cache miss for each comparison.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Code(u64);
+
+impl Code {
+    /// `key` is not before `first`.
+    fn new(key: &[u8], first: &[u8]) -> Code {
+        let common = key.iter().zip(first).take(u16::MAX.into()).take_while(|(a, b)| a == b).count();
+        let append = |code: u64, at: usize| code << 8 | u64::from(key.get(at).copied().unwrap_or(0));
+        Code((common..common + 6).fold(u64::from(!(common as u16)), append))
+    }
 }
 
 impl Keyed for Arc<str> {
@@ -67,10 +89,11 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// The same with the position of its key.
-    pub(crate) fn replace_at(&mut self, position: Position, item: T) -> Option<T> {
+    pub(crate) fn replace_at(&mut self, position: Position, mut item: T) -> Option<T> {
         match position {
             Ok((run, at)) => {
                 self.recent = run;
+                item.set_code(self.runs[run][at].code().unwrap_or_default());
                 Some(std::mem::replace(&mut self.runs[run][at], item))
             }
             Err((run, at)) => {
@@ -90,6 +113,9 @@ impl<T: Keyed> Sorted<T> {
         if items.is_empty() {
             self.runs.remove(run);
         } else {
+            if at == 0 {
+                renew_codes(items, 0);
+            }
             self.join_next(run);
             if let Some(before) = run.checked_sub(1) {
                 self.join_next(before);
@@ -129,16 +155,18 @@ impl<T: Keyed> Sorted<T> {
         let is_recent = self.runs.get(self.recent).is_some_and(begins_before)
             && !self.runs.get(self.recent + 1).is_some_and(begins_before);
         let behind = if is_recent { self.recent + 1 } else { self.runs.partition_point(begins_before) };
-        // The last run that begins at or before the key, or the first run.
-        let run = behind.saturating_sub(1);
-        let Some(items) = self.runs.get(run) else { return Err((0, 0)) };
-        let position = items.binary_search_by(|item| item.key().cmp(key));
+        // The last run that begins at or before the key.
+        let Some(run) = behind.checked_sub(1) else { return Err((0, 0)) };
+        let items = &self.runs[run];
+        let code = items[0].code().map(|_| Code::new(key, items[0].key()));
+        let position =
+            items.binary_search_by(|item| item.code().cmp(&code).then_with(|| item.key().cmp(key)));
         position.map(|at| (run, at)).map_err(|at| (run, at))
     }
 
     fn insert(&mut self, run: usize, at: usize, item: T) {
         let Some(items) = self.runs.get_mut(run) else {
-            self.runs.push(vec![item]);
+            self.runs.push(new_run(item));
             return;
         };
         if items.len() < RUN_MAX {
@@ -149,11 +177,12 @@ impl<T: Keyed> Sorted<T> {
             // Items that come in order fill their runs.
             match self.runs.get_mut(run + 1).filter(|next| next.len() < RUN_MAX) {
                 Some(next) => insert_growing(next, 0, item),
-                None => self.runs.insert(run + 1, vec![item]),
+                None => self.runs.insert(run + 1, new_run(item)),
             }
             return;
         }
         let mut upper = shrunk(items.drain(RUN_MAX / 2..));
+        renew_codes(&mut upper, 0);
         *items = shrunk(items.drain(..));
         match at.checked_sub(RUN_MAX / 2) {
             Some(at) => insert_growing(&mut upper, at, item),
@@ -167,14 +196,34 @@ impl<T: Keyed> Sorted<T> {
         let items = &self.runs[run];
         match self.runs.get(run + 1) {
             Some(next) if items.len() + next.len() <= RUN_MAX / 2 => {
-                let next = self.runs.remove(run + 1);
+                let (seam, next) = (items.len(), self.runs.remove(run + 1));
                 self.runs[run] = shrunk(std::mem::take(&mut self.runs[run]).into_iter().chain(next));
+                renew_codes(&mut self.runs[run], seam);
             }
             _ if items.capacity() > items.len() * 2 => {
                 self.runs[run] = shrunk(std::mem::take(&mut self.runs[run]).into_iter());
             }
             _ => {}
         }
+    }
+}
+
+fn new_run<T: Keyed>(item: T) -> Vec<T> {
+    let mut run = vec![item];
+    renew_codes(&mut run, 0);
+    run
+}
+
+/// Sets the code of an item, and those of later items that still refer to another first key. The common part with any first key
+/// only shrinks along a run, so all codes behind an unchanged one are right too.
+fn renew_codes<T: Keyed>(items: &mut [T], from: usize) {
+    for at in from..items.len() {
+        let Some(old) = items[at].code() else { return };
+        let new = Code::new(items[at].key(), items[0].key());
+        if at > from && new == old {
+            return;
+        }
+        items[at].set_code(new);
     }
 }
 
@@ -187,12 +236,13 @@ fn shrunk<T>(items: impl Iterator<Item = T>) -> Vec<T> {
 }
 
 /// Inserts into a run that is not full. It grows by an eighth, not by doubling.
-fn insert_growing<T>(items: &mut Vec<T>, at: usize, item: T) {
+fn insert_growing<T: Keyed>(items: &mut Vec<T>, at: usize, item: T) {
     if items.len() == items.capacity() {
         let more = (items.len() / 8).max(4).min(RUN_MAX - items.len());
         items.reserve_exact(more);
     }
     items.insert(at, item);
+    renew_codes(items, at);
 }
 
 #[cfg(test)]
@@ -209,6 +259,44 @@ mod tests {
 
     fn key(number: u32) -> Box<[u8]> {
         number.to_string().into_bytes().into()
+    }
+
+    impl Keyed for (Vec<u8>, Code) {
+        fn key(&self) -> &[u8] {
+            &self.0
+        }
+        fn code(&self) -> Option<Code> {
+            Some(self.1)
+        }
+        fn set_code(&mut self, code: Code) {
+            self.1 = code;
+        }
+    }
+
+    #[test]
+    fn codes_stay_right_while_runs_split_join_and_change_their_first_key() {
+        let mut state = 1u64;
+        let mut random = |below: usize| {
+            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+            (state >> 33) as usize % below
+        };
+        let parts: [&[u8]; 5] = [b"\0", b"a", b"b", b"\xff", b"longer than a code"];
+        let (mut sorted, mut model) = (Sorted::default(), std::collections::BTreeSet::new());
+        for step in 0..12_000 {
+            let key: Vec<u8> = (0..random(8)).flat_map(|_| parts[random(5)]).copied().collect();
+            if step % 4_000 < 2_500 {
+                assert_eq!(sorted.replace((key.clone(), Code::default())).is_none(), model.insert(key));
+            } else {
+                let key = model.range(key.clone()..).next().cloned().unwrap_or(key);
+                assert_eq!(sorted.take(&key).is_some(), model.remove(&key));
+            }
+            if step % 20 == 0 {
+                assert!(sorted.starting_at(0).map(|item| &item.0).eq(&model));
+                for run in &sorted.runs {
+                    assert!(run.iter().all(|(key, code)| *code == Code::new(key, &run[0].0)), "step {step}");
+                }
+            }
+        }
     }
 
     fn check(sorted: &Sorted<(Box<[u8]>, u32)>, model: &BTreeMap<Box<[u8]>, u32>) {

@@ -98,7 +98,7 @@ impl Scenario {
             ("devices", _) => Topic::Single,
             ("latency" | "beside", _) => Topic::Latency,
             ("connects" | "storm", _) => Topic::Connections,
-            ("idle" | "subs" | "retained" | "queue" | "return", _) => Topic::Memory,
+            ("idle" | "subs" | "queue" | "return", _) | ("retained", "") => Topic::Memory,
             (_, size) if size.ends_with('k') => Topic::Large,
             _ => Topic::Throughput,
         }
