@@ -1,8 +1,10 @@
 //! The share of a turn for bulk transfers: reads of large messages, and long outputs (ADR 0050). They go in short steps, so small
 //! messages pass between them, and a payload is written while it is still in the CPU cache.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
+use broker::routes::Destination;
+use mqtt::Now;
 use mqtt::message::IN_PLACE_BYTES_MIN;
 use mqtt::session::LARGE_PAYLOAD_BYTES;
 
@@ -19,6 +21,7 @@ const BULK_READ_BYTES: usize = 16 << 10;
 pub struct Bulk {
     pub inputs: VecDeque<u32>,
     pub outputs: VecDeque<u32>,
+    pub links: BTreeMap<Destination, LinkQueue>,
     /// Bytes that the last reads have added to the outputs. They are written before the next read.
     debt: usize,
     /// The last turn has left out its reads.
@@ -73,6 +76,14 @@ impl Bulk {
         let earned = work.saturating_sub(self.work) as usize * BYTES_PER_MESSAGE;
         (TURN_BYTES_MIN + earned).min(TURN_BYTES_MAX)
     }
+}
+
+/// The publishers that wait for the link to one peer.
+#[derive(Default)]
+pub struct LinkQueue {
+    /// Each connection with the end of its pause.
+    pub waiting: VecDeque<(u32, Now)>,
+    pub last_resumed: Option<u32>,
 }
 
 /// The size of the packets that a connection sends in bulk, rounded down to a power of two.

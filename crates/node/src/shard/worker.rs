@@ -117,7 +117,6 @@ pub struct Worker {
     /// Connections that may have input.
     read_queue: Vec<u32>,
     bulk: Bulk,
-    link_queues: BTreeMap<Destination, pacing::LinkQueue>,
     /// Connections that are not read for a while, with the time at which they go on. A heap, as there may be many.
     read_pauses: BinaryHeap<Reverse<(Now, u32)>>,
     last_sweep: Now,
@@ -192,7 +191,6 @@ impl Worker {
             handshakes: None,
             read_queue: Vec::new(),
             bulk: Bulk::default(),
-            link_queues: BTreeMap::new(),
             read_pauses: BinaryHeap::new(),
             last_sweep: Now(0),
             has_deadlines: false,
@@ -299,7 +297,7 @@ impl Worker {
         self.store_sessions(now);
         self.effects.notes.extend(self.effects.lanes.flushed().into_iter().map(Note::LanesFlushed));
         self.flush(now);
-        if !self.link_queues.is_empty() {
+        if !self.bulk.links.is_empty() {
             self.resume_paced(now);
         }
         self.write_session_log();

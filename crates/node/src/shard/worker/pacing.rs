@@ -2,17 +2,10 @@
 //! sockets, and not in the lane before the small messages of other clients.
 
 use super::*;
+use crate::shard::bulk::LinkQueue;
 
 /// Longest wait of a publisher between two of its steps, in milliseconds.
 const WAIT_MS: u64 = 100;
-
-/// The publishers that wait for the link to one peer.
-#[derive(Default)]
-pub(super) struct LinkQueue {
-    /// Each connection with the end of its pause.
-    waiting: VecDeque<(u32, Now)>,
-    last_resumed: Option<u32>,
-}
 
 impl Worker {
     /// Pauses a connection whose step has added to the lane of this peer.
@@ -21,14 +14,14 @@ impl Worker {
         let is_read = self.conns.contains(at as usize) && self.effects.output(ConnId(at)).paused_until <= now;
         if is_read && self.effects.lanes.is_congested(peer, now.0) {
             self.pause_reads(at, now.plus(WAIT_MS));
-            self.link_queues.entry(peer).or_default().waiting.push_back((at, now.plus(WAIT_MS)));
+            self.bulk.links.entry(peer).or_default().waiting.push_back((at, now.plus(WAIT_MS)));
         }
     }
 
     /// Resumes one publisher for each link that has taken all its frames.
     #[cold]
     pub(super) fn resume_paced(&mut self, now: Now) {
-        for (peer, LinkQueue { waiting, last_resumed }) in &mut self.link_queues {
+        for (peer, LinkQueue { waiting, last_resumed }) in &mut self.bulk.links {
             while waiting.pop_front_if(|(_, until)| *until <= now).is_some() {}
             if self.effects.lanes.is_congested(*peer, now.0)
                 || last_resumed.is_some_and(|at| self.bulk.inputs.contains(&at))
@@ -45,6 +38,6 @@ impl Worker {
                 }
             }
         }
-        self.link_queues.retain(|_, queue| !queue.waiting.is_empty());
+        self.bulk.links.retain(|_, queue| !queue.waiting.is_empty());
     }
 }
