@@ -30,7 +30,7 @@ pub enum CheckScope {
 /// Damage that was found in a store and repaired.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
-    /// The damaged files. Those of the engine are relative to the store.
+    /// The damaged files. Paths of the engine are relative to the store.
     pub files: Vec<PathBuf>,
     /// The names of the spaces that may lack records; `None` if any may.
     pub spaces: Option<Vec<String>>,
