@@ -3,6 +3,7 @@
 use std::io;
 use std::path::Path;
 use std::sync::mpsc::Receiver;
+use std::time::Duration;
 
 use consensus::{Checkpoint, Effect};
 use store::segments::{Catalog, NewCheckpoint};
@@ -11,9 +12,11 @@ use super::Job;
 use super::writer::gives_up_ballast;
 use crate::replica::message::{ReplicaMessage, Tell};
 
+const IDLE_AFTER: Duration = Duration::from_secs(1);
+
 pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tell: &Tell) {
     let (mut new, mut next, mut has_failed) = (None, None, false);
-    while let Some(job) = next.take().or_else(|| inbox.recv().ok()) {
+    while let Some(job) = next.take().or_else(|| next_job(inbox)) {
         match job {
             Job::Effect(Effect::Checkpoint(ticket, step)) => {
                 let mut result = write(catalog, &mut new, &step);
@@ -24,7 +27,6 @@ pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tel
                         next.is_some()
                     });
                     has_failed &= result.is_err();
-                    platform::allocator::release_free_memory();
                 }
                 if let Err(error) = result
                     && !gives_up_ballast(data_dir, &error)
@@ -37,6 +39,14 @@ pub(super) fn run(data_dir: &Path, catalog: &Catalog, inbox: &Receiver<Job>, tel
             Job::Effect(_) => {}
         }
     }
+}
+
+/// Only an idle thread returns its memory. That also unmaps the free pages of the shards, which a busy node needs again at once.
+fn next_job(inbox: &Receiver<Job>) -> Option<Job> {
+    inbox.recv_timeout(IDLE_AFTER).ok().or_else(|| {
+        platform::allocator::release_free_memory();
+        inbox.recv().ok()
+    })
 }
 
 /// An error ends the checkpoint.
