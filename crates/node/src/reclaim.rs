@@ -58,11 +58,11 @@ pub async fn run(gauge: Arc<Gauge>, control: ControlHandle) {
         let last = std::mem::replace(&mut sample, Sample::next().await);
         if sample.ends_load(last, rest) {
             shrunk_at = shrink(Pools::Free);
+            rest = Sample::next().await;
             // Near the limit, code that leaves and returns would move the node between the steps of the pressure.
             if !gauge.is_near_limit() {
                 host::release_code();
             }
-            rest = Sample::next().await;
             sample = rest;
         } else if shrunk_at.elapsed() >= RELEASE_EVERY {
             shrunk_at = shrink(if sample.is_quiet_since(last) { Pools::Free } else { Pools::Keep });

@@ -2,7 +2,7 @@
 
 use broker::shrink::Shrink;
 use mqtt::Now;
-use platform::allocator::release_free_memory;
+use platform::allocator::{release_free_memory, release_gaps};
 
 use super::Worker;
 use crate::shard::message::Pools;
@@ -24,5 +24,8 @@ impl Worker {
             self.received_frames = Default::default();
         }
         release_free_memory();
+        if pools == Pools::Free {
+            release_gaps();
+        }
     }
 }
