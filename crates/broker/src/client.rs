@@ -314,9 +314,15 @@ impl Arriving {
 }
 
 impl Client {
-    /// A client without a past on this node.
-    pub(crate) fn new(pending: &PendingConn, stamp: Stamp, state: State, epoch: mqtt::Epoch) -> Client {
-        let (id, zone) = (pending.info.client_id.as_str().into(), Arc::clone(&pending.info.zone));
+    /// A client without a past on this node. It shares `id` with its claim.
+    pub(crate) fn new(
+        id: Arc<str>,
+        pending: &PendingConn,
+        stamp: Stamp,
+        state: State,
+        epoch: mqtt::Epoch,
+    ) -> Client {
+        let zone = Arc::clone(&pending.info.zone);
         Client::bare(id, stamp, zone, state, pending.info(epoch))
     }
 

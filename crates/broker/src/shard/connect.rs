@@ -116,6 +116,7 @@ impl Shard {
     /// Begins a new session.
     pub(super) fn begin_session(
         &mut self,
+        id: Arc<str>,
         pending: PendingConn,
         stamp: Stamp,
         now: Now,
@@ -123,6 +124,7 @@ impl Shard {
     ) {
         if self.has_log() && self.needs_log(&pending, fx) {
             let slot = self.clients.add(Client::new(
+                id,
                 &pending,
                 stamp,
                 State::Disconnected(Box::default()),
@@ -132,7 +134,7 @@ impl Shard {
         }
         let conn = pending.conn;
         let state = State::Connected { conn, session: pending.open_session(Inflight::default(), now) };
-        let slot = self.clients.add(Client::new(&pending, stamp, state, fx.epoch()));
+        let slot = self.clients.add(Client::new(id, &pending, stamp, state, fx.epoch()));
         self.clients.bind(conn, slot);
         self.stats.session_created += 1;
         self.welcome(slot, &pending, false, now, fx);

@@ -59,14 +59,14 @@ impl Shard {
         now: Now,
         fx: &mut impl Effects,
     ) {
-        let id = &pending.info.client_id;
-        let owner = if self.settings.registry { self.registry.owner(id) } else { None };
+        let id: Arc<str> = pending.info.client_id.as_str().into();
+        let owner = if self.settings.registry { self.registry.owner(&id) } else { None };
         // The newer connection gets the newer claim, even if the clocks of the two nodes differ.
         let stamp = since.after(owner.map(|(_, stamp)| stamp).unwrap_or_default());
-        self.claim(&id.as_str().into(), Some(stamp), fx);
+        self.claim(&id, Some(stamp), fx);
         match owner {
-            Some(owner) => self.ask_for_session(owner, pending, stamp, now, fx),
-            None => self.begin_session(pending, stamp, now, fx),
+            Some(owner) => self.ask_for_session(owner, id, pending, stamp, now, fx),
+            None => self.begin_session(id, pending, stamp, now, fx),
         }
     }
 
@@ -74,6 +74,7 @@ impl Shard {
     fn ask_for_session(
         &mut self,
         (from, old_stamp): (Destination, Stamp),
+        id: Arc<str>,
         pending: PendingConn,
         stamp: Stamp,
         now: Now,
@@ -92,7 +93,7 @@ impl Shard {
             old_stamp,
             offered: None,
         };
-        let mut client = Client::new(&pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
+        let mut client = Client::new(id, &pending, stamp, State::Fetching(Box::new(fetching)), fx.epoch());
         if let State::Fetching(fetching) = &mut client.state {
             fetching.waiting = Some(WaitingConn { pending, since: stamp });
             fetching.ask(&client.id, fx);
