@@ -279,8 +279,8 @@ impl Traffic {
                 self.give_up_outstanding();
             }
         };
-        self.is_measuring = false;
         let faults = self.drain(connections, &mut events)?;
+        self.is_measuring = false;
         let latency = std::mem::take(&mut self.latency);
         let rate_share = match self.pace {
             Pace::Rate(rate) => {
@@ -299,6 +299,33 @@ impl Traffic {
             latency,
             faults,
             refused: self.refused,
+        })
+    }
+
+    /// Sends for a time without measuring, and waits for the deliveries.
+    pub fn warm_up(&mut self, connections: &mut Connections, warm: Duration) -> Fallible<()> {
+        self.run(connections, &[], RunLength::Time { warm, measure: Duration::ZERO }).map(drop)
+    }
+
+    /// Sends for a short time after a warm-up, and measures from the first message to the last delivery. A fixed interval would
+    /// count the work of a slow broker without the deliveries that follow from it.
+    pub fn round(
+        &mut self,
+        connections: &mut Connections,
+        brokers: &[u32],
+        measure: Duration,
+    ) -> Fallible<Measurement> {
+        self.warm_up(connections, measure / 4)?;
+        let (done, usage, begun) = (self.done(), Usage::of(brokers)?, Instant::now());
+        let run = self.run(connections, &[], RunLength::Time { warm: Duration::ZERO, measure })?;
+        let (time, usage) = (begun.elapsed(), Usage::of(brokers)?.since(usage));
+        Ok(Measurement {
+            delivered: self.done() - done,
+            time,
+            broker_cpu: usage.cpu,
+            kernel_share: usage.kernel_share(),
+            page_faults: usage.page_faults,
+            ..run
         })
     }
 

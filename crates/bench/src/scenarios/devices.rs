@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each};
 use super::metrics::{Metrics, throughput};
-use super::options::{RunOptions, timed};
+use super::options::RunOptions;
 use super::rounds::repeat;
 use crate::connections::Connections;
 use crate::fleet::{ClientSpec, connect_all, subscribe_all};
-use crate::traffic::{Pace, RunLength, Traffic};
+use crate::traffic::{Pace, Traffic};
 use crate::{Fallible, process};
 
 /// A prime. Devices send in this step through the order of their connects, so that neighbours in memory do not follow one another.
@@ -84,10 +84,11 @@ impl Devices<'_> {
     fn run(self) -> Fallible<Metrics> {
         let Devices { options, mut connections, mut traffic, .. } = self;
         // The first message of a device costs more than its later ones.
-        traffic.run(&mut connections, &[], RunLength::Time { warm: self.period, measure: Duration::ZERO })?;
+        traffic.warm_up(&mut connections, self.period)?;
         let bytes = (options.data()? - self.data_before) / connections.open() as f64;
         repeat(options, || {
-            let mut metrics = throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?);
+            let mut metrics =
+                throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?);
             metrics.extend([("devices", self.count as f64), ("bytes_per_client", bytes)]);
             Ok(metrics)
         })

@@ -1,8 +1,10 @@
 //! A few clients that send messages in a row: as fast as the broker takes them, or at a rate.
 
+use std::time::Duration;
+
 use super::clients::{AT_ONCE, connect_clean, delete_sessions, names, one_filter_each};
 use super::metrics::{Metrics, faults, micros, throughput};
-use super::options::{RunOptions, timed};
+use super::options::RunOptions;
 use super::probe::Probe;
 use super::rounds::repeat;
 use crate::connections::Connections;
@@ -60,8 +62,9 @@ impl Flow {
     /// Runs with all clients on the first node.
     pub fn run(self, options: &RunOptions) -> Fallible<Metrics> {
         let (mut connections, mut traffic) = self.connect(options)?;
+        traffic.warm_up(&mut connections, self.warm_up_time())?;
         repeat(options, || {
-            Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
+            Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?))
         })
     }
 
@@ -75,7 +78,7 @@ impl Flow {
         // The other nodes learn the routes shortly after the SUBACK.
         Probe::connect(options, |spec| spec, 1)?.await_route()?;
         repeat(options, || {
-            Ok(throughput(&traffic.run(&mut connections, &options.brokers, timed(options))?))
+            Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?))
         })
     }
 
@@ -87,7 +90,7 @@ impl Flow {
         let (mut connections, mut traffic) =
             Flow { qos: 1, subscriber: ClientSpec::persistent, ..self }.connect(options)?;
         // A short round would leave out the checkpoints.
-        let run = traffic.run(&mut connections, &options.brokers, timed(&options.at_least(1000)))?;
+        let run = traffic.round(&mut connections, &options.brokers, options.at_least(1000).measure)?;
         delete_sessions(options, "s", self.clients().1)?;
         let published = run.delivered as f64 / self.fan_out() as f64;
         let rate = published * self.payload.unwrap_or(options.payload) as f64 / run.time.as_secs_f64();
@@ -107,7 +110,7 @@ impl Flow {
         repeat(options, || {
             let quiet = micros(probe.quiet(options.measure)?.quantile(0.99));
             let (times, run) =
-                probe.beside(|| traffic.run(&mut connections, &options.brokers, timed(options)))?;
+                probe.beside(|| traffic.round(&mut connections, &options.brokers, options.measure))?;
             let beside = micros(times.quantile(0.99));
             let mut metrics = vec![
                 ("quiet_p99_us", quiet),
@@ -119,6 +122,11 @@ impl Flow {
             faults(&mut metrics, run.faults);
             Ok(metrics)
         })
+    }
+
+    /// Returns the time before the first round, in which a broker grows and touches its buffers.
+    fn warm_up_time(self) -> Duration {
+        Duration::from_millis(if self.payload.is_some() { 500 } else { 50 })
     }
 
     /// Returns the numbers of publishers and of subscribers.

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::connections::{Connections, Target};
-use crate::traffic::RunLength;
 use crate::{Fallible, process};
 
 /// The broker, and the sizes of a scenario.
@@ -75,8 +74,4 @@ impl RunOptions {
     fn memory(&self, of: fn(u32) -> std::io::Result<u64>) -> Fallible<f64> {
         Ok(self.brokers.iter().map(|&pid| of(pid)).sum::<std::io::Result<u64>>()? as f64)
     }
-}
-
-pub(super) fn timed(options: &RunOptions) -> RunLength {
-    RunLength::Time { warm: options.measure / 4, measure: options.measure }
 }
