@@ -2,7 +2,7 @@
 
 /// Colours of the series in a plot.
 pub(super) const COLOURS: [&str; 7] =
-    ["#1b7f5c", "#4666b0", "#b5651d", "#93408f", "#c23b3b", "#6b7078", "#1593a8"];
+    ["#1b7f5c", "#4666b0", "#b5651d", "#93408f", "#c23b3b", "#9a9fa8", "#111111"];
 
 /// Returns a section with a table, or nothing if there are no rows. Bars separate the `heads`.
 pub(super) fn section(title: &str, heads: &str, rows: impl IntoIterator<Item = Vec<String>>) -> String {

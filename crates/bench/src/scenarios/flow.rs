@@ -77,6 +77,7 @@ impl Flow {
         let (mut connections, mut traffic) = flow.connect(options)?;
         // The other nodes learn the routes shortly after the SUBACK.
         Probe::connect(options, |spec| spec, 1)?.await_route()?;
+        traffic.warm_up(&mut connections, self.warm_up_time())?;
         repeat(options, || {
             Ok(throughput(&traffic.round(&mut connections, &options.brokers, options.measure)?))
         })
@@ -107,6 +108,7 @@ impl Flow {
     pub fn noticed(self, options: &RunOptions) -> Fallible<Metrics> {
         let mut probe = Probe::connect(options, |spec| spec, 0)?;
         let (mut connections, mut traffic) = self.connect(options)?;
+        traffic.warm_up(&mut connections, self.warm_up_time())?;
         repeat(options, || {
             let quiet = micros(probe.quiet(options.measure)?.quantile(0.99));
             let (times, run) =

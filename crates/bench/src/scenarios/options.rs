@@ -67,6 +67,13 @@ impl RunOptions {
         self.memory(process::anonymous)
     }
 
+    /// Returns a function that measures the growth of memory from now on. FlockMQ unmaps unused code, which would hide new
+    /// data in the resident set, so the growth of the data counts if it is larger.
+    pub(super) fn watch_memory(&self) -> Fallible<impl Fn() -> Fallible<f64>> {
+        let (resident, data) = (self.resident()?, self.data()?);
+        Ok(move || Ok((self.resident()? - resident).max(self.data()? - data)))
+    }
+
     pub(super) fn peak(&self) -> Fallible<f64> {
         self.memory(process::resident_peak)
     }

@@ -120,13 +120,13 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     let mut events = Events::with_capacity(64);
     let mut storing = Storing::new(&connections, count, payload.blank(), 1, options.window as usize);
     wait_idle(&mut connections, SETTLE)?;
-    let (memory, data, cpu) = (options.resident()?, options.data()?, options.cpu()?);
+    let (growth, data, cpu) = (options.watch_memory()?, options.data()?, options.cpu()?);
     storing.run(&mut connections, &ids[..1], count)?;
-    let at_once = options.resident()? - memory;
+    let at_once = growth()?;
     // The CPU time includes the sync that follows the last PUBACK.
     wait_idle(&mut connections, SETTLE)?;
     let stored = (options.cpu()? - cpu).as_secs_f64();
-    let (bytes, data) = (at_once.max(options.resident()? - memory), options.data()? - data);
+    let (bytes, data) = (at_once.max(growth()?), options.data()? - data);
     let mut sum = Faults::default();
     let before = options.cpu()?;
     for &id in &ids[1..] {

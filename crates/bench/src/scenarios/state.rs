@@ -21,6 +21,7 @@ pub(super) fn idle(options: &RunOptions, count: usize) -> Fallible<Metrics> {
     connect_clean(&mut connections, "w", 200)?;
     wait_idle(&mut connections, SETTLE)?;
     let (resident, data, kernel) = (options.resident()?, options.data()?, process::kernel_objects()? as f64);
+    let growth = options.watch_memory()?;
     let files = usize::try_from(process::raise_files_max()).unwrap_or(usize::MAX);
     let count = options.count(count).min(files.saturating_sub(500)).max(1);
     connect_clean(&mut connections, "i", count)?;
@@ -28,7 +29,7 @@ pub(super) fn idle(options: &RunOptions, count: usize) -> Fallible<Metrics> {
     let then = options.cpu()?;
     wait_idle(&mut connections, SETTLE / 3)?;
     Ok(vec![
-        ("bytes_per_connection", (options.resident()? - resident) / count as f64),
+        ("bytes_per_connection", growth()? / count as f64),
         ("data_per_connection", (options.data()? - data) / count as f64),
         // Over loopback this host has both ends of each connection.
         ("kernel_bytes", (process::kernel_objects()? as f64 - kernel) / (2 * count) as f64),
@@ -53,11 +54,11 @@ pub(super) fn subscriptions(options: &RunOptions, clients_per_filter: usize) -> 
             }
         })
         .collect();
-    let (memory, cpu) = (options.resident()?, options.cpu()?);
+    let (growth, cpu) = (options.watch_memory()?, options.cpu()?);
     subscribe_all(&mut connections, &subscriptions, 0, 10, 2)?;
     let cpu = (options.cpu()? - cpu).as_secs_f64();
     wait_idle(&mut connections, SETTLE)?;
-    let bytes = options.resident()? - memory;
+    let bytes = growth()?;
     let count = (clients * per_client) as f64;
     Ok(vec![("bytes_per_subscription", bytes / count), ("subscribes_per_cpu_second", count / cpu.max(1e-9))])
 }
@@ -76,10 +77,10 @@ pub(super) fn queue(options: &RunOptions) -> Fallible<Metrics> {
     for (n, &id) in publishers.iter().enumerate() {
         traffic.add_sender(&connections, id, &format!("bench/queue/{n}"), false);
     }
-    let memory = options.resident()?;
+    let growth = options.watch_memory()?;
     let inward = traffic.run(&mut connections, &options.brokers, RunLength::Count(count))?;
     wait_idle(&mut connections, SETTLE)?;
-    let bytes = options.resident()? - memory;
+    let bytes = growth()?;
     for (n, &id) in (0..).zip(&subscribers) {
         traffic.add_receiver(id, n, 1);
     }
