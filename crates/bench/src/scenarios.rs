@@ -239,6 +239,7 @@ pub const SCENARIOS: &[Scenario] = &[
             lower("data_per_message", "the same without mapped files"),
             higher("fetched_per_cpu_second", "fetched per CPU-second"),
             higher("stored_per_cpu_second", "stored per CPU-second"),
+            higher("settled_per_cpu_second", "the same with the CPU time of the next 1.5 s"),
         ],
         retained,
     ),

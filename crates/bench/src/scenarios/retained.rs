@@ -122,10 +122,10 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
     wait_idle(&mut connections, SETTLE)?;
     let (growth, data, cpu) = (options.watch_memory()?, options.data()?, options.cpu()?);
     storing.run(&mut connections, &ids[..1], count)?;
-    let at_once = growth()?;
-    // The CPU time includes the sync that follows the last PUBACK.
+    let (stored, at_once) = ((options.cpu()? - cpu).as_secs_f64(), growth()?);
     wait_idle(&mut connections, SETTLE)?;
-    let stored = (options.cpu()? - cpu).as_secs_f64();
+    // This includes the sync that follows the last PUBACK, but also the timers of an idle broker.
+    let settled = (options.cpu()? - cpu).as_secs_f64();
     let (bytes, data) = (at_once.max(growth()?), options.data()? - data);
     let mut sum = Faults::default();
     let before = options.cpu()?;
@@ -149,6 +149,7 @@ pub(super) fn retained(options: &RunOptions) -> Fallible<Metrics> {
         ("data_per_message", data / count as f64),
         ("fetched_per_cpu_second", fetched),
         ("stored_per_cpu_second", count as f64 / stored.max(1e-9)),
+        ("settled_per_cpu_second", count as f64 / settled.max(1e-9)),
         ("refused", storing.refused as f64),
     ];
     faults(&mut metrics, sum);
