@@ -9,6 +9,9 @@ use mqtt::Now;
 
 use super::{Operation, Verdict};
 
+/// So many answers about filters stay after the last UNSUBSCRIBE, as a client may subscribe for each of its requests.
+const FILTERS_KEPT: usize = 8;
+
 /// Answers for one client, the oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct AclCache {
@@ -73,6 +76,16 @@ impl AclCache {
     pub(crate) fn begin_packet(&mut self) {
         if std::mem::take(&mut self.packet) != Stage::Waiting {
             self.awaited = Vec::new();
+        }
+    }
+
+    /// The client has ended its last subscription. Many answers about its filters would keep the pages of the allocator in which the
+    /// filters themselves were.
+    pub(crate) fn forget_many_filters(&mut self) {
+        let is_filter = |entry: &Entry| matches!(entry.operation, Operation::Subscribe { .. });
+        if self.entries.iter().filter(|entry| is_filter(entry)).count() > FILTERS_KEPT {
+            self.entries.retain(|entry| !is_filter(entry));
+            self.entries.shrink_to_fit();
         }
     }
 
@@ -151,5 +164,20 @@ mod tests {
             Now(1),
         );
         assert_eq!(nothing.find(Operation::PUBLISH, "a", Now(1)), None);
+    }
+
+    #[test]
+    fn only_many_answers_about_filters_are_forgotten() {
+        let (rules, qos) =
+            (AclCacheRules { entries_max: 32, ttl: Duration::from_secs(60) }, mqtt::QoS::AtMostOnce);
+        for (filters, left) in [(FILTERS_KEPT, FILTERS_KEPT + 1), (FILTERS_KEPT + 1, 1)] {
+            let mut cache = AclCache::default();
+            cache.insert(Operation::Publish { qos, retain: false }, "t", Verdict::Allow, rules, Now(0));
+            for n in 0..filters {
+                cache.insert(Operation::Subscribe { qos }, &n.to_string(), Verdict::Allow, rules, Now(0));
+            }
+            cache.forget_many_filters();
+            assert_eq!(cache.entries.len(), left);
+        }
     }
 }

@@ -271,7 +271,11 @@ impl Shard {
                 || self.unsubscribe(slot, text, packet.properties, fx);
             codes.push(if is_ended { Reason::Success } else { Reason::NoSubscriptionExisted }.code());
         }
-        if !self.clients[slot].is_replicated {
+        let client = &mut self.clients[slot];
+        if let (None, Some(cache)) = (&client.subscriptions, &mut client.acl_cache) {
+            cache.forget_many_filters();
+        }
+        if !client.is_replicated {
             return self.answer_unsubscribe(slot, conn, packet.packet_id, &codes, fx);
         }
         fx.pause(conn);
