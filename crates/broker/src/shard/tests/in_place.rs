@@ -12,7 +12,10 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
         let mut harness = Harness::new(1, 1);
         harness.zone.mountpoint = Some("m/".to_owned());
         let publisher = harness.connect(0, "publisher", V5);
-        let subscribers = [harness.connect(0, "old", ), harness.connect(0, "new", V5)];
+        let subscribers = [
+            harness.connect(0, "old", ConnectOptions { version: mqtt::Version::V311, ..V5 }),
+            harness.connect(0, "new", V5),
+        ];
         subscribers.iter().for_each(|subscriber| harness.subscribe(*subscriber, "t", qos));
         // An expiry and a payload format.
         let (properties, packet_id) = (Properties::trusted(&[2, 0, 0, 0, 9, 1, 1]), qos.into());
