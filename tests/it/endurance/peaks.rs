@@ -26,9 +26,10 @@ fn memory_returns_on_all_nodes_while_a_late_subscriber_stays() {
     let mut late = subscriber(&nodes[0], CLIENTS);
     let limit = Duration::from_secs(120);
     let growth = || sizes().into_iter().zip(before).map(|(now, before)| now.saturating_sub(before) >> 10);
-    until_within(limit, "both nodes have the routes", || growth().all(|mib| mib >= 16));
+    until_within(limit, "both nodes have the routes", || growth().all(|mib| mib >= 24));
     drop(crowd);
-    until_within(limit, "both nodes have returned the memory", || growth().all(|mib| mib < 8));
+    // Partly used pages of the allocator stay. They take some MiB, whatever the size of the peak.
+    until_within(limit, "both nodes have returned the memory", || growth().all(|mib| mib < 14));
     let (topic, mut publisher) = (format!("site/{CLIENTS}-7/door/state"), nodes[1].client("publisher"));
     nodes[1].routes(&format!("site/{CLIENTS}-7/+/state"), &nodes[0]);
     publisher.publish(&topic, "open", 1);

@@ -4,10 +4,12 @@
 use std::ffi::c_void;
 use std::ops::Range;
 
-use libmimalloc_sys::{mi_free, mi_malloc};
+use libmimalloc_sys::{mi_collect, mi_free, mi_good_size, mi_malloc};
 
 /// A smaller block has no whole page of the system beside the one in which mimalloc links it.
 const BLOCK_BYTES_MIN: usize = 8 << 10;
+/// A larger block has a page of its own.
+const BLOCK_BYTES_MAX: usize = 512 << 10;
 /// Most system calls for the ends of pages, and for free blocks.
 const CALLS_MAX: usize = 256;
 
@@ -47,6 +49,7 @@ struct Gaps {
 
 /// Returns the gaps in the pages of this thread to the system. Their next use costs page faults.
 pub fn release_gaps() {
+    adopt_pages();
     let mut gaps = Gaps { ends: 0, blocks: 0, sizes: [0; CALLS_MAX] };
     // SAFETY: the heap is that of this thread, and the visitor neither allocates nor frees.
     unsafe { mi_theap_visit_blocks(mi_theap_get_default(), false, visit, &mut gaps) };
@@ -60,6 +63,19 @@ pub fn release_gaps() {
             discard(block.addr() + 1..block.addr() + size);
             mi_free(block);
         }
+    }
+}
+
+/// A page that has been full belongs to no thread, and no visit finds it, until a thread needs a block of its size.
+fn adopt_pages() {
+    let mut size = BLOCK_BYTES_MIN;
+    // SAFETY: each block is freed once and never used. The other calls are always allowed.
+    unsafe {
+        while size <= BLOCK_BYTES_MAX {
+            mi_free(mi_malloc(size));
+            size = mi_good_size(size + 1);
+        }
+        mi_collect(true);
     }
 }
 
@@ -97,10 +113,10 @@ mod tests {
     #[test]
     fn free_blocks_are_discarded_and_live_ones_keep_their_bytes() {
         for size in [48, 5_000, 8 << 10, 12 << 10, 256 << 10] {
-            let blocks: Vec<*mut u8> = (0..9).map(|_| unsafe { mi_malloc(size) }.cast()).collect();
+            // The largest ones fill their page.
+            let blocks: Vec<*mut u8> = (0..16).map(|_| unsafe { mi_malloc(size) }.cast()).collect();
             blocks.iter().for_each(|block| unsafe { block.write_bytes(7, size) });
             blocks.iter().skip(1).step_by(2).for_each(|block| unsafe { mi_free(block.cast()) });
-            crate::allocator::release_free_memory();
             release_gaps();
             if size == 256 << 10 {
                 assert_eq!(unsafe { blocks[1].add(size / 2).read_volatile() }, 0);
