@@ -33,8 +33,7 @@ const HEADER: usize = 5;
 const CAPACITY_KEPT: usize = 256 * 1024;
 /// Received bytes after which an acknowledgement is sent at once.
 const ACK_AFTER_BYTES: usize = 32 * 1024;
-/// Delay of the acknowledgement of a received frame, in milliseconds. After a pause of this length there is none: probably no
-/// other frame follows, and the timer would wake both nodes again.
+/// Delay of the acknowledgement of a received frame, in milliseconds.
 const ACK_AFTER: u64 = 20;
 
 /// The limits of a lane.
@@ -153,8 +152,6 @@ pub struct Lane {
     acknowledged: u64,
     unacknowledged_bytes: usize,
     ack_at: Option<u64>,
-    /// The time of the last frame received.
-    received_at: u64,
     /// The other side has sent [`START`] on this connection.
     started: bool,
     partial: Vec<u8>,
@@ -185,7 +182,6 @@ impl Lane {
             acknowledged: 0,
             unacknowledged_bytes: 0,
             ack_at: None,
-            received_at: 0,
             started: false,
             partial: Vec::new(),
             stats: Stats::default(),
@@ -554,8 +550,7 @@ impl Lane {
         self.received += 1;
         self.unacknowledged_bytes += bytes;
         self.stats.received += 1;
-        let follows_pause = now.at >= std::mem::replace(&mut self.received_at, now.at) + ACK_AFTER;
-        self.ack_at.get_or_insert(if follows_pause { now.at } else { now.at + ACK_AFTER });
+        self.ack_at.get_or_insert(now.at + ACK_AFTER);
     }
 
     fn resume(&mut self, body: &[u8], sink: &mut impl Sink) -> Result<(), LaneError> {

@@ -388,15 +388,3 @@ fn a_shared_tail_is_written_from_its_buffer_and_held_until_it_is_acknowledged() 
     assert_eq!(pair.at_b.frames, kept.map(|(kind, body)| (kind, body.concat())));
     assert!(tail.is_unique());
 }
-
-#[test]
-fn only_a_frame_after_a_pause_is_acknowledged_at_once() {
-    let mut pair = Pair::new(Limits::default());
-    pair.connect();
-    pair.settle();
-    for (now, waiting) in [(1_000, 0), (1_005, 1), (1_015, 2), (1_030, 1), (1_050, 0)] {
-        pair.a.push(16, b"x").expect("capacity");
-        while pair.step(100, now) {}
-        assert_eq!(pair.a.waiting(), waiting, "at {now}");
-    }
-}
