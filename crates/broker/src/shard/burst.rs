@@ -1,7 +1,7 @@
 //! Bursts: many messages of one client to one topic, one behind the other. All subscribers get all of them, and every decision
 //! for the first message holds for the others.
 
-use mqtt::session::{AckTicket, Burst, EncodeCache, Published, Topic, packet_bytes_max};
+use mqtt::session::{AckTicket, Burst, BurstLimits, EncodeCache, Published, Topic, packet_bytes_max};
 use mqtt::{MessageRef, QoS};
 use smallvec::SmallVec;
 
@@ -74,8 +74,10 @@ impl Shard {
             return None;
         }
         let client = &self.clients[slot];
-        let bytes_max = packet_bytes_max(&client.zone);
-        let burst = Burst::scan(text, published.qos, client.info.version, input.bytes, bytes_max, count_max);
+        let is_forwarded = targets.has_log || !targets.destinations.is_empty();
+        let limits =
+            BurstLimits { packet_bytes_max: packet_bytes_max(&client.zone), count_max, is_forwarded };
+        let burst = Burst::scan(text, published.qos, client.info.version, input.bytes, limits);
         (burst.count() > 1).then_some(burst)
     }
 

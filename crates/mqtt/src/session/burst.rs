@@ -12,7 +12,7 @@ const BURST_BYTES_MAX: usize = 64 << 10;
 const HEADER_BYTES: usize = 5;
 
 /// Consecutive PUBLISH packets that differ only in their payloads and packet identifiers. They have the same topic, QoS
-/// 0 or 1, no properties, no retain flag and small payloads.
+/// 0 or 1, no properties and no retain flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Burst<'a> {
     header: CommonHeader<'a>,
@@ -21,6 +21,17 @@ pub struct Burst<'a> {
     count: usize,
     /// Size of the largest payload in bytes.
     payload_max: usize,
+}
+
+/// The limits at which a burst ends.
+#[derive(Clone, Copy, Debug)]
+pub struct BurstLimits {
+    /// Size of the largest packet in bytes.
+    pub packet_bytes_max: usize,
+    /// Largest number of packets.
+    pub count_max: usize,
+    /// The burst goes to other destinations, which accept no large payloads in it.
+    pub is_forwarded: bool,
 }
 
 /// The fields that all packets of a burst have in common.
@@ -43,24 +54,23 @@ struct BurstPacket<'a> {
 
 impl<'a> Burst<'a> {
     /// Collects the packets at the start of `bytes` that belong to one burst with this topic and QoS. `version` is that
-    /// of the client. The burst ends before a packet larger than `packet_bytes_max`, and after `count_max` packets.
-    /// With QoS 2 it is always empty.
+    /// of the client. With QoS 2 it is always empty.
     pub fn scan(
         topic: &'a str,
         qos: QoS,
         version: Version,
         bytes: &'a [u8],
-        packet_bytes_max: usize,
-        count_max: usize,
+        limits: BurstLimits,
     ) -> Burst<'a> {
         let header = CommonHeader { topic, qos, is_v5: version.is_v5() };
-        header.scan(&bytes[..bytes.len().min(BURST_BYTES_MAX)], packet_bytes_max, count_max)
+        header.scan(&bytes[..bytes.len().min(BURST_BYTES_MAX)], limits)
     }
 
     /// Decodes and validates a burst that [`Burst::write`] has encoded. Returns `None` if it is invalid.
     pub fn decode(topic: &'a str, qos: QoS, bytes: &'a [u8]) -> Option<Burst<'a>> {
         let announced = Burst::decode_trusted(topic, qos, bytes)?;
-        let found = announced.header.scan(announced.bytes, usize::MAX, usize::MAX);
+        let limits = BurstLimits { packet_bytes_max: usize::MAX, count_max: usize::MAX, is_forwarded: true };
+        let found = announced.header.scan(announced.bytes, limits);
         let is_consistent = found.count == announced.count && found.payload_max == announced.payload_max;
         (is_consistent && found.count > 0 && found.bytes.len() == announced.bytes.len()).then_some(found)
     }
@@ -157,14 +167,15 @@ impl<'a> Burst<'a> {
 impl<'a> CommonHeader<'a> {
     /// Collects the packets at the start of `bytes` that have this header. QoS 2 messages are never collected, because
     /// each of them may be a duplicate.
-    fn scan(self, bytes: &'a [u8], packet_bytes_max: usize, count_max: usize) -> Burst<'a> {
+    fn scan(self, bytes: &'a [u8], limits: BurstLimits) -> Burst<'a> {
+        let BurstLimits { packet_bytes_max, count_max, is_forwarded } = limits;
         let (mut count, mut payload_max, mut length) = (0, 0, 0);
         let count_max = if self.qos == QoS::ExactlyOnce { 0 } else { count_max };
         while count < count_max
             && let rest = &bytes[length..]
             && let Some((start, packet_length)) = self.parse_start(rest, packet_bytes_max)
             && let Some(payload) = packet_length.checked_sub(start.len() + self.bytes_after_topic())
-            && payload < LARGE_PAYLOAD_BYTES
+            && (payload < LARGE_PAYLOAD_BYTES || !is_forwarded)
         {
             // Most packets are as long as the previous one, and then they start with the same bytes. Count those
             // without parsing.

@@ -59,16 +59,15 @@ impl EncodeCache {
         self.packet_key = None;
     }
 
-    /// Prepares the cache for the next message of a burst. It has a small payload and differs from the previous message
-    /// only in the payload.
+    /// Prepares the cache for the next message of a burst. It differs from the previous message only in the payload.
     pub fn begin_burst_message(&mut self, payload: &[u8]) {
         self.message = None;
         self.has_several_receivers = true;
-        if payload.len() == self.payload_bytes && self.packet_key.is_some() {
-            self.packet.truncate(self.packet.len() - payload.len());
-            self.packet.extend_from_slice(payload);
-        } else {
+        if payload.len() != self.payload_bytes {
             self.packet_key = None;
+        } else if self.packet_key.is_some() && payload.len() < LARGE_PAYLOAD_BYTES {
+            let start = self.packet.len() - payload.len();
+            self.packet[start..].copy_from_slice(payload);
         }
     }
 

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use config::Zone;
 
 pub use ack_queue::AckTicket;
-pub use burst::Burst;
+pub use burst::{Burst, BurstLimits};
 pub use connect::{ClientCapabilities, Welcome, authenticate, check_connect, redirect, refuse};
 pub use encode_cache::EncodeCache;
 pub use inflight::{Entry, Inflight};

@@ -63,9 +63,10 @@ impl Bulk {
         self.frame_bytes += bytes;
     }
 
-    /// Returns the bytes to write in this turn.
+    /// Returns the bytes to write in this turn. After a long read, small messages pass first.
     pub fn write_budget(&self, work: u64) -> usize {
-        self.budget(work).max(self.frame_bytes.min(TURN_BYTES_MAX)) - self.read_bytes.min(TURN_BYTES_MIN)
+        let used = if self.read_bytes > 2 * TURN_BYTES_MIN { TURN_BYTES_MIN } else { 0 };
+        self.budget(work).max(self.frame_bytes.min(TURN_BYTES_MAX)) - used
     }
 
     pub fn has_written(&mut self, bytes: usize) {
@@ -127,13 +128,13 @@ mod tests {
     fn the_copies_of_a_message_are_written_before_the_next_one_is_read() {
         let mut bulk = Bulk::default();
         assert_eq!(bulk.read_budget(0), TURN_BYTES_MIN);
-        bulk.has_read(100_000, 3, 200_000);
+        bulk.has_read(200_000, 3, 400_000);
         bulk.outputs.push_back(1);
         assert_eq!(bulk.write_budget(3), 0, "small messages pass first");
         for _ in 0..2 {
             bulk.begin_turn(3);
             assert_eq!((bulk.read_budget(3), bulk.write_budget(3)), (0, TURN_BYTES_MIN));
-            bulk.has_written(100_000);
+            bulk.has_written(200_000);
         }
         assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN, "the outputs of others hold up no reader");
     }

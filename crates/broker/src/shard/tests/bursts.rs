@@ -31,6 +31,9 @@ fn subscribers_of_all_kinds() -> (Harness, Vec<Conn>) {
             harness.subscribe_with(*c, filter, options(n == 5), if n == 1 { 7 } else { 0 });
         }
     }
+    // Only a burst that stays in its shard has large payloads.
+    (4..7).for_each(|n| harness.subscribe(clients[n], "here", n as u8 % 3));
+    harness.subscribe(clients[3], "here", 0);
     harness.subscribe_with(clients[4], "$share/g/shared", SubscriptionOptions::default(), 0);
     harness.lose(clients[8]);
     (harness, clients)
@@ -42,10 +45,10 @@ fn some_packets(rng: &mut Rng, version: Version) -> Vec<u8> {
     let (mut topic, mut qos, mut retain) = ("t", 0, false);
     for n in 0..40u8 {
         if rng.next().is_multiple_of(6) {
-            topic = ["t", "t", "m/t", "nobody/t", "shared", "$SYS/t"][rng.next() as usize % 6];
+            topic = ["t", "t", "m/t", "nobody/t", "shared", "$SYS/t", "here"][rng.next() as usize % 7];
             (qos, retain) = ([0, 0, 1, 1, 2][rng.next() as usize % 5], rng.next().is_multiple_of(8));
         }
-        let length = [0, 5, 30, 130, 130, 900, 900, 1_500][rng.next() as usize % 8];
+        let length = [0, 5, 30, 130, 130, 900, 900, 1_500, 1_500][rng.next() as usize % 9];
         let (packet_id, payload) = (if qos > 0 { 100 + u16::from(n) } else { 0 }, vec![n; length]);
         let properties = Properties::NONE;
         let publish =
