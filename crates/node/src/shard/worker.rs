@@ -86,6 +86,10 @@ const LISTENERS: usize = 1 << 48;
 const LANES: usize = 1 << 49;
 /// Maximum bytes read from one connection in one turn.
 const READ_BYTES: usize = 64 << 10;
+/// Most bytes in one read of messages that are too small to be read in place.
+const BULK_READ_BYTES: usize = 96 << 10;
+/// The longest start of a packet that is copied into the read buffer.
+const PREFIX_BYTES_MAX: usize = mqtt::message::IN_PLACE_BYTES_MIN;
 /// Time after which publishers or peers that wait for a sibling shard are tried again.
 const RETRY: Duration = Duration::from_millis(5);
 /// Maximum time for a login check, including the wait for a free thread. The time limit of a back end is added to it.
@@ -183,7 +187,7 @@ impl Worker {
             sources: shared.access_control.sources(),
             stale_wills: acl::StaleWills::default(),
             shared,
-            read_buffer: vec![0; input::PREFIX_BYTES_MAX + large::BULK_READ_BYTES],
+            read_buffer: vec![0; PREFIX_BYTES_MAX + BULK_READ_BYTES],
             received_frames: ReceivedFrames::default(),
             pending_conns: PendingConns::default(),
             coalescing: Coalescing::default(),

@@ -16,7 +16,10 @@ fn subscribers_get_the_very_buffer_unless_its_head_is_outdated() {
             harness.connect(0, "old", ConnectOptions { version: mqtt::Version::V311, ..V5 }),
             harness.connect(0, "new", V5),
         ];
-        subscribers.iter().for_each(|subscriber| harness.subscribe(*subscriber, "t", qos));
+        for subscriber in subscribers {
+            harness.got(subscriber);
+            harness.subscribe(subscriber, "t", qos);
+        }
         // An expiry and a payload format.
         let (properties, packet_id) = (Properties::trusted(&[2, 0, 0, 0, 9, 1, 1]), qos.into());
         let publish = Publish {

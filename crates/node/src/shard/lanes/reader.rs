@@ -38,7 +38,7 @@ struct LargeFrame {
 /// The outcome of a read.
 pub(super) struct Progress {
     pub bytes: usize,
-    /// The part of these bytes in the buffer of the shard.
+    /// Bytes that went into the buffer of the shard.
     pub buffered: usize,
     /// The read had capacity for more.
     pub is_short: bool,

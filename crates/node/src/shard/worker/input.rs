@@ -23,9 +23,6 @@ const FULL_PAUSE_MS: u64 = 50;
 /// Pause of a connection whose message meets a full lane. The fastest network needs longer to empty the lane.
 const FULL_LANE_PAUSE_MS: u64 = 10;
 
-/// The longest start of a packet that is copied into the read buffer.
-pub(super) const PREFIX_BYTES_MAX: usize = mqtt::message::IN_PLACE_BYTES_MIN;
-
 /// The next step with the input of a connection.
 pub(super) enum Next<'a> {
     Handle(Accepted<'a>),

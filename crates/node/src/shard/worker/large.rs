@@ -17,8 +17,6 @@ const HEADER_BYTES_MAX: usize = 4 << 10;
 /// A buffer is at most so many times as large as the bytes that have arrived, or as the last packet. So a client cannot take
 /// memory by announcing a length.
 const RESERVE_FACTOR: usize = 16;
-/// Most bytes in one read of messages that are too small to be read in place.
-pub(super) const BULK_READ_BYTES: usize = 96 << 10;
 
 impl Worker {
     /// Reads from the connections with large messages in turn, within the budget.
