@@ -13,6 +13,8 @@ const TURN_BYTES_MIN: usize = 64 << 10;
 /// Bytes whose transfer takes about as long as a small message. A turn gets so many more for each, up to the maximum.
 const BYTES_PER_MESSAGE: usize = 4 << 10;
 const TURN_BYTES_MAX: usize = 1 << 20;
+/// Most bytes that frames add to the budgets of the next turns. Their output is only estimated.
+const FRAME_BYTES_MAX: usize = 4 * TURN_BYTES_MAX;
 /// A connection counts as bulk from a read of this size on, if it has large payloads.
 const BULK_READ_BYTES: usize = 16 << 10;
 
@@ -29,6 +31,7 @@ pub struct Bulk {
     /// The shard's work, without the part that has earned this turn a budget.
     work: u64,
     read_bytes: usize,
+    /// Bytes that frames may have added to the outputs, and that are not written yet.
     frame_bytes: usize,
 }
 
@@ -39,7 +42,10 @@ impl Bulk {
     }
 
     pub fn begin_turn(&mut self, work: u64) {
-        (self.work, self.read_bytes, self.frame_bytes) = (work, 0, 0);
+        (self.work, self.read_bytes) = (work, 0);
+        if self.outputs.is_empty() {
+            self.frame_bytes = 0;
+        }
     }
 
     /// Returns the bytes to read in this turn. Small messages leave first, but never hold up two turns in a row.
@@ -58,9 +64,10 @@ impl Bulk {
         self.debt += bytes.max(output_bytes);
     }
 
-    /// Notes frames of a sibling or a peer. The turn may write as many bytes, so that the outputs keep up with them.
-    pub fn has_frames(&mut self, bytes: usize) {
-        self.frame_bytes += bytes;
+    /// Notes frames of a sibling or a peer. Frames do not wait for the outputs, so the budget has to cover all their deliveries.
+    pub fn has_frames(&mut self, bytes: usize, deliveries: u64) {
+        let output_bytes = bytes.saturating_mul(deliveries.max(1) as usize);
+        self.frame_bytes = self.frame_bytes.saturating_add(output_bytes).min(FRAME_BYTES_MAX);
     }
 
     /// Returns the bytes to write in this turn. After a long read, small messages pass first.
@@ -71,6 +78,7 @@ impl Bulk {
 
     pub fn has_written(&mut self, bytes: usize) {
         self.debt = self.debt.saturating_sub(bytes);
+        self.frame_bytes = self.frame_bytes.saturating_sub(bytes);
     }
 
     fn budget(&self, work: u64) -> usize {
@@ -137,6 +145,20 @@ mod tests {
             bulk.has_written(200_000);
         }
         assert_eq!(bulk.read_budget(3), TURN_BYTES_MIN, "the outputs of others hold up no reader");
+    }
+
+    #[test]
+    fn the_outputs_keep_up_with_frames_for_several_subscribers() {
+        let mut bulk = Bulk::default();
+        bulk.has_frames(600_000, 3);
+        bulk.outputs.push_back(1);
+        assert_eq!(bulk.write_budget(0), TURN_BYTES_MAX);
+        bulk.has_written(1_100_000);
+        bulk.begin_turn(0);
+        assert_eq!(bulk.write_budget(0), 700_000);
+        bulk.outputs.clear();
+        bulk.begin_turn(0);
+        assert_eq!(bulk.write_budget(0), TURN_BYTES_MIN, "full sockets leave no budget behind");
     }
 
     #[test]

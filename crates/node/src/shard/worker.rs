@@ -436,11 +436,12 @@ impl Worker {
 
     /// Handles the frames of another destination. The machine forwards those of a peer to the sibling shards that want them.
     fn handle_frames(&mut self, from: Destination, frames: &mut FrameBatch) {
-        self.bulk.has_frames(frames.bytes());
+        let (frame_bytes, sent) = (frames.bytes(), self.shard.stats().messages_sent);
         frames.drain(|bytes, shared| match shared {
             None => self.shard.forwarded(from, bytes, &mut self.effects),
             Some(message) => self.shard.forwarded_shared(from, bytes, &message, &mut self.effects),
         });
+        self.bulk.has_frames(frame_bytes, self.shard.stats().messages_sent - sent);
     }
 
     fn handle_events(&mut self, events: &Events) {
