@@ -371,12 +371,15 @@ impl Outgoing {
 
     /// Returns the next packet identifier from 1 to 65,535 that is not in use [MQTT-2.2.1-4].
     pub(super) fn next_id(&mut self) -> u16 {
-        loop {
-            self.last_id = self.last_id.checked_add(1).unwrap_or(1);
-            if self.window.as_ref().is_none_or(|window| window.find(self.last_id).is_none()) {
-                return self.last_id;
-            }
-        }
+        while !self.advance_id() {}
+        self.last_id
+    }
+
+    /// Goes to the next packet identifier, and returns whether it is free. Inlined, it would prepare for a long loop each time.
+    #[inline(never)]
+    fn advance_id(&mut self) -> bool {
+        self.last_id = self.last_id.checked_add(1).unwrap_or(1);
+        self.window.as_ref().is_none_or(|window| window.find(self.last_id).is_none())
     }
 }
 

@@ -84,7 +84,7 @@ impl OutputBuffer {
 
     /// Appends a cached packet. `id` is the packet identifier and its position in the packet. `large` has the payload
     /// if it is not part of `packet`.
-    #[inline]
+    #[inline(always)]
     pub(super) fn repeat_packet(&mut self, packet: &[u8], id: Option<(usize, u16)>, large: Option<&Message>) {
         if self.close.is_some() {
             return;
