@@ -161,6 +161,6 @@ fn invalid_connects_do_not_increase_the_memory() {
         packets.len(),
         from.elapsed()
     );
-    assert!(seen.iter().all(|kib| kib.abs_diff(warm) <= 1024), "{warm} KiB, then {seen:?}");
+    assert!(seen.iter().all(|kib| kib.saturating_sub(warm) <= 1024), "{warm} KiB, then {seen:?}");
     node.client("good").ping();
 }
