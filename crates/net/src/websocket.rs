@@ -4,8 +4,6 @@ mod decoder;
 mod deflate;
 mod framed;
 mod request;
-#[cfg(test)]
-mod tests;
 mod writer;
 
 use std::io::{self, IoSlice, Write};
@@ -161,3 +159,6 @@ impl WebStream {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

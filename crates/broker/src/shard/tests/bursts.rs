@@ -32,8 +32,9 @@ fn subscribers_of_all_kinds() -> (Harness, Vec<Conn>) {
         }
     }
     // Only a burst that stays in its shard has large payloads.
-    (4..7).for_each(|n| harness.subscribe(clients[n], "here", n as u8 % 3));
-    harness.subscribe(clients[3], "here", 0);
+    for (c, qos) in clients[3..].iter().zip([0, 1, 2, 0]) {
+        harness.subscribe_with(*c, "here", SubscriptionOptions { qos: q(qos), ..Default::default() }, 0);
+    }
     harness.subscribe_with(clients[4], "$share/g/shared", SubscriptionOptions::default(), 0);
     harness.lose(clients[8]);
     (harness, clients)
