@@ -130,6 +130,8 @@ impl InboundTls {
             let count = buffer.len().min(self.unread.len());
             buffer[..count].copy_from_slice(&self.unread[..count]);
             self.unread = self.unread.split_off(count);
+            // This read may be the answer to an event of the socket, which does not come again.
+            self.is_drained = false;
             return Ok(count);
         }
         for _ in 0..empty_reads_max {
@@ -285,5 +287,22 @@ impl PlainText<'_> {
 impl AsRawFd for InboundTls {
     fn as_raw_fd(&self) -> RawFd {
         self.socket.as_raw_fd()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openssl::ssl::{SslContext, SslMethod};
+
+    use super::*;
+
+    #[test]
+    fn a_read_of_the_overflow_alone_does_not_count_the_socket_as_drained() {
+        let (socket, _client) = mio::net::UnixStream::pair().unwrap();
+        let openssl = SslContext::builder(SslMethod::tls_server()).unwrap().build();
+        let mut tls = InboundTls::accept(socket.into(), Arc::new(StreamTls { rustls: None, openssl }));
+        (tls.unread, tls.is_drained) = (b"rest".to_vec(), true);
+        assert_eq!(tls.read_within(&mut [0; 100], 1).unwrap(), 4);
+        assert!(tls.may_hold_more(), "more input may have come since the socket was read");
     }
 }
