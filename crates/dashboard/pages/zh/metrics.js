@@ -33,8 +33,7 @@ export const metrics = {
   "Frames dropped because a lane was full or absent, their node was lost, or a sibling shard was too far behind.":
     "因通道已满或不存在、节点丢失或其他分片积压过多而丢弃的帧。",
   "Frames sent to other nodes.": "发往其他节点的帧。",
-  "Large messages of clients that were read straight into the buffer in which they stay.":
-    "直接读入最终缓冲区的客户端大消息数。",
+  "Large messages of clients that were read straight into the buffer in which they stay.": "直接读入最终缓冲区的客户端大消息数。",
   "Bytes of messages from other nodes.": "来自其他节点的消息字节数。",
   "Bytes of messages to other nodes.": "发往其他节点的消息字节数。",
   "Messages acknowledged by clients.": "客户端已确认的消息。",
