@@ -89,9 +89,10 @@ impl Message {
             code::PUT | code::CONTENT => true,
             // Only the update of an LwM2M registration does without one.
             code::POST => {
+                let segments = self.values(CoapOption::UriPath).flat_map(|it| it.split(|byte| *byte == b'/'));
                 self.format().is_some()
                     || self.block(CoapOption::Block1).is_some()
-                    || self.values(CoapOption::UriPath).count() < 2
+                    || segments.filter(|it| !it.is_empty()).count() < 2
             }
             _ => false,
         }
@@ -287,13 +288,15 @@ mod tests {
 
     #[test]
     fn a_needless_token_or_marker_is_forgiven_unless_a_payload_may_be_lost() {
-        let cases: [(&[u8], Option<&[u8]>); 11] = [
+        let cases: [(&[u8], Option<&[u8]>); 13] = [
             (b"\x61\0idt", Some(b"\x60\0id")),
             (b"\x71\0idt", Some(b"\x70\0id")),
             (b"\x60\0id\xFF", Some(b"\x60\0id")),
             (b"\x40\x01id\xB1a\xFF", Some(b"\x40\x01id\xB1a")),
             (b"\x61\x44idt\xFF", Some(b"\x61\x44idt")),
             (b"\x40\x02id\xB2rd\x01d\xFF", Some(b"\x40\x02id\xB2rd\x01d")),
+            (b"\x40\x02id\xB4rd/d\xFF", Some(b"\x40\x02id\xB4rd/d")),
+            (b"\x40\x02id\xB2rd\0\xFF", None),
             (b"\x62\0idt", None),
             (b"\x40\x02id\xB2rd\xFF", None),
             (b"\x40\x02id\xB2ps\x01a\x11\x2A\xFF", None),
