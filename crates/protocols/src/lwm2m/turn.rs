@@ -219,3 +219,25 @@ impl Shared {
         self.warnings.log("an LwM2M request is refused", cause, name, from.address(), now);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::lwm2m::activity::Activity;
+    use crate::recorder::Recorder;
+
+    #[test]
+    fn a_full_gateway_leaves_a_device_its_grant_and_recovers() {
+        let shared = &mut Shared::new(Arc::default(), Arc::new(Objects::standard()), Seed([7; 16]));
+        let (peer, now) = (Peer::plain(([10, 0, 0, 1], 1).into(), 0), Now(0));
+        let [endpoint, other] = &mut ["a", "b"].map(|name| Endpoint::new(name, peer, now, shared));
+        let turn = &mut Turn { session: SessionId(0), endpoint, shared, now, fx: &mut Recorder::default() };
+        turn.hold(GATEWAY_BYTES_MAX + DEVICE_BYTES_GRANTED);
+        std::mem::swap(turn.endpoint, other);
+        assert!(turn.may_hold(DEVICE_BYTES_GRANTED) && !turn.may_hold(DEVICE_BYTES_GRANTED + 1));
+        std::mem::swap(turn.endpoint, other);
+        Activity::default().abandon(turn);
+        std::mem::swap(turn.endpoint, other);
+        assert!(turn.may_hold(DEVICE_BYTES_MAX));
+    }
+}
