@@ -1,6 +1,6 @@
 //! One device with its session: login, sleep (§6.14), supervision, and the order of its requests.
 
-use mqtt::packet::AckKind;
+use mqtt::packet::{AckKind, Publish};
 use mqtt::{Now, QoS};
 
 use super::backlog::Backlog;
@@ -251,25 +251,15 @@ impl Device {
                         self.probe = Probe::Outdated;
                     }
                 }
-                let is_next =
-                    self.is_listening(io) && !self.outgoing.as_deref().is_some_and(Outgoing::is_blocked);
-                if self.incoming.awaits_confirmation() {
-                    // In EMQ X 4.4 a PUBACK precedes the echo of its message and any reply. Blocking firmware relies on that.
-                    let outgoing = self.outgoing.get_or_insert_default();
-                    outgoing.push(&message, io);
-                    outgoing.hold(io);
-                } else if !(is_next && outgoing::send_at_once(&message, &self.topics, io)) {
-                    self.outgoing.get_or_insert_default().push(&message, io);
-                }
+                self.deliver(&message, io)?;
             }
             Event::Ack { kind: AckKind::Pubrel, packet_id, .. } => {
                 self.outgoing.get_or_insert_default().release(packet_id, io)
             }
             Event::Ack { kind: AckKind::Puback | AckKind::Pubrec, .. } => {
                 self.incoming.handle(event, &mut self.topics, io);
-                if let Some(outgoing) = &mut self.outgoing {
-                    outgoing.proceed();
-                }
+                // The held messages must leave before a DISCONNECT in the backlog is served.
+                self.end_hold(io)?;
             }
             Event::Pong => {
                 let probe = std::mem::replace(&mut self.probe, Probe::None);
@@ -279,6 +269,41 @@ impl Device {
                 }
             }
             _ => self.incoming.handle(event, &mut self.topics, io),
+        }
+        Ok(())
+    }
+
+    fn deliver(&mut self, message: &Publish<'_>, io: &mut Io<'_>) -> Result<(), End> {
+        // In EMQ X 4.4 a PUBACK precedes the echo of its message and any reply. Blocking firmware relies on that.
+        if self.incoming.awaits_confirmation() {
+            if outgoing::has_memory_for(message, io) {
+                let outgoing = self.outgoing.get_or_insert_default();
+                outgoing.push(message, io);
+                outgoing.hold(io);
+                return Ok(());
+            }
+            self.end_hold(io)?;
+        }
+        let is_next = self.is_listening(io) && !self.outgoing.as_deref().is_some_and(Outgoing::is_blocked);
+        if !(is_next && outgoing::send_at_once(message, &self.topics, io)) {
+            self.outgoing.get_or_insert_default().push(message, io);
+        }
+        Ok(())
+    }
+
+    /// Sends the messages that have waited for a confirmation.
+    fn end_hold(&mut self, io: &mut Io<'_>) -> Result<(), End> {
+        let Some(outgoing) = &mut self.outgoing else { return Ok(()) };
+        outgoing.proceed();
+        self.flush(io)
+    }
+
+    fn flush(&mut self, io: &mut Io<'_>) -> Result<(), End> {
+        if self.is_listening(io)
+            && let Some(outgoing) = &mut self.outgoing
+        {
+            let pace = if let State::Awake { .. } = self.state { Pace::InBatches } else { Pace::AtOnce };
+            outgoing.flush(pace, &mut self.topics, io)?;
         }
         Ok(())
     }
@@ -321,11 +346,7 @@ impl Device {
             return Err(end);
         }
         let is_awake = matches!(self.state, State::Awake { .. });
-        if self.is_listening(io)
-            && let Some(outgoing) = &mut self.outgoing
-        {
-            outgoing.flush(if is_awake { Pace::InBatches } else { Pace::AtOnce }, &mut self.topics, io)?;
-        }
+        self.flush(io)?;
         self.outgoing.take_if(|outgoing| outgoing.is_idle());
         if is_awake && self.outgoing.is_none() && self.probe == Probe::None {
             io.request(Request::Ping);

@@ -14,7 +14,7 @@ use crate::session::{Request, SessionId};
 /// The limit on the tables and queues of all devices.
 pub const GATEWAY_BYTES_MAX: usize = 256 << 20;
 /// Each device may hold so much, whatever the others do.
-const DEVICE_BYTES_GRANTED: usize = 2 << 10;
+pub const DEVICE_BYTES_GRANTED: usize = 2 << 10;
 
 /// The state that all devices use.
 pub struct Shared {

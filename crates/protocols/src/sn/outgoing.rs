@@ -123,6 +123,11 @@ pub fn send_at_once(message: &Publish<'_>, topics: &Topics, io: &mut Io<'_>) -> 
     address.is_some()
 }
 
+/// Returns whether the gateway has the memory to queue a message.
+pub fn has_memory_for(message: &Publish<'_>, io: &Io<'_>) -> bool {
+    io.may_grow(size_of::<Delivery>() + message.topic.len() + message.payload.len())
+}
+
 impl Outgoing {
     /// Begins with a REGISTER for each subscribed topic.
     pub fn resuming(topics: &Topics) -> Outgoing {

@@ -1,6 +1,7 @@
 //! The test plays the devices and the broker.
 
 mod connections;
+mod limits;
 mod lossy;
 mod messages;
 mod persistence;

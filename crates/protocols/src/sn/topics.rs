@@ -4,7 +4,7 @@ use std::hash::BuildHasher;
 
 use config::gateways::Sn;
 
-use super::io::Io;
+use super::io::{DEVICE_BYTES_GRANTED, Io};
 use super::packet::{Field, PAYLOAD_BYTES_MAX, TopicKind};
 use crate::seed::Seed;
 
@@ -103,7 +103,9 @@ impl Topics {
             Some(store) if self.is_persistent => store.has_capacity().then_some(PERSISTENT_BYTES_MAX)?,
             _ => BYTES_MAX,
         };
-        if self.bytes() + bytes > bytes_max || name.len() > PAYLOAD_BYTES_MAX || !io.may_grow(bytes) {
+        // Topics have their own grant. Otherwise a waiting message would use up the memory for its id, and be dropped.
+        let has_memory = self.bytes() + bytes <= DEVICE_BYTES_GRANTED || io.may_grow(bytes);
+        if self.bytes() + bytes > bytes_max || name.len() > PAYLOAD_BYTES_MAX || !has_memory {
             return None;
         }
         let id = self.next_id(io)?;

@@ -203,3 +203,10 @@ fn a_message_that_cannot_arrive_is_reported_and_blocks_no_other() {
     world.deliver("t/1", 0, 0, b"").deliver("ab", 0, 0, b"").wait(19_999).gets(&[register(3, 3, "t/1"); 5]);
     world.wait(1).gets(&[publish(2, AB, 0, b"")]).calls(&[dropped("t/1", Loss::Expired)]);
 }
+
+#[test]
+fn a_held_message_leaves_before_the_disconnect_that_follows_it() {
+    let mut world = World::connected();
+    world.send(publish(0x22, AB, 1, b"x")).deliver("ab", 0, 0, b"y").send(BYE).gets(&[]);
+    world.ack(AckKind::Puback, 1).gets(&[puback(AB, 1, 0), publish(2, AB, 0, b"y"), BYE]);
+}
