@@ -2,6 +2,7 @@
 //! destinations that want a topic. This module knows neither sessions nor messages.
 
 mod interest;
+mod levels;
 mod set;
 mod table;
 mod trie;

@@ -3,11 +3,13 @@
 //! thousand levels does not overflow the stack.
 
 use std::hash::BuildHasher;
+use std::num::NonZeroU32;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 use smallvec::SmallVec;
 
+use super::levels::Levels;
 use crate::shrink::remove_and_shrink;
 use crate::slots::Slots;
 
@@ -35,13 +37,23 @@ struct Node {
     here: u32,
     /// The filter that ends with `/#` below this level.
     rest: u32,
-    /// The number of children, including that for `+`.
-    children: u32,
+    /// Counts this node and its children, including that for `+`.
+    references: NonZeroU32,
 }
+
+const _: () = assert!(size_of::<Option<Node>>() == 24, "a free slot needs no tag");
 
 impl Node {
     fn new(parent: u32, level: u32) -> Node {
-        Node { parent, level, plus: NONE, here: NONE, rest: NONE, children: 0 }
+        Node { parent, level, plus: NONE, here: NONE, rest: NONE, references: NonZeroU32::MIN }
+    }
+
+    fn add_child(&mut self) {
+        self.references = self.references.saturating_add(1);
+    }
+
+    fn remove_child(&mut self) {
+        self.references = NonZeroU32::new(self.references.get() - 1).unwrap_or(NonZeroU32::MIN);
     }
 }
 
@@ -64,7 +76,7 @@ impl Trie {
                     if self.nodes[at as usize].plus == NONE {
                         let new = self.nodes.insert(Node::new(at, NONE)) as u32;
                         self.nodes[at as usize].plus = new;
-                        self.nodes[at as usize].children += 1;
+                        self.nodes[at as usize].add_child();
                     }
                     at = self.nodes[at as usize].plus;
                 }
@@ -158,7 +170,7 @@ impl Trie {
             return child;
         }
         let new = self.nodes.insert(Node::new(parent, level)) as u32;
-        self.nodes[parent as usize].children += 1;
+        self.nodes[parent as usize].add_child();
         let hash = Self::edge_hash(&self.hasher, parent, level);
         self.edges.insert_unique(hash, new, Self::rehash_edge(&self.hasher, &self.nodes));
         new
@@ -168,7 +180,7 @@ impl Trie {
     fn prune(&mut self, mut at: u32) {
         while at != ROOT {
             let node = &self.nodes[at as usize];
-            if node.children > 0 || node.here != NONE || node.rest != NONE {
+            if node.references.get() > 1 || node.here != NONE || node.rest != NONE {
                 return;
             }
             let (parent, level) = (node.parent, node.level);
@@ -181,7 +193,7 @@ impl Trie {
                 self.levels.release(level);
             }
             self.nodes.remove(at as usize);
-            self.nodes[parent as usize].children -= 1;
+            self.nodes[parent as usize].remove_child();
             at = parent;
         }
     }
@@ -189,47 +201,6 @@ impl Trie {
 
 fn ends_with_hash(filter: &str) -> bool {
     filter == "#" || filter.ends_with("/#")
-}
-
-/// The texts of levels, each with the number of nodes that use it.
-struct Levels {
-    hasher: FixedState,
-    texts: Slots<(Box<str>, u32)>,
-    numbers: HashTable<u32>,
-}
-
-impl Levels {
-    fn new(seed: u64) -> Levels {
-        Levels { hasher: FixedState::with_seed(seed), texts: Slots::default(), numbers: HashTable::new() }
-    }
-
-    fn find(&self, text: &str) -> Option<u32> {
-        let hash = self.hasher.hash_one(text);
-        self.numbers.find(hash, |&n| *self.texts[n as usize].0 == *text).copied()
-    }
-
-    fn intern(&mut self, text: &str) -> u32 {
-        if let Some(n) = self.find(text) {
-            self.texts[n as usize].1 += 1;
-            return n;
-        }
-        let n = self.texts.insert((text.into(), 1)) as u32;
-        let (texts, hasher) = (&self.texts, &self.hasher);
-        self.numbers.insert_unique(hasher.hash_one(text), n, |&n| hasher.hash_one(&*texts[n as usize].0));
-        n
-    }
-
-    fn release(&mut self, n: u32) {
-        let entry = &mut self.texts[n as usize];
-        entry.1 -= 1;
-        if entry.1 > 0 {
-            return;
-        }
-        let hash = self.hasher.hash_one(&*entry.0);
-        let rehash = |&m: &u32| self.hasher.hash_one(&*self.texts[m as usize].0);
-        remove_and_shrink(&mut self.numbers, hash, |&m| m == n, rehash);
-        self.texts.remove(n as usize);
-    }
 }
 
 #[cfg(test)]
@@ -247,8 +218,8 @@ mod tests {
             trie.remove(filter);
         }
         trie.remove("a/+/x");
-        assert_eq!((trie.nodes.len(), trie.edges.len(), trie.levels.texts.len(), trie.filters), (1, 0, 0, 0));
-        assert_eq!(trie.levels.numbers.len(), 0);
+        assert_eq!((trie.nodes.len(), trie.edges.len(), trie.filters), (1, 0, 0));
+        assert!(trie.levels.is_empty());
     }
 
     #[test]
