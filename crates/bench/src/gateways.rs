@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::durable::{Cluster, Options, PUBLISHES, Part, Setup, median};
 use crate::{Fallible, process, rules};
 use device::{Delivery, Protocol};
-use fleet::{Fleet, Gateway};
+use fleet::{Fleet, Gateway, Sample};
 
 pub(crate) const PARTS: &[(&str, Part)] =
     &[("cpu", cpu), ("idle", idle), ("loss", loss::run), ("instructions", instructions)];
@@ -31,16 +31,26 @@ fn cpu(options: &Options) -> Fallible<()> {
         for delivery in [Delivery::Unconfirmed, Delivery::Confirmed] {
             let round =
                 |_| fleets.iter_mut().map(|fleet| fleet.send(delivery, rate, options.measure)).collect();
-            let rounds = (0..=options.rounds).map(round).collect::<Fallible<Vec<Vec<f64>>>>()?;
+            let rounds = (0..=options.rounds).map(round).collect::<Fallible<Vec<Vec<Sample>>>>()?;
             // The first round warms up.
             let rounds = || rounds[1..].iter();
             print!(
                 "- {rate} a second, {}: MQTT {:.1}µs",
                 delivery.name(),
-                median(rounds().map(|all| all[0]))
+                median(rounds().map(|all| all[0].cpu_micros))
             );
             for (at, protocol) in Protocol::ALL.iter().enumerate().skip(1) {
-                print!("; {} {:.2}", protocol.name(), median(rounds().map(|all| all[0] / all[at])));
+                print!(
+                    "; {} {:.2}",
+                    protocol.name(),
+                    median(rounds().map(|all| all[0].cpu_micros / all[at].cpu_micros))
+                );
+            }
+            print!("\n  - latency in ms, p50 and p99");
+            for (at, protocol) in Protocol::ALL.iter().enumerate() {
+                let ms =
+                    |share| median(rounds().map(|all| all[at].latency.quantile(share).as_secs_f64() * 1e3));
+                print!("; {} {:.2}, {:.2}", protocol.name(), ms(0.5), ms(0.99));
             }
             println!();
         }

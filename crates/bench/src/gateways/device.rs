@@ -1,4 +1,4 @@
-//! The bytes of one device in each protocol. It subscribes to `down/dN`, and publishes to `up/dN`.
+//! The bytes of one device in each protocol. It subscribes to `down/NAME`, and publishes to `up/NAME`.
 
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -72,6 +72,7 @@ impl Delivery {
 pub(super) struct Device {
     pub socket: Socket,
     protocol: Protocol,
+    /// 15 digits, like an IMEI.
     name: String,
     /// The id of the last message.
     id: u16,
@@ -89,7 +90,7 @@ impl Device {
         if !Protocol::UDP.contains(&protocol) {
             socket.set_tcp_nodelay(true)?;
         }
-        Ok(Device { socket, protocol, name: format!("d{number}"), id: 10, handle: Vec::new() })
+        Ok(Device { socket, protocol, name: format!("86{number:013}"), id: 10, handle: Vec::new() })
     }
 
     /// Returns the requests up to the subscription. Each has one answer.
@@ -232,7 +233,7 @@ fn sn(kind: u8, fields: &[&[u8]]) -> Vec<u8> {
     [&[body.len() as u8 + 2, kind], &body[..]].concat()
 }
 
-/// The options are sorted, and their distances and lengths are below 13.
+/// The options are sorted, and their distances are below 13.
 fn coap(
     (kind, code, id): (u8, u8, u16),
     token: &[u8],
@@ -242,7 +243,9 @@ fn coap(
     let mut bytes = [&[0x40 | kind << 4 | token.len() as u8, code], &id.to_be_bytes(), token].concat();
     let mut last = 0;
     for (number, value) in options {
-        bytes.push((number - std::mem::replace(&mut last, *number)) << 4 | value.as_ref().len() as u8);
+        let length = value.as_ref().len() as u8;
+        bytes.push((number - std::mem::replace(&mut last, *number)) << 4 | length.min(13));
+        bytes.extend(length.checked_sub(13));
         bytes.extend(value.as_ref());
     }
     if !payload.is_empty() {

@@ -9,6 +9,7 @@ use super::GROUP;
 use super::device::{Delivery, Device, PATIENCE, Protocol, mqtt_connect, number_of};
 use crate::blocking::BlockingConnection;
 use crate::durable::{Cluster, Kind, Options, Setup, retry};
+use crate::histogram::Histogram;
 use crate::wire::{self, Packet, Version};
 use crate::{Fallible, process};
 
@@ -96,27 +97,40 @@ impl Gateway {
 pub(super) struct Subscriber(BlockingConnection);
 
 impl Subscriber {
-    /// Waits briefly for messages, and counts them by their numbers.
-    pub fn turn(&mut self, counts: &mut [u32]) -> io::Result<usize> {
-        let mut new = 0;
+    /// Waits briefly for messages, and counts them by their numbers. `on_first` gets the number of each new one.
+    pub fn turn(&mut self, counts: &mut [u32], mut on_first: impl FnMut(usize)) -> io::Result<()> {
         self.0.turn(|packet, _| {
             if let Packet::Publish { payload, .. } = packet
-                && let Some(count) = number_of(payload).and_then(|number| counts.get_mut(number as usize))
+                && let Some(number) = number_of(payload)
+                && let Some(count) = counts.get_mut(number as usize)
             {
-                new += usize::from(*count == 0);
                 *count += 1;
+                if *count == 1 {
+                    on_first(number as usize);
+                }
             }
-        })?;
-        Ok(new)
+        })
     }
 
-    fn await_all(&mut self, mut missing: usize, limit: Duration) -> io::Result<()> {
-        let (began, mut counts) = (Instant::now(), vec![0; missing]);
-        while missing > 0 && began.elapsed() < limit {
-            missing -= self.turn(&mut counts)?;
+    /// Returns the number and the time of arrival of each message.
+    fn await_all(&mut self, count: usize, limit: Duration) -> io::Result<Vec<(usize, Instant)>> {
+        let (began, mut counts, mut arrivals) = (Instant::now(), vec![0; count], Vec::with_capacity(count));
+        while arrivals.len() < count {
+            if began.elapsed() > limit {
+                return Err(io::Error::other(format!("{} messages are missing", count - arrivals.len())));
+            }
+            self.turn(&mut counts, |number| arrivals.push((number, Instant::now())))?;
         }
-        if missing == 0 { Ok(()) } else { Err(io::Error::other(format!("{missing} messages are missing"))) }
+        Ok(arrivals)
     }
+}
+
+/// The result of one round of single messages.
+pub(super) struct Sample {
+    /// The node's CPU time for one message.
+    pub cpu_micros: f64,
+    /// From the device to the subscriber.
+    pub latency: Histogram,
 }
 
 pub(super) struct Fleet {
@@ -149,23 +163,33 @@ impl Fleet {
         Ok(Fleet { devices, subscriber: Subscriber(subscriber), gateway })
     }
 
-    /// Sends single messages at an even rate, and waits for each answer and delivery. Returns the node's microseconds for one.
-    pub fn send(&mut self, delivery: Delivery, rate: u64, time: Duration) -> Fallible<f64> {
+    /// Sends single messages at an even rate, and waits for each answer and delivery.
+    pub fn send(&mut self, delivery: Delivery, rate: u64, time: Duration) -> Fallible<Sample> {
         let count = (time.as_secs_f64() * rate as f64) as usize;
+        let mut latency = Histogram::default();
         let before = process::cpu(self.gateway.pid())?;
         thread::scope(|scope| -> Fallible<()> {
             let received = scope.spawn(|| self.subscriber.await_all(count, time + PATIENCE));
-            send_evenly(&mut self.devices, delivery, count, time)?;
-            Ok(received.join().map_err(|_| "the subscriber has failed")??)
+            let sent_at = send_evenly(&mut self.devices, delivery, count, time)?;
+            for (number, at) in received.join().map_err(|_| "the subscriber has failed")?? {
+                latency.record((at - sent_at[number]).as_nanos() as u64);
+            }
+            Ok(())
         })
         .map_err(|why| format!("{}: {why}", self.gateway.protocol.name()))?;
-        Ok((process::cpu(self.gateway.pid())? - before).as_secs_f64() * 1e6 / count as f64)
+        let cpu_micros = (process::cpu(self.gateway.pid())? - before).as_secs_f64() * 1e6 / count as f64;
+        Ok(Sample { cpu_micros, latency })
     }
 }
 
-/// A device reads its answer only before its next message, so no answer wakes this thread.
-fn send_evenly(devices: &mut [Device], delivery: Delivery, count: usize, time: Duration) -> Fallible<()> {
-    let (began, fleet) = (Instant::now(), devices.len());
+/// Returns the time of each message. A device reads its answer only before its next message, so no answer wakes this thread.
+fn send_evenly(
+    devices: &mut [Device],
+    delivery: Delivery,
+    count: usize,
+    time: Duration,
+) -> Fallible<Vec<Instant>> {
+    let (began, fleet, mut sent_at) = (Instant::now(), devices.len(), Vec::with_capacity(count));
     for number in 0..count + fleet {
         // A prime step keeps neighbours in memory from following one another.
         let device = &mut devices[number * 7_919 % fleet];
@@ -180,8 +204,9 @@ fn send_evenly(devices: &mut [Device], delivery: Delivery, count: usize, time: D
             while began.elapsed() < time.mul_f64(number as f64 / count as f64) {
                 thread::yield_now();
             }
+            sent_at.push(Instant::now());
             device.socket.send(&message)?;
         }
     }
-    Ok(())
+    Ok(sent_at)
 }

@@ -61,7 +61,7 @@ fn send_all(fleet: &mut Fleet, count: usize) -> Fallible<Vec<u32>> {
         for (_, at, datagram) in delayed.extract_if(.., |(due, ..)| *due <= now) {
             fleet.devices[at].socket.send(&datagram)?;
         }
-        received += fleet.subscriber.turn(&mut counts)?;
+        fleet.subscriber.turn(&mut counts, |_| received += 1)?;
     }
     if confirmed == count {
         Ok(counts)
