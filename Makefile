@@ -13,7 +13,7 @@ FUZZ = SECONDS=$(or $(SECONDS),60) $(if $(SEED),SEED=$(SEED)) $(if $(KEEP),KEEP=
 	-Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares) \
 	-Clink-arg=-Wl,--unresolved-symbols=ignore-all" $(CARGO) test --target host-tuple --profile fuzz --locked
 
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-rust test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -46,13 +46,29 @@ cluster: ## three nodes on this host, joined; sends a message across them
 cluster-stop: ## ends what `make cluster` started
 	@tools/cluster.sh stop
 
-test: ## every test: units, sockets, the release, real clients, several hosts, operator stories
+test: ## every test: units, sockets, the release, stored data, real clients, several hosts, operator stories
 	@tools/setup.sh test
 	@tools/test.sh all
+
+test-quick: ## units, scenarios and a short simulation; builds no program and starts no node
+	@tools/setup.sh build
+	@tools/test.sh quick
 
 test-rust: ## units and sockets only
 	@tools/setup.sh rust
 	@tools/test.sh rust
+
+test-scripts: ## all of `make test` but units and sockets
+	@tools/setup.sh scripts
+	@tools/test.sh scripts
+
+test-stored: ## opens the stored data of each release
+	@tools/setup.sh lab
+	@tools/test.sh stored
+
+test-upgrade: ## mixed clusters with the real program of the last release, or of FROM=0.2; ONLY="a b" picks some
+	@tools/setup.sh lab
+	@tools/test.sh upgrade $(ONLY)
 
 test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse and S3
 	@tools/setup.sh sinks
@@ -79,12 +95,12 @@ stories: ## the procedures of docs/guide on real nodes under traffic; ONLY="a b"
 	@tools/test.sh stories $(ONLY)
 
 check: ## format, lints, licences, advisories, layout; writes nothing
-	@tools/setup.sh check
+	@tools/setup.sh build
 	$(CARGO) fmt --all --check
 	$(CARGO) clippy --workspace --all-targets --locked -- -D warnings
+	@tools/setup.sh check
 	$(CARGO) deny --locked check licenses bans sources
 	@tools/advisories.sh
-	$(CARGO) test --locked -q -p flockmq-mqtt --test conformance
 	@tools/pages.sh check
 	git ls-files '*.py' | xargs pyflakes3
 	@tools/tidy.sh

@@ -19,11 +19,14 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 "$INSTALLATION/bin/emqx" init "$work/emqx" >/dev/null
 cp LICENSE deploy/NOTICES.txt CHANGELOG.md "$work/emqx/"
-archive() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git log -1 --format=%ct)" -C "$1" -cz "$2"; }
+# A development build is large, and only tests unpack it.
+level=6
+[[ $built != *development* ]] || level=1
+archive() { tar --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$(git log -1 --format=%ct)" -C "$1" -c "$2" | gzip -$level; }
 archive "$work" emqx >"$out/flockmq-$version-linux-$(uname -m).tar.gz"
 archive deploy/helm emqx >"$out/emqx-$version-chart.tgz"
 tools/packages.sh "$out" >/dev/null
 tools/image.sh "$out" >/dev/null
-gzip -f "$out"/flockmq-*.tar
+gzip -$level -f "$out"/flockmq-*.tar
 (cd "$out" && sha256sum -- * >SHA256SUMS)
 ls -lh "$out"

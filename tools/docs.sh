@@ -1,10 +1,6 @@
 #!/usr/bin/env bash
-# docs.sh [--check]: writes the generated reference pages. --check only tests that they are up to date.
+# Writes the generated reference pages. Without UPDATE the same unit tests fail if a page is stale.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
-if [[ ${1:-} == --check ]]; then
-	$CARGO test --quiet --locked --workspace --lib reference
-else
-	UPDATE=1 $CARGO test --quiet --locked --workspace --lib reference
-fi
+UPDATE=1 $CARGO test --quiet --locked --workspace --lib reference

@@ -26,8 +26,8 @@ target_dir() {
 	$CARGO metadata --no-deps --format-version 1 | sed -n 's/.*"target_directory":"\([^"]*\)".*/\1/p'
 }
 
-# build_bench : builds emqx_bench with the profile of the tests. Naming a test selects the libraries that the tests have built.
-build_bench() { $CARGO build --workspace --locked --bin emqx_bench --test allocations ${JOBS:+-j "$JOBS"}; }
+# build_bench OPTION... : builds emqx_bench with the profile of the tests. Naming a test selects the libraries that the tests have built.
+build_bench() { $CARGO build --workspace --locked --bin emqx_bench --test allocations "$@" ${JOBS:+-j "$JOBS"}; }
 
 # python_with_paho : prints a python3 that has paho-mqtt: the first one on the PATH, or Debian's.
 python_with_paho() {

@@ -6,11 +6,14 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
-read -r _ version _ < <("$INSTALLATION/bin/emqx" versions) || die "there is no program in $INSTALLATION: make release"
+read -r _ version built < <("$INSTALLATION/bin/emqx" versions) || die "there is no program in $INSTALLATION: make release"
 # A package has the same bytes each time it is made from a commit.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
 export SOURCE_DATE_EPOCH
 umask 022
+# A development build is large, and only tests install it.
+deb_options=() rpm_options=()
+[[ $built != *development* ]] || deb_options=(-Zgzip -z1) rpm_options=(--define "_binary_payload w1.gzdio")
 out=$(realpath -m "${1:-_rel/packages}")
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
@@ -78,7 +81,7 @@ deb() {
 	 operated like EMQ X 4.4, with the same commands, settings and ports.
 	T
 	(cd "$tree" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
-	dpkg-deb --root-owner-group --build "$tree" "$out/emqx_${version}_$arch.deb"
+	dpkg-deb "${deb_options[@]}" --root-owner-group --build "$tree" "$out/emqx_${version}_$arch.deb"
 	rm -r "$tree/DEBIAN"
 }
 
@@ -89,7 +92,7 @@ rpm() {
 	cp LICENSE "$doc/copyright"
 	rm "$doc/changelog.gz"
 	# Debian's rules want these links to be absolute.
-	rpmbuild -bb --quiet --define "_topdir $work" --define "version $version" --define "tree $tree" deploy/packages/emqx.spec \
+	rpmbuild -bb --quiet "${rpm_options[@]}" --define "_topdir $work" --define "version $version" --define "tree $tree" deploy/packages/emqx.spec \
 		2> >(grep -v "^warning: absolute symlink" >&2)
 	cp "$work"/RPMS/*/*.rpm "$out/"
 }

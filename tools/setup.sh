@@ -1,10 +1,13 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|test
+# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
+
+# One installation runs at a time: .ci/run has one in the background. The lock must not pass to the services that packages start.
+[[ ${1:-} == build || -n ${SETUP_HAS_LOCK:-} ]] || SETUP_HAS_LOCK=1 exec flock --close tools/setup.sh tools/setup.sh "$@"
 
 exec 3>&1 # for progress from within `quiet`
 
@@ -74,8 +77,13 @@ released() {
 
 deny() {
 	cargo deny --version >/dev/null 2>&1 && return 0
+	if command -v micromamba >/dev/null && (conda deny cargo-deny); then
+		mkdir -p "${CARGO_HOME:-$HOME/.cargo}/bin"
+		cp "$(target_dir)/deny/bin/cargo-deny" "${CARGO_HOME:-$HOME/.cargo}/bin/"
+		cargo deny --version >/dev/null 2>&1 && return 0
+	fi
 	say "installing cargo-deny (some minutes, once)"
-	quiet "cargo could not install cargo-deny" cargo install cargo-deny --locked
+	quiet "cargo could not install cargo-deny" cargo install cargo-deny --locked --force
 }
 
 clients() {
@@ -141,7 +149,7 @@ browser() {
 
 lab() {
 	local c
-	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl jq:jq socat:socat mkfs.ext4:e2fsprogs nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
+	for c in epmd:erlang-base etcd:etcd-server etcdctl:etcd-client curl:curl jq:jq socat:socat mkfs.ext4:e2fsprogs xz:xz-utils nft:nftables iptables:iptables unshare:util-linux pgrep:procps ping:iputils-ping openssl:openssl python3:python3 mosquitto_pub:mosquitto-clients; do
 		command -v "${c%%:*}" >/dev/null || apt "${c#*:}"
 	done
 	# Only the programs are needed, not the servers that the packages start.
@@ -277,6 +285,7 @@ bench)
 	;;
 install) lab; install ;;
 containers) containers ;;
+scripts) clients; browser; lab; install; postgres ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|test" ;;
+*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
 esac

@@ -1,146 +1,77 @@
 #!/usr/bin/env bash
 # Runs the tests. Each script under tests/ is one test: exit 0 passed, 77 skipped (its last line says why), else failed.
 #
-# Usage: tools/test.sh all|rust|sinks|install|containers|clients|lab|stories [NAME...]     NAME narrows the scripts: tests/lab/NAME.sh
-#        JOBS=n Rust tests and SCRIPTS=n scripts run at a time.
+# Usage: tools/test.sh all|quick|rust|sinks|scripts
+#        tools/test.sh install|stored|clients|lab|stories|upgrade|containers [NAME...]     NAME narrows: tests/lab/NAME.sh
+#        tools/test.sh renew     writes the times of the last run into the lines `# Takes:` of its scripts
+#
+# JOBS=n Rust tests and SCRIPTS=n scripts run at a time. LIMIT=n is the time limit of a script in seconds.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
-passed=0 failed=0 skipped=0 failures=()
+for part in stages test/{results,rust,queue}; do . "tools/$part.sh"; done
 TARGET_DIR=$(target_dir)
 export TARGET_DIR
 logs=$TARGET_DIR/test-logs
 mkdir -p "$logs"
-# The packages of the tests hold a large, unoptimised program.
-export DPKG_DEB_COMPRESSOR_LEVEL=1
 
-# run_one SCRIPT : runs a test and prints its result. Returns 0 if it passed, 77 if it was skipped.
-run_one() {
-	local name=${1#tests/} log rc=0 t=$SECONDS
-	log=$logs/${name//\//-}.log
-	timeout -k 30 "${LIMIT:-400}" "$1" >"$log" 2>&1 </dev/null || rc=$?
-	case $rc in
-	0) echo "PASS $name ($((SECONDS - t)) s)" ;;
-	77) echo "SKIP $name: $(tail -n 1 "$log")" ;;
-	*)
-		((rc == 124)) && echo "took longer than ${LIMIT:-400} s" >>"$log"
-		echo "FAIL $name ($((SECONDS - t)) s); repeat with: tools/test.sh ${name%%/*} $(basename "$name" .sh)"
-		tail -n 60 "$log" | sed 's/^/     | /'
-		# The logs of nodes may have pushed the cause out of the last lines.
-		grep -A 4 '^FAILED: ' "$log" | sed 's/^/     | /' || true
-		;;
-	esac
-	return $rc
+# prepare NAME CMD... : runs a stage without which no test can run.
+prepare() {
+	say "$1"
+	stage "$@" || { record FAIL "" "$1" "see above"; finish; }
 }
 
-# run_parallel N SCRIPT... : runs the tests, N at a time, and counts the results.
-run_parallel() {
-	local n=$1 f
-	shift
-	for f in "$@"; do
-		((${#running[@]} < n)) || await_one
-		run_one "$f" & running[$!]=$f
-	done
-	while ((${#running[@]})); do await_one; done
-}
+# Builds the programs that scripts run, with the libraries of the Rust tests.
+build_programs() { build_bench --bin emqx && tools/release.sh quick >/dev/null; }
 
-declare -A running=() # scripts by process id
-await_one() {
-	local pid rc=0
-	wait -n -p pid "${!running[@]}" || rc=$?
-	case $rc in
-	0) passed=$((passed + 1)) ;;
-	77) skipped=$((skipped + 1)) ;;
-	*) failed=$((failed + 1)); failures+=("${running[$pid]#tests/}") ;;
-	esac
-	unset "running[$pid]"
-}
-
-# Background jobs do not receive Ctrl-C, so their processes are ended here. Each test then cleans up.
-end() {
-	local pid
-	for pid in "${!running[@]}" ${building:-}; do pkill -P "$pid" || true; done
-	for pid in "${!running[@]}"; do wait "$pid" || true; done
-}
-trap end EXIT
-
-# tests OPTION... : runs the Rust tests with cargo-nextest, or with `cargo test` where it is not installed.
-tests() {
-	if cargo nextest --version >/dev/null 2>&1; then
-		cargo nextest run --workspace --locked "$@"
-	else
-		cargo test --workspace --locked --lib --bins --tests "$@"
-	fi
-}
-
-# rust OPTION... : runs the Rust tests, and counts them as one.
-rust() {
-	say "units and sockets"
-	# A Rust test that cannot run here adds a line to this file.
-	export SKIPPED_TESTS=$logs/skipped
-	: >"$SKIPPED_TESTS"
-	if tests --no-fail-fast ${JOBS:+-j "$JOBS"} "$@"; then passed=$((passed + 1)); else failed=$((failed + 1)); failures+=("units and sockets"); fi
-	cat "$SKIPPED_TESTS"
-	skipped=$((skipped + $(wc -l <"$SKIPPED_TESTS")))
-}
-
-# Builds the tests, and the program with them.
-build() {
-	say "building the tests"
-	# `rust` reports and counts the errors.
-	if tests --no-run; then export PROGRAM_IS_BUILT=1; fi
-}
-
-need_release() { [[ -n ${RELEASE_IS_NEW:-} ]] || { tools/release.sh quick >"$logs/release.log" 2>&1 || { tail -n 40 "$logs/release.log"; die "tools/release.sh quick failed"; }; RELEASE_IS_NEW=1; export PROGRAM_IS_BUILT=1; }; }
-
-released() { tools/released.sh "$1" >"$logs/released.log" 2>&1 || tail -n 3 "$logs/released.log"; }
-
-scripts() { # FOLDER NAME...
-	local folder=$1 f n=1 all=()
-	shift
-	need_release
-	if (($#)); then set -- "${@/#/tests/$folder/}"; set -- "${@/%/.sh}"; else set -- tests/"$folder"/*.sh; fi
-	for f in "$@"; do
-		# The second line of a test describes it. Scripts that are only sourced or called have no such line.
-		[[ $(sed -n 2p "$f") == "# Test: "* ]] && all+=("$f")
-	done
-	# The earlier releases for the tests of an upgrade are built here, because a test has a time limit.
-	[[ -z ${building:-} ]] || { wait "$building" || true; building=; }
-	[[ $folder != install ]] || released 66cae53
-	[[ ${all[*]} != *stories/upgrade.sh* && ${all[*]} != *containers/upgrade* ]] || released 9598d99
-	[[ ${all[*]} != *lab/chaos* && $folder != stories && $folder != containers ]] || build_bench >"$logs/bench.log" 2>&1 || { tail -n 40 "$logs/bench.log"; die "emqx_bench does not build"; }
-	# Hosts of the lab have separate networks, and their tests mostly wait, so several can run at once.
-	[[ $folder == clients ]] || n=${SCRIPTS:-2}
-	run_parallel $n "${all[@]}"
+# Earlier releases are built before the tests, which have a time limit.
+earlier_releases() {
+	[[ $what != upgrade ]] || prepare "release ${FROM:-before this one}" tools/released.sh ${FROM:+"$FROM"}
+	# These tests are skipped in a clone without its history.
+	[[ ${queue[*]} != *containers/upgrade* ]] || stage "release 9598d99" tools/released.sh 9598d99 || true
 }
 
 untracked() { git ls-files --others --exclude-standard 2>/dev/null || true; }
 
-what=${1:-all}
+# The Rust tests do not run if `targets` is empty.
+what=${1:-all} targets=() filter=()
 (($#)) && shift
-before=$(untracked)
 case $what in
-all)
-	build
-	# This build takes only the processor time that the tests leave.
-	{ chrt --idle --pid 0 $BASHPID; released 66cae53; released 9598d99; } & building=$!
-	rust
-	say "ways to install"; scripts install
-	say "real clients"; scripts clients
-	say "several hosts"; scripts lab
-	say "operator stories"; scripts stories
+all | scripts)
+	enqueue tests/{install,stored,clients,lab,stories}/*.sh
+	[[ $what == scripts ]] || targets=(--lib --bins --tests)
 	;;
-rust) rust ;;
-sinks) rust -- --include-ignored sinks:: ;;
-containers) LIMIT=${LIMIT:-1800} SCRIPTS=${SCRIPTS:-1} scripts containers "$@" ;;
-install | clients | lab | stories) scripts "$what" "$@" ;;
-*) die "usage: tools/test.sh all|rust|sinks|install|containers|clients|lab|stories [NAME...]" ;;
+rust) targets=(--lib --bins --tests) ;;
+quick) targets=(--lib) ;;
+sinks) targets=(--lib --bins --tests) filter=(-- --include-ignored sinks::) ;;
+install | stored | clients | lab | stories | upgrade | containers)
+	for name; do is_test "tests/$what/$name.sh" || die "there is no test tests/$what/$name.sh"; done
+	if (($#)); then set -- "${@/#/tests/$what/}"; enqueue "${@/%/.sh}"; else enqueue tests/"$what"/*.sh; fi
+	[[ $what != containers ]] || : "${LIMIT:=1800}" "${SCRIPTS:=1}"
+	;;
+renew) renew_durations; exit ;;
+*) die "usage: tools/test.sh all|quick|rust|sinks|scripts|renew, or install|stored|clients|lab|stories|upgrade|containers [NAME...]" ;;
 esac
-if [[ $(untracked) != "$before" ]]; then
-	echo "FAIL the tests left untracked files:"
-	diff <(echo "$before") <(untracked) || true
-	failed=$((failed + 1)); failures+=("untracked files")
+
+# A second Ctrl-C must not cut the clean-up short.
+trap 'trap "" INT TERM HUP PIPE; end_rust; end_scripts' EXIT
+trap 'exit 130' INT TERM HUP
+before=$(untracked)
+begin_results
+((${#targets[@]} == 0)) || prepare "building the tests" build_rust "${targets[@]}"
+if ((${#queue[@]})); then
+	export PROGRAM_IS_BUILT=1
+	prepare "building the programs" build_programs
+	earlier_releases
 fi
-((failed == 0)) || printf 'failed: %s\n' "${failures[@]}"
-echo "$passed passed, $failed failed, $skipped skipped"
-((failed == 0))
+
+say "running the tests; their logs are in $logs"
+((${#targets[@]} == 0)) || start_rust "${targets[@]}" "${filter[@]}"
+while rust_runs || scripts_remain; do
+	# Most scripts wait for timers, so two cores can run several.
+	if rust_runs; then advance_queue "${SCRIPTS:-4}"; else advance_queue "${SCRIPTS:-6}"; fi
+	sleep 0.2
+	collect_rust
+done
+[[ $(untracked) == "$before" ]] || record FAIL "" "untracked files" "$(diff <(echo "$before") <(untracked) || true)"
+finish

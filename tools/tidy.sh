@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks the layout: dependencies between crates, purity, module trees, file names, links, generated pages, untracked files.
+# Checks the layout: dependencies between crates, purity, module trees, file names, links, heads of tests, untracked files.
 # Writes nothing. Prints every fault, then fails.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -95,7 +95,9 @@ node tools/links.mjs || fault "links lead nowhere (listed above)"
 
 for f in $(git ls-files '*.sh' .ci/run); do bash -n "$f" || fault "$f does not parse"; done
 
-tools/docs.sh --check >/dev/null 2>&1 || fault "a reference page is stale: make docs (or the server does not build: tools/docs.sh --check)"
+for f in $(grep -l '^# Test: ' tests/*/*.sh); do
+	[[ $(sed -n 3p "$f") =~ ^'# Takes: '[0-9]+' s'$ ]] || fault "the third line of $f is not like \"# Takes: 40 s\""
+done
 
 while IFS= read -r f; do fault "untracked: $f (add it, or ignore it)"; done < <(git ls-files --others --exclude-standard)
 

@@ -5,6 +5,7 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . tools/lib.sh
 no_emqx_variables
+LINK_PROGRAM=1
 : "${TARGET_DIR:=$(target_dir)}"
 
 # ten_ports : sets `ports` to the first of ten free ports in a row. A lock reserves them until this script ends.

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: mosquitto_pub and mosquitto_sub, 3.1, 3.1.1 and 5, published on B and received on A.
+# Takes: 15 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 tmp=$(mktemp -d)

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: deploy/compose.yaml under Docker: new containers lose nothing, one by one with `memory` and all at once as shipped.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/engines.sh

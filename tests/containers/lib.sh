@@ -14,8 +14,7 @@ sandbox() {
 	trap end_sandbox EXIT
 	trap 'exit 130' INT TERM
 	mkdir -p "$DIR"/{logs,new,old} "$TARGET_DIR/images"
-	export CONTAINERS_STORAGE_CONF=$DIR/storage.conf
-	printf '[storage]\ndriver = "vfs"\ngraphroot = "%s"\nrunroot = "%s"\n' "$DIR/storage" "$DIR/storage-run" >"$CONTAINERS_STORAGE_CONF"
+	own_image_storage
 	build_image . new
 	if (($#)); then
 		git cat-file -e "$1^{commit}" 2>/dev/null || skip "this clone does not have the commit $1"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the chart with `local`, DNS discovery and its values for pods: a rolling restart, 3 → 5 → 1 pods and the end of all pods lose nothing.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 DOMAIN=corp.test

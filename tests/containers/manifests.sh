@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: deploy/kubernetes: an evacuated pod leaves the service and stays alive; a terminating pod keeps its name.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh

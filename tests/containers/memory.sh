@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the chart with sessions in memory: a rolling restart and 3 → 5 → 1 pods lose nothing; the cluster returns after all pods end.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh

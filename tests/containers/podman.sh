@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the image under Podman: health check, volumes, users, signals and exit status.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/engines.sh

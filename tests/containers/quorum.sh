@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the chart as shipped: a rolling restart, 3 → 5 → 1 pods and the end of all pods lose nothing under traffic.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the chart of release 9598d99 with its default values, which mean `memory`, is upgraded to `quorum` and rolled back.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh

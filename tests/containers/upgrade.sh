@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: chart and image of release 9598d99 with `quorum` are upgraded and rolled back under traffic; its image runs with today's chart.
+# Takes: 300 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 . tests/containers/chart.sh

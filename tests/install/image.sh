@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
 # Test: the container image runs as in an engine, for any user, with a read-only root and volumes of EMQ X 4.4; compose.yaml is a cluster.
+# Takes: 60 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3
 
-printf '[storage]\ndriver = "vfs"\ngraphroot = "%s"\nrunroot = "%s"\n' "$DIR/storage" "$DIR/storage-run" >"$DIR/storage.conf"
-archive=$(CONTAINERS_STORAGE_CONF=$DIR/storage.conf tools/image.sh "$DIR")
+own_image_storage
+archive=$(tools/image.sh "$DIR")
 mkdir -p "$DIR"/{image/root,empty,of-root}
 tar -xf "$archive" -C "$DIR/image"
 tar -xf "$DIR"/image/*.tar -C "$DIR/image/root"

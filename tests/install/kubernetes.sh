@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the Helm chart takes the values of EMQ X 4.4; its manifests are valid; pods restart, move, scale down and up without losing data.
+# Takes: 120 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 tools=$TARGET_DIR/kubernetes chart=deploy/helm/emqx

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: the Debian and Red Hat packages on hosts with and without systemd: install, upgrade, remove, and replace EMQ X 4.4.
+# Takes: 200 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 1
@@ -130,7 +131,7 @@ is_gone() {
 
 make_debian
 mkdir -p "$DIR"/{packages,s1}
-DPKG_DEB_COMPRESSOR_TYPE=gzip DPKG_DEB_COMPRESSOR_LEVEL=1 tools/packages.sh "$DIR/packages"
+tools/packages.sh "$DIR/packages"
 cd "$DIR/packages"
 mv *.deb new.deb; mv *.rpm new.rpm
 cd "$OLDPWD"

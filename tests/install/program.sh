@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: a program alone, one from the archive and one from `emqx init` run without further steps, and form a cluster.
+# Takes: 45 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
 lab 3
@@ -23,6 +24,7 @@ on s1 env EMQX_NODE_NAME=emqx@s1.emqx.io ./emqx start
 prints kept on s1 mosquitto_sub -i device -c -q 1 -t orders -C 1 -W 20
 
 echo "-- s2: the archive"
+own_image_storage
 tools/dist.sh "$DIR/dist" >"$DIR/said" || fail "tools/dist.sh: $(cat "$DIR/said")"
 (cd "$DIR/dist" && sha256sum --check --quiet SHA256SUMS)
 tar -xzf "$DIR"/dist/flockmq-*-linux-*.tar.gz -C "$DIR/s2" --strip-components 1

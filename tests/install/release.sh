@@ -1,12 +1,17 @@
 #!/usr/bin/env bash
 # Test: the release can be moved and copied; `make cluster` can be repeated; `make cluster-stop` leaves nothing running.
+# Takes: 15 s
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 . tools/lib.sh
 no_emqx_variables
 fail() { echo "FAILED: $*" >&2; exit 1; }
 dir=$(mktemp -d)
-end() { end_node "$dir/moved here"; tools/cluster.sh stop >/dev/null 2>&1 || true; rm -rf "$dir"; }
+# The commands run in a tree of links with a _rel of its own: other tests copy the installation, and the user may have a cluster.
+tree=$dir/tree
+mkdir "$tree"
+for entry in * .cargo; do [[ $entry == _rel ]] || ln -s "$PWD/$entry" "$tree/"; done
+end() { end_node "$dir/moved here"; "$tree/tools/cluster.sh" stop >/dev/null 2>&1 || true; rm -rf "$dir"; }
 trap end EXIT
 for d in bin etc data log; do [[ -d $INSTALLATION/$d ]] || fail "no $INSTALLATION/$d"; done
 [[ -z $(ldd $INSTALLATION/bin/emqx | grep -vE 'linux-vdso|libc\.|libm\.|libgcc_s|libpthread|libdl|librt|ld-linux') ]] || fail "it needs more than libc: $(ldd $INSTALLATION/bin/emqx)"
@@ -21,6 +26,9 @@ mv "$dir/made" "$dir/moved here"
 rss() { awk '/VmRSS/{print $2}' "/proc/$1/status"; }
 
 echo "-- make cluster, twice"
+CARGO_TARGET_DIR=$(target_dir)
+export CARGO_TARGET_DIR PROGRAM_IS_BUILT=1 INSTALLATION=_rel/quick/emqx
+cd "$tree"
 for i in 1 2; do
 	make cluster >"$dir/said" 2>&1 || { cat "$dir/said"; fail "make cluster"; }
 	grep -qxF "Cluster status: [{running_nodes,['emqx1@127.0.0.1','emqx2@127.0.0.1','emqx3@127.0.0.1']}]" "$dir/said" || { cat "$dir/said"; fail "no status"; }
@@ -33,11 +41,9 @@ for n in 1 2 3; do
 done
 echo "-- a release does not touch a node's data or what was edited"
 retained=$(_rel/cluster/2/bin/emqx_ctl cluster status)
-# Other tests copy this file meanwhile, so it has to stay valid.
 echo "%% edited" >>$INSTALLATION/etc/acl.conf
 tools/release.sh quick >/dev/null
 grep -q "%% edited" $INSTALLATION/etc/acl.conf || fail "an edited file was overwritten"
-sed -i "/%% edited/d" $INSTALLATION/etc/acl.conf
 [[ $(_rel/cluster/2/bin/emqx_ctl cluster status) == "$retained" ]] || fail "the cluster changed"
 
 echo "-- make cluster-stop"

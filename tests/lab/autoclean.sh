@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: a member that stays down is removed after cluster.autoclean, not earlier, and can come back with its data.
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 3

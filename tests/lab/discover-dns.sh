@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: discovery by a real DNS server: A, AAAA and SRV records, changes at run time, a missing name, no answer, a truncated answer.
+# Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 command -v named >/dev/null || [[ -x /usr/sbin/named ]] || skip "needs the program named"

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: a cluster heals within 3 s: splits in two, three and five, one-way and partial cuts, flapping, a cut longer than autoclean.
+# Takes: 70 s
 #
 # ROUNDS=20 repeats each shape 20 times. Each result is printed as `heal SHAPE MILLISECONDS`.
 set -euo pipefail

@@ -5,6 +5,7 @@
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 . tools/lib.sh
 no_emqx_variables
+LINK_PROGRAM=1
 : "${TARGET_DIR:=$(target_dir)}"
 export LAB=fmq$$
 NET=tests/lab/net.sh
@@ -37,6 +38,12 @@ end_lab() {
 	$NET down >/dev/null 2>&1 || true
 	rm -rf "$DIR"
 	return $rc
+}
+
+# own_image_storage : buildah and podman keep their images in the directory of this test, apart from those of the user.
+own_image_storage() {
+	export CONTAINERS_STORAGE_CONF=$DIR/storage.conf
+	printf '[storage]\ndriver = "vfs"\ngraphroot = "%s"\nrunroot = "%s"\n' "$DIR/storage" "$DIR/storage-run" >"$CONTAINERS_STORAGE_CONF"
 }
 
 # node HOST NAME KEY=VALUE... : creates the host's node, with this name and these settings.

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: as shipped, both sides of a split of two nodes take messages, and all of them arrive after the merge.
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 2

@@ -2,7 +2,6 @@
 . "$(dirname "${BASH_SOURCE[0]}")/../lab/lib.sh"
 for part in lab/chaos/{clients,disks,nodes} stories/signals; do . "tests/$part.sh"; done
 : "${SEED:=1}" "${DURABILITY:=quorum}" "${RATE:=60}" "${REPLICAS:=3}"
-LINK_PROGRAM=1
 # The threads for argon2id have a low priority, so on a busy machine a login would time out.
 export EMQX_AUTH__MNESIA__NEW_PASSWORDS=sha256
 

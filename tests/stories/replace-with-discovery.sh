@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Test: machines with empty disks find their cluster, and acknowledge nothing while their seeds are out of reach.
+# Takes: 35 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 story 3

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Test: a cluster of release 66cae53 takes the steps of docs/guide/upgrade.md node by node, and back, and keeps its data.
+# Test: a cluster of an earlier release takes the steps of docs/guide/upgrade.md node by node, and back, and keeps its data.
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
-git cat-file -e '66cae53^{commit}' 2>/dev/null || skip "this clone does not have the commit 66cae53"
-old=$(tools/released.sh 66cae53)
+. tests/upgrade/lib.sh
 lab 2
 steps=$(awk '$0 == "```sh" {on = 1; next} $0 == "```" {on = 0} on' docs/guide/upgrade.md)
 [[ $steps == *"cluster status"* ]] || fail "docs/guide/upgrade.md has no steps"
@@ -29,7 +29,6 @@ has_all() {
 	done
 	echo "ok: $1"
 }
-new=$(realpath "$INSTALLATION")
 to s1 "$new"
 has_all "one node is new"
 retain s1 kept/second two
@@ -41,6 +40,7 @@ prints ok ctl s1 acl add _all 'plant/#' pub deny qos2
 prints ok ctl s1 acl add _all later pub deny
 until_ok 5 has_right s2 later || fail "the old node lacks a right of the new one"
 says "Not authorized" publish s1 2
+is_before 0.2 || says "Not authorized" publish s2 2
 prints "" publish s2 1
 
 to s2 "$new"

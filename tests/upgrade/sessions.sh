@@ -1,13 +1,15 @@
 #!/usr/bin/env bash
-# Test: sessions are in memory while a node of release 66cae53 is a member, and survive their node when all are upgraded.
+# Test: sessions are in memory while a node of an earlier release has them there, and survive their node when all are upgraded.
+# Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
-git cat-file -e '66cae53^{commit}' 2>/dev/null || skip "this clone does not have the commit 66cae53"
-old=$(tools/released.sh 66cae53)
-new=$(realpath "$INSTALLATION")
+. tests/upgrade/lib.sh
 lab 3
 
-for h in s1 s2 s3; do INSTALLATION=$old node $h "emqx@$h.emqx.io"; start $h; done
+# Releases 0.1 and 0.2 ship with sessions in memory.
+settings=()
+is_before 0.3 || settings=(mqtt.session_durability=memory)
+for h in s1 s2 s3; do INSTALLATION=$old node $h "emqx@$h.emqx.io" "${settings[@]}"; start $h; done
 for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
 whole=$(status emqx@s1.emqx.io emqx@s2.emqx.io emqx@s3.emqx.io)
 

@@ -1,0 +1,71 @@
+# Runs the Rust tests for tools/test.sh in the background: with cargo-nextest, or with `cargo test` where that is not installed.
+
+if $CARGO nextest --version >/dev/null 2>&1; then
+	has_nextest=true
+	rust_tests=($CARGO nextest run --workspace --locked)
+	rust_options=(--color never --status-level pass --failure-output final ${JOBS:+-j "$JOBS"})
+else
+	has_nextest=false
+	rust_tests=($CARGO test --workspace --locked)
+	rust_options=(--color never)
+	[[ -z ${JOBS:-} ]] || export RUST_TEST_THREADS=$JOBS
+fi
+rust_pid='' rust_began='' progress_pid=''
+
+# build_rust TARGET...
+build_rust() { "${rust_tests[@]}" --no-run "$@"; }
+
+# start_rust ARGUMENT...
+start_rust() {
+	# A Rust test that cannot run here adds a line to this file.
+	export SKIPPED_TESTS=$logs/skipped
+	: >"$SKIPPED_TESTS"
+	: >"$logs/rust.log"
+	setsid "${rust_tests[@]}" --no-fail-fast "${rust_options[@]}" "$@" >>"$logs/rust.log" 2>&1 </dev/null &
+	rust_pid=$! rust_began=$SECONDS
+	# Failures and each 200th test appear among the results of the scripts.
+	tail -n +1 -f -s 0.2 --pid "$rust_pid" "$logs/rust.log" | sed -nuE '/^ +Summary \[/,$d
+		s/^ +PASS \[[^]]*\] \( *([0-9]*[02468]00)\/([0-9]+)\).*/     \1 of \2 Rust tests have run/p
+		s/^ +(FAIL|TIMEOUT|SIG[A-Z]+) \[[^]]*\] (\([^)]*\) )?/FAIL /p
+		/^test result: |^test .* FAILED$/p' &
+	progress_pid=$!
+}
+
+rust_runs() { [[ -n $rust_pid ]]; }
+
+# collect_rust : records the results if the tests have ended.
+collect_rust() {
+	local rc=0 log=$logs/rust.log results
+	rust_runs && ! kill -0 "$rust_pid" 2>/dev/null || return 0
+	wait "$rust_pid" || rc=$?
+	wait "$progress_pid" || true
+	rust_pid=
+	note_stage "Rust tests" "$rust_began"
+	cat "$SKIPPED_TESTS"
+	sed -E 's/^SKIP ([^ ]*): .*/SKIP\t\t\1/' "$SKIPPED_TESTS" | sort -u >>"$logs/times"
+	results=$(nextest_results "$log")
+	[[ -z $results ]] || echo "$results" >>"$logs/times"
+	if ((rc == 0)); then
+		$has_nextest || record PASS "" "Rust tests"
+		echo "PASS Rust tests ($((SECONDS - rust_began)) s)"
+	else
+		grep -q ^FAIL <<<"$results" || record FAIL "" "Rust tests"
+		explain "Rust tests; the log is $log" "$(sed -nE '/^ +Summary \[/,$p; /^failures:$/,/^test result: /p' "$log" | grep . || tail -n 60 "$log")"
+	fi
+}
+
+# nextest_results LOG : prints the lines for test-logs/times. A test that has skipped itself does not count as passed.
+nextest_results() {
+	sed -nE '/^ +Summary \[/q
+		s/^ +(PASS|LEAK) \[ *([0-9.]+)s\] (\([^)]*\) )?/PASS\t\2\t/p
+		s/^ +(FAIL|TIMEOUT|SIG[A-Z]+|ABORT|[A-Z]+ ?[-+] ?[A-Z]+) \[ *([0-9.]+)s\] (\([^)]*\) )?/FAIL\t\2\t/p' "$1" |
+		awk -v file="$SKIPPED_TESTS" 'BEGIN {while ((getline <file) > 0) skipped[$2]} $1 == "FAIL" || !(($NF ":") in skipped)'
+}
+
+# end_rust : ends the tests, and the nodes and servers that they have started.
+end_rust() {
+	rust_runs || return 0
+	kill -TERM -- "-$rust_pid" 2>/dev/null || true
+	wait "$rust_pid" || true
+	pkill -TERM -s "$rust_pid" || true
+}
