@@ -1,0 +1,255 @@
+//! The driver of one shard. It records the effects, and the harness carries them out.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
+
+use cluster::Stamp;
+use mqtt::session::OutputBuffer;
+use mqtt::{Epoch, Message, MessageRef, Now};
+
+use crate::client::ConnId;
+use crate::delayed::{self, Key};
+use crate::drops::DropReason;
+use crate::effects::{Effects, Extent, InterestChange, Passing, Pressure, Ticket, Wait};
+use crate::event::{Cause, Event};
+use crate::holders::HolderChange;
+use crate::retained::{Retained, Search};
+use crate::routes::{Destination, Interest};
+
+pub struct Driver {
+    pub interest: Interest,
+    pub outs: BTreeMap<ConnId, OutputBuffer>,
+    /// Connections whose output may have grown.
+    pub(super) written: BTreeSet<ConnId>,
+    /// Connections whose output waits for the session log.
+    pub(super) unstored: BTreeSet<ConnId>,
+    pub closed: Vec<(ConnId, Cause)>,
+    pub paused: Vec<ConnId>,
+    /// Connections from which only one kind of packets is read.
+    pub(super) held_back: BTreeMap<ConnId, Passing>,
+    /// Connections from which the driver does not read.
+    pub unread: Vec<ConnId>,
+    pub forwards: VecDeque<(Destination, Vec<u8>)>,
+    pub handoffs: VecDeque<(Destination, Vec<u8>)>,
+    pub claims: VecDeque<(String, Option<Stamp>)>,
+    /// Requests for exclusive filters, and released ones.
+    pub(super) exclusive: VecDeque<ExclusiveEffect>,
+    pub tickets: VecDeque<(Extent, Ticket)>,
+    pub stored: VecDeque<Ticket>,
+    pub retained: Retained,
+    /// Writes of retained messages that other shards have not got.
+    pub(super) retained_writes: Vec<(Message, Stamp)>,
+    pub disk: Wait,
+    /// While this is set, nothing reaches the disk, and the tickets that wait for the session log collect here.
+    pub unsynced: Option<Vec<Ticket>>,
+    pub takes_offers: bool,
+    pub pressure: Pressure,
+    /// Delayed messages with their keys, and their maximum number.
+    pub delayed: Vec<(Key, Message)>,
+    pub delayed_max: usize,
+    pub routes: Wait,
+    pub interest_changes: Vec<String>,
+    pub(super) holder_changes: Vec<HolderChange>,
+    pub dropped: Vec<(Destination, DropReason, u64)>,
+    pub events: Vec<String>,
+    /// The events that `selection` wants: kind or drop reason, client, payload.
+    pub selected: Vec<String>,
+    pub selection: crate::Selection,
+    pub epoch: u64,
+    pub stamps: u64,
+    pub node: u64,
+}
+
+impl Driver {
+    pub(super) fn new(node: usize, interest: Interest) -> Driver {
+        Driver {
+            interest,
+            outs: BTreeMap::new(),
+            written: BTreeSet::new(),
+            unstored: BTreeSet::new(),
+            held_back: BTreeMap::new(),
+            retained_writes: Vec::new(),
+            closed: Vec::new(),
+            paused: Vec::new(),
+            unread: Vec::new(),
+            forwards: VecDeque::new(),
+            handoffs: VecDeque::new(),
+            claims: VecDeque::new(),
+            exclusive: VecDeque::new(),
+            tickets: VecDeque::new(),
+            stored: VecDeque::new(),
+            retained: Retained::default(),
+            disk: Wait::Over,
+            unsynced: None,
+            takes_offers: true,
+            pressure: Pressure::None,
+            delayed: Vec::new(),
+            delayed_max: 2,
+            routes: Wait::Later,
+            interest_changes: Vec::new(),
+            holder_changes: Vec::new(),
+            dropped: Vec::new(),
+            events: Vec::new(),
+            selected: Vec::new(),
+            selection: Default::default(),
+            epoch: 1_000_000,
+            stamps: 0,
+            node: node as u64,
+        }
+    }
+}
+
+/// The only observer is [`Driver::selection`], which changes and publishes nothing. So the calls for observers keep their defaults.
+impl Effects for Driver {
+    fn epoch(&self) -> Epoch {
+        Epoch(self.epoch)
+    }
+
+    fn interest(&self) -> &Interest {
+        &self.interest
+    }
+
+    fn out(&mut self, conn: ConnId) -> &mut OutputBuffer {
+        self.written.insert(conn);
+        self.outs.entry(conn).or_default()
+    }
+
+    fn close(&mut self, conn: ConnId, cause: Cause) {
+        assert!(!self.closed.iter().any(|(c, _)| *c == conn), "a connection is closed once");
+        self.closed.push((conn, cause));
+        self.resume(conn);
+    }
+
+    fn pause(&mut self, conn: ConnId) {
+        self.paused.push(conn);
+    }
+
+    fn hold_back(&mut self, conn: ConnId, but: Passing) {
+        self.held_back.insert(conn, but);
+    }
+
+    /// Clients get their output only when all machines have the routes.
+    fn hold_until_routed(&mut self, _: ConnId) {}
+
+    fn hold_until_stored(&mut self, conn: ConnId) {
+        self.unstored.insert(conn);
+    }
+
+    fn resume(&mut self, conn: ConnId) {
+        self.held_back.remove(&conn);
+        self.paused.retain(|c| *c != conn);
+    }
+
+    fn is_read(&self, conn: ConnId, _: Now) -> bool {
+        !self.unread.contains(&conn) && !self.paused.contains(&conn) && !self.held_back.contains_key(&conn)
+    }
+
+    fn forward(&mut self, destination: Destination, frame: [&[u8]; 2]) {
+        self.forwards.push_back((destination, frame.concat()));
+    }
+
+    fn dropped_for(&mut self, peer: Destination, reason: DropReason, count: u64) {
+        self.dropped.push((peer, reason, count));
+    }
+
+    fn holders_changed(&mut self, change: HolderChange) {
+        self.holder_changes.push(change);
+    }
+
+    fn interest_changed(&mut self, change: InterestChange<'_>) {
+        self.interest_changes.push(format!("{change:?}"));
+    }
+
+    fn routes(&mut self, extent: Extent, ticket: Ticket) -> Wait {
+        if extent == Extent::Node && self.routes == Wait::Over {
+            return Wait::Over;
+        }
+        self.tickets.push_back((extent, ticket));
+        Wait::Later
+    }
+
+    fn sessions_stored(&mut self, ticket: Ticket) -> Wait {
+        let Some(tickets) = &mut self.unsynced else { return Wait::Over };
+        tickets.push(ticket);
+        Wait::Later
+    }
+
+    fn pressure(&self) -> Pressure {
+        self.pressure
+    }
+
+    fn takes_offer(&self, _: u64) -> bool {
+        self.takes_offers
+    }
+
+    fn claim(&mut self, client: &Arc<str>, stamp: Option<Stamp>) {
+        self.claims.push_back((client.to_string(), stamp));
+    }
+
+    fn ask_exclusive(&mut self, client: &Arc<str>, filters: &[Arc<str>], ticket: Ticket) {
+        self.exclusive.push_back(ExclusiveEffect::Ask(Arc::clone(client), filters.to_vec(), ticket));
+    }
+
+    fn give_back(&mut self, filter: &str, ticket: Ticket) {
+        self.exclusive.push_back(ExclusiveEffect::GiveBack(filter.to_owned(), ticket));
+    }
+
+    fn stamp(&mut self) -> Stamp {
+        self.stamps += 1;
+        Stamp { time: (self.epoch << 16) + self.stamps, node: self.node }
+    }
+
+    fn send_handoff(&mut self, peer: Destination, client: &str, bytes: &[u8]) {
+        assert_eq!(crate::handoff_client_id(bytes), Some(client));
+        self.handoffs.push_back((peer, bytes.to_vec()));
+    }
+
+    fn retain(&mut self, message: &Message, ticket: Ticket) -> (Wait, Option<Stamp>) {
+        let stamp = self.stamp();
+        let Ok(stamp) = self.retained.write(message, stamp) else { return (Wait::Over, None) };
+        self.retained_writes.push((message.clone(), stamp));
+        if self.disk == Wait::Later {
+            self.stored.push_back(ticket);
+        }
+        (self.disk, Some(stamp))
+    }
+
+    fn retained_by_peer(&mut self, message: &Message, stamp: Stamp) {
+        self.retained.put(message, stamp);
+    }
+
+    fn delay(&mut self, message: &MessageRef<'_>, due: Epoch, stamp: Stamp, ticket: Ticket) -> bool {
+        let has_capacity = self.delayed.len() < self.delayed_max;
+        if has_capacity {
+            self.delayed.push((delayed::key(due, stamp), message.to_message()));
+            self.stored.push_back(ticket);
+        }
+        has_capacity
+    }
+
+    fn retained(&mut self, search: &mut Search<'_>, into: &mut Vec<Message>) -> bool {
+        self.retained.matches(search, self.epoch, into)
+    }
+
+    fn event(&mut self, event: Event<'_>) {
+        self.events.push(format!("{event:?}"));
+        let (client, message) = event.about();
+        for _ in self.selection.observers(event.kind(), client, message) {
+            let what = match event {
+                Event::Dropped { reason, .. } => format!("{reason:?}"),
+                Event::Session { change, .. } => format!("{change:?}"),
+                Event::Connack { reason, .. } => reason.name().to_owned(),
+                Event::AclChecked { is_cached: true, .. } => "Cached".to_owned(),
+                Event::Delivered { sent, .. } if sent.is_dup => "Repeated".to_owned(),
+                _ => format!("{:?}", event.kind()),
+            };
+            let payload = message.map_or("-".into(), |message| String::from_utf8_lossy(message.payload));
+            self.selected.push(format!("{what} {} {payload}", client.map_or("-", |client| client.client_id)));
+        }
+    }
+}
+
+pub(super) enum ExclusiveEffect {
+    Ask(Arc<str>, Vec<Arc<str>>, Ticket),
+    GiveBack(String, Ticket),
+}

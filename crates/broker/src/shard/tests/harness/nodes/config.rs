@@ -1,0 +1,72 @@
+//! The settings of a node in a story.
+
+use std::sync::Arc;
+
+use ::config::{SessionDurability, Zone};
+
+use crate::settings::Settings;
+
+#[derive(Clone)]
+pub struct Config {
+    /// The zone of all clients that name no other one.
+    pub zone: Zone,
+    pub settings: Settings,
+    /// `node.shards`. It is the same for all nodes, and does not change.
+    pub shards: u16,
+    /// `mqtt.session_replicas`.
+    pub voters: usize,
+    /// `mqtt.session_alone_after`.
+    pub alone_after_ms: Option<u64>,
+    /// `mqtt.session_move_rate`.
+    pub move_rate: Option<u64>,
+    /// `node.stop_will_delay`.
+    pub stop_will_delay_secs: u32,
+    /// See [`consensus::Setup::log_bytes`]. A small value brings checkpoints and snapshots after few messages.
+    pub log_bytes: u64,
+    /// Decides elections and random strategies. The variable `SEED` sets it, and a story has to hold for any value.
+    pub seed: u64,
+}
+
+impl Config {
+    /// The values of `release/etc/emqx.conf`, with two shards and delayed messages.
+    pub(super) fn shipped() -> Config {
+        let zone = Zone {
+            name: "external".into(),
+            session_durability: SessionDurability::Quorum,
+            enable_ban: true,
+            ignore_loop_deliver: false,
+            max_inflight: Some(32),
+            max_awaiting_rel: Some(100),
+            max_mqueue_len: None,
+            max_mqueue_bytes: Some(1 << 30),
+            ..Zone::default()
+        };
+        Config {
+            zone,
+            settings: Settings { delayed: true, ..Settings::default() },
+            shards: 2,
+            voters: 3,
+            alone_after_ms: Some(10_000),
+            move_rate: Some(100 << 20),
+            stop_will_delay_secs: 10,
+            log_bytes: 32 << 20,
+            seed: std::env::var("SEED").map_or(0, |seed| seed.parse::<u64>().expect("a number") << 20),
+        }
+    }
+
+    /// Keeps sessions as EMQ X 4.4 does.
+    pub fn in_memory(&mut self) {
+        self.zone.session_durability = SessionDurability::Memory;
+        (self.zone.max_mqueue_len, self.zone.max_mqueue_bytes, self.alone_after_ms) =
+            (Some(1_000), None, None);
+    }
+
+    pub(super) fn is_quorum(&self) -> bool {
+        self.zone.session_durability == SessionDurability::Quorum
+    }
+
+    pub(super) fn of_shards(&self) -> Settings {
+        let zones = [(String::new(), Arc::new(self.zone.clone()))].into();
+        Settings { replicates: self.is_quorum(), zones, ..self.settings.clone() }
+    }
+}

@@ -1,0 +1,270 @@
+//! A node as a story uses it: its clients, its faults, and the commands of an operator.
+
+use consensus::{Event, NodeKey, Role};
+use mqtt::Now;
+
+use super::client::{Client, Connect};
+use super::config::Config;
+use super::host::{Host, Phase};
+use super::journal::Journal;
+use super::world::SharedWorld;
+use crate::replicated::ReplicaMetrics;
+use crate::stats::Stats;
+use crate::{ClientInfo, DropReason};
+
+pub struct Node {
+    world: SharedWorld,
+    pub(super) number: usize,
+}
+
+/// The contents of a disk at some moment, as a snapshot of its volume has them.
+pub struct Backup(Journal);
+
+/// Clients.
+impl Node {
+    pub(super) fn new(world: SharedWorld, number: usize) -> Node {
+        Node { world, number }
+    }
+
+    /// Begins a CONNECT of MQTT 5.0 with a clean start.
+    pub fn connect(&self, id: &str) -> Connect {
+        Connect::new(self.world.clone(), self.number, id, self.config().zone)
+    }
+
+    /// Connects with a clean session.
+    #[track_caller]
+    pub fn client(&self, id: &str) -> Client {
+        self.connect(id).open()
+    }
+
+    /// Lets time pass until a condition holds.
+    #[track_caller]
+    pub fn until(&self, what: &str, holds: impl FnMut() -> bool) {
+        self.world.until(what, holds);
+    }
+}
+
+/// Its process.
+impl Node {
+    /// Starts it, and waits until it admits clients.
+    #[track_caller]
+    pub fn start(&self) -> &Node {
+        self.world.change(|world| world.start(self.number));
+        self.is_ready();
+        self
+    }
+
+    #[track_caller]
+    pub(super) fn is_ready(&self) {
+        self.until("the node admits clients", || {
+            self.host(|host| host.admits_clients(self.world.borrow().now()))
+        });
+    }
+
+    /// Stops it in good order.
+    #[track_caller]
+    pub fn stop(&self) {
+        self.world.change(|world| world.begin_stop(self.number));
+        self.until("the node has stopped", || !self.runs());
+    }
+
+    /// Ends it as `kill -9` does.
+    pub fn kill(&self) {
+        self.world.change(|world| world.kill(self.number));
+    }
+
+    /// Ends it, and loses the records that are not synced.
+    pub fn cut_power(&self) {
+        self.kill();
+        self.change(|host| host.disk.journal.lose_unsynced());
+    }
+
+    /// Gives it no turns until [`Node::thaw`], as SIGSTOP does.
+    pub fn freeze(&self) {
+        self.change(|host| host.is_frozen = true);
+    }
+
+    pub fn thaw(&self) {
+        self.change(|host| host.is_frozen = false);
+    }
+
+    pub fn runs(&self) -> bool {
+        self.host(|host| host.phase != Phase::Down)
+    }
+
+    /// Changes the settings of its next process.
+    pub fn configure(&self, set: impl FnOnce(&mut Config)) {
+        self.change(|host| set(&mut host.next_config));
+    }
+
+    pub fn config(&self) -> Config {
+        self.host(|host| host.config.clone())
+    }
+
+    pub fn set_clock_ahead(&self, ms: u64) {
+        self.change(|host| host.clock_ahead_ms = ms);
+    }
+
+    /// Makes its memory short from so many bytes for the addresses of queued messages on.
+    pub fn limit_memory(&self, bytes: u64) {
+        self.change(|host| host.backlog_max = Some(bytes));
+    }
+
+    fn host<T>(&self, read: impl FnOnce(&Host) -> T) -> T {
+        read(&self.world.borrow().hosts[self.number])
+    }
+
+    fn change<T>(&self, change: impl FnOnce(&mut Host) -> T) -> T {
+        self.world.change(|world| change(&mut world.hosts[self.number]))
+    }
+}
+
+/// Its disk.
+impl Node {
+    /// Sets the time of each sync.
+    pub fn slow_syncs(&self, ms: u64) {
+        self.change(|host| host.disk.sync_ms = ms);
+    }
+
+    /// Lets no sync end until [`Node::release_syncs`].
+    pub fn hold_syncs(&self) {
+        self.change(|host| host.disk.is_held = true);
+    }
+
+    pub fn release_syncs(&self) {
+        self.change(|host| host.disk.is_held = false);
+    }
+
+    /// Sets the size of the disk, of which a tenth stays free.
+    pub fn limit_disk(&self, bytes: u64) {
+        self.change(|host| host.disk.size = Some(bytes));
+    }
+
+    pub fn journal_has(&self, text: &str) -> bool {
+        self.host(|host| host.disk.journal.find(text).is_some())
+    }
+
+    /// Changes a bit of the first copy of a text in the journal.
+    pub fn damage(&self, text: &str) {
+        let address = self.host(|host| host.disk.journal.find(text)).expect("the journal has the text");
+        self.change(|host| host.disk.journal.damage(address));
+    }
+
+    pub fn back_up(&self) -> Backup {
+        Backup(self.host(|host| host.disk.journal.clone()))
+    }
+
+    /// Replaces the journal of a node that is down.
+    pub fn restore(&self, Backup(journal): Backup) {
+        assert!(!self.runs());
+        self.change(|host| host.disk.journal = journal);
+    }
+
+    pub fn remove_journal(&self) {
+        self.restore(Backup(Journal::default()));
+    }
+
+    /// True while a former journal waits for its import.
+    pub fn has_import(&self) -> bool {
+        self.host(|host| !host.disk.set_aside.is_empty())
+    }
+}
+
+/// Its membership.
+impl Node {
+    /// Joins the cluster of another node, and brings its replicated sessions.
+    #[track_caller]
+    pub fn join(&self, other: &Node) {
+        let cluster = other.host(|host| host.cluster);
+        self.world.change(|world| world.change_cluster(self.number, Some(cluster)));
+        self.is_ready();
+    }
+
+    /// Leaves its cluster, and goes on as an empty single node.
+    #[track_caller]
+    pub fn leave(&self) {
+        self.until("the others can do without it", || {
+            self.world.change(|world| world.is_dispensable(self.number))
+        });
+        self.world.change(|world| world.change_cluster(self.number, None));
+        self.is_ready();
+    }
+
+    /// Removes a node that is down from its cluster for good, as `cluster force-leave` does.
+    pub fn force_out(&self) {
+        self.remove_journal();
+        self.world.change(|world| world.expel(self.number, None));
+    }
+
+    /// Removes it from the members until it returns, as `cluster.autoclean` does.
+    pub fn clean_away(&self) {
+        self.change(|host| host.is_cleaned = true);
+    }
+}
+
+/// The views and commands of an operator.
+impl Node {
+    pub fn key(&self) -> NodeKey {
+        self.host(|host| host.key)
+    }
+
+    /// All is zero if the node is down, or has no replica.
+    pub fn replica(&self) -> ReplicaMetrics {
+        let now = self.world.borrow().now();
+        self.host(|host| host.replica.as_ref()?.metrics(host.clock(now))).unwrap_or_default()
+    }
+
+    pub fn role(&self) -> Role {
+        self.replica().group.role
+    }
+
+    /// The events of its replica, also those of earlier processes.
+    pub fn events(&self) -> Vec<Event> {
+        self.host(|host| host.events.clone())
+    }
+
+    /// A client with or without a connection, as `emqx_ctl clients show` has it.
+    pub fn show(&self, id: &str) -> Option<ClientInfo> {
+        let world = self.world.borrow();
+        let own = world.harness.machines[world.harness.home(self.number, id)].shard.client(id);
+        own.or_else(|| world.hosts[self.number].replica.as_ref()?.client(id))
+    }
+
+    /// The sum of a counter of all its shards.
+    pub fn count(&self, counter: impl Fn(&Stats) -> u64) -> u64 {
+        let harness = &self.world.borrow().harness;
+        harness.machines_of(self.number).map(|at| counter(harness.machines[at].shard.stats())).sum()
+    }
+
+    /// The messages that it has dropped or refused for a reason, as the alarms count them.
+    pub fn dropped(&self, reason: DropReason) -> u64 {
+        self.world.change(|world| {
+            let mut drops = world.hosts[self.number].replica_mut().take_drops();
+            world.each_machine(self.number, |m| drops.merge(&m.shard.take_drops(&mut m.driver)));
+            let all = &mut world.hosts[self.number].drops;
+            all.merge(&drops);
+            all.iter().filter(|(of, _)| *of == reason).map(|(_, tally)| tally.total()).sum()
+        })
+    }
+
+    /// Ends a client and its session.
+    #[track_caller]
+    pub fn kick(&self, id: &str) {
+        let is_known = self.world.change(|world| {
+            let (now, home) = (Now(world.now()), world.harness.home(self.number, id));
+            let m = &mut world.harness.machines[home];
+            m.shard.kick(id, now, &mut m.driver) || world.hosts[self.number].replica_mut().kick(id)
+        });
+        assert!(is_known, "the node has the client {id}");
+    }
+
+    /// Does its part of `emqx_ctl durable adopt`. Returns the number of sessions that are not replicated yet.
+    pub fn adopt_all(&self) -> usize {
+        self.world.change(|world| {
+            let mut left = 0;
+            world.hosts[self.number].replica_mut().want();
+            world.each_machine(self.number, |m| left += m.shard.adopt_all());
+            left
+        })
+    }
+}

@@ -1,0 +1,49 @@
+//! Delayed messages outlive their node.
+
+use std::time::Duration;
+
+use super::*;
+
+#[test]
+fn another_node_publishes_the_messages_of_an_absent_one_late_by_one_to_three_seconds() {
+    for (owner, end) in [(0, Node::kill as fn(&Node)), (1, Node::kill), (0, Node::stop), (1, Node::freeze)] {
+        let nodes = Cluster::new(3);
+        let mut client = device(&nodes[2], "device");
+        client.subscribe("t", 1);
+        let (began, mut publisher) = (nodes.now(), nodes[owner].client("publisher"));
+        [10, 20]
+            .iter()
+            .for_each(|secs| publisher.publish(&format!("$delayed/{secs}/t"), &secs.to_string(), 1));
+        end(&nodes[owner]);
+        for secs in [10, 20] {
+            assert_eq!(client.message().text, secs.to_string());
+            let late = nodes.now() - began - secs * 1_000;
+            assert!((1_000..=3_000).contains(&late), "late by {late} ms");
+        }
+        if nodes[owner].runs() {
+            nodes[owner].thaw()
+        } else {
+            _ = nodes[owner].start()
+        }
+        assert_eq!(client.message_within(10_000), None);
+    }
+}
+
+#[test]
+fn the_survivor_of_two_nodes_publishes_the_messages_of_the_other_when_it_goes_on_alone() {
+    for dead in [0, 1] {
+        let nodes = Cluster::new(2);
+        let mut client = watcher(&nodes[1 - dead], "t");
+        nodes[dead].client("publisher").publish("$delayed/1/t", "1", 1);
+        nodes[dead].kill();
+        assert_eq!(client.message_within(10_000), None);
+        assert_eq!(client.message_within(3_000).map(|message| message.text), Some("1".into()));
+    }
+}
+
+#[test]
+fn no_message_is_acknowledged_without_a_quorum() {
+    let nodes = quorum_with(2, |config| config.zone.session_quorum_wait = Duration::from_secs(1));
+    nodes[1].kill();
+    assert_eq!(nodes[0].client("publisher").try_publish("$delayed/600/t", "x", 1), Reason::QuotaExceeded);
+}

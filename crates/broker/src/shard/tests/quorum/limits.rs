@@ -1,0 +1,96 @@
+//! The limits of one queue, and those of a node's disk and memory.
+
+use config::{Overflow, QueueLimit};
+use consensus::Shortage;
+
+use super::*;
+use crate::DropReason;
+
+/// Ten of them fit into the limit.
+fn payload(number: u32) -> String {
+    format!("{number:>10000}")
+}
+
+fn limited(count: usize, overflow: Overflow) -> Cluster {
+    quorum_with(count, |Config { zone, .. }| {
+        (zone.max_mqueue_bytes, zone.mqueue_overflow, zone.max_inflight) =
+            (Some(100 << 10), overflow, Some(1));
+    })
+}
+
+#[test]
+fn a_full_queue_drops_its_oldest_messages_whether_its_client_is_absent_or_slow() {
+    let node =
+        &quorum_with(1, |Config { zone, .. }| (zone.max_mqueue_len, zone.max_inflight) = (Some(10), Some(2)))
+            [0];
+    absent(node, "absent", "t", 1);
+    let mut slow = device(node, "slow");
+    slow.subscribe("t", 1);
+    publish(node, 1..=30);
+    node.until("the log has dropped them too", || node.replica().queued == 22);
+    assert_eq!(slow.texts(3), ["1", "2", "21"]);
+    assert_eq!(resumed(node, "absent").message().text, "21");
+}
+
+#[test]
+fn a_queue_that_is_full_of_bytes_drops_its_oldest_messages() {
+    let node = &limited(1, Overflow::DropOldest)[0];
+    absent(node, "device", "t", 1);
+    absent(node, "member", "$share/g/t", 1);
+    let (mut clean, mut publisher) = (watcher(node, "t"), node.client("publisher"));
+    (1..=30).for_each(|number| publisher.publish("t", &payload(number), 1));
+    assert_eq!(node.show("watcher").unwrap().mqueue_dropped, 19);
+    assert_eq!(clean.message().text, payload(1));
+    for mut client in [clean, resumed(node, "device"), resumed(node, "member")] {
+        (21..=30).for_each(|number| assert!(client.message().text == payload(number), "message {number}"));
+    }
+}
+
+#[test]
+fn a_full_queue_refuses_the_publishers_of_its_topics_on_all_nodes_until_it_has_room() {
+    use Reason::{QuotaExceeded, Success};
+    for filter in ["t/+", "$share/g/t/+"] {
+        let nodes = limited(2, Overflow::Refuse);
+        absent(&nodes[0], "device", filter, 1);
+        absent(&nodes[0], "other", "other", 1);
+        let answer = |node: &Node, topic, n| node.client("publisher").try_publish(topic, &payload(n), 1);
+        assert_eq!((1..=30).take_while(|number| answer(&nodes[1], "t/1", *number) == Success).count(), 11);
+        assert_eq!(nodes[1].dropped(DropReason::QueueRefuses), 1);
+        nodes[0].kill();
+        nodes[0].start();
+        nodes.is_healthy();
+        assert_eq!([answer(&nodes[0], "other", 0), answer(&nodes[0], "t/2", 0)], [Success, QuotaExceeded]);
+        assert_eq!(nodes[0].client("publisher").publish_burst("t/3", 1..=5), [QuotaExceeded; 5]);
+        let mut client = resumed(&nodes[0], "device");
+        (1..=11).for_each(|number| assert!(client.message().text == payload(number), "message {number}"));
+        nodes.until("messages are taken again", || answer(&nodes[1], "t/1", 12) == Success);
+        assert!(client.message().text == payload(12));
+    }
+}
+
+#[test]
+fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
+    let policy = QueueLimit { messages: Some(100), bytes: Some(64 << 20) };
+    let node = &quorum_with(1, |config| config.zone.force_shutdown_policy = policy)[0];
+    absent(node, "device", "t", 1);
+    publish(node, 1..=500);
+    gets(node, &mut resumed(node, "device"), 1..=500);
+}
+
+#[test]
+fn the_short_memory_of_one_node_refuses_the_publishers_of_all_until_the_consumer_returns() {
+    let nodes = limited(3, Overflow::Refuse);
+    let unlimited =
+        || nodes[0].connect("device").zone(|zone| zone.max_mqueue_bytes = None).expiry(600).open();
+    unlimited().subscribe("t", 1);
+    nodes[2].limit_memory(4_096);
+    let mut publisher = nodes[1].client("publisher");
+    let taken =
+        (1..10_000).take_while(|n| publisher.try_publish("t", &n.to_string(), 1) == Reason::Success).count();
+    assert_eq!(nodes[1].replica().group.shortage, Some(Shortage::Memory(nodes[2].key())));
+    assert_eq!(nodes[1].dropped(DropReason::NoCapacity), 1);
+    let mut client = unlimited();
+    gets_each_once(&mut client, 1..=taken as u32);
+    nodes.until("messages are taken again", || publisher.try_publish("t", "next", 1) == Reason::Success);
+    assert_eq!(client.message().text, "next");
+}

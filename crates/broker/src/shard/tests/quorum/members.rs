@@ -1,0 +1,137 @@
+//! Members come and go, and change their settings.
+
+use config::SessionDurability;
+use consensus::{Event, Role};
+
+use super::*;
+
+fn replicating(config: &mut Config) {
+    config.zone.session_durability = SessionDurability::Quorum;
+}
+
+#[test]
+fn two_nodes_restart_in_turn_without_a_refusal() {
+    let nodes = quorum(2);
+    absent(&nodes[0], "device", "t", 1);
+    for (n, number) in [(0, 1), (1, 2), (0, 3)] {
+        nodes[n].stop();
+        publish(&nodes[1 - n], number..=number);
+        nodes[n].start();
+    }
+    gets(&nodes[1], &mut resumed(&nodes[0], "device"), 1..=3);
+}
+
+#[test]
+fn the_clients_of_one_of_two_nodes_notice_nothing_when_the_other_one_leaves_or_stops() {
+    for (going, go) in [(0, Node::leave as fn(&Node)), (1, Node::leave), (0, Node::stop), (1, Node::stop)] {
+        let nodes = Cluster::new(2);
+        let staying = &nodes[1 - going];
+        let (mut from, mut to) = (device(staying, "from"), device(staying, "to"));
+        to.subscribe("t", 1);
+        from.publish("t", "1", 1);
+        go(&nodes[going]);
+        let began = nodes.now();
+        from.publish("t", "2", 1);
+        assert_eq!(to.texts(2), ["1", "2"]);
+        assert!(nodes.now() - began < 100, "a pause of {} ms", nodes.now() - began);
+        assert_eq!(staying.replica().group.generation, 1);
+    }
+}
+
+#[test]
+fn the_survivor_of_two_nodes_goes_on_at_once_when_the_dead_one_is_forced_out() {
+    for dead in [0, 1] {
+        let nodes = quorum(2);
+        let (dead, survivor) = (&nodes[dead], &nodes[1 - dead]);
+        absent(dead, "device", "t", 1);
+        publish(dead, 1..=3);
+        let gone = vec![dead.key()];
+        dead.kill();
+        dead.force_out();
+        publish(survivor, 4..=6);
+        gets(survivor, &mut resumed(survivor, "device"), 1..=6);
+        assert!(survivor.events().contains(&Event::Recovered { gone }));
+    }
+}
+
+#[test]
+fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away() {
+    let nodes = quorum(4);
+    assert_eq!(nodes[3].role(), Role::Learner);
+    absent(&nodes[3], "device", "t", 1);
+    publish(&nodes[3], 1..=5);
+    nodes[0].kill();
+    nodes.wait(3_000);
+    nodes[0].clean_away();
+    nodes.is_healthy();
+    nodes[1].kill();
+    publish(&nodes[3], 6..=8);
+    nodes[0].start();
+    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=8);
+}
+
+#[test]
+fn five_voters_survive_the_loss_of_two() {
+    let nodes = quorum_with(5, |config| config.voters = 5);
+    assert!(nodes.iter().all(|node| node.replica().group.voters.len() == 5));
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[1], 1..=20);
+    nodes[..2].iter().for_each(Node::kill);
+    publish(&nodes[2], 21..=30);
+    gets(&nodes[3], &mut resumed(&nodes[4], "device"), 1..=30);
+}
+
+#[test]
+fn a_node_without_the_setting_writes_to_the_sessions_of_the_others() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    nodes[0].stop();
+    nodes[0].configure(replicating);
+    nodes[0].start();
+    nodes.is_healthy();
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[1], 1..=3);
+    gets(&nodes[1], &mut resumed(&nodes[1], "device"), 1..=3);
+}
+
+#[test]
+fn sessions_on_the_disk_of_a_node_move_into_the_log_with_their_packet_identifiers() {
+    let node = &quorum_with(1, |config| config.zone.session_durability = SessionDurability::Local)[0];
+    let mut client = device(node, "device");
+    client.subscribe("t", 1).acknowledge_by_hand();
+    publish(node, 1..=50);
+    let (first, second) = (client.message(), client.message());
+    client.ack(AckKind::Puback, first.id);
+    client.ping();
+    node.stop();
+    node.configure(replicating);
+    node.start();
+    let mut last = 50;
+    node.until("the session is replicated", || {
+        last += 5;
+        publish(node, last - 4..=last);
+        node.replica().queued == u64::from(last) - 1
+    });
+    node.kill();
+    node.start();
+    let mut client = resumed(node, "device");
+    assert_eq!(client.message().id, second.id);
+    gets(node, &mut client, 3..=last);
+}
+
+#[test]
+fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
+    let nodes = Cluster::with(2, Config::in_memory);
+    absent(&nodes[1], "device", "t", 1);
+    let (mut publisher, payload) =
+        (nodes[1].client("publisher"), |n: u32| format!("{:>10}", n / 3).repeat(5_000));
+    (0..900).for_each(|n| publisher.publish("t", &payload(n), 1));
+    nodes.until("all sessions are replicated", || nodes.iter().map(Node::adopt_all).sum::<usize>() == 0);
+    nodes.is_healthy();
+    for node in nodes.iter() {
+        node.kill();
+        node.configure(replicating);
+        node.start();
+    }
+    let mut client = resumed(&nodes[0], "device");
+    (0..900).for_each(|n| assert!(client.message().text == payload(n), "message {n}"));
+}

@@ -1,0 +1,107 @@
+//! Two histories of the sessions become one: after one of two nodes has gone on alone, and at a join.
+
+use super::*;
+
+fn pair() -> Cluster {
+    let nodes = quorum_with(2, |config| config.alone_after_ms = Some(2_000));
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes
+}
+
+#[track_caller]
+fn goes_on_alone(node: &Node) {
+    node.until("the node goes on alone", || {
+        let replica = node.replica();
+        replica.group.generation == 2 && !replica.is_waiting
+    });
+}
+
+#[track_caller]
+fn are_merged(nodes: &Cluster, queued: u64) {
+    nodes.is_healthy();
+    nodes.until("all is imported", || {
+        nodes.iter().all(|node| !node.has_import() && node.replica().queued == queued)
+    });
+}
+
+#[test]
+fn the_survivor_of_two_nodes_goes_on_and_the_other_one_brings_no_message_back() {
+    for dead in [0, 1] {
+        let nodes = pair();
+        let (dead, survivor) = (&nodes[dead], &nodes[1 - dead]);
+        dead.kill();
+        goes_on_alone(survivor);
+        publish(survivor, 4..=5);
+        let mut client = resumed(survivor, "device");
+        gets(survivor, &mut client, 1..=5);
+        dead.start();
+        are_merged(&nodes, 0);
+        publish(dead, 6..=6);
+        gets(dead, &mut client, 6..=6);
+    }
+}
+
+#[test]
+fn one_of_three_nodes_never_goes_on_alone() {
+    let nodes = quorum_with(3, |config| config.alone_after_ms = Some(2_000));
+    absent(&nodes[0], "device", "t", 1);
+    nodes[1..].iter().for_each(Node::kill);
+    assert_eq!(nodes[0].client("publisher").try_publish("t", "refused", 1), Reason::QuotaExceeded);
+    nodes.wait(60_000);
+    assert_eq!(nodes[0].replica().group.generation, 1);
+}
+
+#[test]
+fn two_nodes_that_have_gone_on_alone_in_turn_lose_nothing() {
+    let nodes = pair();
+    absent(&nodes[0], "member", "$share/g/t", 1);
+    nodes[1].kill();
+    goes_on_alone(&nodes[0]);
+    publish(&nodes[0], 4..=6);
+    nodes[0].kill();
+    goes_on_alone(nodes[1].start());
+    absent(&nodes[1], "new", "t", 1);
+    publish(&nodes[1], 7..=9);
+    nodes[0].start();
+    are_merged(&nodes, 18);
+    for (id, first) in [("device", 1), ("member", 4), ("new", 7)] {
+        gets_each_once(&mut resumed(&nodes[0], id), first..=9);
+    }
+}
+
+#[test]
+fn two_nodes_that_have_both_served_during_a_split_lose_nothing() {
+    let nodes = pair();
+    nodes.cut(&[0]);
+    nodes.iter().for_each(goes_on_alone);
+    publish(&nodes[0], 4..=6);
+    publish(&nodes[1], 7..=9);
+    nodes.heal();
+    are_merged(&nodes, 9);
+    gets_each_once(&mut resumed(&nodes[1], "device"), 1..=9);
+}
+
+#[test]
+fn a_message_for_many_sessions_is_imported_once() {
+    let nodes = Cluster::apart(2);
+    (0..20).for_each(|n| absent(&nodes[1], &format!("device-{n}"), "t", 1));
+    nodes[1].client("publisher").publish("t", &"x".repeat(900_000), 1);
+    nodes[1].join(&nodes[0]);
+    are_merged(&nodes, 20);
+    assert!((900_000..2_000_000).contains(&nodes[0].replica().group.journal_bytes));
+}
+
+#[test]
+fn an_import_does_not_go_on_with_the_packet_identifiers_of_the_other_history() {
+    let nodes = Cluster::apart(2);
+    absent(&nodes[0], "device", "t", 2);
+    let mut client = device(&nodes[1], "device");
+    client.subscribe("t", 2).acknowledge_by_hand();
+    nodes[1].client("publisher").publish("t", "held", 2);
+    assert_eq!(client.message().id, 1);
+    nodes[1].join(&nodes[0]);
+    // The client may hold the identifier 2 as well, if the journal lacks its last entry.
+    let message = resumed(&nodes[0], "device").message();
+    assert_eq!((message.text.as_str(), message.id), ("held", 1));
+}

@@ -1,0 +1,49 @@
+//! The network cuts a minority off.
+
+use super::super::harness::nodes::SILENT_MS;
+use super::*;
+
+#[test]
+fn a_cut_that_no_node_notices_disconnects_nobody() {
+    for cut in [0, 1] {
+        let nodes = Cluster::new(3);
+        let mut client = nodes[cut].connect("device").expiry(600).will("t", "will").open();
+        client.subscribe("t", 1);
+        nodes.cut(&[cut]);
+        let id = client.send_publish("t", "1", 1);
+        nodes.wait(SILENT_MS / 2);
+        nodes.heal();
+        assert_eq!(client.answer(id), Reason::Success);
+        nodes.wait(10_000);
+        gets(&nodes[2], &mut client, 1..=1);
+    }
+}
+
+#[test]
+fn a_leader_that_is_cut_off_acknowledges_nothing_while_the_majority_goes_on() {
+    let nodes = Cluster::new(3);
+    absent(&nodes[0], "device", "t", 1);
+    publish(&nodes[0], 1..=3);
+    nodes.cut(&[0]);
+    assert_eq!(nodes[0].client("lonely").try_publish("t", "refused", 1), Reason::QuotaExceeded);
+    assert_ne!(nodes.leader(), 0);
+    publish(&nodes[1], 4..=6);
+    nodes.heal();
+    nodes.is_healthy();
+    gets(&nodes[2], &mut resumed(&nodes[0], "device"), 1..=6);
+}
+
+#[test]
+fn a_client_that_has_moved_to_the_majority_keeps_its_session_when_the_cut_heals() {
+    let nodes = Cluster::new(3);
+    let mut old = device(&nodes[2], "device");
+    old.subscribe("t", 1);
+    nodes.cut(&[2]);
+    let mut new = resumed(&nodes[1], "device");
+    publish(&nodes[0], 1..=3);
+    nodes.wait(2 * SILENT_MS);
+    nodes.heal();
+    assert_eq!(old.message_within(10_000), None);
+    assert_eq!(old.packet(), Packet::Closed);
+    gets(&nodes[2], &mut new, 1..=3);
+}

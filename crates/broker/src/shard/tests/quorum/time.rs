@@ -1,0 +1,82 @@
+//! Sessions, connections and messages that expire, and clocks that are wrong.
+
+use super::*;
+
+const HOUR_MS: u64 = 3_600_000;
+
+#[test]
+fn no_session_expires_because_nodes_start_with_their_clocks_ahead() {
+    for count in [1, 3] {
+        let nodes = quorum(count);
+        absent(&nodes[0], "device", "t", 1);
+        publish(&nodes[0], 1..=3);
+        nodes.iter().for_each(Node::kill);
+        nodes.iter().for_each(|node| node.set_clock_ahead(8 * HOUR_MS));
+        nodes.iter().for_each(|node| _ = node.start());
+        nodes.wait(10_000);
+        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
+    }
+}
+
+#[test]
+fn a_session_ends_at_its_time_although_the_leader_changes() {
+    let nodes = Cluster::new(3);
+    nodes[0].connect("device").expiry(60).open().close();
+    nodes.wait(30_000);
+    nodes[0].kill();
+    nodes.wait(29_900);
+    assert_eq!(nodes[2].replica().sessions, 1);
+    nodes.wait(2_000);
+    assert_eq!(nodes[2].replica().sessions, 0);
+    assert!(!device(&nodes[1], "device").is_present);
+}
+
+#[test]
+fn a_silent_client_with_a_replicated_session_is_disconnected_after_its_keep_alive() {
+    let nodes = Cluster::new(3);
+    let mut wills = watcher(&nodes[2], "wills");
+    let mut silent = nodes[1].connect("silent").expiry(600).keep_alive(10).will("wills", "gone").open();
+    assert_eq!(silent.packet_within(14_900), None);
+    assert_eq!(silent.packet_within(200), Some(Packet::Disconnect(Reason::KeepAliveTimeout)));
+    assert_eq!(wills.message_within(100).map(|will| will.text), Some("gone".into()));
+    resumed(&nodes[0], "silent");
+}
+
+#[test]
+fn expired_messages_leave_the_queue_of_an_absent_client() {
+    let node = &quorum(1)[0];
+    absent(node, "device", "t", 1);
+    absent(node, "member", "$share/g/t", 1);
+    publish(node, 1..=1);
+    node.client("publisher").publish_expiring("t", "short", 1);
+    publish(node, 2..=2);
+    assert_eq!(node.replica().queued, 6);
+    node.until("it has gone", || node.replica().queued == 4);
+    gets(node, &mut resumed(node, "device"), 1..=2);
+}
+
+#[test]
+fn a_message_that_expired_in_the_queue_is_not_delivered() {
+    for nodes in [Cluster::new(1), Cluster::with(1, Config::in_memory)] {
+        absent(&nodes[0], "late", "t", 1);
+        let mut publisher = nodes[0].client("publisher");
+        publisher.publish_expiring("t", "stale", 1);
+        publisher.publish_expiring("t", "fresh", 600);
+        nodes.wait(2_100);
+        let got = resumed(&nodes[0], "late").message();
+        assert_eq!((got.text.as_str(), got.expiry), ("fresh", Some(598)));
+    }
+}
+
+#[test]
+fn expired_messages_do_not_come_because_a_node_has_died() {
+    let node = &quorum(1)[0];
+    let connect = || node.connect("device").expiry(600).property(Property::ReceiveMax(1)).open();
+    let (mut client, mut publisher) = (connect(), node.client("publisher"));
+    client.subscribe("t", 1).acknowledge_by_hand();
+    (1..=50).for_each(|number| publisher.publish_expiring("t", &number.to_string(), 3_600));
+    node.kill();
+    node.set_clock_ahead(2 * HOUR_MS);
+    node.start();
+    gets(node, &mut connect(), 1..=1);
+}
