@@ -1,11 +1,11 @@
-//! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`.
+//! Tests of sessions on a quorum of disks: `mqtt.session_durability = quorum`. They need files, the commands of operators, or
+//! other parts of a real node. The logic of shards and replicas has its stories in `crates/broker/src/shard/tests/quorum/`.
 
 mod buffers;
 mod delayed;
 mod disk;
 mod events;
 mod failures;
-mod groups;
 mod limits;
 mod members;
 mod merging;

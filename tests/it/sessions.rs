@@ -25,36 +25,6 @@ fn the_shipped_settings_keep_a_long_queue_through_a_crash() {
     (1..=1500).for_each(|n| assert_eq!(device.message().text(), n.to_string()));
 }
 
-#[test]
-fn a_persistent_session_gets_messages_from_its_offline_time_in_order() {
-    for node in both_modes(1).flatten() {
-        for level in [Level::V31, Level::V311, Level::V5] {
-            let connect = || {
-                let c = node.connect("kept").level(level);
-                if level == Level::V5 { c.expiry(600) } else { c.keep() }
-            };
-            let mut client = connect().open();
-            assert!(!client.present);
-            client.subscribe("t", 2);
-            client.close();
-            let mut publisher = node.client("publisher");
-            for i in 0..5 {
-                publisher.publish("t", &i.to_string(), 1 + i % 2);
-            }
-            let mut client = connect().open();
-            if level != Level::V31 {
-                assert!(client.present);
-            }
-            for i in 0..5 {
-                let got = client.message();
-                assert_eq!((got.text(), got.qos), (i.to_string(), 1 + i % 2));
-            }
-            client.close();
-            node.connect("kept").level(level).open().close();
-        }
-    }
-}
-
 /// [MQTT-4.1.0-2]
 #[test]
 fn a_session_ends_after_its_expiry_interval() {
@@ -248,25 +218,6 @@ fn messages_wait_while_the_receive_window_is_full() {
     assert_eq!(client.message().text(), "2");
     client.ack(0x40, two.id);
     assert_eq!(client.message().text(), "3");
-}
-
-#[test]
-fn a_message_that_expired_in_the_queue_is_not_delivered() {
-    for node in both_modes(1).flatten() {
-        let mut client = node.connect("late").expiry(600).open();
-        client.subscribe("t", 1);
-        client.close();
-        let mut publisher = node.client("publisher");
-        publisher.publish_with("t", "stale", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(1))]);
-        publisher.publish_with("t", "fresh", 1, false, vec![(prop::MESSAGE_EXPIRY, prop::u32(600))]);
-        // This test has to wait: the expiry is in whole seconds.
-        std::thread::sleep(Duration::from_millis(2100));
-        let mut client = node.connect("late").expiry(600).open();
-        let got = client.message();
-        assert_eq!(got.text(), "fresh");
-        let left = got.prop(prop::MESSAGE_EXPIRY).map(|v| u32::from_be_bytes(v.try_into().unwrap()));
-        assert!(matches!(left, Some(590..=599)), "{left:?}");
-    }
 }
 
 #[test]

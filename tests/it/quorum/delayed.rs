@@ -66,13 +66,3 @@ fn the_log_restores_a_message_that_the_store_has_lost() {
     std::fs::remove_dir_all(node.root.join("data/store")).unwrap();
     assert_eq!(next(&mut resumed(node.start(), "device")), "restored");
 }
-
-#[test]
-fn no_message_is_acknowledged_without_a_quorum() {
-    let mut nodes = quorum_with(2, |node| {
-        switch_on(node);
-        node.set("mqtt.session_quorum_wait", "1s");
-    });
-    nodes[1].kill();
-    assert_eq!(nodes[0].client("publisher").publish_with("$delayed/600/t", "x", 1, false, vec![]), 0x97);
-}

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::*;
-use crate::client::prop;
 
 const MESSAGE_BYTES: usize = 200_000;
 
@@ -109,69 +108,6 @@ fn a_damaged_message_comes_from_another_node_and_is_repaired() {
         gets_large(&mut resumed(node, id), 1..=5);
         until("an alarm names the disk", || has_alarm(node, "sessions_damaged"));
     }
-}
-
-#[test]
-fn expired_messages_leave_the_queue_of_an_absent_client() {
-    let node = &quorum(1)[0];
-    absent(node, "device", "t", 1);
-    absent(node, "member", "$share/g/t", 1);
-    publish(node, 1..=1);
-    node.client("publisher").publish_with("t", "short", 1, false, vec![(0x02, prop::u32(1))]);
-    publish(node, 2..=2);
-    until("it has gone", || replica(node)["queued"] == 4);
-    gets(node, &mut resumed(node, "device"), 1..=2);
-}
-
-#[test]
-fn new_messages_of_qos_0_do_not_overtake_a_long_queue() {
-    let node = &quorum(1)[0];
-    absent(node, "device", "t", 1);
-    let mut publisher = node.client("publisher");
-    until("the routes follow the session", || {
-        publisher.publish("t", "early", 0);
-        replica(node)["queued"] != 0
-    });
-    publisher.publish("t", "begin", 1);
-    (1..=9_000).for_each(|number| publisher.publish("t", &number.to_string(), 0));
-    publisher.publish("t", "9001", 1);
-    let mut client = resumed(node, "device");
-    publisher.publish("t", "live", 0);
-    client.lines_until("begin");
-    assert!(client.lines_until("live").into_iter().eq((1..=9_001).map(|number| format!("t {number}"))));
-    until("the queue is empty", || replica(node)["queued"] == 0);
-}
-
-#[test]
-fn a_snapshot_does_not_spread_a_damaged_message() {
-    let mut nodes = quorum(3);
-    absent(&nodes[0], "device", "t", 1);
-    publish_large(&nodes[0], 1..=5);
-    is_healthy(&nodes);
-    damage(&nodes[0], 3);
-    for n in [1, 2] {
-        nodes[n].kill();
-        fs::remove_dir_all(nodes[n].root.join("data/replica")).expect("removed");
-        nodes[n].start();
-        is_healthy(&nodes);
-    }
-    gets_large(&mut resumed(&nodes[2], "device"), 1..=5);
-}
-
-#[test]
-fn a_damaged_connect_costs_no_other_client_anything() {
-    let node = &mut quorum(1)[0];
-    let _victim = node.connect("victim").expiry(600).will("will", &payload(1)[..30_000], 1, false).open();
-    let ids = ["second", "third"];
-    let mut clients = ids.map(|id| device(node, id));
-    for (client, id) in clients.iter_mut().zip(ids) {
-        client.subscribe(id, 1).acknowledge_by_hand();
-        node.client("publisher").publish(id, "own", 1);
-    }
-    node.kill();
-    damage(node, 1);
-    node.start();
-    ids.into_iter().for_each(|id| assert_eq!(resumed(node, id).message().topic, id));
 }
 
 #[test]

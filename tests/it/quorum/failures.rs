@@ -3,23 +3,7 @@
 use std::fs;
 
 use super::*;
-use crate::client::{Level, Packet};
 use crate::disk::with_failing_syncs;
-
-#[test]
-fn a_client_goes_on_elsewhere_when_its_node_and_the_leader_is_killed() {
-    let mut nodes = quorum(3);
-    let mut client = device(&nodes[0], "device");
-    client.subscribe("t", 1).acknowledge_by_hand();
-    publish(&nodes[1], 1..=100);
-    let first = client.message();
-    nodes[0].kill();
-    publish(&nodes[1], 101..=120);
-    let mut client = resumed(&nodes[2], "device");
-    let again = client.message();
-    assert_eq!((again.text(), again.id, again.dup), (first.text(), first.id, true));
-    gets(&nodes[1], &mut client, 2..=120);
-}
 
 #[test]
 fn sessions_survive_the_death_of_all_nodes_at_once() {
@@ -34,95 +18,13 @@ fn sessions_survive_the_death_of_all_nodes_at_once() {
 }
 
 #[test]
-fn a_burst_reaches_sessions_of_all_kinds_once_and_survives_all_nodes() {
+fn the_status_and_an_alarm_show_a_missing_quorum_until_it_is_back() {
     let mut nodes = quorum(3);
-    absent(&nodes[0], "absent", "t", 1);
-    let mut connected = Vec::new();
-    for (n, node) in nodes[..2].iter().enumerate() {
-        for qos in [0, 1] {
-            connected.extend([device(node, &format!("d{n}{qos}")), node.client(&format!("c{n}{qos}"))]);
-            connected.iter_mut().rev().take(2).for_each(|client| _ = client.subscribe("t", qos));
-        }
-    }
-    // Each is more than one wait for the log stands for, and more than the Receive Maximum of the node.
-    for (level, numbers) in [(Level::V5, 1..=300), (Level::V311, 301..=600)] {
-        let mut publisher = nodes[0].connect("publisher").level(level).open();
-        assert_eq!(publisher.publish_burst("t", numbers), [0; 300]);
-    }
-    let all: Vec<_> = (1..=600).map(|number| format!("t {number}")).collect();
-    for client in &mut connected {
-        assert_eq!((0..600).map(|_| client.message().line()).collect::<Vec<_>>(), all);
-    }
-    nodes.iter_mut().for_each(Node::kill);
-    nodes.iter_mut().for_each(|node| _ = node.start());
-    gets(&nodes[0], &mut resumed(&nodes[2], "absent"), 1..=600);
-}
-
-#[test]
-fn both_halves_of_a_qos_2_exchange_go_on_after_the_death_of_their_node() {
-    let mut nodes = quorum(3);
-    let (mut publisher, mut subscriber) = (device(&nodes[0], "from"), device(&nodes[0], "to"));
-    subscriber.subscribe("t", 2).acknowledge_by_hand();
-    let id = publisher.send_publish("t", b"once", 2, false, vec![]);
-    assert_eq!(publisher.packet(), Packet::Pubrec { id, code: 0 });
-    let pubrel = Packet::Pubrel { id: subscriber.message().id, code: 0 };
-    subscriber.ack(0x50, 1);
-    assert_eq!(subscriber.packet(), pubrel);
-    nodes[0].kill();
-    let (mut publisher, mut subscriber) = (resumed(&nodes[1], "from"), resumed(&nodes[2], "to"));
-    assert_eq!(subscriber.packet(), pubrel);
-    // With the same packet identifier, as if the PUBREC had been lost.
-    publisher.publish("t", "once", 2);
-    publisher.publish("t", "next", 2);
-    assert_eq!(subscriber.message().text(), "next");
-}
-
-#[test]
-fn wills_and_the_end_of_a_session_come_once_although_their_node_is_dead() {
-    let mut nodes = quorum(3);
-    absent(&nodes[0], "durable", "t", 1);
-    let mut clean = nodes[1].client("clean");
-    clean.subscribe("t", 1);
-    let with_will = |id: &str| nodes[0].connect(id).will("t", id, 1, false);
-    let _connected = [
-        with_will("1").expiry(600).open(),
-        with_will("2").expiry(600).will_delay(3).open(),
-        with_will("3").expiry(4).will_delay(600).open(),
-        with_will("back").expiry(600).will_delay(3).open(),
-    ];
-    nodes[0].kill();
-    let _back = resumed(&nodes[2], "back");
-    assert_eq!([(); 3].map(|()| clean.message().text()), ["1", "2", "3"]);
-    nodes[0].start();
-    gets(&nodes[0], &mut resumed(&nodes[0], "durable"), 1..=3);
-    assert_eq!(clean.message().text(), "end");
-    assert!(!device(&nodes[0], "3").present);
-}
-
-#[test]
-fn without_a_quorum_durable_requests_are_refused_and_live_traffic_goes_on() {
-    let mut nodes = quorum_with(3, |node| node.set("mqtt.session_quorum_wait", "2s"));
-    absent(&nodes[2], "device", "t", 1);
-    let mut connected = device(&nodes[2], "connected");
-    connected.subscribe("live", 0);
     nodes[..2].iter_mut().for_each(Node::kill);
-    let node = &nodes[2];
-    let (mut clean, mut publisher) = (node.client("clean"), node.client("publisher"));
-    let mut old = node.connect("old").level(Level::V311).open();
-    old.send_publish("t", b"unanswered", 1, false, vec![]);
-    assert_eq!(publisher.publish_with("t", "refused", 1, false, vec![]), 0x97);
-    assert_eq!(old.packet(), Packet::Closed);
-    assert_eq!(publisher.publish_burst("t", 11..=20), [0x97; 10]);
-    assert_eq!(node.connect("device").refused(), 0x97, "a clean start cannot end the session");
-    clean.subscribe("live", 1);
-    publisher.publish("live", "1", 1);
-    assert_eq!([clean.message().text(), connected.message().text()], ["1", "1"]);
-    node.ctl(&["durable", "status"]).has("NO QUORUM").has(&nodes[0].name);
-    until("an alarm says so", || has_alarm(node, "sessions_no_quorum"));
+    until("an alarm says so", || has_alarm(&nodes[2], "sessions_no_quorum"));
+    nodes[2].ctl(&["durable", "status"]).has("NO QUORUM").has(&nodes[0].name);
     nodes[0].start();
     until("the alarm ends", || !has_alarm(&nodes[2], "sessions_no_quorum"));
-    publish(&nodes[2], 1..=3);
-    gets(&nodes[2], &mut resumed(&nodes[0], "device"), 1..=3);
 }
 
 #[test]

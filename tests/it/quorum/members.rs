@@ -1,21 +1,9 @@
-//! Members come and go, and change their settings.
+//! Members come and go.
 
 use std::path::Path;
 
 use super::*;
 use crate::node::copy_folder;
-
-#[test]
-fn two_nodes_restart_in_turn_without_a_refusal() {
-    let mut nodes = quorum(2);
-    absent(&nodes[0], "device", "t", 1);
-    for (n, number) in [(0, 1), (1, 2), (0, 3)] {
-        nodes[n].stop();
-        publish(&nodes[1 - n], number..=number);
-        nodes[n].start();
-    }
-    gets(&nodes[1], &mut resumed(&nodes[0], "device"), 1..=3);
-}
 
 #[test]
 fn the_sessions_stay_with_the_last_node_when_the_others_leave() {
@@ -64,59 +52,6 @@ fn the_sessions_go_on_when_a_majority_that_was_cleaned_away_is_replaced() {
     }
     is_healthy(&nodes);
     gets(&nodes[1], &mut resumed(&nodes[2], "device"), 1..=3);
-}
-
-#[test]
-fn a_learner_serves_sessions_and_takes_the_vote_of_a_node_that_is_cleaned_away() {
-    let mut nodes = quorum_with(4, |node| node.set("cluster.autoclean", "3s"));
-    assert_eq!(replica(&nodes[3])["role"], "learner");
-    absent(&nodes[3], "device", "t", 1);
-    publish(&nodes[3], 1..=5);
-    nodes[0].kill();
-    is_healthy(&nodes[1..]);
-    nodes[1].kill();
-    publish(&nodes[3], 6..=8);
-    nodes[0].start();
-    gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=8);
-}
-
-#[test]
-fn a_node_without_the_setting_writes_to_the_sessions_of_the_others() {
-    let mut nodes = cluster_with(2, sessions_of_4_4);
-    nodes[0].stop();
-    replicating(&nodes[0]);
-    nodes[0].start();
-    is_healthy(&nodes);
-    absent(&nodes[0], "device", "t", 1);
-    publish(&nodes[1], 1..=3);
-    gets(&nodes[1], &mut resumed(&nodes[1], "device"), 1..=3);
-}
-
-#[test]
-fn sessions_on_the_disk_of_a_node_move_into_the_log_with_their_packet_identifiers() {
-    let mut node = Node::new();
-    node.set("mqtt.session_durability", "local");
-    node.start();
-    let mut client = device(&node, "device");
-    client.subscribe("t", 1).acknowledge_by_hand();
-    publish(&node, 1..=50);
-    let (first, second) = (client.message(), client.message());
-    client.ack(0x40, first.id);
-    client.ping();
-    node.stop();
-    replicating(&node);
-    node.start();
-    let mut last = 50;
-    until("the session is replicated", || {
-        last += 5;
-        publish(&node, last - 4..=last);
-        replica(&node)["queued"] == last - 1
-    });
-    node.kill();
-    node.start();
-    let mut client = resumed(&node, "device");
-    assert_eq!(client.message().id, second.id);
-    gets(&node, &mut client, 3..=last);
 }
 
 /// The journal is that of another node, so this one goes on as the survivor.

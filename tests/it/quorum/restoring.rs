@@ -13,12 +13,6 @@ enum Backup {
     Volume,
 }
 
-fn back_up(node: &mut Node) {
-    node.stop();
-    copy_folder(&node.root.join("data"), &node.root.join("saved"));
-    node.start();
-}
-
 /// Kills the first two nodes. The second one starts on its backup, together with the third one, which is down.
 fn restore(nodes: &mut [Node], backup: Backup) {
     nodes[..2].iter_mut().for_each(Node::kill);
@@ -48,19 +42,6 @@ fn a_voter_on_a_backup_makes_no_quorum_with_a_node_that_is_behind() {
     copy_folder(&nodes[1].root.join("data"), &nodes[1].root.join("saved"));
     publish(&nodes[0], 1..=100);
     restore(&mut nodes, Backup::Files);
-    is_refused_until_the_first_node_returns(&mut nodes, 100);
-}
-
-#[test]
-fn a_node_that_has_seen_a_voter_further_than_its_volume_snapshot_takes_its_vote() {
-    let mut nodes = quorum(3);
-    absent(&nodes[0], "device", "t", 1);
-    back_up(&mut nodes[1]);
-    publish(&nodes[1], 1..=10);
-    // A stop waits for a status of each voter.
-    nodes[2].stop();
-    publish(&nodes[0], 11..=100);
-    restore(&mut nodes, Backup::Volume);
     is_refused_until_the_first_node_returns(&mut nodes, 100);
 }
 

@@ -4,14 +4,6 @@ use super::*;
 use crate::client::Level;
 
 #[test]
-fn force_shutdown_policy_does_not_end_the_session_of_a_consumer_that_returns() {
-    let node = &quorum_with(1, |node| node.set("zone.external.force_shutdown_policy", "100|64MB"))[0];
-    absent(node, "device", "t", 1);
-    publish(node, 1..=500);
-    gets(node, &mut resumed(node, "device"), 1..=500);
-}
-
-#[test]
 fn publishers_are_refused_before_addresses_fill_the_memory_and_a_consumer_gets_in() {
     let mut nodes = quorum_with(2, |node| {
         node.set("zone.external.max_mqueue_len", "0");

@@ -8,23 +8,6 @@ use crate::http_api::{API, send};
 use crate::metrics::{scrape, value};
 
 #[test]
-fn five_voters_survive_the_loss_of_two() {
-    let mut nodes = cluster_with(5, |node| {
-        replicating(node);
-        node.set("mqtt.session_replicas", "5");
-    });
-    until("all vote", || {
-        nodes.iter().all(|node| replica(node)["voters"].as_array().map(Vec::len) == Some(5))
-    });
-    nodes.sort_by_cached_key(|node| replica(node)["role"] != "leader");
-    absent(&nodes[0], "device", "t", 1);
-    publish(&nodes[1], 1..=20);
-    nodes[..2].iter_mut().for_each(Node::kill);
-    publish(&nodes[2], 21..=30);
-    gets(&nodes[3], &mut resumed(&nodes[4], "device"), 1..=30);
-}
-
-#[test]
 fn a_single_voter_goes_on_without_its_learners() {
     let mut nodes = cluster_with(3, |node| {
         replicating(node);

@@ -52,19 +52,3 @@ fn a_node_that_stops_for_the_switch_replicates_its_sessions_by_itself() {
         all_have_their_messages(&nodes);
     }
 }
-
-#[test]
-fn a_queue_that_is_larger_than_a_request_moves_whole_and_in_order() {
-    let mut nodes = cluster_with(2, sessions_of_4_4);
-    absent(&nodes[1], "device", "t", 1);
-    let (mut publisher, payload) = (nodes[1].client("publisher"), |n: u32| format!("{:>50000}", n / 3));
-    (0..900).for_each(|n| publisher.publish("t", &payload(n), 1));
-    nodes[0].ctl(&["durable", "adopt"]).has("All persistent sessions are replicated").ok();
-    for node in &mut nodes {
-        node.kill();
-        replicating(node);
-        node.start();
-    }
-    let mut client = resumed(&nodes[0], "device");
-    (0..900).for_each(|n| assert!(client.message().text() == payload(n), "message {n}"));
-}

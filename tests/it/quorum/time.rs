@@ -10,19 +10,6 @@ fn with_clock_ahead(node: &mut Node) {
 }
 
 #[test]
-fn no_session_expires_because_nodes_start_with_their_clocks_ahead() {
-    for count in [1, 3] {
-        let mut nodes = quorum(count);
-        absent(&nodes[0], "device", "t", 1);
-        publish(&nodes[0], 1..=3);
-        nodes.iter_mut().for_each(Node::kill);
-        nodes.iter_mut().for_each(with_clock_ahead);
-        nodes.iter_mut().for_each(|node| _ = node.start());
-        gets(&nodes[0], &mut resumed(&nodes[0], "device"), 1..=3);
-    }
-}
-
-#[test]
 fn no_session_of_local_expires_because_its_node_starts_with_its_clock_ahead() {
     let mut node = Node::new();
     node.set("mqtt.session_durability", "local");
