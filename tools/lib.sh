@@ -39,12 +39,14 @@ python_with_paho() {
 }
 
 # until_ok SECONDS CMD... : repeats the command until it succeeds. On time-out it prints the last output and fails.
+# Each attempt starts several programs, so the pause grows from 50 ms to a tenth of the time waited, and at most to POLL_MS_MAX.
 until_ok() {
-	local end=$((SECONDS + $1)) out
+	local end=$((SECONDS + $1)) began=${EPOCHREALTIME//[.,]/} most=${POLL_MS_MAX:-400} out ms
 	shift
 	while ! out=$("$@" 2>&1); do
 		if ((SECONDS >= end)); then echo "$out" >&2; return 1; fi
-		sleep 0.05
+		ms=$(((${EPOCHREALTIME//[.,]/} - began) / 10000))
+		sleep "$((ms < 50 ? 50 : ms > most ? most : ms))e-3"
 	done
 }
 

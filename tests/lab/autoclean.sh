@@ -3,6 +3,8 @@
 # Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+# The waits are measured.
+POLL_MS_MAX=50
 lab 3
 all="s1 s2 s3"
 name() { echo "emqx@$1.emqx.io"; }

@@ -5,6 +5,8 @@
 # SECS=600 is the length of each loss. Results are printed as lines `alarm …` and `found …`.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+# The waits are measured.
+POLL_MS_MAX=50
 lab 3
 all="s1 s2 s3"
 name() { echo "emqx@$1.emqx.io"; }

@@ -3,6 +3,8 @@
 # Takes: 30 s
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+# The waits are measured.
+POLL_MS_MAX=50
 lab 20
 now() { date +%s%3N; }
 grown() { # COUNT LIMIT-MS : starts new nodes at once, and expects one cluster in time
