@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Test: sessions are in memory while a node of an earlier release has them there, and survive their node when all are upgraded.
+# Test: a cluster of an earlier release with sessions in memory is upgraded to `quorum`; then a session survives its node.
 # Takes: 20 s
 set -euo pipefail
 . "$(dirname "$0")/../lab/lib.sh"
@@ -24,8 +24,11 @@ is_replicated() { [[ $(ctl s2 durable status) == "1 replicated session with 2 me
 
 upgrade s1
 upgrade s2
-until_ok 30 waits_for_s3 || fail "the status does not name the old node alone: $(ctl s1 durable status)"
+# Later releases keep a replica as soon as one member has `quorum`.
+! is_before 0.2 || until_ok 30 waits_for_s3 || fail "the status does not name the old node alone: $(ctl s1 durable status)"
 device s1 -E
+has_route() { [[ $(ctl s3 routes show t) == "t -> "* ]]; }
+until_ok 30 has_route || fail "the old node lacks the route of the session"
 on s3 mosquitto_pub -q 1 -t t -m from-old
 upgrade s3
 until_ok 30 eval '[[ $(ctl s2 durable status) == "1 replicated session with 1 message"* ]]' || fail "the session stays in memory"

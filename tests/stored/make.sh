@@ -1,0 +1,65 @@
+#!/usr/bin/env bash
+# Lets the real program of a release write the archives in tests/stored/RELEASE. Run it once for each release, and commit them.
+#
+# Usage: tests/stored/make.sh RELEASE     a release that tools/released.sh lists, such as 0.3
+set -euo pipefail
+. "$(dirname "$0")/lib.sh"
+release=$(tools/released.sh --name "${1:?usage: tests/stored/make.sh RELEASE}")
+INSTALLATION=$(tools/released.sh "$release")
+lab 3
+
+# new_nodes "HOST..." KEY=VALUE...
+new_nodes() {
+	local h
+	for h in $1; do
+		rm -rf "${DIR:?}/$h"
+		node "$h" "emqx@$h.emqx.io" node.shards=2 "${@:2}"
+		is_before 0.3 || printf '{emqx_mod_%s, true}.\n' acl_internal delayed topic_metrics >"$DIR/$h/data/loaded_modules"
+	done
+	start_all $1
+}
+
+echo "-- cluster: three nodes with the shipped settings, which are killed"
+new_nodes "s1 s2 s3"
+for h in s2 s3; do says "Join the cluster successfully." ctl $h cluster join emqx@s1.emqx.io; done
+check_members s1 s2 s3
+write_access
+write_retained
+for h in s1 s2 s3; do has_access $h; comes_to two retained $h kept/second; done
+if ! is_before 0.3; then
+	all_vote
+	write_delayed
+	write_sessions
+	write_settings
+	write_rules
+	write_checkpoint s1 s2 s3
+	# These changes are only in the log after the checkpoint.
+	numbers 3 4
+	write_topic_ids
+	with_will connected
+	write_export
+	write_evacuation
+	write_history
+fi
+crash_all s1 s2 s3
+$NET stop cli connected KILL
+pack cluster s1 s2 s3
+! is_before 0.3 || exit 0
+
+echo "-- local: one node, which is killed"
+new_nodes s1 mqtt.session_durability=local
+write_retained
+write_delayed
+write_sessions
+write_topic_ids
+numbers 3 4
+crash_all s1
+pack local s1
+
+echo "-- memory: one node, which is stopped, and so moves its retained messages into the store"
+new_nodes s1 mqtt.session_durability=memory
+write_retained
+write_delayed
+write_sessions
+stop s1
+pack memory s1
