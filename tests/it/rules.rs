@@ -2,6 +2,7 @@
 
 mod administration;
 mod buffers;
+mod changes;
 pub mod receiver;
 mod replication;
 mod republish;

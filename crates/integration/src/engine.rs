@@ -41,7 +41,7 @@ use rule::{Builder, RunningRule};
 use rule_set::RuleSet;
 use runner::Runner;
 
-pub use check::{Invalid, check_resource, check_rule};
+pub use check::{Invalid, check_change, check_resource, check_rule};
 pub use sample::sample;
 pub use status::{ActionMetrics, ResourceStatus, RuleMetrics, RuleStatus};
 

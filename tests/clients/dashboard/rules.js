@@ -132,7 +132,8 @@ await step("a rule is written, tested, watched, repaired and deleted", async () 
   await open("rules/resources");
   await loaded();
   await picture("rule resources");
-  await click("Delete", row("plant-api"));
+  await act("Change", row("plant-api"), { description: "changed in use" });
+  await click("Delete", row("plant-api", "changed in use"));
   await submit();
   await shows("Switch these rules off first");
   await click("Cancel", dialog);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use integration::definition::Resource;
-use integration::engine::{ResourceStatus, check_resource};
+use integration::engine::{ResourceStatus, check_change, check_resource};
 use integration::form::Params;
 use integration::source::Report;
 use platform::Clock;
@@ -31,7 +31,7 @@ pub(super) const ENDPOINTS: &[Endpoint] = endpoint_table! {
     POST "/api/v4/resources" create, "Creates a resource. Fields: type, config, id, description. With test=true this node only tries to connect." (ResourceBody) -> OrDone<ResourceView> where ["test"];
     GET "/api/v4/resources" list, "Lists the resources. With status=nodes each has its status on each node." -> Vec<ResourceView> where ["status"];
     GET "/api/v4/resources/{id}" show, "Returns a resource, and checks it on each node." -> ResourceView;
-    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource that no enabled rule uses." (ResourceBody) -> Done;
+    PUT "/api/v4/resources/{id}" update, "Replaces config or description of a resource. Its rules go on, and keep their waiting records." (ResourceBody) -> Done;
     POST "/api/v4/resources/{id}" reconnect, "Connects a resource again on all nodes." -> Done;
     DELETE "/api/v4/resources/{id}" delete, "Deletes a resource that no enabled rule uses." -> Done;
     GET "/api/v4/resource_status/{id}" status, "Checks a resource on this node." -> ResourceStatus;
@@ -122,11 +122,15 @@ async fn update(admin: &Admin, request: Request) -> Result<Answer> {
     if resource.type_name != *name {
         return Err(Refusal::bad_arguments("the type of a resource cannot change"));
     }
+    // A disabled rule is checked when it is enabled.
+    let environment = admin.integration.engine.environment();
+    for rule in tables.rules.by_id.values().filter(|rule| rule.enabled) {
+        check_change(rule, earlier, &resource, &environment).map_err(Refusal::bad_arguments)?;
+    }
     if is_test(&request, &fields)? {
         drop(tables);
         return test(admin, &request, &resource).await;
     }
-    refuse_if_used(&tables, &id)?;
     admin.rules.write(&tables.resources, &resource).await?;
     drop(tables);
     query::cluster(admin, ApplyRules).await?;

@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[Command] = command_table! {
     "resources list [Options]" => list_resources, "List the resources. Options: -t Type";
     "resources show <ResourceId>" => |call| show(call, "resources", resource_line), "Show a resource";
     "resources delete <ResourceId>" => delete_resource, "Delete a resource that no enabled rule uses";
-    "resources update <ResourceId> [Options]" => update_resource, "Change a resource that no enabled rule uses. Options: -c Config, -d Description";
+    "resources update <ResourceId> [Options]" => update_resource, "Change a resource, also while rules use it. Options: -c Config, -d Description";
     "resource-types list" => |call| list(call, "resource_types", type_line), "List the types of resources";
     "resource-types show <Type>" => |call| show(call, "resource_types", type_line), "Show a type of resource";
 };

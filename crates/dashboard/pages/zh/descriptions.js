@@ -967,8 +967,8 @@ export const descriptions = {
     "创建资源。字段：type、config、id、description。带 test=true 时仅由本节点尝试连接。",
   "Lists the resources. With status=nodes each has its status on each node.": "列出资源。带 status=nodes 时包含各节点上的状态。",
   "Returns a resource, and checks it on each node.": "返回一个资源，并在每个节点上检查它。",
-  "Replaces config or description of a resource that no enabled rule uses.":
-    "替换资源的 config 或 description；该资源不能被已启用的规则使用。",
+  "Replaces config or description of a resource. Its rules go on, and keep their waiting records.":
+    "替换资源的 config 或 description；其规则继续运行，等待中的记录不会丢失。",
   "Connects a resource again on all nodes.": "在所有节点上重新连接资源。",
   "Deletes a resource that no enabled rule uses.": "删除未被已启用规则使用的资源。",
   "Checks a resource on this node.": "在本节点上检查资源。",

@@ -88,3 +88,20 @@ pub fn check_resource(resource: &mut Resource, environment: &Environment) -> Res
     resource.config.check(catalog::resource_type(&resource.type_name)?.fields)?;
     resource::open(resource, environment).map(drop)
 }
+
+/// Checks that the actions of a rule still work after a change of their resource. An action that is invalid already does not count.
+pub fn check_change(
+    rule: &Rule,
+    earlier: &Resource,
+    changed: &Resource,
+    environment: &Environment,
+) -> Result<(), String> {
+    for action in rule.all_actions().filter(|action| action.resource() == Some(&changed.id)) {
+        if let Err(why) = Effect::compile(action, Some(changed), environment)
+            && Effect::compile(action, Some(earlier), environment).is_ok()
+        {
+            return Err(format!("rule {}: {}: {why}", rule.id, action.name));
+        }
+    }
+    Ok(())
+}
