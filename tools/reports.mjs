@@ -12,7 +12,7 @@ const read = (/** @type {string} */ file) => readFileSync(new URL(file, crates),
 const SOURCES = `
   admin/src/api/doctor admin/src/api/draining admin/src/api/explain admin/src/api/history admin/src/api/settings/
   admin/src/draining/options admin/src/settings/ auth/src/authentication auth/src/authorization auth/src/back_end/
-  auth/src/explain auth/src/methods/http auth/src/methods/jwt/key_set auth/src/sources broker/src/drops
+  auth/src/explain auth/src/methods/http.rs auth/src/methods/jwt/key_set auth/src/sources broker/src/drops
   config/src/cluster_values config/src/difference config/src/problem config/src/value.rs connectors/src/
   integration/src/delivery/alarms integration/src/exhook net/src/dial net/src/grpc net/src/http/ net/src/listen
   net/src/tls/certificates net/src/tls/error net/src/tls/pem node/src/alarms.rs node/src/control/member_

@@ -1,5 +1,7 @@
 //! Authentication and ACL by a web service (`emqx_auth_http` of 4.4).
 
+mod body;
+
 use std::borrow::Cow;
 use std::fmt::Write;
 use std::time::Duration;
@@ -17,6 +19,7 @@ use serde_json::Value;
 
 use crate::back_end::{Answering, BackEnd, ClientProfile, LoginAnswer, request_limit};
 use crate::method::Denial;
+use body::{Body, Decision};
 
 const FORM: &str = "application/x-www-form-urlencoded";
 const JSON: &str = "application/json";
@@ -57,7 +60,9 @@ impl WebService {
     async fn is_superuser(&self, facts: &Facts<'_>) -> bool {
         let Some(endpoint) = &self.superuser else { return false };
         match endpoint.ask(facts).await {
-            Ok(answer) => answer.is_some_and(|(status, _)| status == StatusCode::OK),
+            Ok(answer) => answer.is_some_and(|(status, body)| {
+                status == StatusCode::OK && Body::read(&body).grants_superuser()
+            }),
             Err(fault) => {
                 tracing::warn!(
                     why = fault.why(),
@@ -89,8 +94,12 @@ impl BackEnd for WebService {
             let Some((status, body)) = endpoint.ask(facts).await? else {
                 return Ok(LoginAnswer::Deny(Denial::BadUserNameOrPassword));
             };
+            let said = Body::read(&body);
             let denial = match status.as_u16() {
-                200 if body == "ignore" => return Ok(LoginAnswer::Unknown),
+                200 if body == "ignore" || said.decision() == Decision::Ignore => {
+                    return Ok(LoginAnswer::Unknown);
+                }
+                200 if said.decision() == Decision::Deny => Denial::NotAuthorized,
                 // Without its mountpoint the client would reach the topics of others.
                 200 if body.len() > BODY_BYTES_MAX && body.trim_ascii_start().starts_with(b"{") => {
                     let why =
@@ -98,7 +107,7 @@ impl BackEnd for WebService {
                     return Err(Fault::BadAnswer(why));
                 }
                 200 => {
-                    let mountpoint = mountpoint(&body);
+                    let mountpoint = said.mountpoint().map(str::to_owned);
                     // A service may make it of a client's name, and `+` would be the mountpoint of everybody.
                     if mountpoint.as_ref().is_some_and(|mount| mount.contains(['+', '#', '\0'])) {
                         tracing::warn!(
@@ -142,19 +151,16 @@ impl BackEnd for WebService {
             let Some((status, body)) = endpoint.ask(&facts).await? else { return Ok(Some(Verdict::Deny)) };
             match status.as_u16() {
                 200 if body == "ignore" => Ok(None),
-                200 => Ok(Some(Verdict::Allow)),
+                200 => Ok(match Body::read(&body).decision() {
+                    Decision::Allow => Some(Verdict::Allow),
+                    Decision::Deny => Some(Verdict::Deny),
+                    Decision::Ignore => None,
+                }),
                 502..=504 => Err(endpoint.is_out_of_order(status)),
                 _ => Ok(Some(Verdict::Deny)),
             }
         })
     }
-}
-
-/// Returns the mountpoint in a JSON object. A body without one is of no interest.
-fn mountpoint(body: &[u8]) -> Option<String> {
-    let object = Some(body).filter(|body| body.contains(&b'{'))?;
-    let object: Value = serde_json::from_slice(object).ok()?;
-    object.get("mountpoint")?.as_str().map(str::to_owned)
 }
 
 /// A URL of the service, with its headers and parameters.

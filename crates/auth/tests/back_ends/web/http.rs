@@ -89,6 +89,34 @@ async fn each_status_of_nginx_has_the_meaning_of_4_4() {
 }
 
 #[tokio::test]
+async fn a_verdict_in_the_body_counts_for_all_three_requests() {
+    let (denied, passed) = (LoginAnswer::Deny(Denial::NotAuthorized), LoginAnswer::Unknown);
+    let admitted = LoginAnswer::Allow(Grant::default());
+    for (body, expected, verdict, is_superuser) in [
+        (r#"{"result":"deny","is_superuser":true}"#, &denied, Some(Verdict::Deny), false),
+        ("result=deny", &denied, Some(Verdict::Deny), false),
+        (r#"{"result":"ignore"}"#, &passed, None, false),
+        (r#"{"result":"allow","is_superuser":false}"#, &admitted, Some(Verdict::Allow), false),
+        (r#"{"result":"allow","is_superuser":true}"#, &admitted, Some(Verdict::Allow), true),
+        (r#"{"result":"ok"}"#, &admitted, Some(Verdict::Allow), true),
+    ] {
+        let service = Service::start(move |path, _| match path {
+            "/yes" => Reaction::Answer("200 OK", String::new()),
+            "/no" => Reaction::Answer("403 Forbidden", r#"{"result":"allow"}"#.to_owned()),
+            _ => Reaction::Answer("200 OK", body.to_owned()),
+        })
+        .await;
+        let (dir, url) = (tempfile::tempdir().unwrap(), format!("http://127.0.0.1:{}/", service.port));
+        let back_end = open(dir.path(), &conf(&url, "body", "no", "body"));
+        assert_eq!(login(&*back_end).await.as_ref(), Ok(expected), "{body}");
+        assert_eq!(back_end.authorize(&client(None), Operation::PUBLISH, "a").await, Ok(verdict), "{body}");
+        let back_end = open(dir.path(), &conf(&url, "yes", "body", "yes"));
+        let grant = Grant { is_superuser, ..Grant::default() };
+        assert_eq!(login(&*back_end).await, Ok(LoginAnswer::Allow(grant)), "{body}");
+    }
+}
+
+#[tokio::test]
 async fn a_service_may_be_away_for_a_while() {
     let (dir, port) = (tempfile::tempdir().unwrap(), free_port());
     let server = format!("listen 127.0.0.1:{port}; location / {{ return 200; }}");

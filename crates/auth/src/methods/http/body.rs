@@ -1,0 +1,183 @@
+//! The body of an answer with status 200. In EMQ X 4.4 the status decides, and a service for EMQX 5 has its verdict in the body.
+//!
+//! The content type is not asked, as many services send a wrong one. A body can only take away from what the status grants.
+
+use std::borrow::Cow;
+
+use config::text_file;
+use serde_json::{Map, Value};
+
+/// The fields of a JSON object or a form. Any other body has none.
+pub(super) struct Body {
+    fields: Map<String, Value>,
+}
+
+/// The meaning of the field `result`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Decision {
+    /// Also for a missing or unknown value: services for 4.4 answer with `{"result": "ok"}` and the like.
+    Allow,
+    Deny,
+    /// The next source decides.
+    Ignore,
+}
+
+const RESULT: &str = "result";
+const IS_SUPERUSER: &str = "is_superuser";
+
+impl Body {
+    pub fn read(bytes: &[u8]) -> Body {
+        let text = match bytes {
+            [0xFF, 0xFE, ..] | [0xFE, 0xFF, ..] => text_file::decode(bytes, None).unwrap_or_default().into(),
+            _ => String::from_utf8_lossy(bytes),
+        };
+        let text = text.trim_start_matches(|it: char| it == '\u{feff}' || it.is_whitespace()).trim_end();
+        let fields = if text.starts_with('{') {
+            serde_json::from_str(text).unwrap_or_else(|_| fields_of_broken_json(text))
+        } else if text.eq_ignore_ascii_case("deny") {
+            Map::from_iter([(RESULT.to_owned(), text.into())])
+        } else {
+            fields_of_form(text).unwrap_or_default()
+        };
+        Body { fields }
+    }
+
+    pub fn decision(&self) -> Decision {
+        match self.fields.get(RESULT).and_then(Value::as_str).map(str::trim) {
+            Some(word) if word.eq_ignore_ascii_case("deny") => Decision::Deny,
+            Some(word) if word.eq_ignore_ascii_case("ignore") => Decision::Ignore,
+            _ => Decision::Allow,
+        }
+    }
+
+    /// For the answer to the superuser request.
+    pub fn grants_superuser(&self) -> bool {
+        let is_no = |value: &Value| match value {
+            Value::String(word) => ["false", "0", "null", ""].contains(&&*word.trim().to_ascii_lowercase()),
+            _ => value.is_null() || *value == false || value.as_f64() == Some(0.0),
+        };
+        self.decision() == Decision::Allow && !self.fields.get(IS_SUPERUSER).is_some_and(is_no)
+    }
+
+    pub fn mountpoint(&self) -> Option<&str> {
+        self.fields.get("mountpoint")?.as_str()
+    }
+}
+
+/// Finds the verdict in an object that is cut off or followed by other output, such as a warning of the service's framework.
+fn fields_of_broken_json(text: &str) -> Map<String, Value> {
+    if let Some(Ok(fields)) = serde_json::Deserializer::from_str(text).into_iter().next() {
+        return fields;
+    }
+    let is_filler = |it: char| it.is_whitespace() || it == '"' || it == '\'';
+    let field = |name: &str| {
+        let mut behind = text.split(name).skip(1).map(|rest| rest.trim_start_matches(is_filler));
+        let value = behind.find_map(|rest| rest.strip_prefix(':'))?.trim_start_matches(is_filler);
+        Some((name.to_owned(), value.split(|it: char| !it.is_alphanumeric()).next()?.into()))
+    };
+    [RESULT, IS_SUPERUSER].into_iter().filter_map(field).collect()
+}
+
+/// Returns `None` if the text is no form, such as a page with a link. Only JSON sets a mountpoint, as in 4.4.
+fn fields_of_form(text: &str) -> Option<Map<String, Value>> {
+    let mut fields = Map::new();
+    for pair in text.split('&') {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        if name.contains(['<', '"']) {
+            return None;
+        }
+        let name = decoded(name);
+        if [RESULT, IS_SUPERUSER].contains(&name.trim()) {
+            fields.insert(name.trim().to_owned(), decoded(value).into());
+        }
+    }
+    Some(fields)
+}
+
+/// Undoes the encoding of forms for ASCII, which is enough for the words that count.
+fn decoded(text: &str) -> Cow<'_, str> {
+    if !text.contains(['%', '+']) {
+        return text.into();
+    }
+    let text = text.replace('+', " ");
+    let mut parts = text.split('%');
+    let mut plain = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let escape = part.split_at_checked(2);
+        let (byte, rest) = escape
+            .and_then(|(digits, rest)| Some((u8::from_str_radix(digits, 16).ok()?, rest)))
+            .unwrap_or((b'%', part));
+        plain.push(char::from(byte));
+        plain.push_str(rest);
+    }
+    plain.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_verdict_is_found_in_each_spelling() {
+        for (word, decision) in [("deny", Decision::Deny), ("ignore", Decision::Ignore)] {
+            for pattern in [
+                r#"{"result":"?"}"#,
+                "\u{feff} \r\n{ \"is_superuser\": true,\n \"result\" : \" ? \" }\n",
+                r#"{"data":{"result":"allow"},"result":"?"}"#,
+                r#"{"data":{"result":"allow"},"result":"?"}<b>Warning</b>"#,
+                r#"{"result":"?","reason":"cut o"#,
+                "{'result': '?'}",
+                "result=?",
+                "is_superuser=true&reason=no such user&result=?\r\n",
+                "%72esult=+?%20",
+            ] {
+                for text in [pattern.replace('?', word), pattern.replace('?', &word.to_uppercase())] {
+                    let body = Body::read(text.as_bytes());
+                    assert_eq!((body.decision(), body.grants_superuser()), (decision, false), "{text}");
+                }
+            }
+        }
+        let utf16: Vec<u8> =
+            "\u{feff}{\"result\":\"deny\"}".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for bytes in [
+            &utf16[..],
+            b"{\"why\":\"\xb4\xed\",\"result\":\"deny\"}",
+            br#"{"result":"\u0064eny"}"#,
+            b"deny\n",
+        ] {
+            assert_eq!(Body::read(bytes).decision(), Decision::Deny, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn other_bodies_leave_the_decision_to_the_status() {
+        for text in [
+            "",
+            "ok",
+            "100%",
+            "{",
+            r#"{"result":"allow"}"#,
+            r#"{"result":"ok","message":"deny"}"#,
+            r#"{"result":0}"#,
+            r#"{"result":{"result":"deny"}}"#,
+            r#"[{"result":"deny"}]"#,
+            r#"{"is_superuser":true}"#,
+            "result=allow&is_superuser=1",
+            "last_result=deny",
+            r#"<a href="/?a=1&result=deny&b">"#,
+        ] {
+            let body = Body::read(text.as_bytes());
+            assert_eq!((body.decision(), body.grants_superuser()), (Decision::Allow, true), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_client_can_be_allowed_and_no_superuser() {
+        let objects =
+            ["false", "\"false\"", "0", "\"0\"", "null"].map(|no| format!("{{\"is_superuser\":{no}}}"));
+        for text in objects.iter().map(String::as_str).chain(["result=allow&is_superuser=false"]) {
+            let body = Body::read(text.as_bytes());
+            assert_eq!((body.decision(), body.grants_superuser()), (Decision::Allow, false), "{text}");
+        }
+    }
+}
