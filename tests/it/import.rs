@@ -64,3 +64,45 @@ fn wrong_arguments_are_explained() {
     let conf = conf.to_str().expect("text");
     node.emqx(&["import-4.4", conf]).has("it is not JSON").fails();
 }
+
+#[test]
+fn a_named_database_comes_with_the_files_of_its_data_directory() {
+    let old = Node::new();
+    old.set("acl_file", old.root.join("data/rules.conf").to_str().expect("text"));
+    let write = |path: &str, text: &str| {
+        fs::create_dir_all(old.root.join(path).parent().expect("a folder")).expect("made");
+        fs::write(old.root.join(path), text).expect("written");
+    };
+    write("etc/plugins/emqx_auth_jwt.conf", "auth.jwt.secret = secret-of-the-test\n");
+    write("data/rules.conf", "{deny, all}.\n");
+    write("data/loaded_plugins", "{emqx_auth_jwt, true}.\n");
+    write("data/loaded_modules", "{emqx_mod_acl_internal, true}.\n{emqx_mod_delayed, true}.\n");
+    ["data/mnesia/a@h", "data/mnesia/b@h", "copy"]
+        .iter()
+        .for_each(|dir| write(&format!("{dir}/schema.DAT"), ""));
+    let import = |node: &Node, etc: &Node, data: &str| {
+        let dirs = [etc.root.join("etc"), old.root.join(data)].map(|dir| dir.display().to_string());
+        node.emqx(&["import-4.4", "--yes", &dirs[0], &dirs[1]])
+    };
+    let has_copy = |node: &Node, file: &str| {
+        let [copy, original] = [node, &old].map(|node| fs::read(node.root.join("data").join(file)).ok());
+        assert_eq!(copy, original, "{file}");
+    };
+
+    let mut node = Node::new();
+    for data in ["data", "data/mnesia"] {
+        import(&node, &old, data).has("Name one of these directories: a@h, b@h").fails();
+    }
+    assert!(!import(&node, &old, "data/mnesia/b@h").ok().contains("was not found"));
+    ["loaded_plugins", "loaded_modules", "rules.conf"].iter().for_each(|file| has_copy(&node, file));
+    node.start();
+    let forged = "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiJ4In0.MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE";
+    assert_eq!(old.connect("stranger").login("x", forged).refused(), 0x87);
+    node.stop();
+
+    // The operator has copied the settings by hand.
+    let node = Node::new();
+    import(&node, &node, "data/mnesia/b@h").ok();
+    has_copy(&node, "loaded_plugins");
+    import(&Node::new(), &old, "copy").has("data/loaded_plugins was not found");
+}

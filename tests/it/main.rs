@@ -29,6 +29,7 @@ mod draining;
 mod drops;
 mod durable;
 mod edited_exports;
+mod emqx5;
 mod endurance;
 mod exclusive;
 mod fleet;

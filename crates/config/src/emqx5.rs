@@ -1,6 +1,11 @@
 //! Help for users with a configuration of EMQX 5: detection of its files, and the names of its keys in 4.x.
 
+mod access;
+mod hocon;
+
 use crate::groups::declared;
+
+pub use access::UnappliedAccess;
 
 /// Keys of EMQX 5 and the keys of 4.x with the same meaning. `*` stands for one word that the user has chosen, the same on both sides.
 /// The first match counts.

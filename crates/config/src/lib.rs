@@ -34,6 +34,7 @@ mod warnings;
 
 pub use cluster_values::ClusterValues;
 pub use difference::{Consequence, Difference, OtherValue};
+pub use emqx5::UnappliedAccess;
 pub use environment::{EPMD_PORT, Environment};
 pub use groups::applies;
 pub use layers::Layers;

@@ -14,6 +14,14 @@ use config::erlang_term::Term;
 
 use crate::{dets, disk_log};
 
+/// Every node of EMQX 5 has the first table, and none of 4.4.
+const ACCESS_TABLES_OF_5: [(&str, &str); 4] = [
+    ("emqx_authn_mnesia", "users for authentication"),
+    ("emqx_authn_scram_mnesia", "users for authentication"),
+    ("emqx_psk", "pre-shared keys"),
+    ("emqx_acl", "ACL rules"),
+];
+
 /// The database of a node.
 #[derive(Debug, Default)]
 pub struct Database {
@@ -41,7 +49,7 @@ impl Database {
     /// # Errors
     /// A text for the operator: a directory cannot be read, or there are several databases and none has that name.
     pub fn find(data: &Path, node: &str) -> Result<Option<Database>, String> {
-        let is_database = |dir: &PathBuf| dir.join("schema.DAT").exists();
+        let is_database = |dir: &PathBuf| Database::is_in(dir);
         let parent = data.join("mnesia");
         let all: Vec<PathBuf> = match std::fs::read_dir(&parent) {
             Ok(entries) => entries.flatten().map(|entry| entry.path()).filter(is_database).collect(),
@@ -62,6 +70,35 @@ impl Database {
             })?,
         };
         Ok(is_database(dir).then(|| Database { dir: dir.clone(), ..Database::default() }))
+    }
+
+    /// True if a directory has the files of a database.
+    pub fn is_in(dir: &Path) -> bool {
+        dir.join("schema.DAT").exists()
+    }
+
+    /// Returns the databases of all nodes in a data directory, which may also be that of a database itself.
+    pub fn all(data: &Path) -> Vec<Database> {
+        let entries = std::fs::read_dir(data.join("mnesia")).into_iter().flatten().flatten();
+        let dirs = entries.map(|entry| entry.path()).chain([data.to_owned()]);
+        dirs.filter(|dir| Database::is_in(dir)).map(|dir| Database { dir, ..Database::default() }).collect()
+    }
+
+    /// True if EMQX 5 has written it.
+    pub fn is_of_5(&self) -> bool {
+        self.tables().contains(ACCESS_TABLES_OF_5[0].0)
+    }
+
+    /// Returns the tables of EMQX 5 with users or ACL rules, and their contents in words. One that cannot be read may have some.
+    pub fn access_tables_of_5(&mut self) -> Vec<(&'static str, &'static str)> {
+        if !self.is_of_5() {
+            return Vec::new();
+        }
+        let may_have_rows = |(table, _): &(&str, &str)| {
+            self.unreadable.clear();
+            !self.read(table, Keys::Unique, |_| ()).is_empty() || !self.unreadable.is_empty()
+        };
+        ACCESS_TABLES_OF_5.into_iter().filter(may_have_rows).collect()
     }
 
     /// Returns the names of the tables that have a file, without that of the schema.

@@ -281,6 +281,24 @@ fn the_database_is_found_by_the_name_of_the_node_if_there_are_several() {
 }
 
 #[test]
+fn users_and_acl_rules_of_emqx_5_are_told_from_those_of_4_4() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (dir.path().join("4/mnesia/a@h"), dir.path().join("5/mnesia/a@h"));
+    write_database(&old);
+    fs::create_dir_all(&new).unwrap();
+    let found = |data: &str| Database::all(&dir.path().join(data))[0].access_tables_of_5();
+    assert_eq!(found("4"), []);
+    for table in ["schema.DAT", "emqx_authn_mnesia.DCD", "emqx_acl.DCD"] {
+        fs::write(new.join(table), log("")).unwrap();
+    }
+    assert_eq!(found("5"), []);
+    fs::write(new.join("emqx_acl.DCD"), log("{emqx_acl, 0, []}.")).unwrap();
+    fs::write(new.join("emqx_authn_mnesia.DCD"), log("{user_info, {global, joe}, hash, salt, false}."))
+        .unwrap();
+    assert_eq!(found("5"), [("emqx_authn_mnesia", "users for authentication"), ("emqx_acl", "ACL rules")]);
+}
+
+#[test]
 fn exports_of_all_releases_are_read() {
     let new = r#"{"version": "4.4", "rules": [{"id": "rule:1"}], "apps": [{"id": "admin", "secret": "x"}],
         "blacklist": [{"who": {"peerhost": [49, 48, 46, 48, 46, 48, 46, 49]}, "by": "user", "reason": "", "at": 1, "until": 2},

@@ -196,6 +196,14 @@ impl Alarms {
         }
     }
 
+    /// Raises the alarm about settings of EMQX 5 that keep clients out and have no effect here, if there are any.
+    pub fn set_ignored_access(&mut self, settings: &[String]) {
+        if !settings.is_empty() {
+            let message = format!("Settings of EMQX 5 are not applied: {}", settings.join("; "));
+            self.activate("access_settings_ignored", json!({ "settings": settings }), message);
+        }
+    }
+
     /// Sets the alarm about memory, with the bytes used and the limit. `None` deactivates it.
     pub fn set_memory_shortage(&mut self, metrics: Option<(u64, u64)>) {
         let Some((used, limit)) = metrics else {

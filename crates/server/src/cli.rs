@@ -202,9 +202,10 @@ fn examine(install: &Install) -> Result<(Settings, Findings), String> {
     let settings =
         config::load(&install.root, &install.environment).map_err(|problems| problems.to_string())?;
     let warnings = settings.warnings.clone();
-    match crate::run::examine(&settings) {
-        Ok(found) => {
-            let warnings = [warnings, found.warnings].concat();
+    match crate::run::emqx5::check(&settings).and_then(|of_5| Ok((of_5, crate::run::examine(&settings)?))) {
+        Ok((of_5, found)) => {
+            let of_5 = of_5.iter().map(|line| format!("{line} for EMQX 5, and the node does not apply that"));
+            let warnings = [warnings, of_5.collect(), found.warnings].concat();
             Ok((settings, Findings { warnings, ..found }))
         }
         // The cause may be a setting that has a warning, such as a value in quotes.

@@ -2,6 +2,7 @@
 //! fault ends the start at once. The stop is the reverse.
 
 mod announce;
+pub(crate) mod emqx5;
 mod examine;
 mod first_start;
 mod import;

@@ -249,6 +249,10 @@ export const cluster = {
   "The disk does not answer": "磁盘无响应",
   "Publishers wait if their messages have to be stored.": "消息需要存储的发布者会等待。",
   "Check dmesg and the storage system. The node goes on by itself.": "请检查 dmesg 和存储系统。节点会自动恢复。",
+  "Access settings of EMQX 5 have no effect": "EMQX 5 的访问控制配置未生效",
+  "Clients that EMQX 5 would refuse may get in.": "会被 EMQX 5 拒绝的客户端可能得以接入。",
+  "Set up the same protection here. Then remove the variables and files that the alarm names, and restart the node.":
+    "请在此配置同等的保护，然后移除告警所列的环境变量和文件，并重启节点。",
   "A shipped ACL setting has never worked": "默认的权限设置从未生效",
   "An authentication back end also gets ACL queries, and has never answered. The other sources decide.":
     "节点也向某个认证系统查询权限，但从未得到响应。权限由其他来源决定。",

@@ -199,6 +199,7 @@ export const reports = {
   "the time to live is over": "已超过存活时间",
   "the record is larger than the buffer": "记录大于缓冲区",
   "a file of the buffer is damaged": "缓冲区的文件已损坏",
+  "Settings of EMQX 5 are not applied: {+why}": "EMQX 5 的配置未生效：{+why}",
   "{used} of {limit} bytes of memory are used": "已用内存 {used} 字节，上限 {limit} 字节",
   "{name} does not answer ({+error}). Clients that only it knows are refused until it does; connected ones stay. The node tries it again when a client asks":
     "{name} 无响应（{+error}）。恢复前，只有它认识的客户端会被拒绝；已连接的不受影响。有客户端请求时节点会重试",

@@ -4,6 +4,7 @@
 
 mod certificates;
 mod files;
+mod old_data;
 mod report;
 
 use std::fs;
@@ -18,16 +19,18 @@ use super::{Install, user};
 use crate::run;
 use certificates::OldDirs;
 use files::Files;
+use old_data::OldData;
 use report::Report;
 
 const USAGE: &str = "Usage: emqx import-4.4 [--yes] [--json] [ETC DATA] [EXPORT.json]";
+const OF_5: &str = "The database is of EMQX 5. Its settings, rules, accounts and messages are not taken over";
 
 /// The words behind the command.
 #[derive(Default)]
 struct Arguments {
     /// Directories with the settings and the data of EMQ X 4.4. Without them its package was replaced by this one, and they are
     /// those of this installation.
-    old: Option<(PathBuf, PathBuf)>,
+    old: Option<(PathBuf, OldData)>,
     export: Option<PathBuf>,
     is_wanted: bool,
     json: bool,
@@ -42,9 +45,7 @@ impl Arguments {
                 "--yes" => arguments.is_wanted = true,
                 "--json" => arguments.json = true,
                 option if option.starts_with('-') => return Err(USAGE.to_owned()),
-                path if Path::new(path).is_dir() => {
-                    dirs.push(fs::canonicalize(path).map_err(|e| format!("{path}: {e}"))?)
-                }
+                path if Path::new(path).is_dir() => dirs.push(PathBuf::from(path)),
                 path if Path::new(path).is_file() && arguments.export.is_none() => {
                     arguments.export = Some(path.into())
                 }
@@ -52,7 +53,11 @@ impl Arguments {
             }
         }
         match <[PathBuf; 2]>::try_from(dirs) {
-            Ok([etc, data]) if etc.join("emqx.conf").exists() => arguments.old = Some((etc, data)),
+            Ok([etc, data]) if etc.join("emqx.conf").exists() => {
+                let failed = |path: &Path, error| format!("{}: {error}", path.display());
+                let etc = fs::canonicalize(&etc).map_err(|error| failed(&etc, error))?;
+                arguments.old = Some((etc, OldData::named(&data).map_err(|error| failed(&data, error))?));
+            }
             Ok([etc, _]) => return Err(format!("There is no {}/emqx.conf\n{USAGE}", etc.display())),
             Err(none) if none.is_empty() => {}
             Err(_) => return Err(USAGE.to_owned()),
@@ -85,36 +90,43 @@ struct Found {
 }
 
 fn examine(install: &Install, arguments: &Arguments) -> Result<Found, String> {
-    // Settings of another directory are examined in a copy, as the import would leave them.
-    let in_place = |(etc, _): &&(PathBuf, PathBuf)| {
-        fs::canonicalize(install.root.join("etc")).is_ok_and(|own| own == *etc)
-    };
-    let files = match arguments.old.as_ref().filter(|old| !in_place(old)) {
-        Some((etc, data)) => Some(Files::read(etc, data)?),
-        None => None,
+    let is = |own: &Path, old: &Path| fs::canonicalize(own).is_ok_and(|own| own == old);
+    let has_other_etc = arguments.old.as_ref().is_some_and(|(etc, _)| !is(&install.root.join("etc"), etc));
+    // Files of other directories are examined in a copy, as the import would leave them.
+    let files = match &arguments.old {
+        Some((etc, data)) if has_other_etc => Some(Files::read(etc)?.moved(etc, &data.dir).with_data(data)?),
+        Some((etc, data)) if !is(&install.data_dir, &data.dir) => Some(Files::read(etc)?.with_data(data)?),
+        _ => None,
     };
     let trial = files.as_ref().map(Files::trial).transpose()?;
     let root = trial.as_ref().map_or(&install.root, |trial| &trial.0);
     let settings = config::load(root, &install.environment)
         .map_err(|problems| format!("Nothing was changed, as the settings are not valid:\n{problems}"))?;
-    let data_dir = arguments.old.as_ref().map_or(&settings.node.data_dir, |(_, data)| data);
+    let own = &settings.node.data_dir;
+    let (data_dir, database) =
+        arguments.old.as_ref().map_or((own, own), |(_, data)| (&data.dir, &data.database));
+    let shown = |text: &str| text.replace(&root.display().to_string(), &install.root.display().to_string());
+    let of_5 = run::emqx5::unapplied(&settings, data_dir);
+    if !of_5.is_empty() {
+        return Err(format!("Nothing was changed. {}", shown(&run::emqx5::refusal(&of_5))));
+    }
 
-    let mut report = Report::new(&settings, |text| {
-        text.replace(&root.display().to_string(), &install.root.display().to_string())
-    });
+    let mut report = Report::new(&settings, shown);
     report.installation.clone_from(&install.root);
     report.files = files.as_ref().map_or(0, Files::len);
     let mut data = Data::default();
-    let found = Database::find(data_dir, &settings.node.name)?;
+    let found = Database::find(database, &settings.node.name)?;
     if let Some(mut database) = found {
         data = database.read_all();
+        report.notes.extend(report::missing_lists(&settings));
+        report.notes.extend(database.is_of_5().then(|| OF_5.to_owned()));
         report.running = process_with(&database.dir.join("LATEST.LOG"));
         report.notes.extend(database.damaged);
         // An export has the users, ACL rules and bans of all files.
         let of_export = arguments.export.is_some();
         if of_export { &mut report.notes } else { &mut report.unreadable }.extend(database.unreadable);
         report.database = Some(database.dir);
-    } else if files.is_none() && arguments.export.is_none() {
+    } else if !has_other_etc && arguments.export.is_none() {
         return Err(format!("There is no database of EMQ X 4.4 in {}/mnesia", data_dir.display()));
     }
     if let Some(export) = &arguments.export {

@@ -21,6 +21,7 @@ use platform::disk::{self, Disk};
 use serde::Serialize;
 use store::Store;
 
+use super::emqx5;
 use node::delayed::Delayed;
 use node::retained::RetainedStore;
 
@@ -70,8 +71,13 @@ pub(super) fn check(settings: &Settings) -> Result<(), String> {
             data.join(UNFINISHED).display()
         ));
     }
-    let is_new = !data.join("store").exists();
-    if is_new && !matches!(Database::find(data, &settings.node.name), Ok(None)) {
+    if emqx5::has_own_data(data) {
+        return Ok(());
+    }
+    let all = Database::all(data);
+    if !all.is_empty() && all.iter().all(Database::is_of_5) {
+        tracing::warn!(dir = %data.display(), "the node starts without the data of EMQX 5");
+    } else if !matches!(Database::find(data, &settings.node.name), Ok(None)) {
         return Err(format!(
             "{} holds the users, rights and messages of EMQ X 4.4. `emqx import-4.4` takes them over. To start without them, move \
              that directory away",

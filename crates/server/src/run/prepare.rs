@@ -17,10 +17,10 @@ use platform::inbox::Inbox;
 use store::Store;
 use tokio::sync::Notify;
 
-use super::first_start;
 use super::settings::{cluster_setup, shard_count};
 use super::sockets::Sockets;
 use super::storage::Storage;
+use super::{emqx5, first_start};
 use node::control::message::{ControlHandle, ControlMessage};
 use node::control::{self, Control, Parts, SavedState};
 use node::listeners::Listeners;
@@ -59,6 +59,7 @@ impl PreparedNode {
     /// # Errors
     /// The first fault that keeps the node from starting.
     pub async fn new(settings: &Settings) -> Result<PreparedNode, StartError> {
+        let unapplied = emqx5::check(settings).map_err(StartError)?;
         let count = shard_count(settings);
         let Sockets { name, bus, peers, registration, listeners } = Sockets::bind(settings, count).await?;
         let Storage { clock, store, disk, retained, delayed, access, access_control, alarms, stamps } =
@@ -120,6 +121,7 @@ impl PreparedNode {
         };
         let mut control = Control::new(parts).map_err(StartError)?;
         control.alarms().set_listener_faults(&listeners.faults());
+        control.alarms().set_ignored_access(&unapplied);
         Ok(PreparedNode {
             name,
             peers,

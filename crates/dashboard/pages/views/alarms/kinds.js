@@ -255,6 +255,11 @@ function kinds() {
       text: t("It keeps its earlier values for the settings that the alarm names."),
       todo: t("Mend the cause on that node, or undo the change. The node tries again by itself."),
     },
+    access_settings_ignored: {
+      title: t("Access settings of EMQX 5 have no effect"),
+      text: t("Clients that EMQX 5 would refuse may get in."),
+      todo: t("Set up the same protection here. Then remove the variables and files that the alarm names, and restart the node."),
+    },
     shipped_acl_unanswered: {
       title: t("A shipped ACL setting has never worked"),
       text: t("An authentication back end also gets ACL queries, and has never answered. The other sources decide."),

@@ -1,12 +1,15 @@
-//! The files of EMQ X 4.4 that become those of this installation: its `etc`, and the lists of modules and plugins.
+//! The files of EMQ X 4.4 that become those of this installation: its `etc`, the lists of modules and plugins, and the other files of
+//! its data directory that the settings name.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use platform::Clock;
+
+use super::old_data::OldData;
 
 /// Directories of the packages of EMQ X, and what is in their place in an installation.
 const PACKAGE_DIRS: [(&str, &str); 3] =
@@ -26,10 +29,9 @@ enum Content {
 }
 
 impl Files {
-    /// Reads the directories of settings and data. Paths in the settings that lead there then lead to the installation.
-    pub fn read(etc: &Path, data: &Path) -> Result<Files, String> {
+    /// Reads the directory of the settings.
+    pub fn read(etc: &Path) -> Result<Files, String> {
         let mut files = Files(BTreeMap::new());
-        let failed = |path: &Path, error: io::Error| format!("{} cannot be read: {error}", path.display());
         let mut dirs = vec![PathBuf::new()];
         while let Some(dir) = dirs.pop() {
             let entries = fs::read_dir(etc.join(&dir)).map_err(|error| failed(&etc.join(&dir), error))?;
@@ -43,19 +45,15 @@ impl Files {
                 }
             }
         }
-        for list in ["loaded_modules", "loaded_plugins"] {
-            match Content::of(&data.join(list)) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                content => {
-                    let content = content.map_err(|error| failed(&data.join(list), error))?;
-                    files.0.insert(Path::new("data").join(list), content);
-                }
-            }
-        }
+        Ok(files)
+    }
+
+    /// Changes the paths in the settings that lead to the old directories, so that they lead to the installation.
+    pub fn moved(mut self, etc: &Path, data: &Path) -> Files {
         let (etc, data) = (etc.display().to_string(), data.display().to_string());
-        for (path, content) in &mut files.0 {
+        for (path, content) in &mut self.0 {
             if let Content::Bytes { bytes, .. } = content
-                && path.extension().is_some_and(|ending| ending == "conf")
+                && is_conf(path)
                 && let Ok(text) = std::str::from_utf8(bytes)
             {
                 let dirs = PACKAGE_DIRS.into_iter().chain([(etc.as_str(), "etc"), (data.as_str(), "data")]);
@@ -63,7 +61,33 @@ impl Files {
                     dirs.fold(text.to_owned(), |text, (old, new)| replace_dir(&text, old, new)).into_bytes();
             }
         }
-        Ok(files)
+        self
+    }
+
+    /// Adds the lists of modules and plugins, and each file of the data directory that is the value of a setting.
+    pub fn with_data(mut self, data: &OldData) -> Result<Files, String> {
+        let mut names = vec![PathBuf::from("loaded_modules"), PathBuf::from("loaded_plugins")];
+        for (_, content) in self.0.iter().filter(|(path, _)| is_conf(path)) {
+            let Content::Bytes { bytes, .. } = content else { continue };
+            let text = String::from_utf8_lossy(bytes);
+            let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+            let values = lines.filter_map(|line| line.split_once('=')?.1.trim().strip_prefix("data/"));
+            let is_inside = |name: &PathBuf| name.components().all(|it| matches!(it, Component::Normal(_)));
+            names.extend(
+                values.map(PathBuf::from).filter(|name| is_inside(name) && data.file(name).is_file()),
+            );
+        }
+        for name in names {
+            let file = data.file(&name);
+            match Content::of(&file) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                content => {
+                    let content = content.map_err(|error| failed(&file, error))?;
+                    self.0.insert(Path::new("data").join(name), content);
+                }
+            }
+        }
+        Ok(self)
     }
 
     /// Writes the files to a directory that only this user can read and that is deleted when the result is dropped.
@@ -149,6 +173,14 @@ impl Drop for Trial {
     }
 }
 
+fn failed(path: &Path, error: io::Error) -> String {
+    format!("{} cannot be read: {error}", path.display())
+}
+
+fn is_conf(path: &Path) -> bool {
+    path.extension().is_some_and(|ending| ending == "conf")
+}
+
 /// Replaces a directory at the beginning of paths.
 fn replace_dir(text: &str, old: &str, new: &str) -> String {
     let is_part_of_path =
@@ -187,7 +219,7 @@ mod tests {
         fs::create_dir_all(root.join("etc")).unwrap();
         fs::write(root.join("etc/emqx.conf"), "own").unwrap();
 
-        let files = Files::read(&old, dir.path()).unwrap();
+        let files = Files::read(&old).unwrap().moved(&old, dir.path());
         let trial = files.trial().unwrap();
         let place = trial.0.clone();
         assert_eq!(fs::read_to_string(place.join("etc/certs/cert.pem")).unwrap(), "1");

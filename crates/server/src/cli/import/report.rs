@@ -44,6 +44,17 @@ pub(super) struct Report {
     pub backup: Option<PathBuf>,
 }
 
+/// Returns a note for each list of plugins or modules that the node would not find.
+pub(super) fn missing_lists(settings: &Settings) -> impl Iterator<Item = String> {
+    let lists = [&settings.modules.plugin_file, &settings.modules.module_file];
+    lists.into_iter().filter(|list| !list.path.exists()).map(|list| {
+        format!(
+            "{} was not found, so authentication and all else that it switched on is off. Copy it by hand",
+            list.shown
+        )
+    })
+}
+
 impl Report {
     /// Examines the settings. `shown` makes the texts name the files of this installation.
     pub fn new(settings: &Settings, shown: impl Fn(&str) -> String) -> Report {

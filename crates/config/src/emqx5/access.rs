@@ -1,0 +1,264 @@
+//! Finds the settings of EMQX 5 that keep clients out and have no effect here: authentication, the ACL and client certificates.
+//!
+//! A node that ignored them would admit clients that EMQX 5 refused. All other settings of that version only cause warnings.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::{hocon, name_in_4};
+use crate::groups::declared;
+use crate::overrides::key_of;
+use crate::settings::Settings;
+use crate::text_file;
+
+const AUTHENTICATION: &str = "authentication";
+const ACL: &str = "an ACL";
+const CERTIFICATES: &str = "client certificates";
+/// The dashboard of EMQX 5 stores an edited `acl.conf` here, below the data directory.
+const EDITED_ACL: &str = "authz/acl.conf";
+
+/// A setting that would not be applied. It has no value, which may be a secret.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct UnappliedAccess {
+    /// A variable or a file.
+    pub source: String,
+    /// Such as `sets an ACL (authorization.no_match)`.
+    pub cause: String,
+}
+
+/// The merged layers of EMQX 5: values and their sources, by key.
+#[derive(Default)]
+struct Layers(BTreeMap<String, (String, String)>);
+
+impl Settings {
+    /// Examines the variables, `etc/base.hocon`, and the settings in a data directory.
+    pub fn unapplied_access(&self, data_dir: &Path) -> Vec<UnappliedAccess> {
+        let (mut layers, mut found) = (Layers::default(), BTreeSet::new());
+        let in_data = ["cluster.hocon", "cluster-override.conf", "local-override.conf"];
+        let in_data = in_data.map(|name| data_dir.join("configs").join(name));
+        for file in [self.root.join("etc/base.hocon")].into_iter().chain(in_data) {
+            let source = file.display().to_string();
+            match text_file::read(&file, Some('#')).map(|text| hocon::file(&text)) {
+                Ok(Some(entries)) => layers.add(entries, &source),
+                Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+                _ => {
+                    let cause = "cannot be read, and may set authentication or an ACL".to_owned();
+                    found.insert(UnappliedAccess { source, cause });
+                }
+            }
+        }
+        for (name, value) in self.layers.environment.variables() {
+            if let Some(key) = key_of(name).filter(|key| declared(key).is_none() && !value.trim().is_empty())
+            {
+                layers.add(hocon::variable(&key, value), &format!("environment {name}"));
+            }
+        }
+        for (key, (value, source)) in &layers.0 {
+            let words: Vec<&str> = key.split('.').collect();
+            if let Some((subject, length)) = self.restriction(&layers, &words, value) {
+                let cause = format!("sets {subject} ({})", words[..length.min(words.len())].join("."));
+                found.insert(UnappliedAccess { source: source.clone(), cause });
+            }
+        }
+        let edited = data_dir.join(EDITED_ACL);
+        if edited.exists() && !layers.0.contains_key("authorization.sources") && !self.is_acl_file(&edited) {
+            found.insert(UnappliedAccess {
+                source: edited.display().to_string(),
+                cause: format!("sets {ACL}"),
+            });
+        }
+        found.into_iter().collect()
+    }
+
+    /// Returns the subject of a key that restricts clients in vain, and the number of its words that name the setting.
+    fn restriction(&self, layers: &Layers, words: &[&str], value: &str) -> Option<(&'static str, usize)> {
+        let value = value.trim_matches('\'');
+        if ["", hocon::LIST, "null", "false", "marked_for_deletion"].contains(&value) || layers.is_off(words)
+        {
+            return None;
+        }
+        // A gateway that is not loaded has no port.
+        if let ["gateway", name, ..] = words
+            && self.gateways.iter().all(|gateway| gateway.kind.word() != *name)
+        {
+            return None;
+        }
+        let has = |key: &str, wanted: &str| self.values.text(key) == Some(wanted);
+        let has_same = |words: &[&str]| name_in_4(&words.join(".")).is_some_and(|key| has(&key, value));
+        let (subject, length, is_harmless) = match words {
+            [hocon::INCLUDE] => ("another file, which may set authentication or an ACL", 1, false),
+            [AUTHENTICATION, ..] | ["psk_authentication", "enable"] => (AUTHENTICATION, 1, false),
+            ["gateway", _, AUTHENTICATION, ..] => (AUTHENTICATION, 3, false),
+            ["listeners", _, _, AUTHENTICATION, ..] => (AUTHENTICATION, 4, false),
+            ["gateway", _, "listeners", _, _, AUTHENTICATION, ..] => (AUTHENTICATION, 6, false),
+            ["listeners", _, _, "enable_authn"] => {
+                (AUTHENTICATION, 4, value == "true" || !has("allow_anonymous", "true"))
+            }
+            ["exhook", "servers", ..] => ("a hook server, which may check clients", 2, self.exhook.is_some()),
+            ["authorization", "no_match"] => {
+                (ACL, 2, value == "allow" || has_same(words) || has("zone.external.acl_nomatch", value))
+            }
+            ["authorization", "sources", rest @ ..] => (ACL, 2, self.reads_source(layers, rest)),
+            ["listeners", kind, name, "access_rules", rest @ ..] => {
+                let rule = ["listeners", kind, name, "access"].join(".") + "." + &rest.join(".");
+                let rule = rule.replacen("listeners", "listener", 1).replacen(".default.", ".external.", 1);
+                (ACL, 4, value == "allow all" || has(&rule, value))
+            }
+            ["mqtt" | "zones", .., name @ ("peer_cert_as_username" | "peer_cert_as_clientid")] => {
+                let is_set = |kind| has(&format!("listener.{kind}.external.{name}"), value);
+                (CERTIFICATES, words.len(), value == "disabled" || ["ssl", "wss"].into_iter().any(is_set))
+            }
+            [
+                "listeners" | "gateway" | "dashboard",
+                ..,
+                name @ ("verify" | "fail_if_no_peer_cert" | "enable_crl_check" | "verify_peer_ext_key_usage"),
+            ] => {
+                let is_set = match words {
+                    ["listeners", kind, listener, ..] => has_same(&["listeners", kind, listener, name]),
+                    ["gateway", "stomp", ..] => has(&format!("stomp.listener.{name}"), value),
+                    ["gateway", gateway, ..] => has(&format!("{gateway}.dtls.{name}"), value),
+                    _ => has(&format!("dashboard.listener.https.{name}"), value),
+                };
+                (CERTIFICATES, words.len(), value == "verify_none" || is_set)
+            }
+            _ => return None,
+        };
+        (!is_harmless).then_some((subject, length))
+    }
+
+    /// True if an element of `authorization.sources` is the node's own ACL file, as the default one is.
+    fn reads_source(&self, layers: &Layers, element: &[&str]) -> bool {
+        let field = |name| layers.text(&format!("authorization.sources.{}.{name}", element.first()?));
+        let path = field("path").unwrap_or("etc/acl.conf").replace("${EMQX_ETC_DIR}", "etc");
+        field("type") == Some("file") && field("rules").is_none() && self.is_acl_file(&self.root.join(path))
+    }
+
+    fn is_acl_file(&self, path: &Path) -> bool {
+        let is_same = |own: &Path| {
+            own == path
+                || own.canonicalize().is_ok_and(|own| path.canonicalize().is_ok_and(|path| path == own))
+        };
+        self.modules.acl_internal && self.access.acl_file.as_deref().is_some_and(is_same)
+    }
+}
+
+impl Layers {
+    /// Objects merge, and any other value replaces all that its key had.
+    fn add(&mut self, entries: hocon::Entries, source: &str) {
+        for (key, value) in entries {
+            let below = format!("{key}.")..format!("{key}/");
+            self.0.extract_if(below, |_, _| true).for_each(drop);
+            self.0.insert(key, (value, source.to_owned()));
+        }
+    }
+
+    fn text(&self, key: &str) -> Option<&str> {
+        self.0.get(key).map(|(value, _)| value.as_str())
+    }
+
+    /// True if the key belongs to a disabled listener, gateway or element of a list.
+    fn is_off(&self, words: &[&str]) -> bool {
+        (1..words.len()).any(|length| {
+            let object = words[..length].join(".");
+            ["enable", "enabled"].iter().any(|flag| self.text(&format!("{object}.{flag}")) == Some("false"))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use crate::{Environment, load};
+
+    /// Returns the findings for `NAME=VALUE` on each line of `variables`, with the shipped settings and these files in `data`.
+    fn found(variables: &str, files: &[(&str, &str)]) -> Vec<String> {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        for (name, text) in files {
+            fs::create_dir_all(data.join(name).parent().unwrap()).unwrap();
+            fs::write(data.join(name), text).unwrap();
+        }
+        let pairs = variables.lines().filter_map(|line| line.trim().split_once('='));
+        let environment = Environment::of(pairs.map(|(name, value)| (format!("EMQX_{name}"), value)));
+        let all = load(dir.path(), &environment).unwrap().unapplied_access(&data);
+        all.iter()
+            .map(|it| format!("{} {}", it.source.trim_start_matches(data.to_str().unwrap()), it.cause))
+            .collect()
+    }
+
+    fn in_file(text: &str) -> Vec<String> {
+        found("", &[("configs/cluster.hocon", text)])
+    }
+
+    #[test]
+    fn variables_that_restrict_clients_are_named_without_their_values() {
+        for (variable, subject) in [
+            ("AUTHENTICATION__1__SECRET=s3cret", "authentication"),
+            ("authentication__mechanism=jwt", "authentication"),
+            (
+                r#"AUTHENTICATION=[{mechanism = jwt, secret = "s3cret", ssl {enable = false}}]"#,
+                "authentication",
+            ),
+            ("AUTHENTICATION=[{s3cret", "authentication"),
+            ("LISTENERS__TCP__DEFAULT__AUTHENTICATION__1__SERVER=s3cret", "authentication"),
+            ("LISTENERS__WS__DEFAULT__ENABLE_AUTHN=quick_deny_anonymous", "authentication"),
+            ("PSK_AUTHENTICATION__ENABLE=true", "authentication"),
+            ("GATEWAY__STOMP__AUTHENTICATION__BACKEND=http\nLOADED_PLUGINS=emqx_stomp", "authentication"),
+            ("EXHOOK__SERVERS__1__URL=http://s3cret", "a hook server"),
+            ("AUTHORIZATION__NO_MATCH=\"deny\"", "an ACL"),
+            (r#"AUTHORIZATION={"no_match": "deny"}"#, "an ACL"),
+            ("AUTHORIZATION__SOURCES__1__TYPE=http", "an ACL"),
+            (r#"AUTHORIZATION__SOURCES=[{type = file, path = "/srv/acl.conf"}]"#, "an ACL"),
+            (r#"LISTENERS__TCP__DEFAULT__ACCESS_RULES=["allow 10.0.0.0/8", "deny all"]"#, "an ACL"),
+            ("LISTENERS__SSL__DEFAULT__SSL_OPTIONS__VERIFY=verify_peer", "client certificates"),
+            ("LISTENERS__WSS__OWN__SSL_OPTIONS={fail_if_no_peer_cert: true}", "client certificates"),
+            ("MQTT__PEER_CERT_AS_USERNAME=cn", "client certificates"),
+        ] {
+            let (lines, name) = (found(variable, &[]), variable.split('=').next().unwrap());
+            let start = format!("environment EMQX_{name} sets {subject}");
+            assert!(lines.len() == 1 && lines[0].starts_with(&start), "{variable}: {lines:?}");
+            assert!(!lines[0].contains("s3cret"), "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn harmless_and_applied_variables_are_not_named() {
+        for variables in [
+            "AUTHENTICATION=[]\nAUTHORIZATION__SOURCES=[]\nAUTHORIZATION__NO_MATCH=allow",
+            "AUTHENTICATION__1__BACKEND=\nAUTHENTICATION_SERVICE_HOST=10.0.0.1",
+            "AUTHENTICATION__1__MECHANISM=jwt\nAUTHENTICATION__1__ENABLE=false",
+            "AUTHORIZATION__CACHE__ENABLE=true\nAUTHORIZATION__DENY_ACTION=disconnect",
+            "AUTHORIZATION__NO_MATCH=deny\nACL_NOMATCH=deny",
+            r#"AUTHORIZATION__SOURCES=[{type = file, path = "${EMQX_ETC_DIR}/acl.conf"}]"#,
+            "LISTENERS__TCP__DEFAULT__BIND=1884\nLISTENERS__TCP__DEFAULT__ENABLE_AUTHN=true",
+            r#"LISTENERS__TCP__DEFAULT__ACCESS_RULES=["allow all"]"#,
+            "LISTENERS__SSL__DEFAULT__SSL_OPTIONS={verify = verify_none, fail_if_no_peer_cert = false, certfile = a}",
+            "LISTENERS__SSL__DEFAULT__SSL_OPTIONS__VERIFY=verify_peer\nLISTENER__SSL__EXTERNAL__VERIFY=verify_peer",
+            "LISTENERS__SSL__OWN__SSL_OPTIONS__VERIFY=verify_peer\nLISTENERS__SSL__OWN__ENABLED=false",
+            "CONNECTORS__HTTP__A__SSL__VERIFY=verify_peer\nDASHBOARD__DEFAULT_PASSWORD=x",
+            "GATEWAY__STOMP__AUTHENTICATION__BACKEND=http\nMQTT__PEER_CERT_AS_CLIENTID=disabled",
+            "ALLOW_ANONYMOUS=false\nAUTH__USER__1__USERNAME=a\nAUTH__USER__1__PASSWORD=b",
+        ] {
+            assert_eq!(found(variables, &[]), [""; 0], "{variables}");
+        }
+    }
+
+    #[test]
+    fn the_files_of_a_data_directory_count_unless_a_later_layer_replaces_them() {
+        let chain = "authentication = [{enable = false, mechanism = jwt}, {backend = http}]";
+        assert_eq!(in_file(chain), ["/configs/cluster.hocon sets authentication (authentication)"]);
+        assert_eq!(found("", &[("configs/cluster-override.conf", chain)]).len(), 1);
+        for variable in ["AUTHENTICATION=[]", "AUTHENTICATION__2__ENABLE=false"] {
+            assert_eq!(found(variable, &[("configs/cluster.hocon", chain)]), [""; 0]);
+        }
+        let defaults = "# authentication = [{}]\nauthentication = []\nrule_engine.rules.a.sql = \"authentication = x\"\n\
+                        authorization { no_match = allow, sources = [{type = file, path = \"etc/acl.conf\"}] }";
+        assert_eq!(in_file(defaults), [""; 0]);
+        assert!(in_file("log {")[0].contains("cannot be read"));
+        assert!(in_file("include \"more\"")[0].contains("another file"));
+        assert_eq!(found("", &[("authz/acl.conf", "")]), ["/authz/acl.conf sets an ACL"]);
+        assert_eq!(found("ACL_FILE=data/authz/acl.conf", &[("authz/acl.conf", "")]), [""; 0]);
+    }
+}

@@ -1,0 +1,193 @@
+//! Reads the HOCON of EMQX 5 far enough to tell which keys it sets. It resolves neither escapes nor substitutions.
+
+/// Objects and lists inside one another.
+const DEPTH_MAX: usize = 64;
+/// The value of a key that has a list. Its elements follow, with their places from 1 as the last word of their keys.
+pub(super) const LIST: &str = "[]";
+/// The last word of the key for a line that includes a file.
+pub(super) const INCLUDE: &str = "include";
+
+/// Keys in lower case with their values, in the order of the text.
+pub(super) type Entries = Vec<(String, String)>;
+
+/// Returns `None` if the text is no HOCON.
+pub(super) fn file(text: &str) -> Option<Entries> {
+    let mut parser = Parser { rest: text, entries: Vec::new() };
+    parser.skip_gaps();
+    if parser.rest.starts_with('{') { parser.value("", 0) } else { parser.members("", 0) }?;
+    parser.finish()
+}
+
+/// Reads the value of a variable. As in EMQX 5, it is plain text if it is no HOCON.
+pub(super) fn variable(key: &str, text: &str) -> Entries {
+    let mut parser = Parser { rest: text, entries: Vec::new() };
+    parser
+        .value(key, 0)
+        .and_then(|()| parser.finish())
+        .unwrap_or_else(|| vec![(key.to_owned(), text.to_owned())])
+}
+
+struct Parser<'a> {
+    rest: &'a str,
+    entries: Entries,
+}
+
+impl<'a> Parser<'a> {
+    fn finish(mut self) -> Option<Entries> {
+        self.skip_gaps();
+        self.rest.is_empty().then_some(self.entries)
+    }
+
+    /// Reads up to the end of an object or of the text.
+    fn members(&mut self, parent: &str, depth: usize) -> Option<()> {
+        loop {
+            self.skip_gaps();
+            if self.rest.is_empty() || self.rest.starts_with('}') {
+                return Some(());
+            }
+            let name = self.text(|it| it.is_whitespace() || "=:".contains(it))?.to_lowercase();
+            self.skip_gaps();
+            let has_value = self.take("=") || self.take(":") || self.rest.starts_with('{');
+            if name.is_empty() || !(has_value || name == INCLUDE) {
+                return None;
+            }
+            self.value(&if parent.is_empty() { name } else { format!("{parent}.{name}") }, depth + 1)?;
+        }
+    }
+
+    fn value(&mut self, key: &str, depth: usize) -> Option<()> {
+        self.skip_gaps();
+        if depth > DEPTH_MAX {
+            return None;
+        }
+        if self.take("{") {
+            self.members(key, depth)?;
+            return self.take("}").then_some(());
+        }
+        if self.take("[") {
+            self.entries.push((key.to_owned(), LIST.to_owned()));
+            return self.elements(key, depth);
+        }
+        let before = self.rest.len();
+        let text = self.text(|it| it.is_whitespace() && it != ' ')?;
+        self.entries.push((key.to_owned(), text));
+        (self.rest.len() < before).then_some(())
+    }
+
+    fn elements(&mut self, key: &str, depth: usize) -> Option<()> {
+        let mut place = 0;
+        loop {
+            self.skip_gaps();
+            if self.take("]") {
+                return Some(());
+            }
+            place += 1;
+            self.value(&format!("{key}.{place}"), depth + 1)?;
+        }
+    }
+
+    /// Reads neighbouring words and quoted texts, up to a bracket, a comma, a comment or a character that `ends` them.
+    fn text(&mut self, ends: impl Fn(char) -> bool) -> Option<String> {
+        let mut text = String::new();
+        while let Some(next) = self.rest.chars().next() {
+            let is_next_member = next == ' ' && self.is_before_member();
+            if self.take("\"\"\"") {
+                text += self.until("\"\"\"")?;
+                // A long text may end with a quote of its own.
+                self.rest = self.rest.trim_start_matches('"');
+            } else if self.take("\"") {
+                text += self.quoted()?;
+            } else if self.take("${") {
+                text += &format!("${{{}}}", self.until("}")?);
+            } else if ends(next) || "{}[],#".contains(next) || self.rest.starts_with("//") || is_next_member {
+                break;
+            } else {
+                text.push(next);
+                self.rest = &self.rest[next.len_utf8()..];
+            }
+        }
+        Some(text.trim().to_owned())
+    }
+
+    /// True in front of ` b = 2` in `a = 1 b = 2`, which needs no comma in this dialect.
+    fn is_before_member(&self) -> bool {
+        let rest = self.rest.trim_start_matches(' ');
+        let behind = rest.trim_start_matches(|it: char| it.is_alphanumeric() || "_-.".contains(it));
+        behind.len() < rest.len() && behind.trim_start_matches(' ').starts_with(['=', ':', '{'])
+    }
+
+    fn quoted(&mut self) -> Option<&'a str> {
+        let mut is_escaped = false;
+        let end = self.rest.find(|it| {
+            let is_end = it == '"' && !is_escaped;
+            is_escaped = it == '\\' && !is_escaped;
+            is_end
+        })?;
+        let text = &self.rest[..end];
+        self.rest = &self.rest[end + 1..];
+        Some(text)
+    }
+
+    fn until(&mut self, end: &str) -> Option<&'a str> {
+        let (text, rest) = self.rest.split_once(end)?;
+        self.rest = rest;
+        Some(text)
+    }
+
+    fn take(&mut self, start: &str) -> bool {
+        self.rest.strip_prefix(start).map(|rest| self.rest = rest).is_some()
+    }
+
+    /// Skips blanks, commas and comments.
+    fn skip_gaps(&mut self) {
+        loop {
+            self.rest = self.rest.trim_start_matches(|it: char| it.is_whitespace() || it == ',');
+            if !self.take("#") && !self.take("//") {
+                return;
+            }
+            self.rest = self.rest.split_once('\n').map_or("", |(_, rest)| rest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lines(entries: Entries) -> Vec<String> {
+        entries.into_iter().map(|(key, value)| format!("{key}={value}")).collect()
+    }
+
+    #[test]
+    fn each_form_of_assignment_becomes_a_key() {
+        let text = "# a = 0\na.b = 1, c: \"x # \\\" }\" // d = 0\nE { f = [ {g = 2 h = 3}, i ]\n sql = \"\"\"~\n a { \"t\"~\"\"\" }\n\
+                    j { }\nk = ${DIR}/x\ninclude \"more.conf\"";
+        let expected = [
+            "a.b=1",
+            "c=x # \\\" }",
+            "e.f=[]",
+            "e.f.1.g=2",
+            "e.f.1.h=3",
+            "e.f.2=i",
+            "e.sql=~\n a { \"t\"~",
+            "k=${DIR}/x",
+            "include=more.conf",
+        ];
+        assert_eq!(lines(file(text).unwrap()), expected);
+        assert_eq!(lines(file(r#"{"a": {"b": [true]}}"#).unwrap()), ["a.b=[]", "a.b.1=true"]);
+    }
+
+    #[test]
+    fn damaged_text_is_no_hocon() {
+        for text in ["a {", "a = [1", "a = \"x", "a", "}", "a = [}", "= 1", &"a {".repeat(100_000)] {
+            assert_eq!(file(text), None, "{text:.20}");
+        }
+    }
+
+    #[test]
+    fn a_variable_is_hocon_or_plain_text() {
+        assert_eq!(lines(variable("a", "{b: \"c\"}")), ["a.b=c"]);
+        assert_eq!(lines(variable("a", " \"deny\" ")), ["a=deny"]);
+        assert_eq!(lines(variable("a", "[{b")), ["a=[{b"]);
+    }
+}
