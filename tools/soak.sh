@@ -1,14 +1,15 @@
 #!/usr/bin/env bash
 # Runs the long tests: network splits, packet loss, twenty nodes, rolling changes, the simulation. Each result adds a line to
 # soak/report.tsv in the target directory. docs/benchmarks/cluster.md and docs/dev/reliability.md take their figures from there.
+# It enforces the upper bounds on time that `make test` leaves out, so it needs a quiet machine.
 #
-# Usage: ROUNDS=20 SECS=600 SEEDS=100000 tools/soak.sh [heal|loss|twenty|rolling|seeds|sim ...]
+# Usage: ROUNDS=20 SECS=600 SEEDS=100000 tools/soak.sh [timed|autoclean|heal|loss|twenty|rolling|seeds|sim ...]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 INSTALLATION=_rel/emqx
 export INSTALLATION
 . tools/lib.sh
-export ROUNDS=${ROUNDS:-20} SECS=${SECS:-600}
+export ROUNDS=${ROUNDS:-20} SECS=${SECS:-600} TIMED=1
 SEEDS=${SEEDS:-100000}
 report=$(target_dir)/soak/report.tsv
 logs=$(target_dir)/test-logs
@@ -34,10 +35,19 @@ slowest() { awk '$1 == "heal" {n[$2]++; if ($3 > m[$2]) m[$2] = $3} END {for (s 
 measured() { grep -E "^(alarm|found|grown) " "$1" | paste -sd, | sed 's/,/, /g'; }
 pauses() { grep -o "longest pause [0-9.]* s" "$1" | sort -k3 -n | tail -n 1; }
 seconds() { grep -o "finished in [0-9.]*s\|[0-9]* seeds from [0-9]* on hold" "$1" | tail -n 1; }
+cleaned() { grep "^cleaned after" "$1"; }
+# timed : runs the files of tests with a bound on time, one test after the other.
+timed() {
+	local files
+	mapfile -t files < <(grep -rl on_a_quiet_machine tests/it | sed -E 's|^tests/it/||; s|\.rs$|::|; s|/|::|g')
+	cargo test --workspace --locked -q --test cli && cargo test --workspace --locked -q --test it -- --test-threads=1 "${files[@]}"
+}
 
-(($#)) || set -- heal loss twenty rolling seeds sim
+(($#)) || set -- timed autoclean heal loss twenty rolling seeds sim
 for what; do
 	case $what in
+	timed) run timed "once" seconds timed ;;
+	autoclean) run autoclean "once" cleaned tests/lab/autoclean.sh ;;
 	heal) run heal "$ROUNDS rounds" slowest tests/lab/heal.sh ;;
 	loss) run loss "$SECS s each" measured tests/lab/loss.sh ;;
 	twenty) run twenty "once" measured tests/lab/twenty.sh ;;

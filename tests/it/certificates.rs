@@ -16,6 +16,7 @@ use crate::authority::{Authority, Pair};
 use crate::carriers::{Tls, Web, client_config, tls};
 use crate::client::LIMIT;
 use crate::node::{Node, until, until_within};
+use crate::timing::on_a_quiet_machine;
 use crate::wire::{Wire, bytes};
 
 /// Starts a node whose TLS listeners ask clients for a certificate of the returned authority.
@@ -429,6 +430,7 @@ fn revocation_lists_are_fetched_regularly() {
     node.emqx(&["foreground"]).has("crlfile or crl_cache_urls must say where the lists are").fails();
     node.set("listener.ssl.external.crl_cache_urls", &url);
     node.set("crl_cache_refresh_interval", "1s");
+    node.set("crl_cache_http_timeout", "1h");
     node.start();
     let clients = numbered(&authority);
     assert!(can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1]));
@@ -454,7 +456,7 @@ fn revocation_lists_are_fetched_regularly() {
     let long = list(&(1_000..300_000).chain([72]).collect::<Vec<_>>());
     assert!(long.len() > 8 << 20, "{}", long.len());
     *document.lock().unwrap() = long;
-    until_within(6 * LIMIT, "the long list counts", || {
+    until_within(30 * LIMIT, "the long list counts", || {
         can_connect(&node, 2, &clients[0]) && !can_connect(&node, 2, &clients[1])
     });
     *document.lock().unwrap() = "not found".into();
@@ -472,13 +474,14 @@ fn a_node_that_waits_for_its_revocation_lists_can_be_stopped() {
     node.set("listener.ssl.external.enable_crl_check", "true");
     let url = format!("http://{}/list.crl", silent.local_addr().unwrap());
     node.set("listener.ssl.external.crl_cache_urls", &url);
+    node.set("crl_cache_http_timeout", "1h");
     let mut child =
         node.command("emqx").arg("foreground").stdout(std::process::Stdio::null()).spawn().unwrap();
     let _asked = silent.accept().unwrap();
     let begin = std::time::Instant::now();
     node.emqx(&["stop"]).ok();
-    child.wait().unwrap();
-    assert!(begin.elapsed() < std::time::Duration::from_secs(5), "after {:?}", begin.elapsed());
+    assert!(child.wait().unwrap().success(), "the time limit of a stop has ended the node");
+    on_a_quiet_machine(begin.elapsed(), std::time::Duration::from_secs(5));
 }
 
 #[test]

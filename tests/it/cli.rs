@@ -6,6 +6,7 @@ use std::os::unix::net::UnixStream;
 use std::time::{Duration, Instant};
 
 use crate::node::{Node, cluster, until};
+use crate::timing::{CpuTimes, on_a_quiet_machine};
 
 fn alive(pid: &str) -> bool {
     std::fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|s| !s.contains(") Z "))
@@ -16,7 +17,7 @@ fn a_daemon_starts_answers_and_stops() {
     let node = Node::new();
     let begin = Instant::now();
     node.emqx(&["start"]).has("is started successfully!").ok();
-    assert!(begin.elapsed() < Duration::from_secs(3), "start took {:?}", begin.elapsed());
+    on_a_quiet_machine(begin.elapsed(), Duration::from_secs(3));
     // The node serves as soon as `start` has returned.
     node.client("first").ping();
     assert_eq!(node.emqx(&["ping"]).ok(), "pong");
@@ -98,7 +99,7 @@ fn a_node_does_not_start_if_all_its_ports_are_busy() {
     let said = node.emqx(&["start"]);
     assert_eq!(said.code, 1, "{said:?}");
     said.has(&node.port(0).to_string());
-    assert!(begin.elapsed() < Duration::from_secs(5), "took {:?}", begin.elapsed());
+    on_a_quiet_machine(begin.elapsed(), Duration::from_secs(5));
     assert_eq!(node.emqx(&["ping"]).code, 1, "nothing is left running");
 }
 
@@ -250,13 +251,18 @@ fn the_control_socket_works_with_a_long_path_and_only_for_its_owner() {
 
 #[test]
 fn a_node_serves_within_150_ms_and_is_small_when_idle() {
-    // The debug build of a busy test machine gets room; the release is measured by `make bench`.
+    // The limits are for the debug build; the release is measured by `make bench`.
     let mut node = Node::new();
+    node.set("log.level", "info");
     node.start();
     node.stop();
     let begin = Instant::now();
     node.start();
-    assert!(begin.elapsed() < Duration::from_millis(1500), "served after {:?}", begin.elapsed());
+    on_a_quiet_machine(begin.elapsed(), Duration::from_millis(1500));
+    let worked = CpuTimes::default().longest_since(&node);
+    assert!(worked < Duration::from_millis(1500), "the start has used {worked:?}");
+    node.logs("the node serves");
+    assert!(!node.console().contains("clients wait"), "{}", node.console());
     // The node releases the code of its start after it has begun to serve.
     until("the node has less than 60,000 kB", || {
         let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid())).unwrap();

@@ -4,6 +4,7 @@ use std::net::TcpStream;
 
 use crate::carriers::{client_config, tls};
 use crate::node::{Node, sessions_of_4_4, until};
+use crate::timing::on_a_quiet_machine;
 
 /// `check_conf` refuses these lines, and its message contains all of these texts.
 fn refused(lines: &[&str], texts: &[&str]) {
@@ -65,7 +66,8 @@ fn an_unknown_key_refuses_the_start_at_once() {
     let said = node.emqx(&["start"]);
     assert_ne!(said.code, 0, "{said:?}");
     said.has("cluster.bogus");
-    assert!(start.elapsed().as_secs() < 5, "a refusal waits for no time-out");
+    // The time-out of a start is 150 s, for which no command of a test waits.
+    on_a_quiet_machine(start.elapsed(), std::time::Duration::from_secs(5));
 }
 
 #[test]

@@ -39,9 +39,14 @@ fn a_message_comes_when_it_is_due_and_not_before() {
     let sent = Instant::now();
     assert_eq!(publisher.publish_with("$delayed/2/foo/bar", "later", 2, false, vec![]), 0);
     assert_eq!(publisher.publish_with("$delayed/1/foo/bar", "sooner", 1, false, vec![]), 0);
-    assert_eq!(waiting(&node), 2);
-    for (seconds, payload, qos) in [(1, "sooner", 1), (2, "later", 2)] {
+    // On a busy machine the first second may be over by now.
+    let (count, is_late) = (waiting(&node), sent.elapsed() > Duration::from_millis(950));
+    assert!(count == 2 || is_late, "{count} messages wait");
+    let mut expected = vec![(1, "sooner", 1), (2, "later", 2)];
+    while !expected.is_empty() {
         let message = subscriber.message();
+        let at = expected.iter().position(|(_, payload, _)| is_late && message.text() == *payload);
+        let (seconds, payload, qos) = expected.remove(at.unwrap_or(0));
         assert_eq!((message.topic.as_str(), message.text().as_str(), message.qos), ("foo/bar", payload, qos));
         // The node measures the time from the beginning of its turn, in whole milliseconds.
         let passed = sent.elapsed() + Duration::from_millis(20);

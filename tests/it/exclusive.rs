@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::{Client, Connect, Level, Packet};
 use crate::node::{Node, cluster_with, sessions_of_4_4, until};
+use crate::timing::on_a_quiet_machine;
 
 /// Quota exceeded.
 const TAKEN: u8 = 0x97;
@@ -231,7 +232,7 @@ fn after_a_network_split_the_later_of_two_exclusive_subscriptions_ends() {
     // A client waits for a silent peer until that counts as down, but at most 3 s.
     let asked = Instant::now();
     assert!(matches!(ask(&mut a, "$exclusive/silent"), 1 | TAKEN));
-    assert!(asked.elapsed() < Duration::from_secs(5), "{:?}", asked.elapsed());
+    on_a_quiet_machine(asked.elapsed(), Duration::from_secs(5));
     a.unsubscribe("$exclusive/silent");
     nodes[0].sees(&[&nodes[0]], &[&nodes[1]]);
     nodes[1].signal("CONT");

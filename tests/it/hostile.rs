@@ -6,8 +6,9 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use crate::carriers::Web;
-use crate::client::Client;
+use crate::client::{Client, LIMIT};
 use crate::node::Node;
+use crate::timing::{CpuTimes, on_a_quiet_machine};
 use crate::wire::{V5, V311, Wire, bytes};
 
 /// A valid packet of every type that a client sends, in 3.1.1 and in 5.0.
@@ -64,16 +65,21 @@ impl Fixture {
         node.set("listener.tcp.external.max_conn_rate", "1000000");
         node.set("listener.tcp.internal.send_timeout", "1m");
         node.start();
-        let mut witness = node.client("witness");
+        let mut witness = node.connect("witness").keep_alive(0).open();
         witness.subscribe("witness/#", 1);
         Fixture { node, witness }
     }
 
     fn check_witness(&mut self, after: &str) {
-        let from = Instant::now();
+        let (from, before) = (Instant::now(), CpuTimes::of(&self.node));
         self.witness.publish("witness/t", after, 1);
         assert_eq!(self.witness.message().text(), after);
-        assert!(from.elapsed() < Duration::from_secs(2), "{after}: {:?}", from.elapsed());
+        on_a_quiet_machine(from.elapsed(), Duration::from_secs(2));
+        let worked = before.longest_since(&self.node);
+        assert!(
+            worked < Duration::from_secs(2),
+            "{after}: the witness has waited for {worked:?} of other work"
+        );
         assert!(self.node.runs(), "the node ended after {after}");
     }
 
@@ -407,22 +413,30 @@ fn a_client_that_pings_and_never_reads(fixture: &mut Fixture) {
     let grown = fixture.rss_kib().saturating_sub(before);
     assert!(grown < 10_000, "{grown} KiB for one connection");
     // A client that reads in the end gets the CONNACK and all answers.
-    tcp.set_read_timeout(Some(crate::client::LIMIT)).unwrap();
+    tcp.set_read_timeout(Some(LIMIT)).unwrap();
     let expected = 4 + sent as u64 / 2 * 2;
     assert_eq!(std::io::copy(&mut tcp.take(expected), &mut std::io::sink()).unwrap(), expected);
 }
 
 /// 20,000 shared groups with one filter and only this client as a member. The cost of one group must not grow with the number of
-/// groups: the shard would be blocked for minutes, and the client would get no answer in time.
+/// groups: the shard would be blocked for minutes.
 fn one_client_in_very_many_shared_groups(fixture: &mut Fixture) {
-    let mut wire = fixture.connected(false);
+    let mut wire = Wire::greet(fixture.node.mqtt(), "10 * 'MQTT' 04 02 0000", "groups", "");
+    wire.gets("20 02 00 00");
+    let mut answer = |request: &str| {
+        let before = CpuTimes::of(&fixture.node);
+        let first = wire.send(request).packet_within(30 * LIMIT);
+        let worked = before.longest_since(&fixture.node);
+        assert!(worked < LIMIT, "one packet has cost {worked:?}");
+        first
+    };
     let filters =
         |n: std::ops::Range<u32>| n.map(|n| format!("'$share/{n:05}/groups' 00")).collect::<String>();
     for (id, n) in [("0001", 0..10_000), ("0002", 10_000..20_000)] {
-        assert_eq!(wire.send(&format!("82 * {id} {}", filters(n))).packet().len(), 10_000 + 5);
+        assert_eq!(answer(&format!("82 * {id} {}", filters(n))).len(), 10_000 + 5);
     }
-    wire.send("32 * 'groups' 0003 \"x\"");
-    for _ in 0..20_000 {
+    assert_eq!(answer("32 * 'groups' 0003 \"x\"")[0], 0x30);
+    for _ in 1..20_000 {
         assert_eq!(wire.packet()[0], 0x30);
     }
     wire.gets("40 * 0003").bye();

@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::client::{Client, Connect, LIMIT, Level, Packet, prop};
 use crate::http_api::{API, send};
 use crate::node::{Node, cluster, until};
+use crate::timing::on_a_quiet_machine;
 use crate::wire::{V5, V311, Wire, bytes};
 
 /// A node with several listeners. Each has a zone with some limits.
@@ -187,7 +188,8 @@ fn a_connection_without_connect_is_closed(zones: &Zones) {
     half.send("10 0f 00 04");
     silent.ends();
     half.ends();
-    assert!(from.elapsed() >= Duration::from_millis(900) && from.elapsed() < Duration::from_secs(4));
+    assert!(from.elapsed() >= Duration::from_millis(900));
+    on_a_quiet_machine(from.elapsed(), Duration::from_secs(4));
 }
 
 fn upgrade_qos_delivers_with_the_greater_qos(zones: &Zones) {
@@ -289,7 +291,8 @@ fn a_silent_client_is_disconnected_after_the_keep_alive_backoff(zones: &Zones) {
     let mut client = Connect::new(zones.at("loose"), "silent").keep_alive(1).open();
     assert_eq!(client.ended(), Some(0x8d));
     // 1 s × 2 × 0.6
-    assert!(from.elapsed() >= Duration::from_millis(1150) && from.elapsed() < Duration::from_secs(3));
+    assert!(from.elapsed() >= Duration::from_millis(1150));
+    on_a_quiet_machine(from.elapsed(), Duration::from_secs(3));
     // A client that sends a packet slowly is not silent.
     let mut slow = Wire::bare(zones.at("loose"));
     slow.send("10 * 'MQTT' 04 02 0001 'slow'").gets("20 * 0000");
@@ -389,7 +392,8 @@ fn a_listener_limits_bytes_and_connections_per_second() {
     for n in 0..11 {
         Wire::v3(internal, &format!("rate {n}")).bye();
     }
-    assert!(from.elapsed() >= Duration::from_secs(1) && from.elapsed() < Duration::from_secs(5));
+    assert!(from.elapsed() >= Duration::from_secs(1));
+    on_a_quiet_machine(from.elapsed(), Duration::from_secs(5));
     // The quota of the whole zone is used up, also for other clients.
     Wire::v5(node.mqtt(), "other").send("32 * 't' 0001 {}").gets("40 * 0001 97");
 }

@@ -81,6 +81,7 @@ mod sessions;
 mod shipped_rights;
 mod sinks;
 mod sources;
+mod timing;
 mod tls_records;
 mod traces;
 mod upgrade;

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::node::{Node, cluster, cluster_with, copy_folder, quoted, sessions_of_4_4, status_line, until};
+use crate::timing::on_a_quiet_machine;
 
 fn two() -> (Node, Node) {
     let (mut a, mut b) = (Node::new(), Node::new());
@@ -18,7 +19,7 @@ fn a_join_succeeds_and_both_nodes_list_both_members() {
     let said = b.ctl(&["cluster", "join", &a.name]);
     let took = begin.elapsed();
     assert_eq!(said.ok(), format!("Join the cluster successfully.\n{}", status_line(&[&a, &b], &[])));
-    assert!(took < Duration::from_secs(2), "the join took {took:?}");
+    on_a_quiet_machine(took, Duration::from_secs(2));
     a.sees(&[&a, &b], &[]);
     b.sees(&[&a, &b], &[]);
 }
@@ -301,9 +302,10 @@ fn a_member_starts_without_waiting_for_the_others() {
     let mut nodes = cluster_with(2, sessions_of_4_4);
     nodes[1].stop();
     nodes[0].stop();
+    nodes[1].set("cluster.join_wait", "1h");
     let begin = Instant::now();
     nodes[1].start();
-    assert!(begin.elapsed() < Duration::from_secs(2), "served after {:?}", begin.elapsed());
+    on_a_quiet_machine(begin.elapsed(), Duration::from_secs(2));
     nodes[1].sees(&[&nodes[1]], &[&nodes[0]]);
 }
 

@@ -5,8 +5,9 @@ use std::io::Write;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use crate::client::{Client, Level, Packet, prop};
-use crate::node::{Node, cluster, cluster_with, sessions_of_4_4, until};
+use crate::client::{Client, LIMIT, Level, Packet, prop};
+use crate::node::{Node, cluster, cluster_with, sessions_of_4_4, until, until_within};
+use crate::timing::on_a_quiet_machine;
 use crate::wire::{Wire, bytes};
 
 #[test]
@@ -70,19 +71,34 @@ fn a_bridge_gets_its_own_messages_back_only_in_5_0() {
 /// The lane to a node that is not responding holds 32 MiB.
 #[test]
 fn acknowledged_messages_of_any_size_reach_a_node_that_is_behind() {
-    let nodes = cluster_with(2, |node| node.set("mqtt.max_packet_size", "32MB"));
-    let (mut publisher, mut subscriber) = (nodes[0].client("publisher"), nodes[1].client("subscriber"));
+    const LONG: usize = 20 << 20;
+    let mut nodes = [Node::new(), Node::new()];
+    // Both publishers use one lane.
+    nodes[0].set("node.shards", "1");
+    for node in &mut nodes {
+        sessions_of_4_4(node);
+        node.set("mqtt.max_packet_size", "32MB");
+        node.start();
+    }
+    nodes[1].join(&nodes[0]);
+    // The messages of a persistent session wait even if its node comes to count as silent.
+    let mut subscriber = nodes[1].connect("subscriber").expiry(3600).keep_alive(0).open();
     subscriber.subscribe("t", 1);
     nodes[0].routes("t", &nodes[1]);
-    let long = vec![b'x'; 20 << 20];
+    // Each message lacks only its last byte when the node stops, so the length of the pause does not depend on their transfer.
+    let mut publishers = ["first", "second"].map(|id| nodes[0].connect(id).keep_alive(0).open());
+    let head = bytes("'t' 7777 {}");
+    let begun = [vec![0x32], prop::varint((head.len() + LONG) as u32), head, vec![b'x'; LONG - 1]].concat();
+    publishers.iter_mut().for_each(|publisher| publisher.send_raw(&begun));
     nodes[1].signal("STOP");
-    let payloads: [&[u8]; 3] = [&long, &long, b"end"];
-    let sent = payloads.map(|payload| publisher.send_publish("t", payload, 1, false, vec![]));
-    for id in &sent[..2] {
-        assert_eq!(publisher.packet(), Packet::Puback { id: *id, code: 0 });
+    for publisher in &mut publishers {
+        publisher.send_raw(b"x");
+        assert_eq!(publisher.packet(), Packet::Puback { id: 0x7777, code: 0 });
     }
+    publishers[1].send_publish("t", b"end", 1, false, vec![]);
     nodes[1].signal("CONT");
-    assert_eq!([0; 3].map(|_| subscriber.message().payload.len()), [long.len(), long.len(), 3]);
+    let lengths = [0; 3].map(|_| subscriber.message_within(6 * LIMIT).expect("a message").payload.len());
+    assert_eq!(lengths, [LONG, LONG, 3]);
 }
 
 /// The message itself arrives before the write that retains it on the other nodes. [MQTT-4.6.0-6]
@@ -358,8 +374,16 @@ fn a_client_that_returns_in_time_cancels_its_delayed_will() {
     drop(client);
     assert_eq!(listener.message().line(), "wills/w gone");
     assert!(begin.elapsed() > Duration::from_millis(700), "after {:?}", begin.elapsed());
-    drop(will().will_delay(1).open());
-    let _back = node.connect("w").expiry(60).open();
+    // A return that a busy machine has delayed beyond the second shows nothing, and is repeated.
+    let mut back = None;
+    until_within(6 * LIMIT, "the client is back in time", || {
+        let (client, left) = (will().will_delay(1).open(), Instant::now());
+        drop(client);
+        back = Some(node.connect("w").expiry(60).open());
+        let is_in_time = left.elapsed() < Duration::from_millis(900);
+        while !is_in_time && listener.message_within(Duration::from_secs(1)).is_some() {}
+        is_in_time
+    });
     assert_eq!(listener.message_within(Duration::from_millis(1500)), None);
 }
 
@@ -373,7 +397,8 @@ fn keep_alive_ends_a_silent_client_and_sends_its_will() {
     let mut silent = node.connect("silent").keep_alive(1).will("wills/s", "silent", 0, false).open();
     assert_eq!(silent.ended(), Some(0x8d));
     let took = begin.elapsed();
-    assert!(took > Duration::from_millis(1200) && took < Duration::from_millis(3500), "{took:?}");
+    assert!(took > Duration::from_millis(1200), "{took:?}");
+    on_a_quiet_machine(took, Duration::from_millis(3500));
     assert_eq!(listener.message().line(), "wills/s silent");
 }
 
@@ -440,7 +465,7 @@ fn routes_to_a_killed_node_disappear_at_once_and_return_with_it() {
     let begin = Instant::now();
     nodes[1].kill();
     nodes[0].routes_nowhere("only/there");
-    assert!(begin.elapsed() < Duration::from_secs(3), "took {:?}", begin.elapsed());
+    on_a_quiet_machine(begin.elapsed(), Duration::from_secs(3));
     nodes[0].sees(&[&nodes[0], &nodes[2]], &[&nodes[1]]);
     let mut publisher = nodes[0].client("publisher");
     publisher.publish("both", "still", 1);
@@ -470,13 +495,13 @@ fn a_subscription_reaches_the_other_node_within_milliseconds() {
             if subscriber.message_within(Duration::from_millis(2)).is_some() {
                 break;
             }
-            assert!(begin.elapsed() < Duration::from_secs(5));
+            assert!(LIMIT > begin.elapsed(), "{topic} has no route");
         }
         times.push(begin.elapsed());
     }
     times.sort_unstable();
-    // The goal is 10 ms. A debug build on a busy machine gets more.
-    assert!(times[27] < Duration::from_millis(100), "{times:?}");
+    // The goal is 10 ms. A debug build gets more.
+    on_a_quiet_machine(times[27], Duration::from_millis(100));
 }
 
 #[test]

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use crate::client::LIMIT;
 use crate::node::{Node, cluster, until};
+use crate::timing::on_a_quiet_machine;
 
 /// The metrics of a node as text.
 pub fn scrape(node: &Node) -> String {
@@ -97,8 +98,10 @@ fn the_plugin_pushes_the_metrics_to_the_gateway_of_the_settings() {
     assert_eq!(request, format!("POST /metrics/job/{job}/instance/{instance} HTTP/1.1"));
     assert!(body.contains("# TYPE emqx_connections_count gauge\n"), "{body}");
     let began = Instant::now();
-    receive(&gateway);
-    assert!(began.elapsed() < Duration::from_secs(10), "the interval of the settings counts");
+    // With the default interval of 15 s these would take five minutes.
+    (0..20).for_each(|_| _ = receive(&gateway));
+    assert!(began.elapsed() < 12 * LIMIT, "the interval of the settings counts");
+    on_a_quiet_machine(began.elapsed(), Duration::from_secs(10));
     let other = TcpListener::bind("127.0.0.1:0").unwrap();
     let conf = format!("prometheus.push.gateway.server = http://{}\n", other.local_addr().unwrap());
     std::fs::write(node.root.join("etc/plugins/emqx_prometheus.conf"), conf).unwrap();

@@ -62,7 +62,7 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     let stats = node.json(&["broker", "stats"]);
     assert_eq!(stats["memory.limit"], WHOLE_LIMIT);
     assert!(stats["memory.used"].as_u64().is_some_and(|used| used > 1 << 20));
-    let mut good = node.client("good");
+    let mut good = node.connect("good").keep_alive(0).open();
     good.subscribe("q0", 0);
     node.connect("away").expiry(3600).open().subscribe("big/#", 1);
     let mut old = node.connect("old").level(Level::V311).keep_alive(600).open();
@@ -91,15 +91,15 @@ fn a_node_refuses_more_and_more_as_its_memory_limit_comes_near() {
     assert_eq!(node.connect("late").level(Level::V311).refused(), 3);
     assert!(counter(&node, "overload.connects") >= 2);
     old.ping();
-    let (_, said) =
-        crate::alarms::request(&node, "PUT", "/api/v4/clients/old/keepalive", r#"{"interval":1}"#);
-    assert!(said.contains(r#""code":0"#), "{said}");
     // Before 5.0 there is no reason code for it: the packet waits, and the following ones too.
     old.send_publish("big/2", b"waits", 1, false, vec![]);
     old.send_raw(&[0xc0, 0]);
+    until("the client is paused", || counter(&node, "overload.paused") >= 1);
+    let (_, said) =
+        crate::alarms::request(&node, "PUT", "/api/v4/clients/old/keepalive", r#"{"interval":1}"#);
+    assert!(said.contains(r#""code":0"#), "{said}");
     // The keep-alive, of which 1.5 s are left, stands still: the PINGREQ has arrived, but the node does not read it.
     assert_eq!(old.packet_within(Duration::from_millis(2500)), None);
-    assert!(counter(&node, "overload.paused") >= 1);
     assert!(resident(&node).1 <= WHOLE_LIMIT, "{} bytes", resident(&node).1);
     // With enough memory everything is accepted again.
     node.ctl(&["clients", "kick", "away"]).ok();
@@ -164,7 +164,8 @@ fn a_consumer_takes_a_queue_that_has_filled_its_node_to_another_one() {
         publisher.publish("t", &payload, 1);
         taken += 1;
     }
-    let mut client = nodes[1].connect("device").expiry(3600).open();
-    assert!(client.present);
+    let mut client = nodes[1].connect("device").expiry(3600).send();
+    let answer = client.packet_within(6 * crate::client::LIMIT);
+    assert!(matches!(answer, Some(Packet::Connack { present: true, code: 0, .. })), "{answer:?}");
     (0..taken).for_each(|_| assert_eq!(client.message().payload.len(), payload.len()));
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::net::TcpStream;
 
 use crate::node::Node;
+use crate::timing::on_a_quiet_machine;
 
 fn open(port: u16) -> bool {
     TcpStream::connect(("127.0.0.1", port)).is_ok()
@@ -88,7 +89,7 @@ fn other_protocols_on_the_cluster_port_are_disconnected_and_do_no_harm() {
     for input in inputs {
         let mut socket = TcpStream::connect(("127.0.0.1", node.port(5))).unwrap();
         socket.write_all(input).unwrap();
-        socket.set_read_timeout(Some(Duration::from_secs(12))).unwrap();
+        socket.set_read_timeout(Some(6 * crate::client::LIMIT)).unwrap();
         sockets.push(socket);
     }
     for (i, mut socket) in sockets.into_iter().enumerate() {
@@ -102,6 +103,6 @@ fn other_protocols_on_the_cluster_port_are_disconnected_and_do_no_harm() {
             }
         }
     }
-    assert!(begin.elapsed() < Duration::from_secs(12));
+    on_a_quiet_machine(begin.elapsed(), Duration::from_secs(12));
     node.client("unaffected").ping();
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use crate::carriers::{Web, client_config, tls};
 use crate::node::Node;
+use crate::timing::on_a_quiet_machine;
 use crate::wire::Wire;
 
 /// Starts a node whose listeners all expect a header.
@@ -123,7 +124,8 @@ fn a_header_that_is_malformed_slow_or_missing_ends_the_connection() {
         late.ends();
     }
     let took = from.elapsed();
-    assert!(took >= Duration::from_millis(900) && took < Duration::from_secs(4), "{took:?}");
+    assert!(took >= Duration::from_millis(900), "{took:?}");
+    on_a_quiet_machine(took, Duration::from_secs(4));
     let listed = node.ctl(&["listeners"]);
     let ends: Vec<&str> = listed.ok().lines().filter(|line| line.contains("shutdown_count")).collect();
     assert!(ends[0].contains("{proxy_proto_error,5},{proxy_proto_timeout,2}"), "{ends:?}");

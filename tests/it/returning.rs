@@ -5,6 +5,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use crate::node::{Node, cluster, cluster_with, copy_folder, until};
+use crate::timing::on_a_quiet_machine;
 
 /// Starts nodes that find each other by static discovery.
 fn discovered_cluster(count: usize) -> Vec<Node> {
@@ -147,11 +148,12 @@ fn a_join_reports_if_no_member_of_the_former_cluster_was_reached() {
     nodes[0].sees(&[&nodes[0]], &[]);
 }
 
-/// Stops a node, which must take less than ten seconds.
+/// Stops a node, which takes less than ten seconds.
 fn stops_in_time(node: &mut Node) {
     let began = Instant::now();
     node.stop();
-    assert!(began.elapsed() < Duration::from_secs(10), "stopped after {:?}", began.elapsed());
+    on_a_quiet_machine(began.elapsed(), Duration::from_secs(10));
+    assert!(!node.console().contains("did not stop in time"), "{}", node.console());
 }
 
 #[test]
@@ -201,7 +203,7 @@ fn a_node_that_hangs_during_its_start_stops_in_time() {
     // If the signal arrives before the node handles signals, the node ends at once.
     let began = Instant::now();
     node.emqx(&["stop"]).ok();
-    assert!(began.elapsed() < Duration::from_secs(10), "stopped after {:?}", began.elapsed());
+    on_a_quiet_machine(began.elapsed(), Duration::from_secs(10));
     child.wait().expect("it has ended");
 }
 

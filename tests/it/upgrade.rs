@@ -4,6 +4,7 @@ use std::net::{SocketAddr, TcpStream};
 
 use crate::carriers::{Web, client_config, tls};
 use crate::node::Node;
+use crate::timing::on_a_quiet_machine;
 use crate::wire::Wire;
 
 fn connected(node: &Node, port: u16) -> TcpStream {
@@ -91,6 +92,7 @@ fn a_silent_websocket_is_closed_after_the_idle_timeout() {
     let mut silent = Wire::on(connected(&node, 3));
     upgraded.ends();
     silent.ends();
-    let took = from.elapsed().as_millis();
-    assert!((900..5_000).contains(&took), "{took} ms");
+    let took = from.elapsed();
+    assert!(took.as_millis() >= 900, "{took:?}");
+    on_a_quiet_machine(took, std::time::Duration::from_secs(5));
 }

@@ -27,7 +27,8 @@ until_ok 20 sees s1 "$(status "$(name s1)" "$(name s2)")"
 took=$(($(date +%s%3N) - began))
 echo "cleaned after $took ms"
 # Failure detection and polling may take half a second.
-((took + began - killed >= 7900 && took <= 10500)) || fail "cleaned after $took ms"
+((took + began - killed >= 7900)) || fail "cleaned after $took ms"
+on_a_quiet_machine $took 10500 autoclean
 all_see "s1 s2" "$(status "$(name s1)" "$(name s2)")"
 until_ok 10 grep -hq "\[warning\].*no longer a member.*$(name s3)" "$DIR/s1/log/emqx.log.1" || fail "the log of s1 has no warning"
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Test: a cluster heals within 3 s: splits in two, three and five, one-way and partial cuts, flapping, a cut longer than autoclean.
+# Test: a cluster heals: splits in two, three and five, one-way and partial cuts, flapping, a cut longer than autoclean.
 # Takes: 70 s
 #
-# ROUNDS=20 repeats each shape 20 times. Each result is printed as `heal SHAPE MILLISECONDS`.
+# ROUNDS=20 repeats each shape 20 times. Each result is printed as `heal SHAPE MILLISECONDS`, and must be within 3 s with TIMED=1.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
 lab 5
@@ -16,7 +16,7 @@ whole=$(status $names)
 all_see "$all" "$whole"
 # A client on each node stays connected through everything.
 for h in $all; do LAB_TIMEOUT=3600 on $h mosquitto_sub -h 127.0.0.1 -t stays -i "stays-$h" -k 600 >/dev/null & done
-for h in $all; do until_ok 10 ctl $h clients show "stays-$h" || fail "no client on $h"; done
+for h in $all; do until_ok 60 ctl $h clients show "stays-$h" || fail "no client on $h"; done
 since() { for h in $all; do ctl "$h" clients show "stays-$h" | grep -o ' connected_at=[0-9]*'; done; }
 clients=$(since)
 pids=$(for h in $all; do pid $h; done)
@@ -39,17 +39,19 @@ shape() { # NAME SECONDS HOST-THAT-NOTICES CUT...
 	local what=$1 secs=$2 notices=$3 round=$4 cut began took
 	shift 4
 	for cut in "$@"; do $NET $cut; done
-	until_ok 12 sees_less $notices || fail "$notices does not notice: $what"
+	until_ok 60 sees_less $notices || fail "$notices does not notice: $what"
 	for h in s1 s5; do on $h mosquitto_pub -h 127.0.0.1 -t "w/$what/$round/$h" -m "of $h" -r -q 1; done
 	sleep "$secs"
 	$NET heal
 	began=$(now)
-	until_ok 15 one_cluster || fail "$what: not one cluster: $(for h in $all; do ctl $h cluster status; done)"
+	until_ok 60 one_cluster || fail "$what: not one cluster: $(for h in $all; do ctl $h cluster status; done)"
 	took=$(($(now) - began))
 	echo "heal $what $took"
-	((took <= 3000)) || fail "$what took $took ms"
+	on_a_quiet_machine $took 3000 "$what"
 	for h in s1 s5; do
-		until_ok 3 has_retained s3 "w/$what/$round/$h" "of $h" || fail "$what: what was written on $h is gone"
+		began=$(now)
+		until_ok 60 has_retained s3 "w/$what/$round/$h" "of $h" || fail "$what: what was written on $h is gone"
+		on_a_quiet_machine $(($(now) - began)) 4000 "$what: the message of $h"
 	done
 	[[ $(since) == "$clients" ]] || fail "$what: clients were dropped"
 }
@@ -75,13 +77,13 @@ shape cleaned 12 s1 last "partition s1,s2 s3,s4,s5"
 
 echo "-- a client id that is connected on both sides: the newest connection stays"
 $NET partition s1,s2 s3,s4,s5
-until_ok 12 sees_less s1
+until_ok 60 sees_less s1
 on s1 mosquitto_sub -V 5 -h 127.0.0.1 -t dup -i dup -k 600 -d >"$DIR/older" 2>&1 &
-until_ok 20 ctl s1 clients show dup
+until_ok 60 ctl s1 clients show dup
 on s5 mosquitto_sub -V 5 -h 127.0.0.1 -t dup -i dup -k 600 >"$DIR/newer" 2>&1 &
-until_ok 20 ctl s5 clients show dup
+until_ok 60 ctl s5 clients show dup
 $NET heal
-until_ok 15 one_cluster
-until_ok 5 grep -qi "taken over\|rc142\|(142)" "$DIR/older" || fail "the older client was not told: $(tail -n 3 "$DIR/older")"
+until_ok 60 one_cluster
+until_ok 60 grep -qi "taken over\|rc142\|(142)" "$DIR/older" || fail "the older client was not told: $(tail -n 3 "$DIR/older")"
 ctl s5 clients show dup | grep -q "connected=true" || fail "the newer client is gone"
 [[ $(for h in $all; do pid $h; done) == "$pids" ]] || fail "a process was restarted"

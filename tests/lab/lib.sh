@@ -97,6 +97,10 @@ ctl() {
 
 fail() { echo "FAILED: $*" >&2; exit 1; }
 
+# on_a_quiet_machine MS LIMIT WHAT : fails with TIMED=1, as in `make soak`, if something has taken too long. A busy machine can exceed any
+# limit, so other runs leave these times to the tests of crates/cluster, whose clock is simulated.
+on_a_quiet_machine() { [[ ${TIMED:-} != 1 ]] || (($1 <= $2)) || fail "$3 took $1 ms"; }
+
 # prints TEXT CMD... : expects exactly this text on stdout and exit state 0. `refuses` expects exit state 1.
 prints() { exactly 0 "$@"; }
 refuses() { exactly 1 "$@"; }

@@ -31,7 +31,7 @@ found() { # LIMIT-MS WHAT
 	until_ok 30 sees s1 "$(status "$(name s1)" "$(name s2)" -- "$(name s3)")" || fail "s3 is not missed"
 	took=$(($(date +%s%3N) - began))
 	echo "found $2 $took"
-	((took <= $1)) || fail "it took $took ms until s3 was missed"
+	on_a_quiet_machine $took "$1" "missing s3"
 	$NET port s3 up
 	$NET impair off
 	all_see "$all" "$whole"
@@ -52,12 +52,16 @@ known=$(alarms)
 
 echo "-- paused for less than a second"
 for n in 1 2 3; do
+	began=$(date +%s%3N)
 	$NET pause s2
 	sleep 0.8
 	$NET resume s2
+	took=$(($(date +%s%3N) - began))
 	sleep 1
+	on_a_quiet_machine $took 1500 "the pause"
+	# An alarm is right if a busy machine has made the pause longer.
+	if [[ ${TIMED:-} == 1 ]] || ((took < 1100)); then quiet pause; else all_see "$all" "$whole" && known=$(alarms); fi
 done
-quiet pause
 for loss in 10 30; do
 	echo "-- $loss % of all packets are lost for ${SECS:=15} s"
 	$NET impair all all loss=$loss seed=$loss

@@ -24,7 +24,7 @@ grown() { # COUNT LIMIT-MS : starts new nodes at once, and expects one cluster i
 	all_see "$(echo $hosts)" "$(status $names)" >/dev/null
 	took=$(($(now) - began))
 	echo "grown $count $took"
-	((took <= $2)) || fail "$count nodes took $took ms"
+	on_a_quiet_machine $took "$2" "$count nodes"
 	arrives s1 "s$count"
 }
 grown 3 5000

@@ -148,6 +148,13 @@ fn texts(output: Output) -> (i32, String, String) {
 const CONF: &str =
     "node.name = emqx@127.0.0.1\nnode.cookie = secret\nnode.data_dir = data\nlog.level = info\n";
 
+/// A start has not waited for its time-out of 150 s. Only the quiet machine of `make soak` can show the 3 s that it may take.
+#[track_caller]
+fn was_quick(began: Instant) {
+    let limit = if std::env::var("TIMED").is_ok_and(|value| value == "1") { 3 } else { 100 };
+    assert!(began.elapsed() < Duration::from_secs(limit), "{:?}", began.elapsed());
+}
+
 fn a_node_starts_answers_and_stops() {
     let version = platform::product::VERSION;
     let install = Installation::new("", CONF);
@@ -160,7 +167,7 @@ fn a_node_starts_answers_and_stops() {
         install.run(&["start"]),
         (0, format!("FlockMQ {version} is started successfully!\n"), String::new())
     );
-    assert!(began.elapsed() < Duration::from_secs(3), "{:?}", began.elapsed());
+    was_quick(began);
     assert_eq!(install.run(&["ping"]), (0, "pong\n".into(), String::new()));
     let (code, pid, _) = install.run(&["pid"]);
     assert_eq!((code, pid.trim().parse::<u32>().is_ok()), (0, true));
@@ -209,7 +216,7 @@ fn a_start_that_fails_says_why_at_once() {
         let began = Instant::now();
         let output = install.command("emqx", &["start"]).envs(variables.iter().copied()).output();
         let (code, out, err) = texts(output.expect("the program can be run"));
-        assert!(began.elapsed() < Duration::from_secs(3));
+        was_quick(began);
         assert_eq!((code, out.as_str()), (1, ""), "{err}");
         err
     };

@@ -282,9 +282,9 @@ async fn a_cluster_is_asked_where_the_key_is() {
     let ports: [u16; 4] = std::array::from_fn(|_| free_port());
     let tls_ports: [u16; 4] = std::array::from_fn(|_| free_port());
     let node = |(port, tls_port): (&u16, &u16)| {
-        // The bus has a port of its own, which is by default 10,000 higher and may not exist.
+        // The bus has a port of its own, which is by default 10,000 higher and may not exist. No node counts as failed for a pause.
         let options = format!(
-            "--cluster-enabled yes --cluster-node-timeout 2000 --cluster-port {} --tls-cluster yes --tls-replication yes {}",
+            "--cluster-enabled yes --cluster-node-timeout 600000 --cluster-port {} --tls-cluster yes --tls-replication yes {}",
             free_port(),
             tls_options(dir.path(), *tls_port)
         );
@@ -318,7 +318,8 @@ async fn a_cluster_is_asked_where_the_key_is() {
     // The nodes name each other by address, and their certificates have a name.
     let lines = format!(
         "auth.redis.type = cluster\nauth.redis.server = {}\n{COMMANDS}auth.redis.ssl = on\nauth.redis.ssl.verify = true\n\
-         auth.redis.ssl.cacertfile = {}\nauth.redis.ssl.server_name_indication = localhost\n",
+         auth.redis.ssl.cacertfile = {}\nauth.redis.ssl.server_name_indication = localhost\n\
+         auth.redis.connect_timeout = 1m\nauth.redis.query_timeout = 1m\n",
         address(tls_ports[0]),
         dir.path().join("ca.pem").display()
     );
@@ -340,7 +341,7 @@ async fn a_cluster_is_asked_where_the_key_is() {
     run(ports[2], &["CLUSTER", "SETSLOT", &slot, "IMPORTING", &from]);
     run(ports[0], &["CLUSTER", "SETSLOT", &slot, "MIGRATING", &to]);
     assert_eq!(
-        run(ports[0], &["MIGRATE", "127.0.0.1", &tls_ports[2].to_string(), &key, "0", "5000"]),
+        run(ports[0], &["MIGRATE", "127.0.0.1", &tls_ports[2].to_string(), &key, "0", "60000"]),
         "OK\n"
     );
     assert_eq!(login(&*redis, &client(name), Some(name)).await, "in");
@@ -352,10 +353,19 @@ async fn a_cluster_is_asked_where_the_key_is() {
     // The replica takes the place of a master that ends.
     let is_linked = || run(ports[3], &["INFO", "replication"]).contains("master_link_status:up");
     wait_for("the replica", is_linked);
+    wait_for("the keys of the replica", || run(ports[3], &["DBSIZE"]) == run(ports[1], &["DBSIZE"]));
+    let replica = run(ports[3], &["CLUSTER", "MYID"]).trim().to_owned();
+    wait_for("all nodes know the replica", || {
+        ports.iter().all(|port| run(*port, &["CLUSTER", "REPLICAS", &master]).contains(&replica))
+    });
     nodes[1] = None;
+    assert_eq!(run(ports[3], &["CLUSTER", "FAILOVER", "TAKEOVER"]), "OK\n");
     wait_for("the failover", || {
-        run(ports[3], &["ROLE"]).starts_with("master")
-            && [0, 2, 3].iter().all(|at| run(ports[*at], &["CLUSTER", "INFO"]).contains("cluster_state:ok"))
+        let is_current = |port| {
+            run(port, &["CLUSTER", "INFO"]).contains("cluster_state:ok")
+                && !run(port, &["CLUSTER", "SLOTS"]).contains(&master)
+        };
+        run(ports[3], &["ROLE"]).starts_with("master") && [0, 2, 3].iter().all(|at| is_current(ports[*at]))
     });
     for name in &names {
         assert_eq!(login(&*redis, &client(name), Some(name)).await, "in", "{name}");

@@ -391,6 +391,34 @@ fn partitions_of_any_shape_heal_and_keep_the_writes_of_all_sides() {
 }
 
 #[test]
+fn one_way_partial_and_flapping_cuts_heal_within_three_seconds() {
+    let cuts: [fn(&mut Harness); 3] = [
+        |harness| (1..5).for_each(|to| harness.cut_one_way(0, to)),
+        |harness| harness.cut(&[0], &[2, 3, 4]),
+        |harness| {
+            for _ in 0..4 {
+                harness.cut(&[0, 1], &[2, 3, 4]);
+                harness.run(1_000);
+                harness.reconnect();
+                harness.run(1_000);
+            }
+            harness.cut(&[0, 1], &[2, 3, 4]);
+        },
+    ];
+    for (seed, cut) in seeds(5).flat_map(|seed| cuts.map(|cut| (seed, cut))) {
+        let mut harness = cluster(5, 7_500 + seed);
+        cut(&mut harness);
+        harness.run(4_000);
+        harness.retain(0, "of the first", Some("x"));
+        harness.retain(4, "of the last", Some("x"));
+        harness.reconnect();
+        harness.run(3_000);
+        harness.assert_one_cluster(&[0, 1, 2, 3, 4]);
+        assert!(["of the first", "of the last"].iter().all(|key| harness.retained(2, key).is_some()));
+    }
+}
+
+#[test]
 fn a_partition_heals_after_autoclean_on_both_sides() {
     let mut harness = Harness::new(4, 30);
     for i in 0..4 {

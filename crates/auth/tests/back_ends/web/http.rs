@@ -8,6 +8,7 @@ use std::time::Duration;
 use auth::{BackEnd, Denial, Grant, LoginAnswer};
 use broker::access::{Operation, Verdict};
 use connectors::Fault;
+use futures_util::FutureExt;
 
 use super::service::{Reaction, Service};
 use super::{client, example};
@@ -336,11 +337,27 @@ async fn odd_answers_are_refused_and_name_the_cause() {
 
 #[tokio::test]
 async fn a_slow_service_answers_one_after_the_other() {
-    let service = Service::start(|_, _| Reaction::Late(Duration::from_millis(500))).await;
+    let service = Service::start(|_, _| Reaction::Late(Duration::from_millis(50))).await;
     let dir = tempfile::tempdir().unwrap();
-    let url = format!("http://127.0.0.1:{}/", service.port);
-    let lines = format!("auth.http.auth_req.url = {url}\nauth.http.timeout = 2s\nauth.http.pool_size = 1\n");
-    let back_end = open(dir.path(), &lines);
+    let limited = |limit: &str| {
+        let url = format!("http://127.0.0.1:{}/", service.port);
+        open(
+            dir.path(),
+            &format!(
+                "auth.http.auth_req.url = {url}\nauth.http.timeout = {limit}\nauth.http.pool_size = 1\n"
+            ),
+        )
+    };
+    // The time limit does not run while a login waits for the connection. The first one keeps that, as it is not polled again.
+    let back_end = limited("1s");
+    let (mut first, mut second) = (Box::pin(login(&*back_end)), Box::pin(login(&*back_end)));
+    assert_eq!((first.as_mut().now_or_never(), second.as_mut().now_or_never()), (None, None));
+    tokio::time::sleep(Duration::from_millis(1_100)).await;
+    assert_eq!(second.as_mut().now_or_never(), None);
+    drop(first);
+    assert_eq!(second.now_or_never(), None, "its time has only just begun");
+
+    let back_end = limited("1m");
     let logins: Vec<_> = (0..6)
         .map(|_| {
             let back_end = back_end.clone();
