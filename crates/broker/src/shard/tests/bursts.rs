@@ -18,10 +18,12 @@ fn subscribers_of_all_kinds() -> (Harness, Vec<Conn>) {
             .enumerate()
     {
         harness.zone.mountpoint = (n == 2).then(|| "m/".to_owned());
+        // The last one is absent, and the harness compares its whole queue with the session log after each step.
+        harness.zone.max_mqueue_len = Some(if n == 8 { 100 } else { 1_000 });
         // Even digits are at home on the first shard.
         clients.push(harness.connect(0, &format!("c{}", 2 * n), options));
     }
-    harness.zone.mountpoint = None;
+    (harness.zone.mountpoint, harness.zone.max_mqueue_len) = (None, Some(1_000));
     clients.push(harness.connect(1, "other-shard1", V3));
     clients.push(harness.connect(2, "other-node0", V5));
     for (n, c) in clients.iter().enumerate() {

@@ -19,7 +19,7 @@ use std::ops::RangeInclusive;
 use mqtt::packet::AckKind;
 use mqtt::{Property, Reason, Version};
 
-use super::harness::nodes::{Client, Cluster, Config, Node, Packet};
+use super::harness::nodes::{Client, Cluster, Config, Node, Packet, SILENT_MS};
 
 /// Starts a cluster in which no node goes on alone. Its first node is the leader.
 fn quorum(count: usize) -> Cluster {

@@ -1,6 +1,5 @@
 //! The network cuts a minority off.
 
-use super::super::harness::nodes::SILENT_MS;
 use super::*;
 
 #[test]

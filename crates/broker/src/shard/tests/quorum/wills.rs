@@ -1,6 +1,5 @@
 //! Wills when their node fails or stops.
 
-use super::super::harness::nodes::SILENT_MS;
 use super::*;
 
 /// Longer than the time between the loss of a node and its wills.
