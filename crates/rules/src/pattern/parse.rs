@@ -311,22 +311,26 @@ impl<'p> Parser<'p> {
 
     fn class(&mut self) -> Parsed<Class> {
         let is_negated = self.accept("^");
-        let mut class = Class::default();
+        // The option `i` adds the other case to single bytes and ranges, but not to classes such as `\p{Lu}`.
+        let (mut bytes, mut classes) = (Class::default(), Class::default());
         loop {
             let first = self.member()?;
             let is_range =
                 matches!(first, Member::Byte(_)) && !self.rest.starts_with(b"-]") && self.accept("-");
-            class = match (first, is_range.then(|| self.member()).transpose()?) {
-                (Member::Class(other), _) => class | other,
-                (Member::Byte(byte), None) => class | Class::of([byte]),
-                (Member::Byte(byte), Some(Member::Class(other))) => class | other | Class::of([byte, b'-']),
+            (bytes, classes) = match (first, is_range.then(|| self.member()).transpose()?) {
+                (Member::Class(other), _) => (bytes, classes | other),
+                (Member::Byte(byte), None) => (bytes | Class::of([byte]), classes),
+                (Member::Byte(byte), Some(Member::Class(other))) => {
+                    (bytes | Class::of([byte, b'-']), classes | other)
+                }
                 (Member::Byte(first), Some(Member::Byte(last))) if first <= last => {
-                    class | Class::of(first..=last)
+                    (bytes | Class::of(first..=last), classes)
                 }
                 _ => return Err("a range is out of order"),
             };
             if self.accept("]") {
-                return Ok(if is_negated { !self.with_case(class) } else { self.with_case(class) });
+                let class = self.with_case(bytes) | classes;
+                return Ok(if is_negated { !class } else { class });
             }
         }
     }
@@ -337,10 +341,12 @@ impl<'p> Parser<'p> {
                 rest.split_at(rest.iter().take_while(|it| matches!(it, b'a'..=b'z' | b'^')).count())
         {
             self.rest = rest;
-            let class = name
-                .strip_prefix(b"^")
-                .map_or(Class::named(name), |name| Class::named(name).map(|class| !class));
-            return class.map(Member::Class).ok_or(UNSUPPORTED);
+            let class = match name.strip_prefix(b"^").unwrap_or(name) {
+                b"lower" | b"upper" if self.flags.ignores_case => Class::named(b"alpha"),
+                name => Class::named(name),
+            };
+            let class = class.ok_or(UNSUPPORTED)?;
+            return Ok(Member::Class(if name.starts_with(b"^") { !class } else { class }));
         }
         match self.byte().map_err(|_| "a `[` has no `]`")? {
             b'\\' => self.byte().and_then(|letter| self.escaped(letter)),

@@ -50,6 +50,8 @@ fn regular_expressions_follow_pcre() {
         regex_replace('a{b]-', '{|[]-]', '') => "ab"
         regex_replace('ab1', '(?x) [[:^digit:]] {2} # letters', '') => "1"
         regex_match('on' + hexstr2bin('0A'), '^\x6f\156$') => true
+        regex_replace('aB1', '(?i)[[:^lower:]]', '-') => "aB-"
+        regex_replace('aBcC', '(?i)[\p{Lu}c]', '-') => "a---"
         regex_match('aaa', '^a++a') => false
         regex_match('a.b', '^(?!x)(a|)*\Q.\Eb') => true
         regex_match('pump', '^' + payload.name) => true
