@@ -3,6 +3,8 @@
 //! The protocol: <https://dev.mysql.com/doc/dev/mysql-server/latest/PAGE_PROTOCOL.html>. Libraries for it bring their own TLS, which
 //! refuses the certificates that the server itself creates.
 
+#[cfg(test)]
+mod fuzz;
 mod handshake;
 mod packet;
 mod write;
@@ -13,7 +15,9 @@ use net::dial::AsyncStream;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 
 use crate::server::Server;
-use crate::sql::{Account, Connection, Database, Failure, ROW_BYTES_MAX, ROWS_MAX, Rows, Table, WriteError};
+use crate::sql::{
+    Account, AnswerSize, Connection, Database, Failure, ROW_BYTES_MAX, Rows, Table, WriteError,
+};
 use packet::{Bound, Column, Packet, execute, has_more_results, is_end, put_frames};
 use write::Session;
 
@@ -44,13 +48,7 @@ impl Database for Mysql {
     }
 
     async fn connect(server: &Server, account: &Account) -> Result<OpenConnection, String> {
-        let stream = handshake::open(server, account).await?;
-        Ok(OpenConnection {
-            stream: BufReader::new(stream),
-            statements: Vec::new(),
-            session: Session::default(),
-            is_idle: true,
-        })
+        handshake::open(server, account).await.map(OpenConnection::new)
     }
 }
 
@@ -94,6 +92,15 @@ impl Connection for OpenConnection {
 }
 
 impl OpenConnection {
+    fn new(stream: Box<dyn AsyncStream>) -> OpenConnection {
+        OpenConnection {
+            stream: BufReader::new(stream),
+            statements: Vec::new(),
+            session: Session::default(),
+            is_idle: true,
+        }
+    }
+
     /// Runs a query, and again with NULL for a name that a column cannot hold. Such a name fits no row, but rows for the other
     /// names still count.
     async fn run_with_any_names(
@@ -128,13 +135,13 @@ impl OpenConnection {
             execute(statement, parameters.iter().map(|value| value.map_or(Bound::Null, Bound::Text)));
         self.send(&command).await?;
         // A procedure has a result for each of its queries, and a last one without a table.
-        let mut table = Table::default();
-        while has_more_results(&self.result(&mut table).await?).ok_or_else(malformed)? {}
+        let (mut table, mut size) = (Table::default(), AnswerSize::default());
+        while has_more_results(&self.result(&mut table, &mut size).await?).ok_or_else(malformed)? {}
         Ok(table)
     }
 
     /// Adds the next result to the table, and returns the packet that ends it.
-    async fn result(&mut self, table: &mut Table) -> Result<Vec<u8>, Trouble> {
+    async fn result(&mut self, table: &mut Table, size: &mut AnswerSize) -> Result<Vec<u8>, Trouble> {
         let answer = self.answer().await?;
         let count = Packet(&answer).number().ok_or_else(malformed)?;
         if count == 0 {
@@ -150,11 +157,10 @@ impl OpenConnection {
                 }
                 return Ok(row);
             }
-            if table.rows.len() + table.later_rows.len() == ROWS_MAX {
-                return Err(Trouble::Useless(format!("a query returns more than {ROWS_MAX} rows")));
-            }
+            let row = Packet(&row).row(&columns).map_err(Trouble::Useless)?;
+            size.add_row(&row).map_err(Trouble::Useless)?;
             let rows = if is_first { &mut table.rows } else { &mut table.later_rows };
-            rows.push(Packet(&row).row(&columns).map_err(Trouble::Useless)?);
+            rows.push(row);
         }
     }
 
@@ -178,10 +184,12 @@ impl OpenConnection {
 
     /// Reads the definitions of columns, and the packet that ends them.
     async fn columns(&mut self, count: u64) -> Result<Vec<Column>, Trouble> {
-        let mut columns = Vec::new();
+        let (mut columns, mut size) = (Vec::new(), AnswerSize::default());
         for _ in 0..count {
             let packet = self.answer().await?;
-            columns.push(Packet(&packet).column().ok_or_else(malformed)?);
+            let column = Packet(&packet).column().ok_or_else(malformed)?;
+            size.add_bytes(size_of::<Column>() + column.name.capacity()).map_err(Trouble::Useless)?;
+            columns.push(column);
         }
         if count > 0 && !is_end(&self.answer().await?) {
             return Err(malformed());

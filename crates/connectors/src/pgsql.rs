@@ -2,6 +2,8 @@
 //!
 //! The crate `postgres-protocol` encodes the messages. ADR 0031 says why its client `tokio-postgres` is not used.
 
+#[cfg(test)]
+mod fuzz;
 mod handshake;
 mod parameter;
 mod row;
@@ -17,7 +19,7 @@ use postgres_protocol::message::frontend;
 use postgres_protocol::{IsNull, Oid};
 
 use crate::server::Server;
-use crate::sql::{Account, Connection, Database, Failure, ROWS_MAX, Rows, Table, WriteError};
+use crate::sql::{Account, AnswerSize, Connection, Database, Failure, Rows, Table, WriteError};
 use wire::{Trouble, Wire};
 use write::Session;
 
@@ -111,20 +113,19 @@ impl OpenConnection {
     }
 
     async fn table(&mut self) -> Result<Table, Trouble> {
-        let (mut table, mut types) = (Table::default(), Vec::new());
+        let (mut table, mut types, mut size) = (Table::default(), Vec::new(), AnswerSize::default());
         loop {
             match self.wire.next().await? {
-                Message::RowDescription(columns) => {
+                Message::RowDescription(columns) if table.rows.is_empty() => {
                     (table.columns, types) = columns
                         .fields()
                         .map(|column| Ok((column.name().to_owned(), column.type_oid())))
                         .unzip()?;
                 }
-                Message::DataRow(_) if table.rows.len() == ROWS_MAX => {
-                    return Err(Trouble::Useless(format!("a query returns more than {ROWS_MAX} rows")));
-                }
                 Message::DataRow(row) => {
-                    table.rows.push(row::values(&row, &types).ok_or_else(Trouble::malformed)?)
+                    let row = row::values(&row, &types).ok_or_else(Trouble::malformed)?;
+                    size.add_row(&row).map_err(Trouble::Useless)?;
+                    table.rows.push(row);
                 }
                 Message::ReadyForQuery(_) => return Ok(table),
                 Message::ParseComplete

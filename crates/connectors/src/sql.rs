@@ -1,5 +1,7 @@
 //! The parts that the clients of all SQL databases share.
 
+#[cfg(test)]
+pub(crate) mod fuzz;
 mod pool;
 mod rows;
 mod value;
@@ -16,9 +18,11 @@ pub use rows::{ErrorClass, PARAMETERS_MAX, Parameter, ParameterKind, Rows, State
 pub use value::Value;
 
 /// Most rows of an answer.
-pub(crate) const ROWS_MAX: usize = 10_000;
+const ROWS_MAX: usize = 10_000;
 /// Longest row of an answer.
 pub(crate) const ROW_BYTES_MAX: usize = 1 << 20;
+/// Most memory of an answer. The two limits above would allow 10 GB, and more with many columns of NULL.
+const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 /// The account of the node in a database.
 pub struct Account {
@@ -91,5 +95,30 @@ impl Table {
     /// Returns the first value as a number.
     pub(crate) fn number(&self) -> Option<i64> {
         self.rows.first()?.first()?.number()
+    }
+}
+
+/// The size of an answer so far. Its functions fail with the reason when it exceeds a limit.
+#[derive(Default)]
+pub(crate) struct AnswerSize {
+    rows: usize,
+    bytes: usize,
+}
+
+impl AnswerSize {
+    pub fn add_row(&mut self, row: &Vec<Value>) -> Result<(), String> {
+        self.rows += 1;
+        if self.rows > ROWS_MAX {
+            return Err(format!("a query returns more than {ROWS_MAX} rows"));
+        }
+        self.add_bytes(row.capacity() * size_of::<Value>() + row.iter().map(Value::heap_bytes).sum::<usize>())
+    }
+
+    pub fn add_bytes(&mut self, bytes: usize) -> Result<(), String> {
+        self.bytes += bytes;
+        if self.bytes > ANSWER_BYTES_MAX {
+            return Err(format!("a query returns more than {} MB", ANSWER_BYTES_MAX >> 20));
+        }
+        Ok(())
     }
 }

@@ -5,6 +5,8 @@ mod associations;
 pub mod cookie;
 mod engine;
 mod eviction;
+#[cfg(test)]
+mod fuzz;
 mod handshakes;
 mod output;
 pub mod record;

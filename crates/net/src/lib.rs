@@ -15,3 +15,10 @@ pub mod tls;
 pub mod udp;
 pub mod websocket;
 pub mod wire;
+
+#[cfg(test)]
+#[path = "../../mqtt/tests/fuzz/harness.rs"]
+mod harness;
+#[cfg(test)]
+#[path = "../tests/fuzz/readers.rs"]
+mod readers;

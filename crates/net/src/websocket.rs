@@ -3,6 +3,8 @@
 mod decoder;
 mod deflate;
 mod framed;
+#[cfg(test)]
+mod fuzz;
 mod request;
 mod writer;
 

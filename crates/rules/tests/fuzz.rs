@@ -8,6 +8,8 @@
 mod harness;
 #[path = "../src/tests/host.rs"]
 mod host;
+#[path = "fuzz/patterns.rs"]
+mod patterns;
 
 use harness::{Random, fuzz};
 use host::TestHost;

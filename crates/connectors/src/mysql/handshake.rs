@@ -26,7 +26,7 @@ const NONCE_BYTES: usize = 20;
 const OTHER_PROTOCOL: &str = "the server does not speak the protocol of MySQL";
 
 /// The first packet of a server.
-struct Greeting {
+pub(super) struct Greeting {
     capabilities: u32,
     nonce: Vec<u8>,
     method: String,
@@ -70,7 +70,7 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Box<dyn A
     Ok(stream)
 }
 
-fn greeting(packet: &[u8]) -> Option<Greeting> {
+pub(super) fn greeting(packet: &[u8]) -> Option<Greeting> {
     let mut rest = Packet(packet);
     if rest.u8()? != 10 {
         return None;
@@ -95,7 +95,7 @@ fn greeting(packet: &[u8]) -> Option<Greeting> {
 }
 
 /// Answers the server until it accepts the login.
-async fn finish(
+pub(super) async fn finish(
     stream: &mut Box<dyn AsyncStream>,
     Greeting { mut nonce, .. }: Greeting,
     password: &str,

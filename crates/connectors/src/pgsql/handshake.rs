@@ -24,7 +24,10 @@ pub(crate) async fn open(server: &Server, account: &Account) -> Result<Wire, Tro
             return Err(Trouble::Broken("the server does not support TLS".into()));
         }
     }
-    let mut wire = Wire::new(server.encrypt(socket).await.map_err(Trouble::Broken)?);
+    log_in(Wire::new(server.encrypt(socket).await.map_err(Trouble::Broken)?), account).await
+}
+
+pub(super) async fn log_in(mut wire: Wire, account: &Account) -> Result<Wire, Trouble> {
     let user = account.username.as_str();
     let database = if account.database.is_empty() { user } else { &account.database };
     let parameters = [

@@ -38,8 +38,10 @@ impl Pool {
                 // The box keeps the large state of a TLS handshake out of the future of each batch.
                 None => Box::pin(self.open(address)).await?,
             };
-            let replies = exchange(&mut stream, request).await?;
-            self.idle.lock().entry(address.clone()).or_default().push(stream);
+            let Answer { replies, has_surplus } = exchange(&mut stream, request).await?;
+            if !has_surplus {
+                self.idle.lock().entry(address.clone()).or_default().push(stream);
+            }
             Ok(replies)
         };
         self.template.limits.answering(asking).await.flatten().inspect_err(|_| self.forget(address))
@@ -67,7 +69,7 @@ impl Pool {
     async fn open(&self, address: &ServerAddress) -> Result<Stream, String> {
         let server = Server { address: address.clone(), ..self.template.clone() };
         let mut stream = server.encrypt(server.connect().await?).await?;
-        for token in Replies(&exchange(&mut stream, &self.login).await?) {
+        for token in Replies(&exchange(&mut stream, &self.login).await?.replies) {
             if let Token::Error(error) = token {
                 return Err(shortened(error));
             }
@@ -80,16 +82,24 @@ fn is_open(stream: &mut Stream) -> bool {
     stream.read_u8().now_or_never().is_none()
 }
 
-async fn exchange(stream: &mut Stream, request: &Request) -> Result<Vec<u8>, String> {
+pub(super) struct Answer {
+    /// Exactly one for each command.
+    pub replies: Vec<u8>,
+    /// The server has sent more. The rest of that would pass for the replies to the next request.
+    has_surplus: bool,
+}
+
+pub(super) async fn exchange(stream: &mut Stream, request: &Request) -> Result<Answer, String> {
     stream.write_all(&request.bytes).await.map_err(|why| why.to_string())?;
     stream.flush().await.map_err(|why| why.to_string())?;
     let (mut bytes, mut passed, mut missing) = (Vec::new(), 0, request.commands);
+    let mut has_line = false;
     while missing > 0 {
         if bytes.len() > REPLY_BYTES_MAX {
             return Err(format!("the replies have more than {REPLY_BYTES_MAX} bytes"));
         }
         bytes.reserve(READ_BYTES);
-        let read = stream.read_buf(&mut bytes).await;
+        let (seen, read) = (bytes.len(), stream.read_buf(&mut bytes).await);
         if !matches!(read, Ok(1..)) {
             return Err(match (Replies(&bytes).last(), read) {
                 (Some(Token::Error(farewell)), _) => shortened(farewell),
@@ -97,9 +107,15 @@ async fn exchange(stream: &mut Stream, request: &Request) -> Result<Vec<u8>, Str
                 _ => "the server has closed the connection".into(),
             });
         }
+        // Each token begins with a line. Without this test a long one would be searched again for each piece.
+        if !has_line && !bytes[seen..].contains(&b'\n') {
+            continue;
+        }
         let mut replies = Replies(&bytes[passed..]);
         missing = replies.pass(missing).ok_or("the server does not speak the protocol of Redis")?;
-        passed = bytes.len() - replies.0.len();
+        (passed, has_line) = (bytes.len() - replies.0.len(), replies.0.contains(&b'\n'));
     }
-    Ok(bytes)
+    let has_surplus = passed < bytes.len();
+    bytes.truncate(passed);
+    Ok(Answer { replies: bytes, has_surplus })
 }

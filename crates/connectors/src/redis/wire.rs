@@ -83,7 +83,9 @@ impl<'a> Iterator for Replies<'a> {
     type Item = Token<'a>;
 
     fn next(&mut self) -> Option<Token<'a>> {
-        let length = |digits| str::from_utf8(digits).ok()?.parse::<u32>().ok();
+        // The line of an incomplete string is read again with each piece, so it may not be padded with zeros.
+        let length =
+            |digits: &[u8]| str::from_utf8(digits).ok()?.parse::<u32>().ok().filter(|_| digits.len() <= 10);
         let (line, mut rest) = self.0.split_at(self.0.iter().position(|byte| *byte == b'\n')? + 1);
         let token = match line.strip_suffix(b"\r\n").unwrap_or_default() {
             [b'+' | b':', text @ ..] => Token::Text(text),

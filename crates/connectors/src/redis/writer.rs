@@ -261,15 +261,17 @@ fn auth(username: Option<&str>, password: Option<&Secret>) -> Request {
 }
 
 #[cfg(test)]
+mod fuzz;
+
+#[cfg(test)]
 mod tests {
     use std::time::Duration;
 
     use super::*;
     use crate::server::TimeLimits;
 
-    /// Answers three commands of one slot, with one text for each round trip. A result is done (`+`), to be repeated (`r`), unknown (`?`),
-    /// refused (`x`) or not sent (`-`).
-    fn results(answers: &[&str]) -> String {
+    /// Returns a writer for a cluster, and the address of its node. Nothing connects to it.
+    pub fn writer() -> (Writer, Address) {
         let node = ServerAddress { host: "a".into(), port: 1 };
         let limits = TimeLimits { connect: Duration::ZERO, answer: Duration::ZERO };
         let options = WriterOptions {
@@ -282,10 +284,17 @@ mod tests {
             replicas: 0,
         };
         let writer = Writer::new(&Server::all(std::slice::from_ref(&node), None, limits).unwrap(), options);
+        (writer, Arc::new(node))
+    }
+
+    /// Answers three commands of one slot, with one text for each round trip. A result is done (`+`), to be repeated (`r`), unknown (`?`),
+    /// refused (`x`) or not sent (`-`).
+    fn results(answers: &[&str]) -> String {
+        let (writer, node) = writer();
         let (mut runs, mut results) = ([Run::new(&[(7, 0), (7, 1), (7, 2)])], [None, None, None]);
         for answer in answers {
             let bytes = format!("{answer}|").replace('|', "\r\n").into_bytes();
-            writer.settle(&Arc::new(node.clone()), Ok(bytes), &mut runs, &mut results);
+            writer.settle(&node, Ok(bytes), &mut runs, &mut results);
         }
         assert!(runs[0].commands.is_empty(), "{answers:?}");
         String::from_iter(results.map(|result| match result {

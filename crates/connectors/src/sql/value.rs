@@ -19,6 +19,14 @@ impl Value {
         String::from_utf8(bytes).map_or_else(|error| Value::Bytes(error.into_bytes()), Value::Text)
     }
 
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Value::Null | Value::Boolean(_) | Value::Integer(_) => 0,
+            Value::Decimal(text) | Value::Text(text) => text.capacity(),
+            Value::Bytes(bytes) => bytes.capacity(),
+        }
+    }
+
     /// Returns a text, or the digits of a number; `None` for NULL.
     ///
     /// # Errors

@@ -16,8 +16,11 @@ use libfuzzer_sys as _;
 use super::{Random, inputs_file, stored_inputs};
 
 /// Runs a target until it has used `SECONDS` of CPU time. With `KEEP` it creates no new inputs. Instead it stores the
-/// smallest set of known inputs with the same coverage in the repository.
+/// smallest set of known inputs with the same coverage in the repository. `TARGETS` has the names of those that run.
 pub fn fuzz(name: &str, _: u64, target: impl FnMut(&mut Random)) {
+    if std::env::var("TARGETS").is_ok_and(|chosen| !chosen.lines().any(|it| it == name.replace(' ', "-"))) {
+        return;
+    }
     let arguments: Vec<String> = std::env::args().skip_while(|word| word != "--").skip(1).collect();
     match arguments.is_empty() {
         true => start(name),
@@ -46,10 +49,9 @@ fn start(name: &str) {
         let (seed, stop) = (std::env::var("SEED").unwrap_or_else(|_| "0".into()), folder.join("stop"));
         let _ = fs::remove_file(&stop);
         let arguments = [format!("-seed={seed}"), format!("-stop_file={}", stop.display())];
-        return process(
-            &folder,
-            arguments.iter().map(String::as_str).chain(["-verbosity=0", "-len_control=10"]),
-        );
+        // The entropic schedule searches a list for each reached branch, which can take longer than the target.
+        let options = ["-verbosity=0", "-len_control=10", "-entropic=0"];
+        return process(&folder, arguments.iter().map(String::as_str).chain(options));
     }
     let minimal = folder.join("minimal");
     let _ = fs::remove_dir_all(&minimal);

@@ -191,3 +191,6 @@ impl Output<'_> {
         Poll::Ready(())
     }
 }
+
+#[cfg(test)]
+mod fuzz;

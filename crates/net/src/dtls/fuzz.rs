@@ -1,16 +1,12 @@
 //! Fuzz tests of the parts of DTLS that are not OpenSSL's. `make fuzz SECONDS=n` searches for more inputs.
-#![allow(clippy::unwrap_used, reason = "a test should panic on unexpected results")]
-
-#[path = "../../mqtt/tests/fuzz/harness.rs"]
-mod harness;
 
 use std::time::Duration;
 
-use harness::fuzz;
-use net::dtls::record::{Hello, handshake_record, records};
-use net::dtls::{Event, Server, cookie};
-use net::tls::listener::{ListenerTls, ServerTls};
-use net::udp::Path;
+use super::record::{Hello, handshake_record, records};
+use super::{Event, Server, cookie};
+use crate::harness::fuzz;
+use crate::tls::listener::{ListenerTls, ServerTls};
+use crate::udp::Path;
 
 const SPECIAL: &[u8] = &[0, 1, 20, 21, 22, 23, 0xfd, 0xfe, 0xff];
 
