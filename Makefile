@@ -7,13 +7,7 @@ MAKEFLAGS += --no-print-directory
 CARGO ?= cargo
 export CARGO
 
-# libFuzzer measures coverage through instrumentation. `--target` keeps it out of build scripts. The binaries that are built along
-# are never run, so their unresolved references to libFuzzer do not matter.
-FUZZ = SECONDS=$(or $(SECONDS),60) $(if $(SEED),SEED=$(SEED)) $(if $(KEEP),KEEP=1) RUSTFLAGS="--cfg fuzzing \
-	-Cpasses=sancov-module $(addprefix -Cllvm-args=-sanitizer-coverage-,level=4 inline-8bit-counters pc-table trace-compares) \
-	-Clink-arg=-Wl,--unresolved-symbols=ignore-all" $(CARGO) test --target host-tuple --profile fuzz --locked
-
-.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
+.PHONY: help fuzz soak release image packages dist cluster cluster-stop test test-quick test-rust test-scripts test-stored test-upgrade test-unsafe test-sinks test-install test-containers test-clients test-lab check fix bench bench-guard sim chaos stories docs
 
 help:
 	@awk -F'## ' '/^[a-z-]+:.*## /{split($$1,a,":"); printf "  make %-15s %s\n", a[1], $$2}' Makefile
@@ -69,6 +63,10 @@ test-stored: ## opens the stored data of each release
 test-upgrade: ## mixed clusters with the real program of the last release, or of FROM=0.2; ONLY="a b" picks some
 	@tools/setup.sh lab
 	@tools/test.sh upgrade $(ONLY)
+
+test-unsafe: ## the unit tests of each module with unsafe code, under valgrind
+	@tools/setup.sh unsafe
+	@tools/unsafe.sh
 
 test-sinks: ## each sink against its server, also those that `make test` leaves out: RabbitMQ, ClickHouse and S3
 	@tools/setup.sh sinks
@@ -135,9 +133,9 @@ soak: release ## the long runs: ROUNDS=20 of each split, SECS=600 of each packet
 	@tools/setup.sh lab
 	@tools/soak.sh
 
-fuzz: ## each fuzz target until it has used SECONDS=n of a processor; SEED=n repeats; KEEP=1 keeps what was found
+fuzz: ## each fuzz target until it has used SECONDS=n of a processor; ONLY="rules websocket" picks crates or targets; SEED=n repeats; KEEP=1 keeps what was found
 	@tools/setup.sh fuzz
-	$(FUZZ) -p flockmq-mqtt -p flockmq-broker -p flockmq-rules -p flockmq-protocols -p flockmq-net -p flockmq-server --test fuzz -- --nocapture --test-threads=1
+	@tools/fuzz.sh $(or $(SECONDS),60) $(ONLY)
 
 docs: ## writes the generated reference pages
 	@tools/docs.sh

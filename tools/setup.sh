@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the packages that a `make` target needs and this machine lacks. Installed programs are left alone.
 #
-# Usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
+# Usage: tools/setup.sh build|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tools/lib.sh
@@ -255,6 +255,7 @@ stop_service() {
 build
 case ${1:-} in
 build | fuzz) ;;
+unsafe) command -v valgrind >/dev/null || apt valgrind ;;
 check) deny; pages; apt pyflakes3 ;;
 rust | sinks)
 	command -v openssl >/dev/null || apt openssl
@@ -287,5 +288,5 @@ install) lab; install ;;
 containers) containers ;;
 scripts) clients; browser; lab; install; postgres ;;
 test) clients; browser; lab; install; back_ends ;;
-*) die "usage: tools/setup.sh build|check|fuzz|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
+*) die "usage: tools/setup.sh build|check|fuzz|unsafe|rust|sinks|install|packages|image|containers|clients|lab|chaos|released|bench|scripts|test" ;;
 esac

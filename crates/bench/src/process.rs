@@ -216,4 +216,15 @@ mod tests {
         let socket = TcpListener::bind("127.0.0.1:0").unwrap();
         assert_eq!(listener(socket.local_addr().unwrap().port()), Some(std::process::id()));
     }
+
+    #[test]
+    fn a_thread_can_give_up_its_priority() {
+        let policy = std::thread::spawn(|| {
+            run_when_idle();
+            // proc_pid_stat(5): the policy is field 41, and the name ends field 2.
+            let stat = fs::read_to_string("/proc/thread-self/stat").unwrap();
+            stat.rsplit(')').next().unwrap().split_whitespace().nth(38).unwrap().parse()
+        });
+        assert_eq!(policy.join().unwrap(), Ok(libc::SCHED_IDLE));
+    }
 }

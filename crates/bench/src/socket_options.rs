@@ -19,3 +19,20 @@ fn set(socket: &impl AsFd, level: libc::c_int, name: libc::c_int, value: libc::c
     // SAFETY: the socket is open, and the pointer is valid for `size` bytes.
     unsafe { libc::setsockopt(socket.as_fd().as_raw_fd(), level, name, (&raw const value).cast(), size) };
 }
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use socket2::{Domain, Socket, Type};
+
+    use super::*;
+
+    #[test]
+    fn a_socket_gets_no_port_from_bind() {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+        choose_port_late(&socket);
+        socket.bind(&SocketAddr::from(([127, 0, 0, 1], 0)).into()).unwrap();
+        assert_eq!(socket.local_addr().unwrap().as_socket().unwrap().port(), 0);
+    }
+}

@@ -125,3 +125,23 @@ impl Source for Socket {
         either!(self, socket => socket.deregister(registry))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_kernel_counts_the_bytes_of_tcp_only() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let mut server = Socket::from(TcpStream::from_std(listener.accept().unwrap().0));
+        client.write_all(b"hello").unwrap();
+        server.read_exact(&mut [0; 5]).unwrap();
+        server.write_all(b"hi").unwrap();
+        client.read_exact(&mut [0; 2]).unwrap();
+        let traffic = server.traffic();
+        assert_eq!((traffic.bytes_in, traffic.bytes_out), (5, 2));
+        assert!(traffic.segments_in > 0 && traffic.segments_out > 0, "{traffic:?}");
+        assert_eq!(Socket::from(UnixStream::pair().unwrap().0).traffic(), SocketTraffic::default());
+    }
+}

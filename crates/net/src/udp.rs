@@ -356,4 +356,14 @@ mod tests {
             assert!(echoed == sent);
         }
     }
+
+    #[test]
+    fn each_network_has_its_broadcast_address_and_loopback_has_none() {
+        for (own, all) in networks().unwrap() {
+            assert!(
+                !own.is_loopback() && own & all == own && all.to_bits().trailing_ones() >= 2,
+                "{own} {all}"
+            );
+        }
+    }
 }

@@ -105,4 +105,24 @@ mod tests {
             }
         }
     }
+
+    #[allow(unsafe_code, reason = "the test calls the allocator")]
+    #[test]
+    fn zeroed_blocks_are_clear_after_their_reuse_and_a_release_spares_live_ones() {
+        for (size, align) in [(80, 8), (160, 64), (100_000, 8), (100_000, 4096)].repeat(3) {
+            let (layout, of_libc) = (Layout::from_size_align(size, align).unwrap(), vec![1; size]);
+            // SAFETY: the block has this size, and is freed after its last use.
+            unsafe {
+                let block = Allocator.alloc_zeroed(layout);
+                assert!(!block.is_null() && block.addr() % align == 0);
+                let bytes = std::slice::from_raw_parts_mut(block, size);
+                assert!(bytes.iter().all(|byte| *byte == 0));
+                bytes.fill(1);
+                release_free_memory();
+                release_free_memory_of_libc();
+                assert!(*bytes == *of_libc);
+                Allocator.dealloc(block, layout);
+            }
+        }
+    }
 }

@@ -180,15 +180,32 @@ pub fn for_client<T: AsRawFd>(new: T) -> io::Result<T> {
 mod tests {
     use super::*;
 
+    /// Returns the resident kB of the program's file. Those of the process would include the memory of valgrind.
+    fn resident_program() -> u64 {
+        let (program, mut is_program) = (std::env::current_exe().unwrap(), false);
+        let kilobytes = |line: &str| {
+            // The line of a mapping begins with its address. Its figures follow, with names in capitals.
+            if !line.starts_with(char::is_uppercase) {
+                is_program = line.ends_with(program.to_str().unwrap());
+            }
+            line.strip_prefix("Rss:").filter(|_| is_program)?.split_whitespace().next()?.parse::<u64>().ok()
+        };
+        std::fs::read_to_string("/proc/self/smaps").unwrap().lines().filter_map(kilobytes).sum()
+    }
+
     #[test]
     fn code_that_was_given_up_is_there_again_when_it_is_called() {
-        // The test program is small beside the C library, whose pages stay.
+        // The test program is small, and running code maps its pages again at once.
         static CONSTANTS: [u8; 4 << 20] = [1; 4 << 20];
         std::hint::black_box(&CONSTANTS);
-        advise_code(libc::MADV_POPULATE_READ);
-        let before = memory().0;
-        release_code();
-        assert!(memory().0 < before / 2, "{before} bytes before, {} after", memory().0);
+        // Other tests in this process may run just then.
+        let is_released = |_| {
+            advise_code(libc::MADV_POPULATE_READ);
+            let before = resident_program();
+            release_code();
+            before > 4 << 10 && resident_program() < before / 3
+        };
+        assert!((0..100).any(is_released), "{} kB stay", resident_program());
         assert!(total_memory() > 0);
     }
 

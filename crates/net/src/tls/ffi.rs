@@ -103,3 +103,141 @@ pub(super) fn comparable(time: &Asn1GeneralizedTimeRef) -> &Asn1TimeRef {
     // SAFETY: both are an ASN1_STRING, and a GeneralizedTime is one of the two forms of an ASN1_TIME.
     unsafe { Asn1TimeRef::from_ptr(time.as_ptr().cast()) }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read, Write};
+    use std::os::unix::net::UnixStream;
+
+    use openssl::asn1::{Asn1GeneralizedTime, Asn1Time};
+    use openssl::pkey::{PKey, Private};
+    use openssl::ssl::{Ssl, SslContext, SslMethod, SslVerifyMode};
+    use openssl::stack::Stack;
+    use openssl::x509::store::X509StoreBuilder;
+    use openssl::x509::verify::X509VerifyFlags;
+    use openssl::x509::{X509, X509StoreContext};
+    use rcgen::{CertificateParams, CertificateRevocationListParams, KeyIdMethod, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    struct Issued {
+        certificate: X509,
+        key: PKey<Private>,
+        authority: X509,
+        /// It revokes the certificate.
+        list: X509Crl,
+    }
+
+    fn issue(host: &str) -> Issued {
+        let (mut own, mut issuing) =
+            (CertificateParams::new([host.into()]).unwrap(), CertificateParams::default());
+        own.serial_number = Some(7.into());
+        own.distinguished_name.push(rcgen::DnType::CommonName, "device");
+        issuing.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let [key, issuing_key] = [(); 2].map(|()| KeyPair::generate().unwrap());
+        let issuer = rcgen::Issuer::from_params(&issuing, &issuing_key);
+        let revoked = rcgen::RevokedCertParams {
+            serial_number: 7.into(),
+            revocation_time: date_time_ymd(2000, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: date_time_ymd(2000, 1, 1),
+            next_update: date_time_ymd(3000, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: vec![revoked],
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        Issued {
+            certificate: X509::from_der(own.signed_by(&key, &issuer).unwrap().der()).unwrap(),
+            key: PKey::private_key_from_der(&key.serialize_der()).unwrap(),
+            authority: X509::from_der(issuing.self_signed(&issuing_key).unwrap().der()).unwrap(),
+            list: X509Crl::from_der(list.signed_by(&issuer).unwrap().der()).unwrap(),
+        }
+    }
+
+    #[test]
+    fn a_shared_store_outlives_its_first_owner_and_its_list() {
+        let Issued { certificate, authority, list, .. } = issue("a");
+        let mut builder = X509StoreBuilder::new().unwrap();
+        assert!(has_known_version(&list));
+        builder.add_cert(authority).unwrap();
+        builder.set_flags(X509VerifyFlags::CRL_CHECK).unwrap();
+        add_revocation_list(&mut builder, &list).unwrap();
+        drop(list);
+        let store = share(&builder.build());
+        let verify =
+            |context: &mut openssl::x509::X509StoreContextRef| context.verify_cert().map(|_| context.error());
+        let outcome =
+            X509StoreContext::new().unwrap().init(&store, &certificate, &Stack::new().unwrap(), verify);
+        assert_eq!(outcome.unwrap(), verify_result(sys::X509_V_ERR_CERT_REVOKED));
+        assert!(verify_result(-1).error_string().contains("unknown"));
+    }
+
+    #[test]
+    fn a_host_is_read_only_up_to_its_length() {
+        let certificate = issue("*.example.org").certificate;
+        for (host, fits) in
+            [("a.example.org", true), ("a.example.or", false), ("a\0.example.org", false), ("", false)]
+        {
+            // The copy ends where its allocation ends.
+            assert_eq!(is_for_host(&certificate, &Box::<str>::from(host)), fits, "{host}");
+        }
+    }
+
+    #[test]
+    fn a_generalized_time_can_be_compared() {
+        let time = Asn1GeneralizedTime::from_str("19700103000000Z").unwrap();
+        assert_eq!(Asn1Time::from_unix(0).unwrap().diff(comparable(&time)).unwrap().days, 2);
+    }
+
+    /// Connects a client with a certificate to a server that `prepare` has changed. Returns the server's side and the client's.
+    fn connect(prepare: impl FnOnce(&mut SslContextBuilder)) -> Option<[SslStream<UnixStream>; 2]> {
+        let Issued { certificate, key, .. } = issue("a");
+        let [mut server, client] = [(); 2].map(|()| {
+            let mut context = SslContext::builder(SslMethod::tls()).unwrap();
+            context.set_certificate(&certificate).unwrap();
+            context.set_private_key(&key).unwrap();
+            context
+                .set_verify_callback(SslVerifyMode::PEER | SslVerifyMode::FAIL_IF_NO_PEER_CERT, |_, _| true);
+            context
+        });
+        prepare(&mut server);
+        let [server, client] = [server, client].map(|context| Ssl::new(&context.build()).unwrap());
+        let (near, far) = UnixStream::pair().unwrap();
+        let client = std::thread::spawn(move || client.connect(far).ok());
+        let server = server.accept(near).ok();
+        let client = client.join().unwrap();
+        Some([server?, client?])
+    }
+
+    #[test]
+    fn a_context_keeps_its_chain_and_a_stream_its_unread_bytes() {
+        let [mut server, mut client] = connect(|context| {
+            add_to_chain(context, &issue("b").certificate).unwrap();
+            set_client_signatures(context, "ecdsa_secp256r1_sha256").unwrap();
+            set_chain_bytes_max(context, 16 << 10);
+        })
+        .unwrap();
+        assert!(is_for_host(&client.ssl().peer_cert_chain().unwrap()[1], "b"));
+        assert_eq!(max_fragment_length(server.ssl().session().unwrap()), None);
+        for _ in 0..2 {
+            client.write_all(b"ab").unwrap();
+            for expected in *b"ab" {
+                let mut byte = [0];
+                server.read_exact(&mut byte).unwrap();
+                free_buffers(&mut server);
+                assert_eq!(byte, [expected]);
+            }
+        }
+    }
+
+    #[test]
+    fn a_client_outside_the_limits_is_refused() {
+        assert!(connect(|context| set_client_signatures(context, "ed25519").unwrap()).is_none());
+        assert!(connect(|context| set_chain_bytes_max(context, 100)).is_none());
+        assert!(set_client_signatures(&mut SslContext::builder(SslMethod::tls()).unwrap(), "a\0b").is_err());
+    }
+}

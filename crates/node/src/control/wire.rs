@@ -52,3 +52,23 @@ impl AsyncWire {
         self.0.get_mut().push()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use mio::net::UnixStream;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_wire_that_was_taken_back_is_open_and_can_be_registered_again() {
+        let (near, mut far) = UnixStream::pair().unwrap();
+        let mut wire = Wire::plain(near);
+        for byte in [1, 2] {
+            let (mut awaited, mut buffer) = (AsyncWire::new(wire).unwrap(), [0; 2]);
+            far.write_all(&[byte]).unwrap();
+            awaited.ready(false).await.unwrap();
+            assert_eq!((awaited.try_read(&mut buffer).unwrap(), buffer[0]), (1, byte));
+            wire = awaited.into_wire();
+        }
+    }
+}

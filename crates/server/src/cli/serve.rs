@@ -329,3 +329,19 @@ pub(super) fn stop(install: &Install) -> Result<(), String> {
     progress.news().into_iter().for_each(super::warn);
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::{FdFlags, dup, fcntl_getfd};
+
+    use super::*;
+
+    #[test]
+    fn an_inherited_file_stays_open_but_is_not_passed_on() {
+        let inherited = dup(File::open("/dev/null").unwrap()).unwrap();
+        assert_eq!(fcntl_getfd(&inherited), Ok(FdFlags::empty()));
+        close_descriptors_on_exec();
+        assert_eq!(fcntl_getfd(&inherited), Ok(FdFlags::CLOEXEC));
+        assert_eq!(fcntl_getfd(io::stderr()), Ok(FdFlags::empty()));
+    }
+}

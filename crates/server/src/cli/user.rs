@@ -29,3 +29,42 @@ pub(super) fn become_previous_user(data_dir: &Path) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use rustix::process::{getegid, geteuid, getgroups};
+
+    use super::*;
+
+    /// The data directory of the child process in which the test runs again, as a change of the user is for good.
+    const DIRECTORY: &str = "TEST_DATA_DIR";
+
+    #[test]
+    fn root_becomes_the_owner_of_the_lock_and_keeps_no_group() {
+        if let Some(directory) = std::env::var_os(DIRECTORY) {
+            let (directory, was_root) = (Path::new(&directory), geteuid().is_root());
+            let owner = fs::metadata(directory.join(lock::NAME)).unwrap().uid();
+            become_previous_user(directory);
+            assert_eq!(geteuid().as_raw(), owner);
+            let has_root_group = getgroups().unwrap().into_iter().chain([getegid()]).any(|it| it.is_root());
+            return assert!(!was_root || !has_root_group);
+        }
+        // The user `nobody`, and one without a name.
+        for user in [65_534, 54_321] {
+            let directory = tempfile::tempdir().unwrap();
+            let lock = fs::File::create(directory.path().join(lock::NAME)).unwrap();
+            if geteuid().is_root() {
+                std::os::unix::fs::fchown(&lock, Some(user), Some(user)).unwrap();
+            }
+            let mut child = Command::new(std::env::current_exe().unwrap());
+            child.args(["--exact", std::thread::current().name().unwrap()]).env(DIRECTORY, directory.path());
+            let output = child.output().unwrap();
+            assert!(
+                output.status.success() && String::from_utf8_lossy(&output.stdout).contains("1 passed"),
+                "{output:?}"
+            );
+        }
+    }
+}
