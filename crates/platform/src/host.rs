@@ -180,7 +180,7 @@ pub fn for_client<T: AsRawFd>(new: T) -> io::Result<T> {
 mod tests {
     use super::*;
 
-    /// Returns the resident kB of the program's file. Those of the process would include the memory of valgrind.
+    /// Returns the resident kB of the program's file. The size of the process would include valgrind's memory.
     fn resident_program() -> u64 {
         let (program, mut is_program) = (std::env::current_exe().unwrap(), false);
         let kilobytes = |line: &str| {
