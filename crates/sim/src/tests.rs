@@ -146,6 +146,7 @@ fn seeds_that_have_found_faults_in_queues_on_disk_hold() {
         17_180_944_627, // A message counted as lost although another load had repaired it.
         17_448_341_023, // The last entries of an only voter were not imported.
         17_448_401_884,
+        17_196_674_681, // The check of the order missed a refusal that was lost with its connection.
     ] {
         println!("make sim SEED={seed}");
         assert!(crate::quorum::run(seed, crate::CHAOS, false).acknowledged > 0);

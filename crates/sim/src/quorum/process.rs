@@ -119,7 +119,12 @@ impl Process {
                 }
                 let bytes = if has_bursts { &input } else { &input[..used] };
                 let input = Input { bytes, packet: used };
+                let refused = self.shard.stats().durable_refused;
                 used += self.shard.packets(conn, packet, input, now, &mut self.io);
+                let version = self.io.socket(conn).version;
+                if version.is_v5() && self.shard.stats().durable_refused > refused {
+                    for_each_payload(version, &bytes[..used], |payload| history.refuse(payload));
+                }
                 if self.sender.is_none() {
                     for_each_payload(self.io.socket(conn).version, &bytes[..used], |payload| {
                         history.pass_without_rule(payload)
