@@ -16,7 +16,7 @@ consensus:
 store:
 broker: mqtt cluster consensus config
 rules: mqtt
-pipeline: mqtt
+pipeline: mqtt broker
 protocols: mqtt config
 platform: mqtt cluster store config
 net: config platform
@@ -31,7 +31,7 @@ gateways: mqtt broker protocols config platform net auth node
 dashboard:
 admin: mqtt cluster broker config platform net auth discovery emqx4 dashboard node observe rules integration protocols gateways
 server: mqtt cluster consensus broker store config platform net auth discovery emqx4 node observe admin integration gateways
-sim: mqtt cluster consensus broker pipeline
+sim: mqtt cluster consensus broker config pipeline
 bench: mqtt cluster broker store config platform server
 '
 for dir in crates/*/; do

@@ -41,7 +41,7 @@ pub use options::{OnFailure, QueueOptions, Storage};
 pub use pipeline::{DELAY_BOUNDS_MS, DeadLetter, Order, Outcome, Record, SinkLimits, order_key};
 pub use queue::Queue;
 use queue::{Phase, Shared};
-use replicated::consumer::Consumer;
+use replicated::task::ConsumerTask;
 pub use sink::Sink;
 use thread::SinksThread;
 pub(crate) use thread::pause_before_waiting;
@@ -121,7 +121,7 @@ impl Delivery {
                 .replicated
                 .log
                 .clone()
-                .map(|log| tokio::spawn(Consumer::new(shared.clone(), log, alarms()).run()));
+                .map(|log| tokio::spawn(ConsumerTask::new(shared.clone(), log, alarms()).run()));
             Driver::new(shared.clone(), alarms()).run().await;
             shared.replicated.wake.notify_one();
             OptionFuture::from(consumer).await;

@@ -1,10 +1,13 @@
 //! The machine that buffers, batches and repeats the records for a sink (ADR 0038, 0039).
 //!
 //! Its driver pushes records, calls [`Pipeline::advance`], sends the batches of the [`Effects`], and returns each batch with its outcomes.
+//! A [`Consumer`] is such a driver for the records of a buffer in the Raft log, and is a pure machine too.
 
 #![forbid(unsafe_code)]
 
+mod consumer;
 mod dead_letters;
+pub mod format;
 mod health;
 mod machine;
 mod options;
@@ -14,6 +17,7 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
+pub use consumer::{Consumer, ConsumerEffect, ConsumerOptions};
 pub use dead_letters::DeadLetter;
 pub use machine::{BUFFER_FULL, Batch, Effects, Pipeline};
 pub use options::{Capacity, Options, Order, SinkLimits};

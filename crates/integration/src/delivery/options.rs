@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use pipeline::{Capacity, Order, Record, SinkLimits, order_key};
+use pipeline::{Capacity, ConsumerOptions, Order, Record, SinkLimits, order_key};
 
 use super::sink::Sink;
 
@@ -108,6 +108,20 @@ impl Setup {
             capacity: Capacity::Buffer(self.memory_max() / 16 * 15),
             ttl_ms: self.options.ttl.map(|ttl| ttl.as_millis() as u64),
             keeps_dead_letters: self.options.on_failure.is_none(),
+        }
+    }
+
+    pub fn consumer_options(&self) -> ConsumerOptions {
+        let pipeline::Options { batch_size, batch_ms, ttl_ms, .. } = self.machine_options();
+        ConsumerOptions {
+            batch_size,
+            batch_ms,
+            ttl_ms,
+            window_bytes: WINDOW_BYTES,
+            read_bytes_min: READ_BYTES_MIN,
+            fetch_ms: self.fetch_ms(),
+            bytes_max: self.options.bytes_max,
+            is_replicated: self.options.storage == Storage::Replicated,
         }
     }
 

@@ -7,14 +7,14 @@ use broker::replicated::{Buffer, LetterQuery, Records};
 use mqtt::Epoch;
 use node::{Buffers, Hold};
 use parking_lot::Mutex;
-use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, Stats};
+use pipeline::{BUFFER_FULL, DeadLetter, Pipeline, Record, Stats, format};
 use platform::Clock;
 use tokio::sync::{Notify, watch};
 
 use super::inbox::Inbox;
 use super::metrics::QueueMetrics;
 use super::options::{QueueOptions, Setup, Storage};
-use super::replicated::{Replicated, format};
+use super::replicated::Replicated;
 
 pub(super) const CLOSED: &str = "the buffer was closed";
 
@@ -88,7 +88,7 @@ impl Queue {
         let mut state = self.0.shared.state.lock();
         state.dropped_before_reset += state.machine.stats.dropped;
         state.machine.stats = Stats::default();
-        self.0.shared.replicated.machine.lock().stats = Stats::default();
+        self.0.shared.replicated.consumer.lock().pipeline.stats = Stats::default();
     }
 
     /// Returns some dead letters, the newest first, and the number of all. Large ones may end the list before its limit.

@@ -5,16 +5,15 @@
 //!                               ↑─ finished records, dead letters ──┘
 //! ```
 
-pub(super) mod consumer;
-pub(super) mod format;
+pub(super) mod task;
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::replicated::{Buffer, BufferAnswer, BufferQuery, BufferStatus, LetterQuery};
+use broker::replicated::{Buffer, BufferAnswer, BufferQuery, LetterQuery};
 use node::Buffers;
 use parking_lot::Mutex;
-use pipeline::{DeadLetter, Pipeline};
+use pipeline::{Consumer, DeadLetter, Pipeline, format};
 use tokio::sync::Notify;
 
 use super::metrics::QueueMetrics;
@@ -22,30 +21,26 @@ use super::metrics::QueueMetrics;
 /// Time for a request of an operator. It is below that of a query between nodes.
 const REQUEST_LIMIT: Duration = Duration::from_secs(4);
 
-/// The state that a queue shares with its consumer.
+/// The state that a queue shares with the task of its consumer.
 pub(super) struct Replicated {
     pub buffer: Arc<Buffer>,
     /// `None` without a node.
     pub log: Option<Buffers>,
-    pub machine: Mutex<Pipeline>,
-    pub status: Mutex<BufferStatus>,
+    pub consumer: Mutex<Consumer>,
     pub wake: Notify,
 }
 
 impl Replicated {
     pub fn new(name: &str, log: Option<Buffers>, machine: Pipeline) -> Replicated {
-        Replicated {
-            buffer: Buffer::new(name),
-            log,
-            machine: Mutex::new(machine),
-            status: Mutex::default(),
-            wake: Notify::new(),
-        }
+        let buffer = Buffer::new(name);
+        let consumer = Mutex::new(Consumer::new(buffer.clone(), machine));
+        Replicated { buffer, log, consumer, wake: Notify::new() }
     }
 
     pub fn add_to(&self, metrics: &mut QueueMetrics) {
-        metrics.add_stats(&self.machine.lock());
-        let status = *self.status.lock();
+        let consumer = self.consumer.lock();
+        metrics.add_stats(&consumer.pipeline);
+        let status = consumer.status();
         if status.is_reporter {
             metrics.add_backlog(status.records, status.bytes, status.oldest);
             metrics.dead_letters += status.dead_letters;

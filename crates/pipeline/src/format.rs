@@ -5,21 +5,23 @@
 //! ```
 
 use mqtt::Epoch;
-use pipeline::{DeadLetter, Record};
+
+use crate::dead_letters::DeadLetter;
+use crate::record::Record;
 
 const FORMAT: u8 = 1;
 /// Characters of an error that are kept.
 const ERROR_MAX: usize = 1_000;
 
 /// The bytes before the data.
-pub(in crate::delivery) fn head(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
+pub fn head(key: u64, data: &[u8], fallback: &[u8]) -> [u8; 17] {
     let mut head = [FORMAT; 17];
     head[1..9].copy_from_slice(&key.to_be_bytes());
     head[9..].copy_from_slice([data, fallback].map(|part| (part.len() as u32).to_be_bytes()).as_flattened());
     head
 }
 
-pub(super) fn encode_letter(
+pub(crate) fn encode_letter(
     Record { key, data, fallback, .. }: &Record,
     time: Epoch,
     error: &str,
@@ -29,12 +31,13 @@ pub(super) fn encode_letter(
 }
 
 /// Also reads a dead letter that is sent again. Its time to live begins anew.
-pub(super) fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
+pub(crate) fn decode(created: Epoch, now: Epoch, bytes: &[u8]) -> Option<Record> {
     split(created, bytes)
         .map(|(record, rest)| if rest.is_empty() { record } else { Record { created: now, ..record } })
 }
 
-pub(super) fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
+/// `None` if the bytes are no dead letter.
+pub fn decode_letter(id: u64, created: Epoch, bytes: &[u8]) -> Option<DeadLetter> {
     let (record, rest) = split(created, bytes)?;
     let (time, error) = rest.split_first_chunk()?;
     Some(DeadLetter {

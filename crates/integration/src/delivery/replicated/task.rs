@@ -1,0 +1,144 @@
+//! The task that drives the [`Consumer`] of a queue: it asks the replica, calls the sink and keeps the time.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use broker::replicated::BufferAnswer;
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use mqtt::Now;
+use node::Buffers;
+use pipeline::{Consumer, ConsumerEffect, Time};
+use platform::Clock;
+use platform::abort_on_panic::AbortOnPanic;
+use tokio::time::{Instant, sleep_until};
+
+use crate::delivery::alarms::{Alarms, Sample};
+use crate::delivery::attempts::Attempts;
+use crate::delivery::metrics::age_ms;
+use crate::delivery::options::Setup;
+use crate::delivery::queue::Shared;
+
+pub(in crate::delivery) struct ConsumerTask {
+    shared: Arc<Shared>,
+    log: Buffers,
+    setup: Arc<Setup>,
+    started: Instant,
+    attempts: Attempts,
+    /// Queries to the replica that have no answer yet, with their numbers.
+    queries: FuturesUnordered<BoxFuture<'static, (u64, BufferAnswer)>>,
+    check: Option<BoxFuture<'static, bool>>,
+    alarms: Alarms,
+}
+
+impl ConsumerTask {
+    pub fn new(shared: Arc<Shared>, log: Buffers, alarms: Alarms) -> ConsumerTask {
+        ConsumerTask {
+            setup: shared.setup(),
+            shared,
+            log,
+            started: Instant::now(),
+            attempts: Attempts::new(),
+            queries: FuturesUnordered::new(),
+            check: None,
+            alarms,
+        }
+    }
+
+    pub async fn run(mut self) {
+        let _guard = AbortOnPanic;
+        let (shared, mut timer) = (self.shared.clone(), pin!(sleep_until(self.started)));
+        self.configure();
+        loop {
+            if shared.is_closed() {
+                self.input(|consumer, time, _| consumer.close(time.now));
+            } else if !Arc::ptr_eq(&std::mem::replace(&mut self.setup, shared.setup()), &self.setup) {
+                self.configure();
+            }
+            let limits = self.setup.limits();
+            let (wake_at, is_closed) = self.input(|consumer, time, out| {
+                consumer.advance(limits, time, out);
+                (consumer.wake_at(time), consumer.is_closed())
+            });
+            if is_closed {
+                return self.alarms.end_all();
+            }
+            let wake_at = wake_at.map(|at| self.started + Duration::from_millis(at.0));
+            if let Some(at) = wake_at.filter(|at| *at != timer.deadline()) {
+                timer.as_mut().reset(at);
+            }
+            tokio::select! {
+                Some((batch, outcomes)) = self.attempts.next() => {
+                    self.input(|consumer, time, out| consumer.complete(batch, outcomes, time, out));
+                }
+                Some((query, answer)) = self.queries.next() => {
+                    self.input(|consumer, time, out| consumer.answered(query, answer, time, out));
+                }
+                Some(is_up) = OptionFuture::from(self.check.as_mut()) => {
+                    self.check = None;
+                    self.input(|consumer, _, _| consumer.checked(is_up));
+                }
+                () = shared.replicated.wake.notified() => {}
+                () = &mut timer, if wake_at.is_some() => {}
+            }
+            tokio::task::consume_budget().await;
+        }
+    }
+
+    fn configure(&mut self) {
+        let options = self.setup.consumer_options();
+        self.input(|consumer, time, out| consumer.configure(options, time, out));
+    }
+
+    /// Gives the consumer an input with the lock, and carries out its effects without it.
+    fn input<T>(&mut self, input: impl FnOnce(&mut Consumer, Time, &mut Vec<ConsumerEffect>) -> T) -> T {
+        let time = Time { now: Now(self.started.elapsed().as_millis() as u64), epoch: Clock::epoch() };
+        let mut effects = Vec::new();
+        let result = input(&mut self.shared.replicated.consumer.lock(), time, &mut effects);
+        effects.into_iter().for_each(|effect| self.carry_out(effect, time.now));
+        result
+    }
+
+    fn carry_out(&mut self, effect: ConsumerEffect, now: Now) {
+        match effect {
+            ConsumerEffect::Query(number, query) => {
+                let answer = self.log.ask(query).map(|answer| answer.unwrap_or(BufferAnswer::Unavailable));
+                self.queries.push(answer.map(move |answer| (number, answer)).boxed());
+            }
+            ConsumerEffect::Send(batch) => self.attempts.start(&self.setup.sink, batch),
+            ConsumerEffect::CancelAttempts => self.attempts.cancel(),
+            ConsumerEffect::CheckSink => {
+                let sink = self.setup.sink.clone();
+                self.check = Some(async move { sink.check().await.is_ok() }.boxed());
+            }
+            ConsumerEffect::Failed(record, cause) => self.setup.fail(&record, &cause),
+            ConsumerEffect::UpdateAlarms => {
+                let sample = self.sample();
+                self.alarms.update(&sample, now);
+            }
+        }
+    }
+
+    fn sample(&self) -> Sample {
+        let consumer = self.shared.replicated.consumer.lock();
+        let owned = Some(consumer.status()).filter(|status| status.is_reporter).unwrap_or_default();
+        let ((dropped, drop_cause), stats) = (consumer.drops(), &consumer.pipeline.stats);
+        Sample {
+            bytes: owned.bytes,
+            queued: owned.records,
+            oldest_ms: age_ms(owned.oldest),
+            batch_time: self.setup.options.batch_time,
+            dead_letters: owned.dead_letters,
+            bytes_max: self.setup.options.bytes_max,
+            dropped,
+            drop_cause,
+            rejected: stats.rejected,
+            retried: stats.retried,
+            failing_since: consumer.failing_since(),
+            last_error: stats.last_error.clone().unwrap_or_default(),
+            ..Sample::default()
+        }
+    }
+}

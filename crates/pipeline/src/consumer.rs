@@ -1,0 +1,420 @@
+//! The machine that sends the records of a buffer in the Raft log: `delivery = at_least_once` (ADR 0043, 0059). It runs on every node,
+//! and gets records while its node has the lease.
+//!
+//! ```text
+//! Raft log ─ poll → Consumer → Pipeline → sink
+//!     ↑─ report of finished records and dead letters ─┘
+//! ```
+//!
+//! Its driver carries out the [`ConsumerEffect`]s in their order, and calls [`Consumer::advance`] after each input and at
+//! [`Consumer::wake_at`].
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::mem::take;
+use std::sync::Arc;
+
+use broker::replicated::{Buffer, BufferAnswer, BufferQuery, BufferStatus, Cursor, Mark, Poll, Reading};
+use mqtt::{Epoch, Now};
+
+use crate::format;
+use crate::machine::{BUFFER_FULL, Batch, Effects, Pipeline};
+use crate::options::{Capacity, Options, SinkLimits};
+use crate::record::{Outcome, Record, Time};
+
+/// Interval of the polls while there is no buffer. A node without a Raft log answers them at once.
+const IDLE_MS: u64 = 100;
+/// Interval of [`ConsumerEffect::UpdateAlarms`].
+const TICK_MS: u64 = 1_000;
+/// Time for which finished records wait for those of other lanes, to save entries of the Raft log.
+const REPORT_MS: u64 = 20;
+/// Time after which a node whose attempts fail checks whether it reaches the sink at all, and the interval of these checks.
+const FAILING_MS: u64 = 10_000;
+const CHECK_MS: u64 = 3_000;
+/// Time at the end for the last answers of the sink, and again for the Raft log.
+const END_MS: u64 = 2_000;
+
+/// The settings of a [`Consumer`].
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ConsumerOptions {
+    /// See [`Options`].
+    pub batch_size: usize,
+    pub batch_ms: u64,
+    pub ttl_ms: Option<u64>,
+    /// Memory for the records that were read, and the least free part of it that is worth a read.
+    pub window_bytes: u64,
+    pub read_bytes_min: u64,
+    /// Time for which new records gather before the next read.
+    pub fetch_ms: u64,
+    /// The limit of the buffer in the Raft log.
+    pub bytes_max: u64,
+    /// New records go to the buffer. Otherwise the consumer looks only once for records from an earlier time.
+    pub is_replicated: bool,
+}
+
+/// The work for the driver of a [`Consumer`].
+pub enum ConsumerEffect {
+    /// Asks the replica, and calls [`Consumer::answered`] with this number. A lost query counts as [`BufferAnswer::Unavailable`].
+    Query(u64, BufferQuery),
+    /// Makes one attempt, and calls [`Consumer::complete`].
+    Send(Batch),
+    /// Ends the running attempts at once. Each is still completed.
+    CancelAttempts,
+    /// Checks whether this node reaches the sink, and calls [`Consumer::checked`]. It replaces an earlier check.
+    CheckSink,
+    /// Gives a record that has become a dead letter to the fallbacks, with the cause.
+    Failed(Record, Cow<'static, str>),
+    UpdateAlarms,
+}
+
+pub struct Consumer {
+    pub pipeline: Pipeline,
+    buffer: Arc<Buffer>,
+    options: ConsumerOptions,
+    phase: Phase,
+    /// The buffer has been replicated at some time, so records may still come.
+    expects_records: bool,
+    status: BufferStatus,
+    cursor: Option<Cursor>,
+    last_query: u64,
+    /// The number and the room of the poll that has no answer yet.
+    poll: Option<(u64, u64)>,
+    poll_at: Now,
+    /// Marks of the records in the pipeline, by their positions.
+    marks: BTreeMap<u64, Mark>,
+    attempts: usize,
+    /// Finished records from which the consumer pauses, until the Raft log confirms some. Another node would repeat them all.
+    unconfirmed_max: usize,
+    finished: Finished,
+    /// The number of the report that the Raft log has not confirmed yet, and the count of its records.
+    report: Option<(u64, usize)>,
+    rewind: Option<Rewind>,
+    check: SinkCheck,
+    tick_at: Now,
+    drops: (u64, &'static str),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Running,
+    /// There is no buffer, and none is expected.
+    Dormant,
+    /// Waits for the last attempts until this time.
+    Finishing(Now),
+    /// Waits until this time for the answer to the query that releases the lease.
+    Releasing(u64, Now),
+    Closed,
+}
+
+/// Outcomes for the next report.
+#[derive(Default)]
+struct Finished {
+    marks: Vec<Mark>,
+    letters: Vec<(Epoch, Vec<u8>)>,
+    due: Option<Now>,
+}
+
+/// The consumer leaves its records to the next read from the head, on whichever node, and waits for its cancelled attempts.
+struct Rewind {
+    /// The end of these attempts is no error of the sink, so this one is restored.
+    last_error: Option<String>,
+    /// The records with which the consumer goes on.
+    next: Option<Reading>,
+}
+
+#[derive(Default)]
+struct SinkCheck {
+    is_running: bool,
+    next_at: Now,
+    result: Option<bool>,
+}
+
+impl Consumer {
+    /// [`Consumer::configure`] has to be called before the first [`Consumer::advance`].
+    pub fn new(buffer: Arc<Buffer>, pipeline: Pipeline) -> Consumer {
+        Consumer {
+            pipeline,
+            buffer,
+            options: ConsumerOptions::default(),
+            phase: Phase::Running,
+            expects_records: false,
+            status: BufferStatus::default(),
+            cursor: None,
+            last_query: 0,
+            poll: None,
+            poll_at: Now(0),
+            marks: BTreeMap::new(),
+            attempts: 0,
+            unconfirmed_max: 1,
+            finished: Finished::default(),
+            report: None,
+            rewind: None,
+            check: SinkCheck::default(),
+            tick_at: Now(0),
+            drops: (0, BUFFER_FULL),
+        }
+    }
+
+    pub fn configure(&mut self, options: ConsumerOptions, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let ConsumerOptions { batch_size, batch_ms, ttl_ms, window_bytes, .. } = options;
+        let capacity = Capacity::Window(window_bytes);
+        let own = Options { batch_size, batch_ms, capacity, ttl_ms, keeps_dead_letters: false };
+        self.step(time, out, |pipeline, effects| pipeline.configure(own, time, effects));
+        self.options = options;
+        self.expects_records |= options.is_replicated;
+        if self.phase == Phase::Dormant && self.expects_records {
+            self.phase = Phase::Running;
+        }
+        // The next poll has the new limit. It reads again what the waiting one may have.
+        (self.poll, self.poll_at) = (None, time.now);
+    }
+
+    /// Does everything that is due. `limits` are the present ones of the sink.
+    pub fn advance(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
+        match self.phase {
+            _ if self.rewind.is_some() => {}
+            Phase::Running if self.status.is_absent && !self.expects_records => {
+                self.ask(BufferQuery::Close(self.buffer.clone()), out);
+                self.phase = Phase::Dormant;
+            }
+            Phase::Running => self.turn(limits, time, out),
+            Phase::Finishing(_) if self.attempts == 0 => self.release(time, out),
+            Phase::Finishing(until) if time.now >= until => self.begin_rewind(None, time, out),
+            Phase::Releasing(_, until) if time.now >= until => self.phase = Phase::Closed,
+            Phase::Dormant | Phase::Finishing(_) | Phase::Releasing(..) | Phase::Closed => {}
+        }
+    }
+
+    pub fn wake_at(&self, time: Time) -> Option<Now> {
+        match self.phase {
+            _ if self.rewind.is_some() => None,
+            Phase::Running => {
+                let batch = self.pipeline.wake_at(time).filter(|_| self.may_send());
+                let times = [batch, self.finished.due, self.poll.is_none().then_some(self.poll_at)];
+                Some(times.into_iter().flatten().fold(self.tick_at, Now::min))
+            }
+            Phase::Finishing(until) | Phase::Releasing(_, until) => Some(until),
+            Phase::Dormant | Phase::Closed => None,
+        }
+    }
+
+    pub fn answered(&mut self, query: u64, answer: BufferAnswer, time: Time, out: &mut Vec<ConsumerEffect>) {
+        if self.poll.take_if(|(poll, _)| *poll == query).is_some() {
+            let reading = if let BufferAnswer::Read(reading) = answer { reading } else { Reading::default() };
+            self.status = reading.status;
+            if reading.is_sequel {
+                self.take_records(reading, time, out);
+            } else {
+                self.begin_rewind(Some(reading), time, out);
+            }
+        } else if self.report.take_if(|(report, _)| *report == query).is_some() {
+            if !matches!(answer, BufferAnswer::Applied(_)) {
+                self.begin_rewind(None, time, out);
+            }
+        } else if matches!(self.phase, Phase::Releasing(release, _) if release == query) {
+            self.phase = Phase::Closed;
+        }
+    }
+
+    /// Ends an attempt, see [`Pipeline::complete`].
+    pub fn complete(
+        &mut self,
+        batch: Batch,
+        outcomes: Vec<Outcome>,
+        time: Time,
+        out: &mut Vec<ConsumerEffect>,
+    ) {
+        self.attempts -= 1;
+        self.step(time, out, |pipeline, effects| pipeline.complete(batch, outcomes, time, effects));
+        self.end_rewind(time, out);
+    }
+
+    pub fn checked(&mut self, reaches_sink: bool) {
+        if take(&mut self.check.is_running) {
+            self.check.result = Some(reaches_sink);
+        }
+    }
+
+    /// Begins the end. The consumer reports the last outcomes and releases the lease, so that another node goes on at once and repeats
+    /// nothing. Further calls have no effect.
+    pub fn close(&mut self, now: Now) {
+        if matches!(self.phase, Phase::Running | Phase::Dormant) {
+            (self.phase, self.poll) = (Phase::Finishing(now.plus(END_MS)), None);
+        }
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.phase == Phase::Closed
+    }
+
+    /// The buffer, as the last poll has found it.
+    pub fn status(&self) -> BufferStatus {
+        self.status
+    }
+
+    /// The number of records that never reached the pipeline, and the cause of the last one.
+    pub fn drops(&self) -> (u64, &'static str) {
+        self.drops
+    }
+
+    /// The time since which records wait and all attempts have failed.
+    pub fn failing_since(&self) -> Option<Now> {
+        self.pipeline.failing_since().filter(|_| self.pipeline.queued() > 0)
+    }
+
+    fn turn(&mut self, limits: SinkLimits, time: Time, out: &mut Vec<ConsumerEffect>) {
+        self.unconfirmed_max = limits.lanes.max(1) * limits.batch_max.min(self.options.batch_size).max(1);
+        self.report_if_due(time.now, out);
+        if self.may_send() {
+            self.pipeline.set_limits(limits);
+            self.step(time, out, |pipeline, effects| pipeline.advance(time, effects));
+            // Records may have expired.
+            self.report_if_due(time.now, out);
+        }
+        if time.now >= self.tick_at {
+            self.tick(time.now, out);
+        }
+        self.begin_poll(time.now, out);
+    }
+
+    /// Gives the pipeline an input, and takes its effects.
+    fn step(
+        &mut self,
+        time: Time,
+        out: &mut Vec<ConsumerEffect>,
+        input: impl FnOnce(&mut Pipeline, &mut Effects),
+    ) {
+        let mut effects = Effects::default();
+        input(&mut self.pipeline, &mut effects);
+        self.attempts += effects.batches.len();
+        out.extend(effects.batches.into_iter().map(ConsumerEffect::Send));
+        for (record, cause) in effects.failed {
+            self.finished.letters.push((record.created, format::encode_letter(&record, time.epoch, &cause)));
+            out.push(ConsumerEffect::Failed(record, cause));
+        }
+        self.finished.marks.extend(effects.finished.iter().filter_map(|at| self.marks.remove(at)));
+    }
+
+    fn ask(&mut self, query: BufferQuery, out: &mut Vec<ConsumerEffect>) -> u64 {
+        self.last_query += 1;
+        out.push(ConsumerEffect::Query(self.last_query, query));
+        self.last_query
+    }
+
+    /// The number of finished records that the Raft log may still have.
+    fn unconfirmed(&self) -> usize {
+        self.finished.marks.len() + self.report.map_or(0, |(_, count)| count)
+    }
+
+    fn may_send(&self) -> bool {
+        self.unconfirmed() < self.unconfirmed_max
+    }
+
+    fn begin_poll(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
+        let room =
+            Some(self.pipeline.room()).filter(|room| *room >= self.options.read_bytes_min).unwrap_or(0);
+        if self.poll.map_or(now >= self.poll_at, |(_, asked)| asked == 0 && room > 0) {
+            // With nothing at hand it starts at the head, so no record can stay behind the cursor.
+            let cursor = self.cursor.filter(|_| self.marks.len() + self.unconfirmed() > 0);
+            let poll =
+                Poll { cursor, room, bytes_max: self.options.bytes_max, reaches_sink: self.check.result };
+            self.poll = Some((self.ask(BufferQuery::Poll(self.buffer.clone(), poll), out), room));
+        }
+    }
+
+    fn take_records(&mut self, reading: Reading, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let has_read = !reading.records.is_empty();
+        self.cursor = reading.cursor;
+        for (mark, stored) in reading.records {
+            debug_assert!(
+                self.marks.range(mark.position..).next().is_none(),
+                "a cursor reads each record once and in order"
+            );
+            if let Some(record) =
+                stored.and_then(|(created, bytes)| format::decode(created, time.epoch, &bytes))
+            {
+                self.marks.insert(mark.position, mark);
+                self.step(time, out, |pipeline, effects| pipeline.push(mark.position, record, time, effects));
+            } else {
+                self.count_drops(1, "no disk has an intact copy");
+                self.finished.marks.push(mark);
+            }
+        }
+        // Records gather for the next read, unless there is a backlog.
+        let known = self.marks.len() + self.unconfirmed();
+        let pause = match has_read {
+            true if self.status.records <= known as u64 => self.options.fetch_ms,
+            false if self.status.is_absent || self.status == BufferStatus::default() => IDLE_MS,
+            _ => 0,
+        };
+        self.poll_at = time.now.plus(pause);
+    }
+
+    fn report_if_due(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
+        if !self.finished.marks.is_empty() && self.report.is_none() {
+            let is_due = *self.finished.due.get_or_insert(now.plus(REPORT_MS)) <= now;
+            if is_due || 2 * self.finished.marks.len() >= self.unconfirmed_max {
+                self.begin_report(out);
+            }
+        }
+    }
+
+    fn begin_report(&mut self, out: &mut Vec<ConsumerEffect>) {
+        let Finished { marks, letters, .. } = take(&mut self.finished);
+        let count = marks.len();
+        self.report = Some((self.ask(BufferQuery::Finish(self.buffer.clone(), marks, letters), out), count));
+    }
+
+    fn begin_rewind(&mut self, next: Option<Reading>, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let earlier = self.rewind.take().map(|rewind| rewind.last_error);
+        let last_error = earlier.unwrap_or_else(|| self.pipeline.stats.last_error.clone());
+        (self.rewind, self.cursor, self.poll) = (Some(Rewind { last_error, next }), None, None);
+        if self.attempts > 0 {
+            out.push(ConsumerEffect::CancelAttempts);
+        }
+        self.end_rewind(time, out);
+    }
+
+    fn end_rewind(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        let Some(Rewind { last_error, next }) = self.rewind.take_if(|_| self.attempts == 0) else { return };
+        self.pipeline.stats.last_error = last_error;
+        self.pipeline.take_waiting();
+        self.marks.clear();
+        if let Some(reading) = next {
+            self.take_records(reading, time, out);
+        }
+    }
+
+    fn release(&mut self, time: Time, out: &mut Vec<ConsumerEffect>) {
+        self.begin_rewind(None, time, out);
+        if !self.finished.marks.is_empty() {
+            self.begin_report(out);
+        }
+        let query = self.ask(BufferQuery::Close(self.buffer.clone()), out);
+        self.phase = Phase::Releasing(query, time.now.plus(END_MS));
+    }
+
+    fn count_drops(&mut self, count: u64, cause: &'static str) {
+        if count > 0 {
+            self.pipeline.stats.dropped += count;
+            self.drops = (self.drops.0 + count, cause);
+        }
+    }
+
+    /// Has the alarms updated, and the sink checked if the lease may be better off on another node, or on this one.
+    fn tick(&mut self, now: Now, out: &mut Vec<ConsumerEffect>) {
+        self.tick_at = now.plus(TICK_MS);
+        self.count_drops(self.buffer.take_dropped(), "the buffer or the Raft log is full");
+        out.push(ConsumerEffect::UpdateAlarms);
+        let is_in_doubt = match self.status.is_owner {
+            true => self.failing_since().is_some_and(|since| now.since(since) >= FAILING_MS),
+            false => self.status.is_owner_failing,
+        };
+        if !is_in_doubt {
+            (self.check.is_running, self.check.result) = (false, None);
+        } else if !self.check.is_running && now >= self.check.next_at {
+            (self.check.is_running, self.check.next_at) = (true, now.plus(CHECK_MS));
+            out.push(ConsumerEffect::CheckSink);
+        }
+    }
+}
