@@ -5,6 +5,8 @@
 # ROUNDS=20 repeats each shape 20 times. Each result is printed as `heal SHAPE MILLISECONDS`, and must be within 3 s with TIMED=1.
 set -euo pipefail
 . "$(dirname "$0")/lib.sh"
+# The waits are measured.
+POLL_MS_MAX=50
 lab 5
 all="s1 s2 s3 s4 s5"
 name() { echo "emqx@$1.emqx.io"; }
